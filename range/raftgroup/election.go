@@ -45,8 +45,14 @@ func newElectionTimer(ticks int, seed, group, replica uint64) electionTimer {
 	return t
 }
 
-// heard says that the leader spoke.
-func (t *electionTimer) heard() { t.elapsed, t.haste, t.silence = 0, 0, 0 }
+// heard says that there is a leader: it spoke, or this replica has won. A short timeout that
+// was set in haste ends here, or the replica would depose a leader that is one heartbeat late.
+func (t *electionTimer) heard() {
+	t.elapsed, t.haste, t.silence = 0, 0, 0
+	if t.timeout < t.ticks {
+		t.restart()
+	}
+}
 
 // hasten says that the leader is gone: this replica campaigns in its turn, one tick
 // after the one before it, and should nobody win soon again.
@@ -124,7 +130,7 @@ type others struct {
 func (g *Group) ReplicaGone(replica uint64, gone bool) error {
 	g.others.gone = slices.DeleteFunc(g.others.gone, func(id uint64) bool { return id == replica })
 	if !gone {
-		if g.failed == nil && g.lead == raft.None && !g.log.Blank() {
+		if g.failed == nil && g.rn.BasicStatus().Lead == raft.None && !g.log.Blank() {
 			if turn, candidates := g.others.turn(g.rn, g.id, g.replica); candidates > 0 {
 				g.election.hasten(turn, candidates)
 			}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 )
 
@@ -133,5 +134,72 @@ func TestElectionsByTicksRepeat(t *testing.T) {
 	}
 	if first, second := transcript(), transcript(); first != second {
 		t.Errorf("two runs differ:\n%s\n\n%s", first, second)
+	}
+}
+
+// Timeouts are short while a leader is known to be missing. Once a replica has a leader again it
+// waits a whole election timeout for it, however it came by that leader.
+func TestHasteEndsWithALeader(t *testing.T) {
+	heartbeat := func(t *testing.T, n *network, leader uint64) {
+		must(t, n.nodes[leader].g.Tick())
+		n.stabilize()
+	}
+	forget := func(t *testing.T, nd *node) {
+		must(t, nd.g.ForgetLeader())
+		nd.ready()
+	}
+	failOver := func(t *testing.T, n *network) (leader, follower *node) {
+		n.nodes[1].down = true
+		must(t, n.nodes[2].g.ReplicaGone(1, true))
+		must(t, n.nodes[3].g.ReplicaGone(1, true))
+		n.stabilize()
+		if n.nodes[2].g.IsLeader() {
+			return n.nodes[2], n.nodes[3]
+		}
+		return n.nodes[3], n.nodes[2]
+	}
+	for name, hasty := range map[string]func(*testing.T, *network) (follower *node){
+		"a node is back, then the leader speaks": func(t *testing.T, n *network) *node {
+			forget(t, n.nodes[2])
+			must(t, n.nodes[2].g.ReplicaGone(3, false))
+			heartbeat(t, n, 1)
+			return n.nodes[2]
+		},
+		"the leader speaks, and a node is back in the same round": func(t *testing.T, n *network) *node {
+			nd := n.nodes[2]
+			forget(t, nd)
+			must(t, nd.g.Step(&raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(nd.g.Term())}))
+			must(t, nd.g.ReplicaGone(3, false))
+			return nd
+		},
+		"it has voted in a fail-over": func(t *testing.T, n *network) *node {
+			_, follower := failOver(t, n)
+			return follower
+		},
+		"it has won a fail-over, and votes for its heir": func(t *testing.T, n *network) *node {
+			leader, heir := failOver(t, n)
+			index, _ := heir.g.Applied()
+			must(t, leader.g.Step(&raftpb.Message{Type: raftpb.MsgVote.Enum(), From: &heir.g.replica, To: &leader.g.replica,
+				Term: new(heir.g.Term() + 1), LogTerm: new(heir.g.Term()), Index: &index, Context: []byte("CampaignTransfer")}))
+			leader.ready()
+			return leader
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNetwork(t, 1, 2, 3)
+			defer n.close()
+			n.elect(1)
+			n.stabilize()
+			follower := hasty(t, n)
+			for tick := 1; tick < defaultElection; tick++ {
+				must(t, follower.g.Tick())
+				follower.ready()
+				follower.sync()
+				follower.ready()
+				if follower.g.Status().State != raft.StateFollower {
+					t.Fatalf("after %d ticks of silence: %s", tick, follower.status())
+				}
+			}
+		})
 	}
 }

@@ -155,6 +155,7 @@ func (g *Group) follow(soft *raft.SoftState, hard *raftpb.HardState) {
 		g.lead, g.state = soft.Lead, soft.RaftState
 		if g.lead != raft.None {
 			g.election.pledged = 0
+			g.election.heard()
 		}
 	}
 	if raft.IsEmptyHardState(hard) {
