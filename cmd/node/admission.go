@@ -29,6 +29,10 @@ import (
 // Raft would mix the two, or overwrite the old data. So it compares, too, who answers with
 // whom it has on record. A node that runs may have been out of reach meanwhile: it looks again
 // at each node that it is connected to anew.
+//
+// Each node writes the voters of the first range from its own --replicas. Nodes that differ in
+// it open no streams to each other, and do not count each other's answers: so all that take part
+// have the value that most of the meta group's voters have.
 
 // gate keeps other nodes from all services of this one but Nodes until it is opened.
 type gate chan struct{}
@@ -86,14 +90,18 @@ type nodesServer struct {
 // Introduce implements placementpb.NodesServer.
 func (s nodesServer) Introduce(_ context.Context, r *placementpb.IntroduceRequest) (*placementpb.IntroduceResponse, error) {
 	c := s.core
-	if r.ClusterId != c.ClusterID || r.To != c.NodeID {
-		return nil, status.Errorf(codes.FailedPrecondition, "node %x of cluster %x means node %x, this is node %x of cluster %x",
-			r.NodeId, r.ClusterId, r.To, c.NodeID, c.ClusterID)
+	if r.ClusterId != c.ClusterID {
+		return nil, status.Errorf(codes.FailedPrecondition, "cluster ID mismatch: node %x is of cluster %x, node %x of cluster %x: "+
+			"their data directories were made with different values of --initial-cluster or --initial-cluster-token",
+			r.NodeId, r.ClusterId, c.NodeID, c.ClusterID)
+	}
+	if r.To != c.NodeID {
+		return nil, status.Errorf(codes.FailedPrecondition, "node %x means node %x, this is node %x", r.NodeId, r.To, c.NodeID)
 	}
 	// What is on record here may be newer than the last cut, or older.
 	return &placementpb.IntroduceResponse{
 		Other:       c.Placement.Nodes().IsOther(r.NodeId, r.Incarnation) || meta.Nodes(c.Members.Known()).IsOther(r.NodeId, r.Incarnation),
-		Incarnation: c.incarnation, TakesPart: s.admitted.isOpen(),
+		Incarnation: c.incarnation, TakesPart: s.admitted.isOpen(), Replicas: uint32(c.founding.replicas()),
 	}, nil
 }
 
@@ -101,6 +109,14 @@ func (s nodesServer) Introduce(_ context.Context, r *placementpb.IntroduceReques
 // that of this node's own data: no other node's word changes it.
 func (p *peering) isOther(node uint64, incarnation []byte) bool {
 	return p.core.Placement.Nodes().IsOther(node, incarnation)
+}
+
+// checkReplicas returns a ReplicasError if a node says that it has another --replicas.
+func (p *peering) checkReplicas(node uint64, resp *placementpb.IntroduceResponse) error {
+	if here, there := p.core.founding.replicas(), int(resp.Replicas); there != 0 && there != here {
+		return ReplicasError{NodeID: node, Here: here, There: there}
+	}
+	return nil
 }
 
 // Who opens a stream to another node says in its metadata who it is.
@@ -127,6 +143,9 @@ func (p *peering) greet(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.C
 				p.n.fail(MadeAnewError{m.NodeId})
 			}
 			return nil, errOtherDirectory(m.NodeId)
+		}
+		if err := p.checkReplicas(m.NodeId, resp); err != nil {
+			return nil, status.Error(codes.FailedPrecondition, err.Error())
 		}
 	}
 	return open(metadata.AppendToOutgoingContext(ctx, callerNode, placementpb.NodeID(c.NodeID).String(), callerIncarnation, string(c.incarnation)),
@@ -157,7 +176,7 @@ func (p *peering) ask(ctx context.Context, node uint64, wait bool) (*placementpb
 }
 
 // introduce returns when this node may take part. Errors are BootstrappedError, MadeAnewError,
-// and the end of ctx.
+// ReplicasError, and the end of ctx.
 func (p *peering) introduce(ctx context.Context) error {
 	c := p.core
 	recorded := c.Placement.Nodes()
@@ -228,6 +247,10 @@ func (p *peering) introduceTo(ctx context.Context, node uint64, tried func()) er
 			return BootstrappedError{c.NodeID}
 		case other && resp.TakesPart:
 			return MadeAnewError{node}
+		case err == nil:
+			if err = p.checkReplicas(node, resp); err != nil && resp.TakesPart {
+				return err
+			}
 		}
 		if first {
 			tried()
@@ -236,7 +259,7 @@ func (p *peering) introduceTo(ctx context.Context, node uint64, tried func()) er
 			return nil
 		}
 		if !first && failing.begins(err) && ctx.Err() == nil {
-			c.log.Warn("a node does not say whether it knows this one: it is asked again", zap.Stringer("node", placementpb.NodeID(node)), zap.Error(err))
+			c.log.Warn("a node has not accepted this one: it is asked again", zap.Stringer("node", placementpb.NodeID(node)), zap.Error(err))
 		}
 		if other && !said {
 			said = true

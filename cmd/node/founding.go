@@ -92,9 +92,12 @@ func (f founding) metaReplicas() []uint64 {
 	return ids
 }
 
+// replicas is how many nodes hold each range.
+func (f founding) replicas() int { return min(len(f.Members), int(f.Replicas)) }
+
 // firstReplicas are those of the first range.
 func (f founding) firstReplicas() []*rangepb.Replica {
-	replicas := make([]*rangepb.Replica, min(len(f.Members), int(f.Replicas)))
+	replicas := make([]*rangepb.Replica, f.replicas())
 	for i := range replicas {
 		replicas[i] = &rangepb.Replica{NodeId: f.Members[i].NodeId, ReplicaId: uint64(i + 1)}
 	}

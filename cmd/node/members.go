@@ -36,6 +36,18 @@ func (e MadeAnewError) Error() string {
 		"To join the new cluster without them, start with an empty --data-dir", e.NodeID)
 }
 
+// ReplicasError says that this node's data directory was made with another --replicas than
+// that of the node NodeID. The two would count different majorities in the same Raft group.
+type ReplicasError struct {
+	NodeID      uint64
+	Here, There int
+}
+
+func (e ReplicasError) Error() string {
+	return fmt.Sprintf("member %x was first started with --replicas %d, and this node with --replicas %d: it must be the same on all nodes. "+
+		"The data directory keeps the value: start the node that is wrong with the right one and an empty --data-dir", e.NodeID, e.There, e.Here)
+}
+
 // members are this node's copy of who the nodes of the cluster are, and the way to be on
 // record there. It follows the cuts: it has what was acknowledged to this node. Safe for
 // concurrent use.

@@ -99,7 +99,10 @@ type IntroduceResponse struct {
 	// incarnation is that of the node that is asked. Releases before it was added leave it out.
 	Incarnation []byte `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// takes_part: the node that is asked was let in itself.
-	TakesPart     bool `protobuf:"varint,3,opt,name=takes_part,json=takesPart,proto3" json:"takes_part,omitempty"`
+	TakesPart bool `protobuf:"varint,3,opt,name=takes_part,json=takesPart,proto3" json:"takes_part,omitempty"`
+	// replicas is how many nodes hold the first range, as the data of the node that is asked
+	// says. Releases before it was added leave it out.
+	Replicas      uint32 `protobuf:"varint,4,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -153,6 +156,13 @@ func (x *IntroduceResponse) GetTakesPart() bool {
 		return x.TakesPart
 	}
 	return false
+}
+
+func (x *IntroduceResponse) GetReplicas() uint32 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
 }
 
 type LoadRequest struct {
@@ -334,12 +344,13 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x03 \x01(\fR\vincarnation\x12\x0e\n" +
-	"\x02to\x18\x04 \x01(\x04R\x02to\"j\n" +
+	"\x02to\x18\x04 \x01(\x04R\x02to\"\x86\x01\n" +
 	"\x11IntroduceResponse\x12\x14\n" +
 	"\x05other\x18\x01 \x01(\bR\x05other\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\fR\vincarnation\x12\x1d\n" +
 	"\n" +
-	"takes_part\x18\x03 \x01(\bR\ttakesPart\",\n" +
+	"takes_part\x18\x03 \x01(\bR\ttakesPart\x12\x1a\n" +
+	"\breplicas\x18\x04 \x01(\rR\breplicas\",\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\x92\x01\n" +

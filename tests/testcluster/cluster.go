@@ -24,10 +24,25 @@ type Cluster struct {
 // node that is killed is missed at once all the same, for its connections break.
 const patience = 5 * time.Second
 
-// StartCluster starts a cluster of so many nodes. The nodes connect to each other over
+// StartCluster starts all nodes of a NewCluster, and makes the splits of opt.
+func StartCluster(tb testing.TB, nodes int, opt Options) *Cluster {
+	tb.Helper()
+	c := NewCluster(tb, nodes, opt)
+	// A node serves when most of them are there.
+	c.Each(func(n *Node) { n.Restart() })
+	if tb.Failed() {
+		tb.FailNow()
+	}
+	if len(opt.Splits) > 0 {
+		c.Nodes[0].Split(opt.Splits...)
+	}
+	return c
+}
+
+// NewCluster returns so many nodes, of which none runs yet. They connect to each other over
 // Unix sockets: their addresses must be known before any of them runs, and a port that
 // the system has chosen may be somebody else's by then. opt is for each node.
-func StartCluster(tb testing.TB, nodes int, opt Options) *Cluster {
+func NewCluster(tb testing.TB, nodes int, opt Options) *Cluster {
 	tb.Helper()
 	// A socket's path is short, and a test's directory may be long.
 	sockets, err := os.MkdirTemp("", "hawser")
@@ -57,14 +72,6 @@ func StartCluster(tb testing.TB, nodes int, opt Options) *Cluster {
 			}
 		}
 		c.Nodes = append(c.Nodes, newNode(tb, own, filepath.Join(dir, fmt.Sprintf("n%d", i+1))))
-	}
-	// A node serves when most of them are there.
-	c.Each(func(n *Node) { n.Restart() })
-	if tb.Failed() {
-		tb.FailNow()
-	}
-	if len(opt.Splits) > 0 {
-		c.Nodes[0].Split(opt.Splits...)
 	}
 	return c
 }

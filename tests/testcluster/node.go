@@ -111,7 +111,13 @@ func (n *Node) Restart() {
 // TryRestart is Restart for a node that may not start.
 func (n *Node) TryRestart() error {
 	n.tb.Helper()
-	started, err := node.Start(context.Background(), n.opt.config(n.dir))
+	return n.TryRestartUntil(context.Background())
+}
+
+// TryRestartUntil is TryRestart, and gives up when ctx ends.
+func (n *Node) TryRestartUntil(ctx context.Context) error {
+	n.tb.Helper()
+	started, err := node.Start(ctx, n.opt.config(n.dir))
 	if err != nil {
 		return err
 	}
