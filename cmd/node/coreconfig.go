@@ -57,6 +57,11 @@ func foundingOf(cluster config.Cluster, replicas int) *placementpb.Founding {
 	return f
 }
 
+// electionTimeout is ElectionTicks as a time.
+func (c *CoreConfig) electionTimeout() time.Duration {
+	return time.Duration(c.ElectionTicks) * c.Store.TickInterval
+}
+
 func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	c := &n.cfg
 	ticks := func(d time.Duration) int { return ticksOf(d, c.HeartbeatInterval) }

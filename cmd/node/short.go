@@ -24,9 +24,7 @@ const (
 func unfitToLead(c *Core) bool { return c.LowSpace() || c.engine.IsShort() || diskStands(c) }
 
 // diskStands reports whether the disk has not answered for an election timeout.
-func diskStands(c *Core) bool {
-	return c.pulse.stands(time.Duration(c.cfg.ElectionTicks) * c.cfg.Store.TickInterval)
-}
+func diskStands(c *Core) bool { return c.pulse.stands(c.cfg.electionTimeout()) }
 
 // giveLeaders has other nodes lead while this one is short of something, or its disk stands
 // still.

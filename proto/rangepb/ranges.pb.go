@@ -2660,6 +2660,78 @@ func (x *PendingSpan) GetRevision() int64 {
 	return 0
 }
 
+type PingRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PingRequest) Reset() {
+	*x = PingRequest{}
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PingRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PingRequest) ProtoMessage() {}
+
+func (x *PingRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[39]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PingRequest.ProtoReflect.Descriptor instead.
+func (*PingRequest) Descriptor() ([]byte, []int) {
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{39}
+}
+
+type PingResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PingResponse) Reset() {
+	*x = PingResponse{}
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PingResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PingResponse) ProtoMessage() {}
+
+func (x *PingResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PingResponse.ProtoReflect.Descriptor instead.
+func (*PingResponse) Descriptor() ([]byte, []int) {
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{40}
+}
+
 var File_proto_rangepb_ranges_proto protoreflect.FileDescriptor
 
 const file_proto_rangepb_ranges_proto_rawDesc = "" +
@@ -2849,7 +2921,9 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x05spans\x18\x01 \x03(\v2\x1b.hawser.rangepb.PendingSpanR\x05spans\"V\n" +
 	"\vPendingSpan\x12+\n" +
 	"\x04span\x18\x01 \x01(\v2\x17.hawser.rangepb.KeySpanR\x04span\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x03R\brevision*\xc6\x01\n" +
+	"\brevision\x18\x02 \x01(\x03R\brevision\"\r\n" +
+	"\vPingRequest\"\x0e\n" +
+	"\fPingResponse*\xc6\x01\n" +
 	"\aRefusal\x12\x10\n" +
 	"\fREFUSAL_NONE\x10\x00\x12\x19\n" +
 	"\x15REFUSAL_KEY_NOT_FOUND\x10\x01\x12\x1b\n" +
@@ -2858,7 +2932,7 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x17REFUSAL_FUTURE_REVISION\x10\x04\x12\x15\n" +
 	"\x11REFUSAL_TOO_LARGE\x10\x05\x12\x13\n" +
 	"\x0fREFUSAL_PENDING\x10\x06\x12\x11\n" +
-	"\rREFUSAL_OTHER\x10\a2\xce\a\n" +
+	"\rREFUSAL_OTHER\x10\a2\x91\b\n" +
 	"\x06Ranges\x12D\n" +
 	"\x05Write\x12\x1c.hawser.rangepb.WriteRequest\x1a\x1d.hawser.rangepb.WriteResponse\x12K\n" +
 	"\x06Writes\x12\x1d.hawser.rangepb.WritesRequest\x1a\x1e.hawser.rangepb.WritesResponse(\x010\x01\x12D\n" +
@@ -2872,7 +2946,8 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x04Prod\x12\x1b.hawser.rangepb.ProdRequest\x1a\x1c.hawser.rangepb.ProdResponse\x12_\n" +
 	"\x0eTransferLeader\x12%.hawser.rangepb.TransferLeaderRequest\x1a&.hawser.rangepb.TransferLeaderResponse\x12G\n" +
 	"\x06Events\x12\x1d.hawser.rangepb.EventsRequest\x1a\x1e.hawser.rangepb.EventsResponse\x12H\n" +
-	"\x05Feeds\x12\x1c.hawser.rangepb.FeedsRequest\x1a\x1d.hawser.rangepb.FeedsResponse(\x010\x01B+Z)github.com/hawser-kv/hawser/proto/rangepbb\x06proto3"
+	"\x05Feeds\x12\x1c.hawser.rangepb.FeedsRequest\x1a\x1d.hawser.rangepb.FeedsResponse(\x010\x01\x12A\n" +
+	"\x04Ping\x12\x1b.hawser.rangepb.PingRequest\x1a\x1c.hawser.rangepb.PingResponseB+Z)github.com/hawser-kv/hawser/proto/rangepbb\x06proto3"
 
 var (
 	file_proto_rangepb_ranges_proto_rawDescOnce sync.Once
@@ -2887,7 +2962,7 @@ func file_proto_rangepb_ranges_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_rangepb_ranges_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_rangepb_ranges_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_proto_rangepb_ranges_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_proto_rangepb_ranges_proto_goTypes = []any{
 	(Refusal)(0),                   // 0: hawser.rangepb.Refusal
 	(*KeySpan)(nil),                // 1: hawser.rangepb.KeySpan
@@ -2929,10 +3004,12 @@ var file_proto_rangepb_ranges_proto_goTypes = []any{
 	(*Chunk)(nil),                  // 37: hawser.rangepb.Chunk
 	(*Pending)(nil),                // 38: hawser.rangepb.Pending
 	(*PendingSpan)(nil),            // 39: hawser.rangepb.PendingSpan
-	(*RangeDescriptor)(nil),        // 40: hawser.rangepb.RangeDescriptor
+	(*PingRequest)(nil),            // 40: hawser.rangepb.PingRequest
+	(*PingResponse)(nil),           // 41: hawser.rangepb.PingResponse
+	(*RangeDescriptor)(nil),        // 42: hawser.rangepb.RangeDescriptor
 }
 var file_proto_rangepb_ranges_proto_depIdxs = []int32{
-	40, // 0: hawser.rangepb.RangeError.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	42, // 0: hawser.rangepb.RangeError.descriptors:type_name -> hawser.rangepb.RangeDescriptor
 	2,  // 1: hawser.rangepb.Failure.error:type_name -> hawser.rangepb.RangeError
 	0,  // 2: hawser.rangepb.Failure.refusal:type_name -> hawser.rangepb.Refusal
 	1,  // 3: hawser.rangepb.PieceRef.span:type_name -> hawser.rangepb.KeySpan
@@ -2980,21 +3057,23 @@ var file_proto_rangepb_ranges_proto_depIdxs = []int32{
 	31, // 45: hawser.rangepb.Ranges.TransferLeader:input_type -> hawser.rangepb.TransferLeaderRequest
 	33, // 46: hawser.rangepb.Ranges.Events:input_type -> hawser.rangepb.EventsRequest
 	35, // 47: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
-	7,  // 48: hawser.rangepb.Ranges.Write:output_type -> hawser.rangepb.WriteResponse
-	10, // 49: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
-	14, // 50: hawser.rangepb.Ranges.Latch:output_type -> hawser.rangepb.LatchResponse
-	16, // 51: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
-	18, // 52: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
-	21, // 53: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
-	24, // 54: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
-	26, // 55: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
-	28, // 56: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
-	30, // 57: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
-	32, // 58: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
-	34, // 59: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
-	36, // 60: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
-	48, // [48:61] is the sub-list for method output_type
-	35, // [35:48] is the sub-list for method input_type
+	40, // 48: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
+	7,  // 49: hawser.rangepb.Ranges.Write:output_type -> hawser.rangepb.WriteResponse
+	10, // 50: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
+	14, // 51: hawser.rangepb.Ranges.Latch:output_type -> hawser.rangepb.LatchResponse
+	16, // 52: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
+	18, // 53: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
+	21, // 54: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
+	24, // 55: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
+	26, // 56: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
+	28, // 57: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
+	30, // 58: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
+	32, // 59: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
+	34, // 60: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
+	36, // 61: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
+	41, // 62: hawser.rangepb.Ranges.Ping:output_type -> hawser.rangepb.PingResponse
+	49, // [49:63] is the sub-list for method output_type
+	35, // [35:49] is the sub-list for method input_type
 	35, // [35:35] is the sub-list for extension type_name
 	35, // [35:35] is the sub-list for extension extendee
 	0,  // [0:35] is the sub-list for field type_name
@@ -3022,7 +3101,7 @@ func file_proto_rangepb_ranges_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_rangepb_ranges_proto_rawDesc), len(file_proto_rangepb_ranges_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   39,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

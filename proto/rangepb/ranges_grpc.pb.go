@@ -36,6 +36,7 @@ const (
 	Ranges_TransferLeader_FullMethodName = "/hawser.rangepb.Ranges/TransferLeader"
 	Ranges_Events_FullMethodName         = "/hawser.rangepb.Ranges/Events"
 	Ranges_Feeds_FullMethodName          = "/hawser.rangepb.Ranges/Feeds"
+	Ranges_Ping_FullMethodName           = "/hawser.rangepb.Ranges/Ping"
 )
 
 // RangesClient is the client API for Ranges service.
@@ -76,6 +77,8 @@ type RangesClient interface {
 	// Feeds brings the events of ranges as they come (R6). A client has one stream to a
 	// node, whatever the number of ranges.
 	Feeds(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FeedsRequest, FeedsResponse], error)
+	// Ping answers at once: it tells a node that is slow with a call from one that is silent.
+	Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (*PingResponse, error)
 }
 
 type rangesClient struct {
@@ -222,6 +225,16 @@ func (c *rangesClient) Feeds(ctx context.Context, opts ...grpc.CallOption) (grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Ranges_FeedsClient = grpc.BidiStreamingClient[FeedsRequest, FeedsResponse]
 
+func (c *rangesClient) Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (*PingResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PingResponse)
+	err := c.cc.Invoke(ctx, Ranges_Ping_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RangesServer is the server API for Ranges service.
 // All implementations must embed UnimplementedRangesServer
 // for forward compatibility.
@@ -260,6 +273,8 @@ type RangesServer interface {
 	// Feeds brings the events of ranges as they come (R6). A client has one stream to a
 	// node, whatever the number of ranges.
 	Feeds(grpc.BidiStreamingServer[FeedsRequest, FeedsResponse]) error
+	// Ping answers at once: it tells a node that is slow with a call from one that is silent.
+	Ping(context.Context, *PingRequest) (*PingResponse, error)
 	mustEmbedUnimplementedRangesServer()
 }
 
@@ -308,6 +323,9 @@ func (UnimplementedRangesServer) Events(context.Context, *EventsRequest) (*Event
 }
 func (UnimplementedRangesServer) Feeds(grpc.BidiStreamingServer[FeedsRequest, FeedsResponse]) error {
 	return status.Error(codes.Unimplemented, "method Feeds not implemented")
+}
+func (UnimplementedRangesServer) Ping(context.Context, *PingRequest) (*PingResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Ping not implemented")
 }
 func (UnimplementedRangesServer) mustEmbedUnimplementedRangesServer() {}
 func (UnimplementedRangesServer) testEmbeddedByValue()                {}
@@ -542,6 +560,24 @@ func _Ranges_Feeds_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Ranges_FeedsServer = grpc.BidiStreamingServer[FeedsRequest, FeedsResponse]
 
+func _Ranges_Ping_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PingRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RangesServer).Ping(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Ranges_Ping_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RangesServer).Ping(ctx, req.(*PingRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Ranges_ServiceDesc is the grpc.ServiceDesc for Ranges service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -592,6 +628,10 @@ var Ranges_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Events",
 			Handler:    _Ranges_Events_Handler,
+		},
+		{
+			MethodName: "Ping",
+			Handler:    _Ranges_Ping_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

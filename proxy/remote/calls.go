@@ -240,7 +240,9 @@ func (r *Ranges) unlatchAt(node, rangeID uint64, owner *rangepb.Owner) {
 	}
 }
 
-// Await waits for the replica that reads of the range go to.
+// Await waits for the replica that reads of the range go to. One on another node may be cut off
+// from its leader, so each has LostAfter; when none has resolved the revision by then the error
+// is Unresolved, and the router asks again.
 func (r *Ranges) Await(rangeID, epoch uint64, rev int64, done func(error)) {
 	if r.isLocal(rangeID) {
 		r.cfg.Local.Await(rangeID, epoch, rev, done)
@@ -252,7 +254,7 @@ func (r *Ranges) Await(rangeID, epoch uint64, rev int64, done func(error)) {
 	}
 	m := &rangepb.AwaitRequest{ClusterId: r.cfg.ClusterID, RangeId: rangeID, Epoch: epoch, Revision: rev}
 	if !r.spawn(func() {
-		done(r.atReplicas(rangeID, r.cfg.CallTimeout, func(ctx context.Context, node uint64, c rangepb.RangesClient) error {
+		done(r.atReplicas(rangeID, r.cfg.LostAfter, func(ctx context.Context, node uint64, c rangepb.RangesClient) error {
 			out, err := c.Await(ctx, m)
 			if err != nil {
 				return err

@@ -61,14 +61,17 @@ type Config struct {
 	// ReadTimeout bounds one message of a read: a node that does not answer it is passed
 	// over. 0: 3 s.
 	ReadTimeout time.Duration
-	// CallTimeout bounds a write, a latch or a wait at a node that does not answer. 0:
+	// CallTimeout bounds a write or a latch at a node that does not answer. 0:
 	// 2 min; connections that are broken end earlier.
 	CallTimeout time.Duration
 	// LostAfter is how long a write or a latch is at least under way at a node before it is
 	// given up because the range has another leader by now. A node that knows that it does
 	// not lead any more says so earlier; one that stands still, or is cut off, says nothing.
-	// 0: 1 s.
+	// It also bounds the wait for one replica to resolve a revision. 0: 1 s.
 	LostAfter time.Duration
+	// SilentAfter is how long a node may leave a ping unanswered before all calls to it fail:
+	// an election timeout, after which others lead its ranges. 0: nodes are not pinged.
+	SilentAfter time.Duration
 }
 
 // Ranges is the ranges of the cluster. All methods are safe for concurrent use.
@@ -117,6 +120,9 @@ func New(cfg Config) *Ranges {
 	}
 	r := &Ranges{cfg: cfg}
 	r.ctx, r.close = context.WithCancel(context.Background())
+	if cfg.SilentAfter > 0 {
+		r.cfg.Conn = newLiveness(r).conn
+	}
 	r.mu.known = make(map[uint64]*known)
 	r.places.open(&r.cfg)
 	r.mu.latching = make(map[latchID]context.CancelFunc)

@@ -91,6 +91,8 @@ type node struct {
 	// writeOf, if not nil, is asked in place of write.
 	writeOf func(*mvcc.Request, func(*mvcc.Result, rangepb.WriteAnswer))
 	latch   func(done func(rangepb.LatchAnswer))
+	// behind: its replicas never resolve what is waited for.
+	behind bool
 	// given back
 	unlatched chan uint64
 	// woken gets the id of the node when a range is woken, if it is set.
@@ -116,7 +118,11 @@ func (n *node) Latch(_, _ uint64, _ *placementpb.TxnID, _ []mvcc.Access, done fu
 	n.latch(done)
 }
 func (n *node) Unlatch(rangeID uint64, _ *placementpb.TxnID) { n.unlatched <- rangeID }
-func (n *node) Await(_, _ uint64, _ int64, done func(error)) { done(nil) }
+func (n *node) Await(_, _ uint64, _ int64, done func(error)) {
+	if !n.behind {
+		done(nil)
+	}
+}
 func (n *node) LeaseKeys(lease int64, p rangepb.Piece, limit int) ([][]byte, []byte, error) {
 	return mvcc.LeaseKeys(n.store.Latest(), lease, p.Start, p.End, limit)
 }

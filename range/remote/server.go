@@ -240,6 +240,11 @@ func (s *Server) LeaseKeys(ctx context.Context, m *rangepb.LeaseKeysRequest) (*r
 	return &rangepb.LeaseKeysResponse{Keys: keys, Next: next}, nil
 }
 
+// Ping answers at once.
+func (s *Server) Ping(context.Context, *rangepb.PingRequest) (*rangepb.PingResponse, error) {
+	return &rangepb.PingResponse{}, nil
+}
+
 // Prod has a range look after itself.
 func (s *Server) Prod(_ context.Context, m *rangepb.ProdRequest) (*rangepb.ProdResponse, error) {
 	if err := s.check(m.GetClusterId(), m.GetRangeId()); err != nil {
