@@ -190,6 +190,9 @@ func (c *ctl) maskOutput(command ctlCommand, out string) string {
 	switch format := command.format(); {
 	case format == "json" && strings.HasPrefix(strings.TrimSpace(out), "{"), format == "json" && strings.HasPrefix(out, "["):
 		return maskJSON(out)
+	case format == "json" && strings.Contains(out, "\n{"): // behind the prompts of an interactive command
+		prompts, document, _ := strings.Cut(out, "\n{")
+		return prompts + "\n" + maskJSON("{"+document)
 	case format == "fields":
 		out = maskFields(command, out)
 	case format == "protobuf":

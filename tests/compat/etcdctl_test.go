@@ -190,6 +190,46 @@ func TestEtcdctlPrintsTheSame(t *testing.T) {
 	}
 }
 
+// TestEtcdctlPrintsTheSameOfACluster gives each command to the next of three nodes, while ranges split and their leaders move.
+func TestEtcdctlPrintsTheSameOfACluster(t *testing.T) {
+	// One etcd answers these otherwise: they describe members, or may be answered from an older state.
+	ofOneMember := func(command ctlCommand) bool {
+		return slices.ContainsFunc(command.args, func(arg string) bool {
+			return slices.Contains([]string{"endpoint", "member", "alarm", "defrag", "--consistency=s"}, arg)
+		})
+	}
+	for _, ranges := range ReadSettings(t).Layouts {
+		t.Run(fmt.Sprintf("ranges=%d", ranges), func(t *testing.T) {
+			t.Parallel()
+			reference, cluster := newCtl(t, Etcd{}.Start(t)), HawserCluster{}.Start(t)
+			defer cluster.Stop()
+			var pairs []ctlPair
+			for _, endpoint := range endpointsOf(cluster) {
+				pairs = append(pairs, ctlPair{reference, newCtlAt(t, endpoint)})
+			}
+			var splits [][]byte
+			for i := range ranges - 1 {
+				splits = append(splits, fmt.Appendf(nil, "%s/%c%d", []string{"ctl", "watch"}[i%2], 'a'+i/2%26, i))
+			}
+			run := func(format string, script []ctlCommand) {
+				revision := pairs[0].revision(t)
+				for i, command := range slices.DeleteFunc(slices.Clone(script), ofOneMember) {
+					if n := (len(splits) + 3) / 4; n > 0 {
+						if err := cluster.Split(t.Context(), splits[:n]); err != nil {
+							t.Fatal(err)
+						}
+						splits = splits[n:]
+					}
+					pairs[i%len(pairs)].compare(t, command.with(format, revision))
+				}
+			}
+			run("json", ctlScript)
+			run("json", ctlScriptOnce)
+			pairs[1].compareWatches(t, "simple")
+		})
+	}
+}
+
 // TestEtcdctlAlarms: scripts read what alarm and status print. etcdctl cannot raise an alarm, so a call does.
 func TestEtcdctlAlarms(t *testing.T) {
 	t.Parallel()

@@ -203,12 +203,13 @@ func (c *campaign) sameHash(revision int64) {
 	})
 }
 
-// runCampaign does faults to a cluster of three under load and checks what clients saw.
-func runCampaign(t *testing.T, binary string, splits bool, faults []fault, times int, network *processes.Network) {
+// runCampaign does faults to a cluster under load and checks what clients saw.
+func runCampaign(t *testing.T, opt processes.Options, splits bool, faults []fault, times int) {
 	seed := fromEnv(t, "HAWSER_CRASH_SEED", rand.Uint64())
 	t.Logf("HAWSER_CRASH_SEED=%d, %d faults", seed, times)
-	cluster := processes.Run(t, processes.Options{Binary: binary, Dir: testcluster.Dir(t), Network: network, Flags: []string{"--log-level", "warn"}})
-	c := &campaign{T: t, begun: time.Now(), cluster: cluster, network: network, rng: rand.New(rand.NewPCG(seed, 1<<34))}
+	opt.Dir, opt.Flags = testcluster.Dir(t), []string{"--log-level", "warn"}
+	cluster := processes.Run(t, opt)
+	c := &campaign{T: t, begun: time.Now(), cluster: cluster, network: opt.Network, rng: rand.New(rand.NewPCG(seed, 1<<34))}
 	l := newLoad(t, spread(cluster), 64)
 	c.load = l
 	if !splits {
@@ -240,11 +241,18 @@ func runCampaign(t *testing.T, binary string, splits bool, faults []fault, times
 // stopped.
 func TestClusterOverFaults(t *testing.T) {
 	times := int(fromEnv(t, "HAWSER_CRASH_FAULTS", 8))
-	runCampaign(t, compat.HawserBinary(t), true, faults, times, nil)
+	runCampaign(t, processes.Options{Binary: compat.HawserBinary(t)}, true, faults, times)
+}
+
+// TestFiveNodesOverFaults: so are five, of which two hold no replica. These two read pieces
+// and follow feeds of nodes that fail.
+func TestFiveNodesOverFaults(t *testing.T) {
+	times := int(fromEnv(t, "HAWSER_CRASH_FAULTS", 8))
+	runCampaign(t, processes.Options{Binary: compat.HawserBinary(t), Members: 5}, true, faults, times)
 }
 
 // TestEtcdOverFaults validates the test: real etcd passes it.
 func TestEtcdOverFaults(t *testing.T) {
 	times := int(fromEnv(t, "HAWSER_CRASH_FAULTS", 4))
-	runCampaign(t, etcdtools.Server.Path(t), false, faults, times, nil)
+	runCampaign(t, processes.Options{Binary: etcdtools.Server.Path(t)}, false, faults, times)
 }

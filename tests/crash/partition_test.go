@@ -44,10 +44,15 @@ var partitions = []fault{
 	partition("a deaf member", anybody, false, true),
 }
 
-// TestClusterOverPartitions: three processes are one etcd while the ways between them are cut,
+// TestClusterOverPartitions: three or five processes are one etcd while the ways between them are cut,
 // both ways or one. Clients reach all of them all the time.
 func TestClusterOverPartitions(t *testing.T) {
-	network, err := processes.NewNetwork(3)
+	t.Run("three nodes", func(t *testing.T) { runPartitions(t, 3, 4) })
+	t.Run("five nodes", func(t *testing.T) { runPartitions(t, 5, 2) })
+}
+
+func runPartitions(t *testing.T, members int, times uint64) {
+	network, err := processes.NewNetwork(members)
 	if errors.Is(err, processes.ErrNoNetwork) {
 		t.Skip(err)
 	}
@@ -55,5 +60,5 @@ func TestClusterOverPartitions(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(network.Close)
-	runCampaign(t, compat.HawserBinary(t), true, partitions, int(fromEnv(t, "HAWSER_CRASH_FAULTS", 4)), network)
+	runCampaign(t, processes.Options{Binary: compat.HawserBinary(t), Members: members, Network: network}, true, partitions, int(fromEnv(t, "HAWSER_CRASH_FAULTS", times)))
 }

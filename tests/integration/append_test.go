@@ -155,19 +155,22 @@ func (a *appender) append() {
 	a.add(x)
 }
 
-// TestAppendedListsHaveNoCycle: transactions that append to lists in 16 ranges
-// and more, and read them, depend on each other and on real time without a
+// TestAppendedListsHaveNoCycle: transactions that append to lists while ranges
+// split, and read them, depend on each other and on real time without a
 // cycle (strict serializability).
-func TestAppendedListsHaveNoCycle(t *testing.T) { onNodes(t, checkAppends) }
+func TestAppendedListsHaveNoCycle(t *testing.T) {
+	for _, l := range append([]layout{{1, keyspace{ranges: 16, keysPerRange: 2}}}, clusterLayouts...) {
+		t.Run(l.String(), func(t *testing.T) { checkAppends(t, l.nodes, l.ks) })
+	}
+}
 
-func checkAppends(t *testing.T, nodes int) {
-	ks := keyspace{ranges: 16, keysPerRange: 2}
+func checkAppends(t *testing.T, nodes int, ks keyspace) {
 	r := startSplitRun(t, nodes, ks.splits())
 	var mu sync.Mutex
 	var txns []*history.ListTxn
 	for id := range 12 {
 		var a *appender
-		r.client(id, 60, func(c *kvClient) {
+		r.client(id, 60/nodes, func(c *kvClient) {
 			if a == nil {
 				c.ks = ks
 				a = &appender{kvClient: c, ctx: r.ctx, t: t, mu: &mu, txns: &txns}
@@ -179,7 +182,7 @@ func checkAppends(t *testing.T, nodes int) {
 			}
 		})
 	}
-	r.split(ks.odd())
+	r.split(ks.odd()[:min(ks.ranges, 16)])
 	r.finish()
 
 	appended := 0

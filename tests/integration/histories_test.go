@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -32,6 +33,23 @@ type workload struct {
 	nodes int
 	// faults are done one after the other, at even distances in requests.
 	faults []func(rec *recorder, n *testcluster.Node)
+}
+
+// layout is how many nodes and ranges a test begins with.
+type layout struct {
+	nodes int
+	ks    keyspace
+}
+
+func (l layout) String() string { return fmt.Sprintf("nodes=%d,ranges=%d", l.nodes, l.ks.ranges) }
+
+// clusterLayouts are those of several nodes, whose leaders move all the time. Two of five nodes
+// hold no replica.
+var clusterLayouts = []layout{
+	{3, keyspace{ranges: 1, keysPerRange: 32}},
+	{3, keyspace{ranges: 7, keysPerRange: 6}},
+	{3, keyspace{ranges: 100, keysPerRange: 2}},
+	{5, keyspace{ranges: 16, keysPerRange: 2}},
 }
 
 // TestConcurrentHistories: many clients on many ranges, while these are split,
@@ -65,16 +83,18 @@ func TestConcurrentHistories(t *testing.T) {
 		w := workload{ks: keyspace{ranges: 16, keysPerRange: 4}, clients: 16, requests: 200, watchers: 4, splits: 20, proxy: true, breaks: 8}
 		w.run(t).check(t)
 	})
-	t.Run("in a cluster whose leaders move", func(t *testing.T) {
-		w := workload{ks: keyspace{ranges: 16, keysPerRange: 4}, clients: 15, requests: 100, watchers: 6, splits: 20, nodes: 3}
-		rec := w.run(t)
-		for _, o := range rec.run.Ops {
-			if o.Outcome == history.Unknown {
-				t.Errorf("an error though nothing failed: %v", o)
+	for _, l := range clusterLayouts {
+		t.Run(l.String(), func(t *testing.T) {
+			w := workload{ks: l.ks, clients: 15, requests: 50, watchers: 6, splits: 20, nodes: l.nodes}
+			rec := w.run(t)
+			for _, o := range rec.run.Ops {
+				if o.Outcome == history.Unknown {
+					t.Errorf("an error though nothing failed: %v", o)
+				}
 			}
-		}
-		rec.check(t)
-	})
+			rec.check(t)
+		})
+	}
 	// A clean stop leaves no gap (R2).
 	t.Run("over clean restarts", func(t *testing.T) {
 		restart := func(_ *recorder, n *testcluster.Node) {
