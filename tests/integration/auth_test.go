@@ -337,8 +337,27 @@ func TestPublishedAdvisories(t *testing.T) {
 
 func second[T any](_ T, err error) error { return err }
 
-// Users, roles, permissions and that it is on outlive the process; simple tokens do
-// not, and clients get others by themselves.
+// A token that ended because authentication was turned off is not good again after a restart,
+// though its signature is right.
+func TestVoidTokenStaysVoidOverARestart(t *testing.T) {
+	n := startWithAuth(t, testcluster.Options{})
+	n.permit(clientv3.PermReadWrite, "a", "b")
+	token := withToken(t, n.as("u"))
+	if _, err := n.as("root").AuthDisable(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := n.Client().AuthEnable(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	n.Kill()
+	n.Restart()
+	_, err := pb.NewKVClient(n.Client().ActiveConnection()).Range(token, &pb.RangeRequest{Key: []byte("a")})
+	if !errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) {
+		t.Errorf("a token of before: %v", err)
+	}
+}
+
+// Users, roles, permissions, simple tokens and that it is on outlive the process.
 func TestAuthenticationOutlivesTheProcess(t *testing.T) {
 	n := startWithAuth(t, testcluster.Options{})
 	n.permit(clientv3.PermReadWrite, "a", "b")
