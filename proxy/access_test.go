@@ -5,6 +5,9 @@ import (
 	"net/http/httptest"
 	"testing"
 
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -54,5 +57,20 @@ func TestWhichPagesAndHostsHTTPIsFor(t *testing.T) {
 		if allowed := w.Header().Get("Access-Control-Allow-Origin"); w.Code != tc.code || allowed != tc.allowed {
 			t.Errorf("%+v: %d, allowed %q", tc, w.Code, allowed)
 		}
+	}
+}
+
+// TestStrangersDoNotFillTheLog: a request for another host needs no password, and costs nothing.
+func TestStrangersDoNotFillTheLog(t *testing.T) {
+	warnings, log := observer.New(zap.WarnLevel)
+	s, _ := startServer(t, newBackend(t, router.Config{}), func(c *Config) {
+		c.Hosts, c.Logger = []string{"db.example"}, zap.New(warnings)
+	})
+	handler := s.newHandler()
+	for range 1000 {
+		handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "http://evil.example/version", nil))
+	}
+	if n := log.Len(); n == 0 || n > 100 {
+		t.Errorf("%d lines for 1000 requests", n)
 	}
 }

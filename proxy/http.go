@@ -123,7 +123,7 @@ func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 	}
 	if reason != "" {
 		s.metrics.healthFailures.Inc()
-		s.cfg.Logger.Warn("/health error", zap.ByteString("output", b))
+		s.httpLog.Warn("/health error", zap.ByteString("output", b))
 		http.Error(w, string(b), http.StatusServiceUnavailable)
 		return
 	}
@@ -176,7 +176,7 @@ func (s *Server) runChecks(w http.ResponseWriter, r *http.Request, kind string, 
 		s.metrics.healthchecks.WithLabelValues(kind, c.name, outcome).Inc()
 	}
 	if len(failed) > 0 {
-		s.cfg.Logger.Warn("health check failed", zap.String("kind", kind), zap.Error(errors.Join(failed...)))
+		s.httpLog.Warn("health check failed", zap.String("kind", kind), zap.Error(errors.Join(failed...)))
 		http.Error(w, detail.String(), http.StatusServiceUnavailable)
 		return
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/soheilhy/cmux"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 	"google.golang.org/grpc"
 	_ "google.golang.org/grpc/encoding/gzip" // accepted when a client asks for it (etcd/X16)
 	"google.golang.org/grpc/health"
@@ -46,6 +47,10 @@ const (
 	connWindow   = 4 << 20
 )
 
+// httpLinesPerMinute is how often one message about HTTP requests is logged at most: enough for
+// each of a kubelet's failed probes of liveness.
+const httpLinesPerMinute = 10
+
 // Server serves etcd's API, the admin service and the HTTP endpoints, gRPC and
 // HTTP on the same listener.
 type Server struct {
@@ -59,6 +64,8 @@ type Server struct {
 	inProcess   *inProcess
 	// gateway is nil if there is none.
 	gateway *jsonGateway
+	// httpLog is for lines that anybody can cause with an HTTP request.
+	httpLog *zap.Logger
 
 	stop chan struct{}
 	// draining is closed when Drain or Stop begins: streams end.
@@ -79,6 +86,9 @@ func NewServer(cfg Config) (*Server, error) {
 		return nil, err
 	}
 	s := &Server{cfg: cfg, metrics: cfg.Metrics, stop: make(chan struct{}), draining: make(chan struct{})}
+	s.httpLog = cfg.Logger.WithOptions(zap.WrapCore(func(c zapcore.Core) zapcore.Core {
+		return zapcore.NewSamplerWithOptions(c, time.Minute, httpLinesPerMinute, 0)
+	}))
 	if s.metrics == nil {
 		s.metrics = NewMetrics()
 	}
