@@ -204,6 +204,10 @@ func (a *admin) explain(err error) error {
 		return nil
 	}
 	s := status.Convert(err)
+	switch rpctypes.Error(err) {
+	case rpctypes.ErrAuthFailed, rpctypes.ErrUserEmpty, rpctypes.ErrPermissionDenied:
+		return failf(exitFailed, "%s: %s; give --user NAME:PASSWORD of a user with the role root", a.endpoint, s.Message())
+	}
 	switch s.Code() {
 	case codes.Unimplemented:
 		return failf(exitNotHawser, "%s has no admin service: it is not a Hawser server (a plain etcd?), or an older one", a.endpoint)
