@@ -44,6 +44,7 @@ type receiver struct {
 	installed  int
 	applied    []rangepb.FeedChunk
 	sent       []*OutgoingSnapshot
+	said       said
 }
 
 func (r *receiver) Applied(c rangepb.FeedChunk, _ []mvcc.Event) { r.applied = append(r.applied, c) }
@@ -76,21 +77,32 @@ func openEngine(t *testing.T, fs vfs.FS, id uint64) (*engine.Engine, *mvcc.Store
 // newReceiver returns a node with replicas of the ranges.
 func newReceiver(t *testing.T, ranges ...*rangepb.RangeDescriptor) *receiver {
 	t.Helper()
-	disk := &shortFS{FS: vfs.NewMem()}
+	return openReceiver(t, vfs.NewCrashableMem(), ranges...)
+}
+
+// crash returns the node as it starts from what is synced now.
+func (r *receiver) crash() *receiver {
+	r.t.Helper()
+	return openReceiver(r.t, r.disk.FS.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{}))
+}
+
+func openReceiver(t *testing.T, fs vfs.FS, ranges ...*rangepb.RangeDescriptor) *receiver {
+	t.Helper()
+	disk := &shortFS{FS: fs}
 	e, data := openEngine(t, disk, 2)
 	r := &receiver{t: t, engine: e, disk: disk}
-	var ids []uint64
 	for _, d := range ranges {
 		begin(t, e.DB, 2, d, 1)
-		ids = append(ids, d.RangeId)
 	}
+	ids, err := replica.List(e.DB)
+	must(t, err)
 	r.Host = New(Config{NodeID: 2, DB: e.DB, MVCC: data, Link: r, Events: r, Snapshots: &SnapshotConfig{
 		Engine: e, Send: func(o *OutgoingSnapshot) { r.sent = append(r.sent, o) },
 		Installed:  func() { r.installed++ },
 		Background: func(f func()) { r.background = append(r.background, f) },
 	}})
 	must(t, r.Snapshots.Recover(ids))
-	must(t, r.Open(store.Config{ManualSync: true, Fault: e.Fault}))
+	must(t, r.Open(store.Config{ManualSync: true, Fault: e.Fault, Transport: &r.said}))
 	t.Cleanup(r.Store.Stop)
 	return r
 }
@@ -130,7 +142,7 @@ func stream(t *testing.T, d *rangepb.RangeDescriptor, key string) (chunks [][]by
 	md, err := raftlog.ReadMetadata(e.DB, d.RangeId)
 	must(t, err)
 	src, err := snapshot.NewSource(e.DB, d.RangeId, &raftpb.Message{Type: raftpb.MsgSnap.Enum(),
-		From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(2)), Snapshot: &raftpb.Snapshot{Metadata: md}})
+		From: new(uint64(1)), To: new(d.Replicas[1].ReplicaId), Term: new(uint64(2)), Snapshot: &raftpb.Snapshot{Metadata: md}})
 	must(t, err)
 	for last := false; !last; {
 		var c []byte
