@@ -2,7 +2,7 @@
 // one Pebble engine starts with one of the bytes below. Those of mvcc, which does
 // not know who shares the engine with it, are named in mvcc/keys.
 //
-//	0x01  node       identity of the engine: format version, cluster, node, store ids
+//	0x01  node       identity of the engine: format version, cluster, node, store ids; tombstones of ranges
 //	0x02  group      per Raft group: 0x02 | group id (8, big endian) | kind (1) | ...
 //	0x03  version    MVCC versions: 0x03 | escaped user key | revision, inverted (mvcc)
 //	0x04  event      revision index: 0x04 | revision (8) | sub (4) | user key      (mvcc)
@@ -68,3 +68,12 @@ func LogEntry(id, index uint64) []byte {
 func Node(name string) []byte {
 	return append([]byte{NodePrefix}, name...)
 }
+
+// Tombstone returns the key of the row that says which replicas of a range were removed from
+// this node. It is not among the group's rows, which a snapshot replaces.
+func Tombstone(rangeID uint64) []byte {
+	return binary.BigEndian.AppendUint64(Node("tombstone/"), rangeID)
+}
+
+// Tombstones returns the bounds of all keys that Tombstone makes. The range id follows lower.
+func Tombstones() (lower, upper []byte) { return Node("tombstone/"), Node("tombstone0") }

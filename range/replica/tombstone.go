@@ -1,0 +1,98 @@
+package replica
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/raftlog"
+)
+
+// ErrRemoved refuses what would bring back a replica that was removed from this node.
+var ErrRemoved = fmt.Errorf("%w: it was removed", ErrNoReplica)
+
+// Tombstone is what a node keeps of a range after it has removed a replica of it. That
+// replica has lost its votes and its log, so it must never take part again.
+type Tombstone struct {
+	RangeID uint64
+	// MinReplicaID is the smallest replica id still allowed on this node. It only grows.
+	MinReplicaID uint64
+	// Start is the first key of the range. Another range that has this key has not applied
+	// the split that begins the removed replica.
+	Start []byte
+}
+
+// tombstoneFormat is the version of the row: MinReplicaID (8, big endian) | Start.
+const tombstoneFormat = 1
+
+var tombstoneRows = durable.Rows{Format: tombstoneFormat, BigEndian: true}
+
+// Allows reports whether the replica may be on this node.
+func (t Tombstone) Allows(replicaID uint64) bool { return replicaID >= t.MinReplicaID }
+
+// Row returns the tombstone as the engine keeps it.
+func (t Tombstone) Row() raftlog.Row {
+	key := keys.Tombstone(t.RangeID)
+	row := binary.BigEndian.AppendUint64(tombstoneRows.Begin(nil), t.MinReplicaID)
+	return raftlog.Row{Key: key, Value: tombstoneRows.Seal(append(row, t.Start...), 0, key)}
+}
+
+// ReadTombstone returns the tombstone of a range; if it has none, one that allows every
+// replica. Errors: ErrCorrupt, *durable.NewerFormatError, those of the engine.
+func ReadTombstone(r pebble.Reader, rangeID uint64) (Tombstone, error) {
+	key := keys.Tombstone(rangeID)
+	row, closer, err := r.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return Tombstone{RangeID: rangeID}, nil
+	}
+	if err != nil {
+		return Tombstone{}, fmt.Errorf("replica: range %d: read tombstone: %w", rangeID, err)
+	}
+	t, err := decodeTombstone(key, row)
+	return t, errors.Join(err, closer.Close())
+}
+
+// Tombstones returns all tombstones of the node. Errors are those of ReadTombstone.
+func Tombstones(r pebble.Reader) (all []Tombstone, err error) {
+	lower, upper := keys.Tombstones()
+	it, err := r.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	for ok := it.First(); ok; ok = it.Next() {
+		row, err := it.ValueAndErr()
+		if err != nil {
+			return nil, err
+		}
+		t, err := decodeTombstone(it.Key(), row)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, t)
+	}
+	return all, nil
+}
+
+func decodeTombstone(key, row []byte) (Tombstone, error) {
+	payload, err := tombstoneRows.Open("tombstone row", key, row)
+	var damaged *durable.DamagedError
+	switch {
+	case errors.As(err, &damaged):
+		return Tombstone{}, fmt.Errorf("%w: tombstone row %x: %s", ErrCorrupt, key, damaged.Reason)
+	case err != nil:
+		return Tombstone{}, err
+	case len(payload) < 8:
+		return Tombstone{}, fmt.Errorf("%w: tombstone row %x: a payload of %d bytes", ErrCorrupt, key, len(payload))
+	}
+	return Tombstone{
+		RangeID:      binary.BigEndian.Uint64(key[len(key)-8:]),
+		MinReplicaID: binary.BigEndian.Uint64(payload),
+		Start:        bytes.Clone(payload[8:]),
+	}, nil
+}
