@@ -65,7 +65,9 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 		} else if pending {
 			return ErrPending
 		}
-		rows = append(rows, markRow(in.header.Group, in.header.Floor))
+		if in.descriptor { // a removal leaves no replica to complete
+			rows = append(rows, markRow(in.header.Group, in.header.Floor))
+		}
 		if err := store.Replace(span.Start, span.End, in.header.Floor).Begin(b); err != nil {
 			return err
 		}

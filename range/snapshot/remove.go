@@ -1,0 +1,55 @@
+package snapshot
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/range/raftlog"
+	"github.com/hawser-kv/hawser/range/replica"
+)
+
+// Remove installs nothing but a tombstone in the place of what the node has of a range: one
+// ingest writes it and deletes the group's rows and the versions of the replica's span. It
+// does nothing if the range's tombstone is as high already. in has taken no chunk. The
+// caller's duties and the errors are those of Install.
+//
+// A crash after the ingest leaves nothing for Recover: there are no versions to derive rows
+// from, and mvcc makes invalid counts again when it is opened.
+func (in *Incoming) Remove(db *pebble.DB, store *mvcc.Store, t replica.Tombstone) error {
+	if in.header != nil {
+		panic("snapshot: removal by what has taken a stream")
+	}
+	if old, err := replica.ReadTombstone(db, t.RangeID); err != nil || old.MinReplicaID >= t.MinReplicaID {
+		return err
+	}
+	in.header = &Header{Group: t.RangeID}
+	switch saved, err := replica.Load(db, t.RangeID); {
+	case err == nil:
+		in.header.HasData, in.header.Span = true, saved.Descriptor.Span()
+	case !errors.Is(err, replica.ErrNoReplica):
+		return err
+	}
+	return in.install(db, store, []raftlog.Row{t.Row()})
+}
+
+// CheckTombstones returns replica.ErrRemoved if the snapshot of a range would bring a removed
+// replica back: it is addressed to one, or it is older than the split that begins one, which
+// its replica would go on to apply. The answer holds while the span is reserved (Spans).
+func CheckTombstones(db pebble.Reader, h *Header) error {
+	all, err := replica.Tombstones(db)
+	if err != nil {
+		return err
+	}
+	for _, t := range all {
+		switch {
+		case t.RangeID == h.Group && !t.Allows(h.Message.GetTo()):
+			return fmt.Errorf("%s: %w", h, replica.ErrRemoved)
+		case t.RangeID != h.Group && h.Span.Contains(t.Start):
+			return fmt.Errorf("%s is older than the split that begins range %d: %w", h, t.RangeID, replica.ErrRemoved)
+		}
+	}
+	return nil
+}
