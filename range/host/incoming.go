@@ -34,18 +34,23 @@ func (s *Snapshots) Take() (*IncomingSnapshot, error) {
 	if s.h.Store.LowSpace() {
 		return nil, store.ErrNoSpace
 	}
+	in, err := s.newIncoming()
+	if err != nil {
+		return nil, err
+	}
+	breaks := s.cfg.Engine.Breaks()
+	in.Rest = breaks.Rest
+	return &IncomingSnapshot{s: s, in: in, breaks: breaks}, nil
+}
+
+// newIncoming makes a directory for the tables of one ingest.
+func (s *Snapshots) newIncoming() (*snapshot.Incoming, error) {
 	s.mu.Lock()
 	s.mu.last++
 	name := fmt.Sprintf("%06d", s.mu.last)
 	s.mu.Unlock()
 	e := s.cfg.Engine
-	in, err := snapshot.NewIncoming(e.DB, e.Options, e.Options.FS.PathJoin(e.SnapshotDir(), name))
-	if err != nil {
-		return nil, err
-	}
-	breaks := e.Breaks()
-	in.Rest = breaks.Rest
-	return &IncomingSnapshot{s: s, in: in, breaks: breaks}, nil
+	return snapshot.NewIncoming(e.DB, e.Options, e.Options.FS.PathJoin(e.SnapshotDir(), name))
 }
 
 // Take takes the next chunk. After an error nothing more is taken: see Abort.
@@ -70,6 +75,7 @@ func (i *IncomingSnapshot) Take(chunk []byte) error {
 			return err
 		}
 		i.reserved = true
+		return snapshot.CheckTombstones(i.s.h.cfg.DB, h)
 	}
 	return nil
 }

@@ -27,8 +27,8 @@ func (h *Host) load(id uint64) (store.Member, error) {
 	if errors.Is(err, replica.ErrNoReplica) {
 		h.roster.await(id)
 		// The replica may have begun meanwhile, and began may have run before the range
-		// was noted as awaited.
-		if h.Readers.Descriptor(id) != nil && h.roster.takeAwaited(id) {
+		// was noted as awaited. Readers may keep the descriptor of a damaged one that was removed.
+		if h.Readers.Descriptor(id) != nil && !h.Damaged.Has(id) && h.roster.takeAwaited(id) {
 			return h.load(id)
 		}
 		if called != 0 && h.cfg.Snapshots != nil {

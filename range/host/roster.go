@@ -10,7 +10,8 @@ import (
 type roster struct {
 	mu struct {
 		sync.Mutex
-		loaded map[uint64]struct{}
+		// loaded has, for each replica in memory, what waits for it to leave, or nil.
+		loaded map[uint64]func()
 		// awaited are the ranges without a replica here that somebody waits for.
 		awaited awaited
 		// called are the replicas that others have spoken to, of groups that are not
@@ -21,7 +22,7 @@ type roster struct {
 
 func newRoster() *roster {
 	r := &roster{}
-	r.mu.loaded = make(map[uint64]struct{})
+	r.mu.loaded = make(map[uint64]func())
 	r.mu.called = make(map[uint64]uint64)
 	return r
 }
@@ -30,14 +31,32 @@ func newRoster() *roster {
 func (r *roster) load(id uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mu.loaded[id] = struct{}{}
+	r.mu.loaded[id] = nil
 }
 
 // unload notes that it is not any more.
 func (r *roster) unload(id uint64) {
 	r.mu.Lock()
-	defer r.mu.Unlock()
+	then := r.mu.loaded[id]
 	delete(r.mu.loaded, id)
+	r.mu.Unlock()
+	if then != nil {
+		then()
+	}
+}
+
+// whenUnloaded calls then when the replica of a range has left memory, at once if it is not
+// there. One caller at a time may wait for a range.
+func (r *roster) whenUnloaded(id uint64, then func()) {
+	r.mu.Lock()
+	_, loaded := r.mu.loaded[id]
+	if loaded {
+		r.mu.loaded[id] = then
+	}
+	r.mu.Unlock()
+	if !loaded {
+		then()
+	}
 }
 
 // has says whether the replica of a range is in memory.

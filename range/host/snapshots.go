@@ -117,14 +117,7 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 		s.installMeta(i, in)
 		return
 	}
-	s.mu.Lock()
-	s.mu.replacing[group] = true
-	for o := range s.mu.sending { // any order will do
-		if o.Group == group {
-			o.stale.Store(true)
-		}
-	}
-	s.mu.Unlock()
+	s.hold(group)
 	s.cfg.Background(func() {
 		err := s.h.Readers.Replacing(group)
 		if err == nil {
@@ -136,6 +129,18 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 		err = errors.Join(err, s.complete(group, err))
 		i.end(err)
 	})
+}
+
+// hold keeps a range from being loaded until complete, and gives up the snapshots that it sends.
+func (s *Snapshots) hold(group uint64) {
+	s.mu.Lock()
+	s.mu.replacing[group] = true
+	for o := range s.mu.sending { // any order will do
+		if o.Group == group {
+			o.stale.Store(true)
+		}
+	}
+	s.mu.Unlock()
 }
 
 // installMeta puts a snapshot of the meta group in the place of its rows. After a shortage
@@ -173,7 +178,7 @@ func (s *Snapshots) complete(group uint64, why error) error {
 	}
 	switch {
 	case errors.Is(err, replica.ErrNoReplica), errors.Is(err, replica.ErrFailed):
-		// Nor was there one before; or it is damaged, and who loads it finds that, too.
+		// There was none before, or it was removed; or it is damaged, and who loads it finds that, too.
 	case err != nil:
 		s.mu.Lock()
 		s.mu.replacing[group] = false

@@ -39,10 +39,18 @@ type Replaced struct {
 }
 
 // NewBlank returns the place of a replica with an id that others know. Fields of the
-// configuration that concern more than Raft are not used.
+// configuration that concern more than Raft are not used. It returns ErrRemoved for an id
+// that the range's tombstone does not allow.
 func NewBlank(cfg Config, replicaID uint64) (*Blank, error) {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
+	}
+	tombstone, err := ReadTombstone(cfg.DB, cfg.RangeID)
+	if err != nil {
+		return nil, err
+	}
+	if !tombstone.Allows(replicaID) {
+		return nil, fmt.Errorf("replica %d of range %d: %w", replicaID, cfg.RangeID, ErrRemoved)
 	}
 	log, err := raftlog.LoadBlank(cfg.DB, cfg.RangeID)
 	if err != nil {
@@ -70,6 +78,9 @@ func (p *Blank) Handle(ev any) {
 		}
 	case Begun, Replaced:
 		p.reload = true
+	case Stop:
+		p.reload = true
+		ev.Heard(nil)
 	case *AskStatus:
 		ev.Done(Status{Raft: p.group.Status()}, ErrNoReplica)
 	case interface{ Refuse(error) }:

@@ -73,6 +73,16 @@ type NodeGone struct {
 // replica stops. It is an inbox item.
 type Damage struct{ Err error }
 
+// Stop has the store close the replica at the end of the round. The store then loads it
+// again, unless the sender prevents that. It is an inbox item.
+type Stop struct {
+	// Heard is called once, with the reason if no replica takes the item. It must not block.
+	Heard func(error)
+}
+
+// Refuse says that no replica runs, or that it is about to be closed anyway.
+func (s Stop) Refuse(err error) { s.Heard(err) }
+
 // SessionChanged says that the node's session with the sequencer began, ended
 // or was replaced; the replica asks its SequencerLink. It is an inbox item for
 // every loaded replica.

@@ -21,7 +21,8 @@ import (
 //
 // The replica publishes, on its worker and after the engine batch is visible.
 // So what Readers knows is never ahead of the engine, and everything in it
-// only grows: a check made before a view is opened holds in the view.
+// only grows: a check made before a view is opened holds in the view. Snapshots
+// and removals are the exceptions: see Steady.
 //
 // A range that is not loaded is served from its rows, which hold what it had
 // resolved when it went to sleep (R10).
@@ -36,6 +37,8 @@ type Readers struct {
 	mu struct {
 		sync.RWMutex
 		ranges map[uint64]*readState
+		// removals counts the replicas that were known and are gone.
+		removals int
 	}
 	ticks atomic.Int64
 	// replacements counts the calls of Replacing. whole: the replicas that are here are
@@ -61,7 +64,7 @@ func NewReaders(db *pebble.DB, store *mvcc.Store) *Readers {
 type readState struct {
 	rangeID  uint64
 	resolved atomic.Int64
-	desc     atomic.Pointer[rangepb.RangeDescriptor] // nil until the replica exists
+	desc     atomic.Pointer[rangepb.RangeDescriptor] // nil while there is no replica
 	failed   atomic.Bool
 	// leader is the replica that leads, 0: none is known, or the group sleeps.
 	leader atomic.Uint64
@@ -138,10 +141,11 @@ func (r *Readers) Check(pieces ...rangepb.Piece) error {
 		if err != nil {
 			return err
 		}
-		if !ok {
+		desc := s.desc.Load() // nil if the replica was removed just now
+		if !ok || desc == nil {
 			return fmt.Errorf("%w: range %d epoch %d: %d, resolved %d", ErrNotResolved, p.RangeID, p.Epoch, p.Resolve, s.resolved.Load())
 		}
-		if desc := s.desc.Load(); !desc.Span().Covers(p.Span()) {
+		if !desc.Span().Covers(p.Span()) {
 			return staleEpoch(p.RangeID, desc)
 		}
 	}
@@ -233,7 +237,7 @@ func (r *Readers) drop(s *readState) {
 // other use.
 func (r *Readers) state(rangeID uint64) (*readState, error) {
 	r.mu.RLock()
-	s := r.mu.ranges[rangeID]
+	s, removals := r.mu.ranges[rangeID], r.mu.removals
 	r.mu.RUnlock()
 	if s != nil && s.desc.Load() != nil {
 		return s, nil
@@ -251,7 +255,12 @@ func (r *Readers) state(rangeID uint64) (*readState, error) {
 		r.begin(rangeID, nil).fail()
 		return nil, fmt.Errorf("%w: %w", ErrFailed, err)
 	}
-	return r.begin(rangeID, &saved), nil
+	r.mu.Lock()
+	if r.mu.removals != removals {
+		r.mu.Unlock()
+		return r.state(rangeID) // the rows that were read may be gone
+	}
+	return r.beginAndUnlock(rangeID, &saved), nil
 }
 
 func (r *Readers) newReadState(rangeID uint64) *readState {
@@ -264,6 +273,11 @@ func (r *Readers) newReadState(rangeID uint64) *readState {
 // already. It returns its state; without rows that is one to wait at.
 func (r *Readers) begin(rangeID uint64, saved *Saved) *readState {
 	r.mu.Lock()
+	return r.beginAndUnlock(rangeID, saved)
+}
+
+// beginAndUnlock is begin for a caller that holds r.mu. It unlocks before it answers readers.
+func (r *Readers) beginAndUnlock(rangeID uint64, saved *Saved) *readState {
 	s := r.mu.ranges[rangeID]
 	if s == nil {
 		s = r.newReadState(rangeID)

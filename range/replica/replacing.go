@@ -32,8 +32,8 @@ func (r *Readers) Steady(pieces []rangepb.Piece, read, again func() error) error
 	}
 }
 
-// Replacing says that the data of a range will be replaced by a snapshot. Until Replaced
-// nobody reads it here: who asks waits, or goes elsewhere.
+// Replacing says that the data of a range will be replaced by a snapshot, or removed. Until
+// Replaced nobody reads it here: who asks waits, or goes elsewhere.
 func (r *Readers) Replacing(rangeID uint64) error {
 	if _, err := r.state(rangeID); err != nil {
 		return err
@@ -55,7 +55,7 @@ func (r *Readers) Replacing(rangeID uint64) error {
 func (r *Readers) Replacements() int64 { return r.replacements.Load() }
 
 // Replaced publishes what the rows of a range say, after Replacing, whatever became of the
-// snapshot. It returns them, ErrNoReplica if there are still none, or ErrFailed if they are
+// snapshot or removal. It returns them, ErrNoReplica if there are none, or ErrFailed if they are
 // damaged. After a shortage nobody reads the range, and Replaced is called again.
 func (r *Readers) Replaced(rangeID uint64) (Saved, error) {
 	snap := r.db.NewSnapshot()
@@ -64,6 +64,11 @@ func (r *Readers) Replaced(rangeID uint64) (Saved, error) {
 	switch {
 	case errors.Is(err, ErrNoReplica):
 		s := r.begin(rangeID, nil)
+		r.mu.Lock()
+		if s.desc.Swap(nil) != nil {
+			r.mu.removals++
+		}
+		r.mu.Unlock()
 		s.replacing.Store(false)
 		r.drop(s)
 		return saved, err

@@ -32,7 +32,7 @@ type Replica struct {
 	leader  *leader
 	read    *readState
 	failed  error
-	// reload: a snapshot was put in the place of the rows, or should have been.
+	// reload: a snapshot was put in the place of the rows, or should have been; or Stop came.
 	reload bool
 }
 
@@ -91,7 +91,7 @@ func (r *Replica) String() string { return r.leader.String() }
 
 // Handle takes one item of the inbox: *Write, *Latch, *Unlatch, Nudge, Wake, Unreachable, NodeGone,
 // Damage, SessionChanged, *AskStatus, *placementpb.FromSequencer, *raftpb.Message, raftgroup.Received,
-// raftgroup.Sent, Replaced or Begun.
+// raftgroup.Sent, Replaced, Stop or Begun.
 func (r *Replica) Handle(ev any) {
 	if r.failed != nil {
 		r.refuse(ev)
@@ -123,6 +123,9 @@ func (r *Replica) Handle(ev any) {
 	case Replaced:
 		r.leader.wake()                                   // others have woken it, or somebody waits for it
 		r.reload = r.reload || r.group.Restoring() != nil // else it was loaded meanwhile
+	case Stop:
+		r.reload = true
+		ev.Heard(nil)
 	case Begun:
 		r.leader.need() // somebody waits for it
 	case SessionChanged: // Flush looks at the session

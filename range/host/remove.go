@@ -1,0 +1,129 @@
+package host
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/range/store"
+)
+
+// errBadRemoval refuses a removal that no further attempt makes right.
+var errBadRemoval = errors.New("host: bad removal")
+
+// RemoveReplica removes a replica from this node for good, whether it has data, is blank, or has not
+// come yet, and bars all lower ids with it. start is the first key of the range. done is called
+// once, on any goroutine, and must not block. With nil the removal is durable; after an error
+// or a crash it has happened wholly or not at all, and the caller asks again. Errors that pass
+// with time: snapshot.ErrOverlap (a snapshot or a removal is under way, or the split that
+// begins the range is not applied here), snapshot.ErrPending, store.ErrReloaded, a shortage.
+//
+// The group must have committed a configuration without the replica, and must not give this
+// node another before done has said nil: the votes of a blank replica do not name its id, and
+// would go, too. Nothing calls it until members can change; see range/DESIGN.md.
+func (s *Snapshots) RemoveReplica(rangeID, replicaID uint64, start []byte, done func(error)) {
+	h := s.h
+	if s.cfg == nil {
+		done(errNoSnapshots)
+		return
+	}
+	if rangeID == keys.MetaGroupID || replicaID == 0 || replicaID == math.MaxUint64 {
+		done(fmt.Errorf("%w: replica %d of group %d", errBadRemoval, replicaID, rangeID))
+		return
+	}
+	t := replica.Tombstone{RangeID: rangeID, MinReplicaID: replicaID + 1, Start: bytes.Clone(start)}
+	// The first key is enough to keep away the range's snapshots and every range that it could
+	// still be split from. The replica owns its other keys until they are gone.
+	if err := s.spans.Reserve(rangeID, rangepb.Span{Start: t.Start, End: append(bytes.Clone(start), 0)}); err != nil {
+		done(err)
+		return
+	}
+	r := &removal{h: h, tombstone: t, done: done}
+	if needed, err := r.needed(); !needed {
+		r.end(err)
+		return
+	}
+	s.hold(rangeID)
+	h.Store.Post(rangeID, replica.Stop{Heard: r.stopping})
+}
+
+// removal is one call of RemoveReplica, while it has its reservation.
+type removal struct {
+	h         *Host
+	tombstone replica.Tombstone
+	done      func(error)
+}
+
+// needed reports whether the removal can begin and has something to do. One that is repeated
+// must not disturb the replica that has come since.
+func (r *removal) needed() (bool, error) {
+	h, t := r.h, r.tombstone
+	if h.Snapshots.replaces(t.RangeID) {
+		return false, errReplacing
+	}
+	if old, err := replica.ReadTombstone(h.cfg.DB, t.RangeID); err != nil || old.MinReplicaID >= t.MinReplicaID {
+		return false, err
+	}
+	saved, err := replica.Load(h.cfg.DB, t.RangeID)
+	if errors.Is(err, replica.ErrNoReplica) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	if !bytes.Equal(saved.Descriptor.Start, t.Start) {
+		return false, fmt.Errorf("%w: range %d begins at %q, not at %q", errBadRemoval, t.RangeID, saved.Descriptor.Start, t.Start)
+	}
+	for _, rep := range saved.Descriptor.Replicas {
+		if rep.NodeId == h.cfg.NodeID && t.Allows(rep.ReplicaId) {
+			return false, fmt.Errorf("%w: range %d has the later replica %d here", errBadRemoval, t.RangeID, rep.ReplicaId)
+		}
+	}
+	return true, nil
+}
+
+// stopping takes the answer to replica.Stop. A replica in memory is closed at the end of its
+// round, and only then is everything that it has staged in the engine.
+func (r *removal) stopping(err error) {
+	if errors.Is(err, store.ErrStopped) {
+		r.end(err)
+		return
+	}
+	r.h.roster.whenUnloaded(r.tombstone.RangeID, func() { r.h.Snapshots.cfg.Background(r.run) })
+}
+
+// run removes the replica, which is not in memory and cannot be loaded.
+func (r *removal) run() {
+	h, id := r.h, r.tombstone.RangeID
+	h.Snapshots.hold(id) // again: it may have begun to send a snapshot before it stopped
+	err := h.Readers.Replacing(id)
+	if err == nil {
+		err = r.erase()
+	}
+	if err == nil {
+		h.log.Info("removed a replica", zap.Uint64("range", id), zap.Uint64("replica", r.tombstone.MinReplicaID-1))
+	}
+	r.end(errors.Join(err, h.Snapshots.complete(id, err)))
+}
+
+// erase puts the tombstone in the place of the replica's rows and versions.
+func (r *removal) erase() error {
+	s := r.h.Snapshots
+	in, err := s.newIncoming()
+	if err != nil {
+		return err
+	}
+	err = s.cfg.Engine.Fault.Write(func() error { return in.Remove(r.h.cfg.DB, r.h.cfg.MVCC, r.tombstone) })
+	return errors.Join(err, in.Discard())
+}
+
+func (r *removal) end(err error) {
+	r.h.Snapshots.spans.Release(r.tombstone.RangeID)
+	r.done(err)
+}
