@@ -1,6 +1,10 @@
 package placement
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/hawser-kv/hawser/placement/sequencer"
+)
 
 // ErrStays says that the sequencer was not handed over to another node: none could take it
 // in time.
@@ -8,18 +12,20 @@ var ErrStays = errors.New("placement: the sequencer stays where it is")
 
 // departure is how S goes to another node on purpose, without a gap in the revisions (R2):
 //
-//	seeking ──► stopping ──► offered ──► another leads
-//	   └───────────┴────────────┴──► given up after an election timeout: S goes on here
+//	seeking ──► stopping ──► dismissing ──► offered ──► another leads
+//	   └───────────┴─────────────┴─────────────┴──► given up after an election timeout: S goes on here
 //
 // S serves while an heir is sought, a voter that gets the log as it comes (*seeking*). Then
-// it grants nothing more and lowers its bound (*stopping*), and when that is committed the
-// heir campaigns (*offered*).
+// it grants nothing more and lowers its bound (*stopping*). When that is committed it ends
+// the nodes' sessions (*dismissing*), and when they have heard so the heir campaigns (*offered*).
 type departure struct {
 	phase departurePhase
 	// to is the replica that was asked for, 0 for any; heir the one that was found.
 	to, heir uint64
-	ticks    int
-	done     []func(error)
+	// ticks have passed since it began; dismissed is what they were when the sessions ended.
+	ticks, dismissed int
+	dismissal        *sequencer.Dismissal
+	done             []func(error)
 }
 
 type departurePhase int
@@ -28,11 +34,16 @@ const (
 	staying departurePhase = iota
 	seeking
 	stopping
+	dismissing
 	offered
 	// returning: it was given up while the last entry of S was not applied. S resumes
 	// when it is.
 	returning
 )
+
+// dismissTicks is how long S waits for a node that is connected and does not answer: one
+// whole tick at least.
+const dismissTicks = 2
 
 // Transfer hands S over to the node of another replica of the meta group, 0: of any. done is
 // called once, without the service's lock, and must not block: with nil when S is not here
@@ -75,8 +86,12 @@ func (m *Member) departLocked() {
 		if heir, near, _ := m.group.Heir(d.to); near {
 			d.heir, d.phase = heir, stopping
 			seq.HandOver()
+			d.dismissal = sequencer.NewDismissal(seq)
 		}
-	case d.phase == stopping && seq.HandedOver():
+	case d.phase == stopping && d.dismissal.Send():
+		d.phase, d.dismissed = dismissing, d.ticks
+		m.departLocked() // there may be nobody to wait for
+	case d.phase == dismissing && (d.dismissal.HeardBy(m.s.mu.nodes) || d.ticks >= d.dismissed+dismissTicks):
 		d.phase = offered
 		m.transferLocked(d.heir)
 	case d.phase == returning && seq.HandedOver():
@@ -112,6 +127,8 @@ func (m *Member) tickDepartureLocked() {
 	switch d.phase {
 	case stopping:
 		next = returning
+	case dismissing:
+		m.s.stayLocked()
 	case offered:
 		m.transferLocked(0)
 		m.s.stayLocked()

@@ -133,6 +133,9 @@ func (s *Service) nodesLocked() {
 func (s *Service) Receive(m *placementpb.ToSequencer) {
 	s.mu.Lock()
 	s.mu.seq.Receive(m)
+	if s.mu.departure.phase == dismissing {
+		s.mu.wanted = true // it may be the last node that the departure waits for
+	}
 	s.readyLocked()
 	s.unlockAndDeliver()
 }

@@ -109,6 +109,8 @@ type Client struct {
 		stopped     bool
 		lastID      uint64
 		lastOwner   uint64
+		// dismissed is the last session that S ended for a hand-over, 0 for none.
+		dismissed uint64
 		// calls that wait: by number, in the order made.
 		calls map[uint64]*call
 		// txns finds the call of a transaction by its owner's number.
@@ -163,10 +165,15 @@ func (c *Client) Stop() {
 	}
 }
 
-// Session returns the epoch and session, ok while they are established.
+// Session returns the epoch and session, ok while they are established. A session that S
+// has ended for a hand-over counts until the node hears of what follows it: its last grants
+// may still lie in the inboxes of ranges, and to drop them would leave a gap (R2).
 func (c *Client) Session() (epoch, session uint64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if d := c.mu.dismissed; d != 0 && d+1 == c.mu.session && !c.mu.established && !c.mu.stopped {
+		return c.mu.epoch, d, true
+	}
 	return c.mu.epoch, c.mu.session, c.mu.established
 }
 
@@ -326,6 +333,14 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 	case cut.GetFirst() && current:
 		c.mu.established = true
 		c.unlockAndEstablish(m.Epoch, m.Session, cut)
+		return
+	case m.Dismissed && current && !newer:
+		// S has answered all that had an effect.
+		c.mu.dismissed = m.Session
+		for _, k := range c.mu.calls {
+			k.sent = false
+		}
+		c.unlockAndSubscribe()
 		return
 	case newer, m.Body == nil && (current || !c.mu.established):
 		// Another S, or this one does not know the session.

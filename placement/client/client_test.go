@@ -393,3 +393,25 @@ func TestAnswerAfterAVoteIsDropped(t *testing.T) {
 	f.say(3, 11, &placementpb.Cut{First: true, Revision: 8})
 	wantSent(t, f, "Subscribe/11 Query/11")
 }
+
+// R2: what a sequencer has not answered when it dismisses the node is asked of the next
+// one, and until that one speaks the ranges may use the grants that they were sent.
+func TestDismissedNodeAsksAgain(t *testing.T) {
+	f, c, _ := newTest(t)
+	c.Start()
+	f.say(2, 10, &placementpb.Cut{First: true})
+	unanswered := func(_ *placementpb.CompactResult, err error) { t.Errorf("the request ends: %v", err) }
+	c.Compact(0, 3, unanswered)
+	c.Deliver(&placementpb.FromSequencer{ClusterId: 7, Epoch: 2, Session: 10, Dismissed: true})
+	c.Compact(0, 4, unanswered)
+	wantSent(t, f, "Subscribe/10 Compact/10 Subscribe/11")
+	if e, session, ok := c.Session(); e != 2 || session != 10 || !ok {
+		t.Errorf("ranges see session %d of epoch %d, %v", session, e, ok)
+	}
+	f.say(3, 0, nil)
+	if _, _, ok := c.Session(); ok {
+		t.Error("the session counts though a newer sequencer has spoken")
+	}
+	f.say(3, 12, &placementpb.Cut{First: true})
+	wantSent(t, f, "Subscribe/12 Compact/12 Compact/12")
+}

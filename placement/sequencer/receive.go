@@ -16,6 +16,9 @@ func (s *Sequencer) Receive(m *placementpb.ToSequencer) {
 		return
 	}
 	n := s.sessions.speaker(m.NodeId)
+	if s.phase == handedOver && n != nil && n.past(m.Session) {
+		return // it was told, and would subscribe once more for each message under way
+	}
 	if n == nil || m.Session > n.session || m.Session == n.session && n.ended {
 		s.speech.hello(m.NodeId, m.Session)
 		return

@@ -61,6 +61,11 @@ func (p *speech) free(r *reply) bool {
 	return r.round <= p.rounds.confirmed && r.barrier <= p.applied
 }
 
+// holdsBack says that some message waits.
+func (p *speech) holdsBack() bool {
+	return len(p.waiting)+len(p.byBarrier) > 0 || p.byRound.head < len(p.byRound.replies)
+}
+
 // confirmation returns the round that must be confirmed before the answer m may leave, 0
 // for none (R1).
 //

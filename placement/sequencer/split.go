@@ -32,7 +32,7 @@ func (s *Sequencer) askSplit(n *node, q *placementpb.SplitRequest) {
 // epoch, so that no grant and no transaction of the old one is accepted, and
 // the leader learns of the new one with the decided entry.
 func (s *Sequencer) split(x *ledger, r *splitRequest) {
-	if r.node.session != r.session {
+	if !r.node.in(r.session) {
 		return // who asked is gone
 	}
 	switch y := s.directory.lookup(r.key); {

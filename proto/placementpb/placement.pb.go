@@ -791,6 +791,9 @@ type FromSequencer struct {
 	// meta group together with S, takes the message only while its replica of the group has not
 	// seen a later term than epoch (R1).
 	CheckTerm bool `protobuf:"varint,60,opt,name=check_term,json=checkTerm,proto3" json:"check_term,omitempty"`
+	// dismissed, in a message without a body: S ends the session before it goes to another node.
+	// What it has not answered has no effect, and may be asked again in the next session (R2).
+	Dismissed bool `protobuf:"varint,61,opt,name=dismissed,proto3" json:"dismissed,omitempty"`
 	// Types that are valid to be assigned to Body:
 	//
 	//	*FromSequencer_Cut
@@ -869,6 +872,13 @@ func (x *FromSequencer) GetSession() uint64 {
 func (x *FromSequencer) GetCheckTerm() bool {
 	if x != nil {
 		return x.CheckTerm
+	}
+	return false
+}
+
+func (x *FromSequencer) GetDismissed() bool {
+	if x != nil {
+		return x.Dismissed
 	}
 	return false
 }
@@ -7256,14 +7266,15 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
 	"lease_open\x18# \x01(\v2\x1d.hawser.placementpb.LeaseOpenH\x00R\tleaseOpen\x126\n" +
 	"\x04node\x182 \x01(\v2 .hawser.placementpb.NodeRegisterH\x00R\x04nodeB\x06\n" +
-	"\x04body\"\xd4\b\n" +
+	"\x04body\"\xf2\b\n" +
 	"\rFromSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x18\n" +
 	"\asession\x18\x03 \x01(\x04R\asession\x12\x1d\n" +
 	"\n" +
-	"check_term\x18< \x01(\bR\tcheckTerm\x12+\n" +
+	"check_term\x18< \x01(\bR\tcheckTerm\x12\x1c\n" +
+	"\tdismissed\x18= \x01(\bR\tdismissed\x12+\n" +
 	"\x03cut\x18\x04 \x01(\v2\x17.hawser.placementpb.CutH\x00R\x03cut\x12@\n" +
 	"\n" +
 	"registered\x18\x05 \x01(\v2\x1e.hawser.placementpb.RegisteredH\x00R\n" +

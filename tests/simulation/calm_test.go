@@ -89,3 +89,20 @@ func TestTransfersAreNotFelt(t *testing.T) {
 		}
 	}
 }
+
+// TestSequencerMovesWithoutErrors: a transaction that is on its way to the sequencer when
+// that leaves on purpose is decided by the next one, and its client sees no error.
+func TestSequencerMovesWithoutErrors(t *testing.T) {
+	c := startCalm(t)
+	for i := range 30 {
+		from := c.nodes[c.nodes[0].core.Meta.Leader()-1]
+		to := c.nodes[(from.index+1)%len(c.nodes)]
+		from.core.Placement.Transfer(to.id(), func(err error) { must(t, err) })
+		// Each hand-over meets the clients at another point.
+		must(t, c.pass(time.Duration(60+i)*time.Millisecond))
+		if at := from.core.Meta.Leader(); at != to.id() {
+			t.Fatalf("the sequencer is on node %d, want %d", at, to.id())
+		}
+	}
+	c.quiet(t, "the sequencer moves")
+}
