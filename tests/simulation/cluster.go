@@ -30,6 +30,8 @@ func (w *world) clusterStep() error {
 		}
 	case p < 610:
 		w.transfer(n)
+	case p < 611:
+		w.moveSequencer()
 	case p < 990 || !w.opt.Faults:
 		w.clientStep()
 	default:

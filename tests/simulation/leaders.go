@@ -34,6 +34,25 @@ func (w *world) transfer(n *simNode) {
 	}
 }
 
+// moveSequencer has the sequencer go to some node, or to the one that it chooses.
+func (w *world) moveSequencer() {
+	to := uint64(w.rng.IntN(len(w.nodes) + 1))
+	for _, at := range w.nodes {
+		if !at.up() || at.core.Meta.Leader() != at.id() {
+			continue
+		}
+		w.stats.Departures++
+		asked := false
+		at.core.Placement.Transfer(to, func(err error) {
+			// A node that has no sequencer yet answers at once.
+			if err == nil && asked {
+				w.stats.Departed++
+			}
+		})
+		asked = true
+	}
+}
+
 // snatch has the next node campaign for a range that this one leads, whatever its leader
 // has in its hands (HandedOverUndrained).
 func (w *world) snatch(n *simNode, id uint64) {

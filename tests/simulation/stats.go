@@ -31,6 +31,8 @@ type Stats struct {
 	Snapshots, Taken, InstallCrashes int
 	// Transfers of ranges were asked for, Transferred were done.
 	Transfers, Transferred int
+	// Departures of the sequencer were asked for; Departed is how often it then left.
+	Departures, Departed int
 	// Blackouts of all nodes, and SlowDisks, which ended no sync for a while.
 	Blackouts, SlowDisks int
 	// Leases were granted, Ended of them with keys.
@@ -70,6 +72,9 @@ func (s Stats) String() string {
 	if s.Transfers > 0 {
 		text += fmt.Sprintf("; %d of %d ranges handed over", s.Transferred, s.Transfers)
 	}
+	if s.Departures > 0 {
+		text += fmt.Sprintf("; the sequencer handed over %d of %d times", s.Departed, s.Departures)
+	}
 	return text + fmt.Sprintf(", trace %016x", s.Trace)
 }
 
@@ -87,7 +92,7 @@ func (s *Stats) add(o Stats) {
 		{&s.Forwarded, o.Forwarded}, {&s.Frames, o.Frames}, {&s.FramesLost, o.FramesLost},
 		{&s.FramesRepeated, o.FramesRepeated}, {&s.Snapshots, o.Snapshots}, {&s.Taken, o.Taken},
 		{&s.InstallCrashes, o.InstallCrashes}, {&s.Compared, o.Compared}, {&s.Leases, o.Leases}, {&s.AuthChanges, o.AuthChanges}, {&s.Stale, o.Stale}, {&s.Ended, o.Ended}, {&s.Slept, o.Slept},
-		{&s.Transfers, o.Transfers}, {&s.Transferred, o.Transferred},
+		{&s.Transfers, o.Transfers}, {&s.Transferred, o.Transferred}, {&s.Departures, o.Departures}, {&s.Departed, o.Departed},
 		{&s.Blackouts, o.Blackouts}, {&s.SlowDisks, o.SlowDisks},
 	} {
 		*f.sum += f.n

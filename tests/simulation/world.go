@@ -371,10 +371,20 @@ func Simulate(opt Options) (stats Stats, err error) {
 	return stats, errors.Join(append(errs, w.leases.check(ended))...)
 }
 
+// unknown returns the errors of the requests whose fate is not known.
+func (w *world) unknown() (errs []string) {
+	for _, op := range w.run.Ops {
+		if op.Outcome == history.Unknown {
+			errs = append(errs, op.Err)
+		}
+	}
+	return errs
+}
+
 // finish ends all requests, reads the truth to its end and closes the node.
 func (w *world) finish() error {
 	if len(w.nodes) > 1 && !w.opt.Faults && w.stats.Unknown > w.left {
-		return fmt.Errorf("nothing has failed, and the fate of %d requests is not known", w.stats.Unknown-w.left)
+		return fmt.Errorf("nothing has failed, and the fate of %d requests is not known: %q", w.stats.Unknown-w.left, w.unknown())
 	}
 	// A fail-over of the sequencer, or of a range's leader, may leave a gap.
 	w.run.Dense = w.stats.Crashes+w.stats.CommitCrashes+w.stats.CompactionCrashes+w.stats.InstallCrashes+
