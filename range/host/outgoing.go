@@ -18,6 +18,8 @@ import (
 type OutgoingSnapshot struct {
 	// Group and Replica say whom it is for.
 	Group, Replica uint64
+	// ChunkBytes is that of snapshot.Source. Who carries it may set it before the first Next.
+	ChunkBytes int
 
 	s      *Snapshots
 	m      *raftpb.Message
@@ -47,6 +49,7 @@ func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error)
 		if o.source, err = snapshot.NewSource(o.s.h.cfg.DB, o.Group, o.m); err != nil {
 			return nil, false, err
 		}
+		o.source.ChunkBytes = o.ChunkBytes
 		o.breaks = o.s.cfg.Engine.Breaks()
 	}
 	o.breaks.Begin()

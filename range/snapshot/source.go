@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -19,6 +20,9 @@ import (
 // Source is the state of a group as of one view of the engine, as a stream of chunks. It
 // keeps the view open until Close, and one chunk in memory. Not safe for concurrent use.
 type Source struct {
+	// ChunkBytes is the size at which a chunk is closed, at least 2; 0: 256 KiB.
+	ChunkBytes int
+
 	header *Header
 	view   *pebble.Snapshot
 	parts  []part // still to be read
@@ -114,7 +118,7 @@ func (s *Source) Next(dst []byte) (chunk []byte, last bool, err error) {
 		return seal(b), false, nil
 	}
 	b := append(dst, chunkRows)
-	for len(b)-base < chunkBytes {
+	for len(b)-base < cmp.Or(s.ChunkBytes, chunkBytes) {
 		more, err := s.advance()
 		if err != nil {
 			return nil, false, fmt.Errorf("%s: %w", s.header, err)

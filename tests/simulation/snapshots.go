@@ -19,7 +19,16 @@ type transfer struct {
 	// call is the number under which the sender hears that the connection broke.
 	call  int
 	ended bool
+	// chunks is how many the receiver has taken.
+	chunks int
 }
+
+// Snapshots are small here, so their chunks are, too. Where faults are allowed, one of
+// cutRate chunks of rows is the last to arrive.
+const (
+	minChunkBytes = 64
+	cutRate       = 12
+)
 
 var errDown = errors.New("simulation: the node is down")
 
@@ -32,6 +41,7 @@ func (n *simNode) sendSnapshot(o *host.OutgoingSnapshot) {
 	}
 	t := &transfer{w: w, from: n, to: w.nodes[o.Replica-1], out: o}
 	t.lives = [2]int{n.life, t.to.life}
+	o.ChunkBytes = minChunkBytes << w.rng.IntN(5)
 	w.stats.Snapshots++
 	n.transfers = append(n.transfers, t)
 	// A worker is in the middle of its round.
@@ -73,7 +83,13 @@ func (t *transfer) next() {
 			s.send(t.to.index, func() { t.end(err) })
 			return
 		}
+		t.chunks++
 		if !last {
+			// The first chunk is the header.
+			if t.chunks > 1 && t.w.opt.Faults && t.w.rng.IntN(cutRate) == 0 {
+				t.w.failedIf(t.cutOff())
+				return
+			}
 			s.send(t.to.index, t.next)
 			return
 		}
@@ -82,10 +98,31 @@ func (t *transfer) next() {
 		in.Received(func(err error) {
 			if err == nil {
 				t.w.stats.Taken++
+				t.w.stats.Chunks += t.chunks
 			}
 			s.send(t.to.index, func() { t.end(err) })
 		})
 	})
+}
+
+// cutOff ends a transfer of which some rows have arrived: one of the nodes crashes, their
+// connection breaks, or the transfer alone fails.
+func (t *transfer) cutOff() error {
+	w := t.w
+	w.stats.CutOff++
+	switch w.rng.IntN(4) {
+	case 0:
+		w.stats.Crashes++
+		return t.from.crash()
+	case 1:
+		w.stats.Crashes++
+		return t.to.crash()
+	case 2:
+		w.stream(t.from.index, t.to.index).breakOff()
+	default:
+		t.end(errBroken)
+	}
+	return nil
 }
 
 // take gives a chunk to the receiver.

@@ -29,6 +29,8 @@ type Stats struct {
 	// Snapshots were sent, Taken of them installed or not needed any more; InstallCrashes
 	// came within the installation of one.
 	Snapshots, Taken, InstallCrashes int
+	// Chunks are those of the snapshots that were taken. CutOff snapshots ended after some rows.
+	Chunks, CutOff int
 	// Transfers of ranges were asked for, Transferred were done.
 	Transfers, Transferred int
 	// Departures of the sequencer were asked for; Departed is how often it then left.
@@ -58,9 +60,9 @@ func (s Stats) String() string {
 		s.Crashes, s.CommitCrashes, s.CompactionCrashes, s.Compacted, s.Kept, s.KeptBytes, s.DiskFaults, s.FullDisks)
 	if s.Frames > 0 {
 		text += fmt.Sprintf("; %d partitions, %d of them one-way, %d broken connections, %d pauses, %d blackouts, %d slow disks, %d frames of Raft messages, %d lost, %d repeated, %d messages over connections, %d requests forwarded, "+
-			"%d snapshots, %d taken, %d crashes within an installation, %d replicas compared, %d went to sleep, %v of virtual time, at rest after %v at most",
+			"%d snapshots, %d taken in %d chunks, %d cut off, %d crashes within an installation, %d replicas compared, %d went to sleep, %v of virtual time, at rest after %v at most",
 			s.Partitions, s.OneWay, s.Broken, s.Pauses, s.Blackouts, s.SlowDisks, s.Frames, s.FramesLost, s.FramesRepeated, s.Spoken, s.Forwarded,
-			s.Snapshots, s.Taken, s.InstallCrashes, s.Compared, s.Slept,
+			s.Snapshots, s.Taken, s.Chunks, s.CutOff, s.InstallCrashes, s.Compared, s.Slept,
 			s.Virtual.Round(time.Millisecond), s.Rest.Round(time.Millisecond))
 	}
 	if s.Leases > 0 {
@@ -93,7 +95,7 @@ func (s *Stats) add(o Stats) {
 		{&s.FramesRepeated, o.FramesRepeated}, {&s.Snapshots, o.Snapshots}, {&s.Taken, o.Taken},
 		{&s.InstallCrashes, o.InstallCrashes}, {&s.Compared, o.Compared}, {&s.Leases, o.Leases}, {&s.AuthChanges, o.AuthChanges}, {&s.Stale, o.Stale}, {&s.Ended, o.Ended}, {&s.Slept, o.Slept},
 		{&s.Transfers, o.Transfers}, {&s.Transferred, o.Transferred}, {&s.Departures, o.Departures}, {&s.Departed, o.Departed},
-		{&s.Blackouts, o.Blackouts}, {&s.SlowDisks, o.SlowDisks},
+		{&s.Blackouts, o.Blackouts}, {&s.SlowDisks, o.SlowDisks}, {&s.Chunks, o.Chunks}, {&s.CutOff, o.CutOff},
 	} {
 		*f.sum += f.n
 	}
