@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"math/rand/v2"
 	"os"
 	"strconv"
 	"testing"
@@ -21,7 +22,7 @@ const (
 	clusterSeedsUnderRace = 10
 )
 
-// shards are the numbers of workers by turns of four seeds.
+// shards are the numbers of workers that a node may have.
 var shards = [2]int{1, 4}
 
 func number(t *testing.T, name string, def uint64) uint64 {
@@ -47,24 +48,26 @@ func options(seed uint64) Options {
 // clusterSteps are the steps of a run of several nodes.
 const clusterSteps = 6_000
 
+// clusterOptions draws each choice by itself, so that all combinations occur.
 func clusterOptions(seed uint64) Options {
+	draw := rand.New(rand.NewPCG(seed, 0x6f707473)).IntN
 	o := Options{
-		Seed: seed, Steps: clusterSteps, Nodes: 3, Clients: 6, Shards: shards[seed/4%2], Faults: seed%4 != 0,
-		Compactions: seed%3 == 0, Drift: 50, Splits: 6, Patience: 2000, Leases: seed%2 == 0, Auth: seed%5 < 2,
+		Seed: seed, Steps: clusterSteps, Nodes: 3, Clients: 6, Shards: shards[draw(2)], Faults: seed%4 != 0,
+		Compactions: draw(3) == 0, Drift: 50, Splits: 6, Patience: 2000, Leases: draw(2) == 0, Auth: draw(5) < 2,
 		Network: NetworkOptions{MinDelay: 200 * time.Microsecond, MaxDelay: 10 * time.Millisecond, Repeated: 10},
 	}
-	if seed%8 == 7 {
+	if draw(6) == 0 {
 		o.Nodes = 5
 	}
-	if seed%3 != 2 {
-		o.IdleTicks, o.Rests = 31+int(seed%5), true
+	if draw(3) > 0 {
+		o.IdleTicks, o.Rests = 31+draw(5), true
 	}
-	if seed%2 == 1 {
+	if draw(3) > 0 {
 		o.KeepEntries, o.MaxLogBytes = 4, 1
 	}
 	if o.Faults {
 		o.Network.Lost, o.Network.Late, o.Network.Broken = 10, 10, 20
-		o.Rare = []int{1, 3, 8}[seed%4-1]
+		o.Rare = []int{1, 3, 8}[draw(3)]
 	}
 	return o
 }
