@@ -42,7 +42,7 @@ type network struct {
 const maxLate = 4 * time.Second
 
 type networkStats struct {
-	sent, lost, repeated, delivered int
+	sent, lost, repeated, late, delivered int
 }
 
 func newNetwork(opt NetworkOptions, rng *rand.Rand, line *timeline, deliver func(from, to int, msg any)) *network {
@@ -70,6 +70,7 @@ func (n *network) carry(from, to int, msg any) {
 	}
 	delay := n.delay()
 	if n.opt.Late > 0 && n.rng.IntN(1000) < n.opt.Late {
+		n.stats.late++
 		delay += time.Duration(n.rng.Int64N(int64(maxLate)))
 	}
 	n.line.after(delay, func() { n.arrive(from, to, msg) })

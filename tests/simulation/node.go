@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -162,7 +163,8 @@ func (n *simNode) config() node.CoreConfig {
 		Logger: zap.New(reports{n, n.life}),
 		Random: rand.NewChaCha8([32]byte{byte(w.opt.Seed), byte(n.index), byte(n.life)}),
 		Engine: engine.Config{
-			FS: n.disk.fs(), Dir: "data", CacheBytes: 1 << 20,
+			// The memtables count towards the cache: a smaller one would keep no block.
+			FS: n.disk.fs(), Dir: "data", CacheBytes: 32 << 20,
 			NewIDs: n.newIDs(),
 			Tune: func(o *pebble.Options) {
 				// What the engine does by itself must not depend on its own goroutines'
@@ -171,6 +173,8 @@ func (n *simNode) config() node.CoreConfig {
 				o.MemTableSize = 4 << 20
 			},
 		},
+		// The default costs each start a huge page.
+		MVCC: mvcc.Options{RecentBytes: 256 << 10},
 		Store: store.Config{
 			ManualSync: true, Shards: w.opt.Shards, MetaShard: true,
 			FreeBytes: func() (uint64, error) {
@@ -263,6 +267,12 @@ func (n *simNode) crashFor(down, noticed time.Duration) error {
 	if kept > 0 {
 		w.stats.Kept++
 		w.stats.KeptBytes += kept
+	}
+	if old.Meta.Leader() == n.id() {
+		w.stats.SequencerCrashes++
+	}
+	if len(old.Ranges.Leads()) > 0 {
+		w.stats.LeaderCrashes++
 	}
 	n.life++ // nothing of the old life reaches a client
 	for _, c := range w.clients {

@@ -3,7 +3,11 @@ package simulation
 import (
 	"math/rand/v2"
 	"os"
+	"runtime"
+	"runtime/debug"
 	"strconv"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,12 +19,21 @@ import (
 const (
 	seeds        = 150
 	steps        = 3000
-	clusterSeeds = 100
+	clusterSeeds = 200
 	// Under the race detector the engine checks its own invariants, which takes
 	// twenty times as long, and one goroutine does nearly everything here.
 	seedsUnderRace        = 40
 	clusterSeedsUnderRace = 10
+	// The first seeds run though one has failed, which shows how common that is.
+	seedsDespiteFailure = 20
 )
+
+func TestMain(m *testing.M) {
+	// A world keeps little and makes much garbage.
+	debug.SetGCPercent(800)
+	debug.SetMemoryLimit(512 << 20)
+	m.Run()
+}
 
 // shards are the numbers of workers that a node may have.
 var shards = [2]int{1, 4}
@@ -75,12 +88,46 @@ func clusterOptions(seed uint64) Options {
 // TestSimulatedNode runs many seeds of one node: every fourth without faults.
 func TestSimulatedNode(t *testing.T) { simulate(t, options, seeds, seedsUnderRace) }
 
-// TestSimulatedCluster runs many seeds of three nodes, and five now and then.
+// TestSimulatedCluster runs many seeds of three nodes, and five now and then. Each kind of
+// fault must occur in them.
 func TestSimulatedCluster(t *testing.T) {
-	simulate(t, clusterOptions, clusterSeeds, clusterSeedsUnderRace)
+	s, whole := simulate(t, clusterOptions, clusterSeeds, clusterSeedsUnderRace)
+	if !whole {
+		return
+	}
+	for what, count := range map[string]int{
+		"lost message":                 s.FramesLost,
+		"repeated message":             s.FramesRepeated,
+		"late message":                 s.FramesLate,
+		"one-way partition":            s.OneWay,
+		"other partition":              s.Partitions - s.OneWay,
+		"broken connection":            s.Broken,
+		"pause":                        s.Pauses,
+		"skewed clock":                 s.Skewed,
+		"crash between steps":          s.Crashes,
+		"crash before a commit":        s.CommitCrashes,
+		"crash within a compaction":    s.CompactionCrashes,
+		"crash within an installation": s.InstallCrashes,
+		"blackout":                     s.Blackouts,
+		"slow disk":                    s.SlowDisks,
+		"failing disk":                 s.DiskFaults,
+		"full disk":                    s.FullDisks,
+		"snapshot that was taken":      s.Taken,
+		"snapshot that was cut off":    s.CutOff,
+		"hand-over of a range":         s.Transferred,
+		"hand-over of the sequencer":   s.Departed,
+		"crash of a range's leader":    s.LeaderCrashes,
+		"crash of the sequencer":       s.SequencerCrashes,
+		"split":                        s.Splits,
+	} {
+		if count == 0 {
+			t.Errorf("no seed had a %s", what)
+		}
+	}
 }
 
-func simulate(t *testing.T, options func(seed uint64) Options, short, underRace int) {
+// simulate runs seeds on all cores. whole says that those of the short form, or more, have passed.
+func simulate(t *testing.T, options func(seed uint64) Options, short, underRace int) (total Stats, whole bool) {
 	from, n := uint64(1), uint64(short)
 	if testcluster.RaceDetector {
 		n = uint64(underRace)
@@ -89,21 +136,29 @@ func simulate(t *testing.T, options func(seed uint64) Options, short, underRace 
 	if one := number(t, "HAWSER_SIM_SEED", 0); one != 0 {
 		from, n = one, 1
 	}
-	var total Stats
-	for seed := from; seed < from+n; seed++ {
-		stats, err := Simulate(options(seed))
-		if n == 1 {
-			t.Logf("seed %d: %v", seed, stats)
-		}
-		if err != nil {
-			t.Errorf("seed %d after %v:\n%v\nto see it again: HAWSER_SIM_SEED=%d go test -run '^%s$' ./tests/simulation", seed, stats, err, seed, t.Name())
-			if n > 1 && seed > from+20 {
-				break
+	var (
+		workers sync.WaitGroup
+		begun   atomic.Uint64
+		mu      sync.Mutex // guards total
+	)
+	// Worlds share nothing, so a seed does the same beside others as alone.
+	for range runtime.GOMAXPROCS(0) {
+		workers.Go(func() {
+			for i := begun.Add(1); i <= n && (i <= seedsDespiteFailure || !t.Failed()); i = begun.Add(1) {
+				seed := from + i - 1
+				stats, err := Simulate(options(seed))
+				if err != nil {
+					t.Errorf("seed %d after %v:\n%v\nto see it again: HAWSER_SIM_SEED=%d go test -run '^%s$' ./tests/simulation", seed, stats, err, seed, t.Name())
+				}
+				mu.Lock()
+				total.add(stats)
+				mu.Unlock()
 			}
-		}
-		total.add(stats)
+		})
 	}
+	workers.Wait()
 	t.Logf("seeds %d to %d: %v", from, from+n-1, total)
+	return total, n >= uint64(short) && !t.Failed()
 }
 
 // TestSeedReplaysExactly: the whole run is a function of the seed.
@@ -145,6 +200,7 @@ func TestCheckersFindPlantedBugs(t *testing.T) {
 			for seed := uint64(1); seed <= n; seed++ {
 				opt := options(seed)
 				opt.Plant = p
+				opt.Auth = opt.Auth || p == OldPermitUsed || p == TokenKept
 				if _, err := Simulate(opt); err != nil {
 					t.Logf("seed %d: %v", seed, err)
 					return

@@ -23,9 +23,9 @@ type Stats struct {
 	Written int
 	// Of several nodes. Partitions, some of one direction, Broken connections, Pauses;
 	// Spoken messages arrived over connections, Forwarded writes and latches went to
-	// another node's leader; Frames of Raft messages were sent, lost and repeated.
+	// another node's leader; Frames of Raft messages were sent, lost, repeated and late.
 	Partitions, OneWay, Broken, Pauses, Spoken, Forwarded int
-	Frames, FramesLost, FramesRepeated                    int
+	Frames, FramesLost, FramesRepeated, FramesLate        int
 	// Snapshots were sent, Taken of them installed or not needed any more; InstallCrashes
 	// came within the installation of one.
 	Snapshots, Taken, InstallCrashes int
@@ -35,6 +35,10 @@ type Stats struct {
 	Transfers, Transferred int
 	// Departures of the sequencer were asked for; Departed is how often it then left.
 	Departures, Departed int
+	// SequencerCrashes hit the node of the sequencer, LeaderCrashes one that led a range.
+	SequencerCrashes, LeaderCrashes int
+	// Skewed clocks had another rate than the first node's.
+	Skewed int
 	// Blackouts of all nodes, and SlowDisks, which ended no sync for a while.
 	Blackouts, SlowDisks int
 	// Leases were granted, Ended of them with keys.
@@ -59,11 +63,12 @@ func (s Stats) String() string {
 		s.Steps, s.Revision, s.Answered, s.Refused, s.Unknown, s.Splits, s.Compactions, s.Watches, s.Events, s.Interleaved, s.Written,
 		s.Crashes, s.CommitCrashes, s.CompactionCrashes, s.Compacted, s.Kept, s.KeptBytes, s.DiskFaults, s.FullDisks)
 	if s.Frames > 0 {
-		text += fmt.Sprintf("; %d partitions, %d of them one-way, %d broken connections, %d pauses, %d blackouts, %d slow disks, %d frames of Raft messages, %d lost, %d repeated, %d messages over connections, %d requests forwarded, "+
+		text += fmt.Sprintf("; %d partitions, %d of them one-way, %d broken connections, %d pauses, %d blackouts, %d slow disks, %d frames of Raft messages, %d lost, %d repeated, %d late, %d messages over connections, %d requests forwarded, "+
 			"%d snapshots, %d taken in %d chunks, %d cut off, %d crashes within an installation, %d replicas compared, %d went to sleep, %v of virtual time, at rest after %v at most",
-			s.Partitions, s.OneWay, s.Broken, s.Pauses, s.Blackouts, s.SlowDisks, s.Frames, s.FramesLost, s.FramesRepeated, s.Spoken, s.Forwarded,
+			s.Partitions, s.OneWay, s.Broken, s.Pauses, s.Blackouts, s.SlowDisks, s.Frames, s.FramesLost, s.FramesRepeated, s.FramesLate, s.Spoken, s.Forwarded,
 			s.Snapshots, s.Taken, s.Chunks, s.CutOff, s.InstallCrashes, s.Compared, s.Slept,
 			s.Virtual.Round(time.Millisecond), s.Rest.Round(time.Millisecond))
+		text += fmt.Sprintf("; %d crashes of the sequencer, %d of leaders, %d skewed clocks", s.SequencerCrashes, s.LeaderCrashes, s.Skewed)
 	}
 	if s.Leases > 0 {
 		text += fmt.Sprintf("; %d leases, of which %d ended with keys", s.Leases, s.Ended)
@@ -96,6 +101,8 @@ func (s *Stats) add(o Stats) {
 		{&s.InstallCrashes, o.InstallCrashes}, {&s.Compared, o.Compared}, {&s.Leases, o.Leases}, {&s.AuthChanges, o.AuthChanges}, {&s.Stale, o.Stale}, {&s.Ended, o.Ended}, {&s.Slept, o.Slept},
 		{&s.Transfers, o.Transfers}, {&s.Transferred, o.Transferred}, {&s.Departures, o.Departures}, {&s.Departed, o.Departed},
 		{&s.Blackouts, o.Blackouts}, {&s.SlowDisks, o.SlowDisks}, {&s.Chunks, o.Chunks}, {&s.CutOff, o.CutOff},
+		{&s.FramesLate, o.FramesLate}, {&s.Skewed, o.Skewed},
+		{&s.SequencerCrashes, o.SequencerCrashes}, {&s.LeaderCrashes, o.LeaderCrashes},
 	} {
 		*f.sum += f.n
 	}

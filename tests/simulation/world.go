@@ -91,6 +91,9 @@ func newWorld(opt Options) (*world, error) {
 			n.clock.rate += int64(w.rng.IntN(2*opt.Drift+1) - opt.Drift)
 		}
 		w.nodes = append(w.nodes, n)
+		if n.clock.rate != w.nodes[0].clock.rate {
+			w.stats.Skewed++
+		}
 	}
 	for _, n := range w.nodes {
 		if err := n.start(); err != nil {
@@ -353,6 +356,7 @@ func Simulate(opt Options) (stats Stats, err error) {
 	defer func() {
 		w.stats.Trace, w.stats.Virtual = w.trace, w.time.now
 		w.stats.Frames, w.stats.FramesLost, w.stats.FramesRepeated = w.net.stats.sent, w.net.stats.lost, w.net.stats.repeated
+		w.stats.FramesLate = w.net.stats.late
 		stats = w.stats
 	}()
 	for range opt.Steps {
