@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -98,9 +97,8 @@ func (s nodesServer) Introduce(_ context.Context, r *placementpb.IntroduceReques
 	if r.To != c.NodeID {
 		return nil, status.Errorf(codes.FailedPrecondition, "node %x means node %x, this is node %x", r.NodeId, r.To, c.NodeID)
 	}
-	// What is on record here may be newer than the last cut, or older.
 	return &placementpb.IntroduceResponse{
-		Other:       c.Placement.Nodes().IsOther(r.NodeId, r.Incarnation) || meta.Nodes(c.Members.Known()).IsOther(r.NodeId, r.Incarnation),
+		Other:       c.KnowsOther(r.NodeId, r.Incarnation),
 		Incarnation: c.incarnation, TakesPart: s.admitted.isOpen(), Replicas: uint32(c.founding.replicas()),
 	}, nil
 }

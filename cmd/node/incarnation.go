@@ -27,6 +27,13 @@ var incarnationKey = keys.Node("incarnation")
 // disk was lost is told from the one that it was: see placementpb.Node.
 func (c *Core) Incarnation() []byte { return slices.Clone(c.incarnation) }
 
+// KnowsOther says that this node knows another one with a different data directory. That
+// one must then take part in nothing.
+func (c *Core) KnowsOther(node uint64, incarnation []byte) bool {
+	// What is on record here may be newer than the last cut, or older.
+	return c.Placement.Nodes().IsOther(node, incarnation) || meta.Nodes(c.Members.Known()).IsOther(node, incarnation)
+}
+
 // openIncarnation returns the name of the data directory, or gives it one, durably, before
 // anybody hears of the node.
 func openIncarnation(db *pebble.DB, random io.Reader) ([]byte, error) {

@@ -233,13 +233,14 @@ func sameState(a, b []*mvccpb.KeyValue) error {
 // replicasEqual compares the rows of all nodes, at rest: the data and the descriptors are
 // the same to the last byte.
 func (c *checker) replicasEqual(w *world) error {
-	for _, n := range w.nodes {
+	nodes := w.remaining()
+	for _, n := range nodes {
 		if err := errors.Join(c.node(n), c.whole(n)); err != nil {
 			return fmt.Errorf("node %d: %w", n.index, err)
 		}
 		for _, prefix := range []byte{mvcckeys.VersionPrefix, mvcckeys.EventPrefix} {
-			if err := sameRows(w.nodes[0].core.DB, n.core.DB, []byte{prefix}, []byte{prefix + 1}); err != nil {
-				return fmt.Errorf("nodes 0 and %d: %w", n.index, err)
+			if err := sameRows(nodes[0].core.DB, n.core.DB, []byte{prefix}, []byte{prefix + 1}); err != nil {
+				return fmt.Errorf("nodes %d and %d: %w", nodes[0].index, n.index, err)
 			}
 		}
 		w.stats.Compared++

@@ -122,6 +122,9 @@ func (w *world) fault(n *simNode) error {
 	if w.rng.IntN(max(1, w.opt.Rare)) > 0 {
 		return nil
 	}
+	if w.opt.Wipes && w.rng.IntN(6) == 0 {
+		return w.wipe(n)
+	}
 	switch w.rng.IntN(14) {
 	case 0:
 		w.stats.Crashes++

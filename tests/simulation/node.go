@@ -50,6 +50,8 @@ type simNode struct {
 	// down: it has crashed and has not started again. pausedUntil: it does nothing
 	// before that time.
 	down bool
+	// wiped: it has lost its disk, and is down for good.
+	wiped bool
 	// transfers are the snapshots that it sends.
 	transfers []*transfer
 	// asked are the splits and compactions that have no answer yet.
@@ -75,6 +77,9 @@ type simNode struct {
 
 // start starts the node on what its disk holds.
 func (n *simNode) start() error {
+	if n.wiped {
+		return n.startWiped()
+	}
 	n.life++
 	n.crashed, n.crashAfter, n.down = false, 0, false
 	n.asked, n.mistakes = 0, newMistakes()
@@ -102,6 +107,9 @@ func (n *simNode) start() error {
 		n.peers.begin()
 	}
 	core.Begin()
+	if n.w.opt.Wipes {
+		n.register()
+	}
 	n.tickLater()
 	return nil
 }

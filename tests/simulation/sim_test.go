@@ -81,6 +81,7 @@ func clusterOptions(seed uint64) Options {
 	if o.Faults {
 		o.Network.Lost, o.Network.Late, o.Network.Broken = 10, 10, 20
 		o.Rare = []int{1, 3, 8}[draw(3)]
+		o.Wipes = draw(5) == 0
 	}
 	return o
 }
@@ -111,6 +112,7 @@ func TestSimulatedCluster(t *testing.T) {
 		"blackout":                     s.Blackouts,
 		"slow disk":                    s.SlowDisks,
 		"failing disk":                 s.DiskFaults,
+		"wiped disk":                   s.Wiped,
 		"full disk":                    s.FullDisks,
 		"snapshot that was taken":      s.Taken,
 		"snapshot that was cut off":    s.CutOff,

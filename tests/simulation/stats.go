@@ -37,6 +37,8 @@ type Stats struct {
 	Departures, Departed int
 	// SequencerCrashes hit the node of the sequencer, LeaderCrashes one that led a range.
 	SequencerCrashes, LeaderCrashes int
+	// Wiped nodes lost their disks; TurnedAway of them were refused when they came back.
+	Wiped, TurnedAway int
 	// Skewed clocks had another rate than the first node's.
 	Skewed int
 	// Blackouts of all nodes, and SlowDisks, which ended no sync for a while.
@@ -70,6 +72,9 @@ func (s Stats) String() string {
 			s.Virtual.Round(time.Millisecond), s.Rest.Round(time.Millisecond))
 		text += fmt.Sprintf("; %d crashes of the sequencer, %d of leaders, %d skewed clocks", s.SequencerCrashes, s.LeaderCrashes, s.Skewed)
 	}
+	if s.Wiped > 0 {
+		text += fmt.Sprintf("; %d wiped disks, %d refused", s.Wiped, s.TurnedAway)
+	}
 	if s.Leases > 0 {
 		text += fmt.Sprintf("; %d leases, of which %d ended with keys", s.Leases, s.Ended)
 	}
@@ -101,7 +106,7 @@ func (s *Stats) add(o Stats) {
 		{&s.InstallCrashes, o.InstallCrashes}, {&s.Compared, o.Compared}, {&s.Leases, o.Leases}, {&s.AuthChanges, o.AuthChanges}, {&s.Stale, o.Stale}, {&s.Ended, o.Ended}, {&s.Slept, o.Slept},
 		{&s.Transfers, o.Transfers}, {&s.Transferred, o.Transferred}, {&s.Departures, o.Departures}, {&s.Departed, o.Departed},
 		{&s.Blackouts, o.Blackouts}, {&s.SlowDisks, o.SlowDisks}, {&s.Chunks, o.Chunks}, {&s.CutOff, o.CutOff},
-		{&s.FramesLate, o.FramesLate}, {&s.Skewed, o.Skewed},
+		{&s.FramesLate, o.FramesLate}, {&s.Skewed, o.Skewed}, {&s.Wiped, o.Wiped}, {&s.TurnedAway, o.TurnedAway},
 		{&s.SequencerCrashes, o.SequencerCrashes}, {&s.LeaderCrashes, o.LeaderCrashes},
 	} {
 		*f.sum += f.n

@@ -33,6 +33,8 @@ type Options struct {
 	Compactions bool
 	// Faults lets nodes crash, disks fail and fill up.
 	Faults bool
+	// Wipes lets a minority of the nodes lose their disks, if there are faults.
+	Wipes bool
 	// Rare is how rare faults are in a cluster: one of so many steps that could be one is. 0:
 	// all are.
 	Rare int
@@ -335,7 +337,7 @@ func (n *simNode) askAll(told func(id uint64, s replica.Status, err error)) erro
 // nothingQueued says that no leader of a range has a request in its hands.
 func (w *world) nothingQueued() bool {
 	none := true
-	for _, n := range w.nodes {
+	for _, n := range w.remaining() {
 		if n.down {
 			return false
 		}
@@ -394,7 +396,10 @@ func (w *world) finish() error {
 	w.run.Dense = w.stats.Crashes+w.stats.CommitCrashes+w.stats.CompactionCrashes+w.stats.InstallCrashes+
 		w.stats.Partitions+w.stats.Pauses+w.stats.Broken == 0
 	idle := func() bool {
-		for _, n := range w.nodes {
+		if w.stats.TurnedAway < w.stats.Wiped {
+			return false
+		}
+		for _, n := range w.remaining() {
 			if n.down || n.asked > 0 {
 				return false
 			}
@@ -450,7 +455,7 @@ func (w *world) finish() error {
 			w.stats.Events += len(r.Events)
 		}
 	}
-	for _, n := range w.nodes {
+	for _, n := range w.remaining() {
 		if err := n.finish(last, compacted); err != nil {
 			return fmt.Errorf("node %d: %w", n.index, err)
 		}
