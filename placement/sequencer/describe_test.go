@@ -138,6 +138,9 @@ func reason(r placementpb.RefusalReason) string {
 func describeMessage(m *placementpb.FromSequencer) string {
 	switch b := m.Body.(type) {
 	case nil:
+		if m.Dismissed {
+			return "dismissed"
+		}
 		return "hello"
 	case *placementpb.FromSequencer_Cut:
 		c := b.Cut

@@ -59,6 +59,8 @@ type voter struct {
 	state   *meta.State
 	applied int
 	pending []*placementpb.MetaCommand
+	// dismissal is that of the last hand-over.
+	dismissal *Dismissal
 }
 
 func (w *world) voter(id int) *voter {
@@ -165,6 +167,9 @@ func (w *world) run(t *testing.T, d *datadriven.TestData) string {
 		}
 	case "handover":
 		v.seq.HandOver()
+		v.dismissal = NewDismissal(v.seq)
+	case "dismiss":
+		fmt.Fprintln(&out, "done:", v.dismissal.Send())
 	case "resume":
 		v.seq.Resume()
 	case "ledger":
