@@ -108,11 +108,14 @@ func (p *Blank) Flush(b *pebble.Batch, round Round) {
 	}
 }
 
-// Tick does nothing: a replica without entries never stands for election.
-func (p *Blank) Tick() {}
+// Tick lets it forget a leader that is silent, for until then it votes for nobody else. A
+// replica without entries never stands for election itself.
+func (p *Blank) Tick() {
+	_ = p.group.Tick() // the group keeps its fault for the next Flush
+}
 
-// WantsTicks is false.
-func (p *Blank) WantsTicks() bool { return false }
+// WantsTicks is true while it knows of a leader.
+func (p *Blank) WantsTicks() bool { return p.group.Leader() != 0 }
 
 // Close ends it.
 func (p *Blank) Close(err error) {
