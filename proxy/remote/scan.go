@@ -3,6 +3,7 @@ package remote
 import (
 	"bytes"
 	"context"
+	"sync"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -20,8 +21,9 @@ func (v *view) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.Key
 		return nil
 	}
 	ctx, cancel := context.WithCancel(v.ctx)
-	defer cancel()
 	s := &scan{v: v, ctx: ctx, span: span, keysOnly: opt.KeysOnly, left: opt.Limit, bounded: opt.Limit > 0}
+	defer s.fetches.Wait()
+	defer cancel()
 	s.parts = v.over(span)
 	s.first = make([]*fetch, len(s.parts))
 	for i := range s.parts {
@@ -45,6 +47,8 @@ type scan struct {
 	parts   []part
 	// first are the first chunks of parts that are under way.
 	first []*fetch
+	// fetches are all that are under way. None outlives the scan.
+	fetches sync.WaitGroup
 }
 
 // fetch is a chunk that is under way.
@@ -62,7 +66,9 @@ func (s *scan) begin(p *part, from []byte, end []byte) *fetch {
 	if s.bounded {
 		op.Limit = s.left
 	}
+	s.fetches.Add(1)
 	if !s.v.r.spawn(func() {
+		defer s.fetches.Done()
 		defer close(f.done)
 		out, err := s.v.r.read(s.ctx, &p.piece, s.v.rev, []*rangepb.ReadOp{op})
 		if err != nil {
@@ -77,6 +83,7 @@ func (s *scan) begin(p *part, from []byte, end []byte) *fetch {
 	}) {
 		f.err = failed(rangepb.Unresolved, p.piece.RangeID, errClosed)
 		close(f.done)
+		s.fetches.Done()
 	}
 	return f
 }
