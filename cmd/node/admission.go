@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,7 +32,8 @@ import (
 //
 // Each node writes the voters of the first range from its own --replicas. Nodes that differ in
 // it open no streams to each other, and do not count each other's answers: so all that take part
-// have the value that most of the meta group's voters have.
+// have the value that most of the meta group's voters have. Older releases did not compare it, so
+// a node that is on record does not end because one other differs: that one may be the odd one.
 
 // gate keeps other nodes from all services of this one but Nodes until it is opened.
 type gate chan struct{}
@@ -109,6 +111,12 @@ func (p *peering) isOther(node uint64, incarnation []byte) bool {
 	return p.core.Placement.Nodes().IsOther(node, incarnation)
 }
 
+// onRecord says that this node's own data shows that it has taken part in the cluster.
+func (p *peering) onRecord() bool {
+	c := p.core
+	return bytes.Equal(c.Placement.Nodes().Get(c.NodeID).GetIncarnation(), c.incarnation)
+}
+
 // checkReplicas returns a ReplicasError if a node says that it has another --replicas.
 func (p *peering) checkReplicas(node uint64, resp *placementpb.IntroduceResponse) error {
 	if here, there := p.core.founding.replicas(), int(resp.Replicas); there != 0 && there != here {
@@ -177,8 +185,7 @@ func (p *peering) ask(ctx context.Context, node uint64, wait bool) (*placementpb
 // ReplicasError, and the end of ctx.
 func (p *peering) introduce(ctx context.Context) error {
 	c := p.core
-	recorded := c.Placement.Nodes()
-	if recorded.IsOther(c.NodeID, c.incarnation) {
+	if p.isOther(c.NodeID, c.incarnation) {
 		return BootstrappedError{c.NodeID}
 	}
 	// What is on record, a majority of the meta group's voters knows. This node, if it is
@@ -193,7 +200,7 @@ func (p *peering) introduce(ctx context.Context) error {
 	// But two that have both lost their disks do not know each other. So a node that is not on
 	// record listens to all that can be reached.
 	untried := len(others)
-	if bytes.Equal(recorded.Get(c.NodeID).GetIncarnation(), c.incarnation) {
+	if p.onRecord() {
 		untried = 0
 	}
 	c.log.Info("asking other nodes whether they know this one", zap.Int("needed", needed))
@@ -246,8 +253,8 @@ func (p *peering) introduceTo(ctx context.Context, node uint64, tried func()) er
 		case other && resp.TakesPart:
 			return MadeAnewError{node}
 		case err == nil:
-			if err = p.checkReplicas(node, resp); err != nil && resp.TakesPart {
-				return err
+			if err = p.checkReplicas(node, resp); err != nil && resp.TakesPart && !p.onRecord() {
+				return fmt.Errorf("%w; if this node has never served, start it with the cluster's value and an empty --data-dir", err)
 			}
 		}
 		if first {

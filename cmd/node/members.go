@@ -44,8 +44,8 @@ type ReplicasError struct {
 }
 
 func (e ReplicasError) Error() string {
-	return fmt.Sprintf("member %x was first started with --replicas %d, and this node with --replicas %d: it must be the same on all nodes. "+
-		"The data directory keeps the value: start the node that is wrong with the right one and an empty --data-dir", e.NodeID, e.There, e.Here)
+	return fmt.Sprintf("the data of member %x was made for %d replicas of each range, and that of this node for %d: "+
+		"--replicas must be the same on all nodes at their first start", e.NodeID, e.There, e.Here)
 }
 
 // members are this node's copy of who the nodes of the cluster are, and the way to be on
