@@ -121,6 +121,7 @@ func (c *Core) hostConfig() host.Config {
 	if c.peers != nil {
 		hc.Others = slices.DeleteFunc(c.founding.ids(), func(id uint64) bool { return id == c.NodeID })
 		hc.Elsewhere = func(id uint64) bool { return c.Cluster != nil && c.Cluster.hasOthers(id) }
+		hc.Silent = func(node uint64) bool { return c.Cluster.Ranges.Silent(node) }
 		hc.Snapshots = &host.SnapshotConfig{
 			Engine: c.engine, Send: c.peers.SendSnapshot, Background: c.peers.Background,
 			Installed: func() { c.Compactor.Again() },

@@ -46,6 +46,13 @@ const silentTicks = 4
 
 var errSilent = errors.New("remote: the node does not answer")
 
+// Silent reports whether a node has left a ping unanswered for Config.SilentAfter. It does not
+// block. A node that was not pinged so far is from now on.
+func (r *Ranges) Silent(nodeID uint64) bool {
+	_, err := r.cfg.Conn(nodeID)
+	return errors.Is(err, errSilent)
+}
+
 func newLiveness(r *Ranges) *liveness {
 	l := &liveness{r: r, connect: r.cfg.Conn, silentAfter: r.cfg.SilentAfter}
 	l.mu.contacts = make(map[uint64]contact)

@@ -9,6 +9,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -89,6 +90,7 @@ func TestWritesPassOverASilentNode(t *testing.T) {
 func TestReadsPassOverASilentNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, _ := withPausedNode(t, wire{2: {t: t}, 3: {t: t}})
+		r.cfg.LostAfter = time.Minute
 		began := time.Now()
 		for range 10 {
 			r.learnResolved(1, 2, 0, 0) // as another range would, which was read there last
@@ -108,6 +110,30 @@ func TestReadPassesOverAReplicaThatIsBehind(t *testing.T) {
 		began := time.Now()
 		if err := awaitOf(r); err != nil || time.Since(began) > 2*time.Second {
 			t.Errorf("after %v: %v", time.Since(began), err)
+		}
+	})
+}
+
+// olderConn leads to a release that has no Ping.
+type olderConn struct{ grpc.ClientConnInterface }
+
+func (olderConn) Invoke(context.Context, string, any, any, ...grpc.CallOption) error {
+	return status.Error(codes.Unimplemented, "unknown method")
+}
+
+// To ask about a node begins the pings. An older release ends its silence by refusing them.
+func TestSilenceOfAnOlderReleaseEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		conn := pausedConn{olderConn{}, make(chan struct{})}
+		r := New(Config{SilentAfter: time.Second, Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil }})
+		defer r.Close()
+		before := r.Silent(2)
+		<-time.After(2 * time.Second)
+		paused := r.Silent(2)
+		close(conn.resumed)
+		synctest.Wait()
+		if after := r.Silent(2); before || !paused || after {
+			t.Errorf("silent at first: %v, in the pause: %v, after it: %v", before, paused, after)
 		}
 	})
 }

@@ -33,6 +33,8 @@ type Config struct {
 	// Elsewhere reports whether other nodes have a replica of a range, which serve when the one
 	// here is damaged. It must not call Readers. nil: they have none.
 	Elsewhere func(rangeID uint64) bool
+	// Silent is that of replica.Config. May be nil.
+	Silent func(nodeID uint64) bool
 	// Meta is the member of the meta group, which the store drives beside the replicas.
 	Meta store.Member
 	// Measures takes what the ranges do. nil: nothing is measured, and no clock is

@@ -18,6 +18,7 @@ type election struct {
 	log                       *zap.Logger
 	group                     *raftgroup.Group
 	state                     rangeState
+	silent                    func(nodeID uint64) bool // Config.Silent
 
 	// needed: something waits for the range to have a leader that is registered.
 	needed     bool
@@ -112,11 +113,18 @@ func (e *election) turn() (turn int) {
 	return turn
 }
 
-// hears says whether this leader has reason to believe that a node is there. Of one without
-// a replica it knows only that it is gone.
+// hears says whether this leader has reason to believe that a node is there. Raft tells
+// that only of those with a replica.
 func (e *election) hears(node uint64) bool {
-	id := e.replicaOn(node)
-	return !slices.Contains(e.gone, node) && (id == 0 || node == e.nodeID || e.group.Sleep.Hears(id))
+	switch id := e.replicaOn(node); {
+	case slices.Contains(e.gone, node):
+		return false
+	case node == e.nodeID:
+		return true
+	case id != 0:
+		return e.group.Sleep.Hears(id)
+	}
+	return e.silent == nil || !e.silent(node)
 }
 
 // nodeGone notes that a node is gone, or is there again.

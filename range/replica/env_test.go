@@ -57,7 +57,8 @@ type node struct {
 	// The process dies in place of the dieAt-th commit of the store, from 1.
 	dieAt, commits int
 	dead           bool
-	silent         bool // nothing that it sends leaves
+	silent         bool   // nothing that it sends leaves
+	unheard        uint64 // a node that does not answer its pings
 }
 
 // open opens everything on n.fs, as a process does when it starts.
@@ -108,6 +109,7 @@ func (n *node) load(id uint64) (store.Member, error) {
 	r, err := replica.New(replica.Config{
 		RangeID: id, NodeID: n.id, DB: n.db, MVCC: n.mvcc, Readers: n.readers, Link: n.link,
 		Events: n.events, Began: n.began, Logger: n.logger, Limits: n.limits,
+		Silent: func(node uint64) bool { return node == n.unheard },
 	})
 	if err != nil {
 		return nil, err

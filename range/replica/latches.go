@@ -2,6 +2,7 @@ package replica
 
 import (
 	"fmt"
+	"slices"
 
 	"go.uber.org/zap"
 
@@ -86,13 +87,24 @@ func (l *leader) askAboutSilent() {
 	if len(l.requests.latches) == 0 || l.reg.phase != regOpen {
 		return
 	}
+	var unheard []uint64 // nodes
 	for q := l.requests.live.first; q != nil; q = q.next {
-		if q.stage != stageLatched || l.tick < q.arrived+uint64(l.limits.RetryTicks) ||
-			l.tick < q.arrived+uint64(l.limits.SilentTicks) && l.election.hears(q.latch.Owner.GetNodeId()) {
+		if q.stage != stageLatched || l.tick < q.arrived+uint64(l.limits.RetryTicks) {
 			continue
+		}
+		node := q.latch.Owner.GetNodeId()
+		heard := l.election.hears(node)
+		if heard && l.tick < q.arrived+uint64(l.limits.SilentTicks) {
+			continue
+		}
+		if !heard && !slices.Contains(unheard, node) {
+			unheard = append(unheard, node)
 		}
 		q.arrived = l.tick
 		l.log.Info("latch is held for long", zap.Any("owner", q.owner))
 		l.reg.abort(q.latch.Owner)
+	}
+	for _, node := range unheard {
+		l.requests.dropWaitingLatches(node)
 	}
 }

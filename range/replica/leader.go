@@ -75,7 +75,10 @@ type leadership struct {
 
 // newLeader returns the leader's part of a replica.
 func newLeader(cfg *Config, log *zap.Logger, group *raftgroup.Group, state rangeState) *leader {
-	e := &election{nodeID: cfg.NodeID, retryTicks: cfg.Limits.RetryTicks, abdicateTicks: cfg.Limits.AbdicateTicks, log: log, group: group, state: state, term: group.Term()}
+	e := &election{
+		nodeID: cfg.NodeID, retryTicks: cfg.Limits.RetryTicks, abdicateTicks: cfg.Limits.AbdicateTicks,
+		log: log, group: group, state: state, silent: cfg.Silent, term: group.Term(),
+	}
 	return &leader{
 		rangeID: cfg.RangeID, limits: cfg.Limits, log: log, group: group,
 		link: cfg.Link, state: state, latest: cfg.MVCC.Latest(), requests: newRequests(cfg.RangeID),

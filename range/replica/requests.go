@@ -204,3 +204,17 @@ func (l *requestList) remove(q *request) {
 	l.count--
 	l.bytes -= q.bytes
 }
+
+// dropWaitingLatches refuses the latches of a silent node that are not given yet: each would
+// be given in its turn, and keep others waiting until the sequencer has aborted its owner.
+func (r *requests) dropWaitingLatches(node uint64) {
+	var waiting []*request
+	for q := r.live.first; q != nil; q = q.next {
+		if q.latch != nil && q.stage != stageLatched && q.latch.Owner.GetNodeId() == node {
+			waiting = append(waiting, q)
+		}
+	}
+	for _, q := range waiting {
+		r.refuse(q, fmt.Errorf("%w: range %d: node %x is silent", ErrDropped, r.rangeID, node))
+	}
+}

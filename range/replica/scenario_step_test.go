@@ -207,6 +207,8 @@ func (c *step) asWorld() bool {
 		}
 	case "gone", "back":
 		c.tellAll(replica.NodeGone{NodeID: c.num("is", 0), Back: c.Cmd == "back"})
+	case "silent":
+		c.n.unheard = c.num("is", 0)
 	case "isolate":
 		c.cut[c.n.id] = true
 	case "connect":
