@@ -2,6 +2,7 @@ package history
 
 import (
 	"fmt"
+	"iter"
 	"sort"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -169,28 +170,42 @@ type makers struct {
 
 // find finds what made a revision. Where that was taken for the maker of another one, which
 // something else may have made as well, it is given back (Kuhn's algorithm for a matching).
+// A maker that is free comes first: else a request would leave an earlier revision to a lease,
+// which then seems to have ended too soon.
 func (m *makers) find(rev int64, tried map[any]bool) bool {
-	take := func(maker any) bool {
-		if tried[maker] {
-			return false
+	var taken []any
+	for maker := range m.candidates(rev) {
+		if _, ok := m.made[maker]; !ok {
+			m.made[maker] = rev
+			return true
 		}
-		tried[maker] = true
-		if other, taken := m.made[maker]; taken && !m.find(other, tried) {
-			return false
-		}
-		m.made[maker] = rev
-		return true
+		taken = append(taken, maker)
 	}
-	for _, o := range m.unknown {
-		if tried[o] {
+	for _, maker := range taken {
+		if tried[maker] {
 			continue
 		}
-		if _, effects := m.t.apply(o, rev-1); sameEvents(effects, m.t.events[rev]) && take(o) {
+		tried[maker] = true
+		if m.find(m.made[maker], tried) {
+			m.made[maker] = rev
 			return true
 		}
 	}
-	lease := m.t.endOf(rev)
-	return m.leases[lease] && take(lease)
+	return false
+}
+
+// candidates yields what may have made a revision: requests, then a lease.
+func (m *makers) candidates(rev int64) iter.Seq[any] {
+	return func(yield func(any) bool) {
+		for _, o := range m.unknown {
+			if _, effects := m.t.apply(o, rev-1); sameEvents(effects, m.t.events[rev]) && !yield(o) {
+				return
+			}
+		}
+		if lease := m.t.endOf(rev); m.leases[lease] {
+			yield(lease)
+		}
+	}
 }
 
 // checkRealTime: what was answered before a request began is below it (I3).

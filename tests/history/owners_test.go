@@ -40,3 +40,22 @@ func TestRevisionsAreSharedOutAmongTheirMakers(t *testing.T) {
 		t.Errorf("two deletions of one request: %v", errs)
 	}
 }
+
+// TestLeaseIsNotTakenToEndEarly: either deletion may be the delete of unknown fate, and either the
+// end of the lease. But the lease is used between them.
+func TestLeaseIsNotTakenToEndEarly(t *testing.T) {
+	key := []byte("k")
+	run := &Run{
+		Ops:    []*Op{{Outcome: Unknown, Delete: &pb.DeleteRangeRequest{Key: key}}},
+		Leases: map[int64]bool{7: true},
+	}
+	for _, rev := range []int64{2, 4} {
+		run.Ops = append(run.Ops, &Op{Outcome: Unknown, Put: &pb.PutRequest{Key: key, Lease: 7}})
+		run.Truth = append(run.Truth,
+			Event{Kv: &mvccpb.KeyValue{Key: key, CreateRevision: rev, ModRevision: rev, Version: 1, Lease: 7}},
+			Event{Delete: true, Kv: &mvccpb.KeyValue{Key: key, ModRevision: rev + 1}})
+	}
+	if ended, errs := CheckLeases(run); len(errs) > 0 || ended[7] != 5 {
+		t.Errorf("lease 7 ended at revision %d, want 5: %v", ended[7], errs)
+	}
+}
