@@ -29,7 +29,7 @@ type sessions struct {
 // renews; and a context for what it waits for.
 func (s *sessions) begin(ctx context.Context, lease int64) (*concurrency.Session, context.Context, context.CancelFunc, error) {
 	ctx, cancel := s.context(ctx)
-	session, err := concurrency.NewSession(s.client, concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
+	session, err := concurrency.NewSession(s.clientOf(ctx), concurrency.WithLease(clientv3.LeaseID(lease)), concurrency.WithContext(ctx))
 	if err != nil {
 		cancel()
 		return nil, nil, nil, s.explain(err)
@@ -37,6 +37,23 @@ func (s *sessions) begin(ctx context.Context, lease int64) (*concurrency.Session
 	// The client renews its lease itself.
 	session.Orphan()
 	return session, ctx, cancel, nil
+}
+
+// clientOf returns the client for one call; it needs no Close. When a caller leaves, etcd's
+// package concurrency deletes its key under the client's context, so that names the caller.
+func (s *sessions) clientOf(ctx context.Context) *clientv3.Client {
+	c := clientv3.NewCtxClient(context.WithoutCancel(ctx), clientv3.WithZapLogger(s.client.GetLogger()))
+	c.KV, c.Lease, c.Watcher = patientKV{s.client.KV}, s.client.Lease, s.client.Watcher
+	return c
+}
+
+// patientKV waits for the answer to a transaction though the caller has left, for a request's
+// timeout at most: package concurrency deletes only a key that it knows to be put.
+type patientKV struct{ clientv3.KV }
+
+// Txn implements clientv3.KV.
+func (kv patientKV) Txn(ctx context.Context) clientv3.Txn {
+	return kv.KV.Txn(context.WithoutCancel(ctx))
 }
 
 // context ends with the call, and when the server stops.
