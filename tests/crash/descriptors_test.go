@@ -198,12 +198,17 @@ func withoutDescriptors(t *testing.T, n int, limit func(*process) uint64) {
 		done.Wait()
 	}
 	load("before", before, tooLong, false)
-	limits := p.descriptors(t, &syscall.Rlimit{Cur: limit(p), Max: 400})
-	load("short", n, time.Second, true)
-	t.Logf("%d served, %d refused", served.Load()-2*writers*before, refused.Load())
-	if !strings.Contains(p.output(), "a shortage begins") {
-		t.Error("nobody noticed")
+	limits := p.descriptors(t, nil)
+	// An engine that is behind with its merges has many tables open, and may give back more
+	// descriptors than one round needs. So the limit follows it down.
+	for round := 0; !strings.Contains(p.output(), "a shortage begins"); round++ {
+		if round == 10 {
+			t.Fatal("nobody noticed")
+		}
+		p.descriptors(t, &syscall.Rlimit{Cur: limit(p), Max: 400})
+		load(fmt.Sprint("short", round), n, time.Second, true)
 	}
+	t.Logf("%d served, %d refused", served.Load()-2*writers*before, refused.Load())
 	p.descriptors(t, &limits)
 	await(t, "a put after the shortage", func() bool {
 		_, err := kv.Put(within(t), &pb.PutRequest{Key: []byte("ended")})
@@ -223,8 +228,10 @@ func withoutDescriptors(t *testing.T, n int, limit func(*process) uint64) {
 		}
 	}
 	await(t, "the end of the shortage in the log", func() bool { return strings.Contains(p.output(), "the shortage has ended") })
-	if out := p.output(); strings.Contains(strings.ToLower(out), "corrupt") || strings.Count(out, "\n") > 200 {
-		t.Errorf("damage is reported, or too much logged: %d lines\n%s", strings.Count(out, "\n"), p.tail(8<<10))
+	out := p.output()
+	lines := strings.Count(out, "\n") - strings.Count(out, `"request stats"`) // how many requests are slow depends on the machine
+	if strings.Contains(strings.ToLower(out), "corrupt") || lines > 200 {
+		t.Errorf("damage is reported, or too much logged: %d lines\n%s", lines, p.tail(8<<10))
 	}
 	p.stop(t)
 }
