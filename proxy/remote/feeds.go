@@ -51,11 +51,12 @@ type Feeds struct {
 }
 
 // NewFeeds returns the feeds of the ranges that are elsewhere; they end with r. logger may
-// be nil.
+// be nil. It is called before the first View of r.
 func NewFeeds(r *Ranges, watch Watch, logger *zap.Logger) *Feeds {
 	if logger == nil {
 		logger = zap.NewNop()
 	}
+	r.watch = watch
 	f := &Feeds{r: r, watch: watch, log: logger}
 	f.mu.feeds, f.mu.streams = make(map[uint64]*feed), make(map[uint64]*feedStream)
 	return f

@@ -78,6 +78,8 @@ type Config struct {
 type Ranges struct {
 	cfg Config
 	places
+	// watch has what the feeds have brought; nil without feeds.
+	watch Watch
 	// ctx ends with Close.
 	ctx   context.Context
 	close context.CancelFunc

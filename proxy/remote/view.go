@@ -21,6 +21,9 @@ import (
 // answers are those of one state, from whatever replicas, and may be asked for again.
 //
 // A view at Newest is for pieces that are latched: nothing changes in them.
+//
+// A piece that names nothing to resolve is of a serializable read, whose revision is complete by
+// the feeds. The replica that is read may be another one, and must have all that they brought.
 func (r *Ranges) View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error) {
 	if r.elsewhere.Load() == 0 {
 		return r.cfg.Local.View(rev, pieces)
@@ -39,6 +42,8 @@ func (r *Ranges) View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error) 
 	for i, p := range pieces {
 		if v.parts[i] = (part{piece: p, local: r.isLocal(p.RangeID)}); v.parts[i].local {
 			here = append(here, p)
+		} else if p.Resolve == 0 && rev != newest && r.watch != nil {
+			v.parts[i].piece.Resolve = min(rev, r.watch.Taken(p.Span()))
 		}
 	}
 	if !slices.IsSortedFunc(pieces, func(a, b rangepb.Piece) int { return bytes.Compare(a.Start, b.Start) }) {

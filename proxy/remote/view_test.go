@@ -556,3 +556,37 @@ func TestReadsPassOverReplicas(t *testing.T) {
 		t.Fatalf("%v; %d reads of the other", err, bad.reads.Load())
 	}
 }
+
+// takenUpTo is a watch that has the events of all keys up to a revision.
+type takenUpTo struct {
+	Watch
+	revision int64
+}
+
+func (w takenUpTo) Taken(rangepb.Span) int64 { return w.revision }
+
+// A serializable read takes its revision from the feeds, and names nothing to resolve. The
+// replica that is asked first may be behind the one that the feed comes from.
+func TestSerializableReadPassesOverAReplicaBehindTheFeed(t *testing.T) {
+	store, last := newStore(t, rand.New(rand.NewSource(1)))
+	var servedBy int64
+	resolved := func(upTo int64) *node {
+		return &node{t: t, store: store, refuse: func(p rangepb.Piece) error {
+			if p.Resolve > upTo {
+				return &rangepb.Error{Kind: rangepb.Unresolved, RangeID: p.RangeID}
+			}
+			servedBy = upTo
+			return nil
+		}}
+	}
+	r := newRanges(t, newLayout([]string{""}, []uint64{2, 3}).config(wire{2: resolved(last - 1), 3: resolved(last)}))
+	NewFeeds(r, takenUpTo{revision: last}, nil)
+	v, err := r.View(last+5, []rangepb.Piece{{RangeID: 1, Epoch: 1}}) // other ranges were written to since
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer v.Close()
+	if _, err := v.Get([]byte("a0")); err != nil || servedBy != last {
+		t.Errorf("served by a replica that has resolved %d of %d: %v", servedBy, last, err)
+	}
+}

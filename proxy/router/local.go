@@ -127,7 +127,7 @@ func (o *localRead) serve() {
 func (o *localRead) tryHere() {
 	err := o.evaluate()
 	switch {
-	case errors.Is(err, errAskAgain):
+	case errors.Is(err, errAskAgain), passes(err): // a piece on another node is refused only when it is read
 		o.askS(false)
 	case errors.Is(err, errNoRoom):
 		o.r.whenRoom(o.plan.share, func(err error) {
