@@ -118,10 +118,10 @@ type member struct {
 // Flush stages into the round's batch.
 func (m *member) Flush(r *store.Round) { m.Replica.Flush(r.Batch, r) }
 
-// Close closes the replica and forgets it.
+// Close closes the replica and then forgets it, which may start its removal.
 func (m *member) Close(err error) {
-	m.host.roster.unload(m.id)
 	m.Replica.Close(err)
+	m.host.roster.unload(m.id)
 }
 
 // blankMember is the place of a replica as the store drives it.
@@ -136,6 +136,6 @@ func (m *blankMember) Flush(r *store.Round) { m.Blank.Flush(r.Batch, r) }
 
 // Close closes it. What comes next for the range loads the replica, if it has begun.
 func (m *blankMember) Close(err error) {
-	m.host.roster.unload(m.id)
 	m.Blank.Close(err)
+	m.host.roster.unload(m.id)
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -113,9 +114,14 @@ func TestRemovalWaitsUntilTheReplicaIsClosed(t *testing.T) {
 	d := descriptor(1, "", "")
 	r := newReceiver(t, d)
 	must(t, r.await(r.receive(stream(t, d, "n"))))
+	r.Receive(1, 2, &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(6))})
+	r.run()
+	if r.Readers.Leader(1) == 0 {
+		t.Fatal("the replica follows nobody")
+	}
 	r.Snapshots.cfg.Background = func(f func()) {
-		if r.roster.has(1) {
-			t.Error("the replica is still in memory")
+		if r.roster.has(1) || r.Readers.Leader(1) != 0 { // a closed replica knows no leader
+			t.Error("the replica is not closed yet")
 		}
 		r.background = append(r.background, f)
 	}
