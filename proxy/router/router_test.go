@@ -8,6 +8,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -438,6 +439,45 @@ func TestSerializableReads(t *testing.T) {
 		t.Errorf("a revision that is not complete here: %v", o.err)
 	}
 }
+
+// Replicas on other nodes refuse a piece only when it is read, long after its view was opened.
+func TestSerializableReadThatReplicasRefuseAsksTheSequencer(t *testing.T) {
+	for _, kind := range []rangepb.ErrorKind{rangepb.Unresolved, rangepb.Stale} {
+		w := newWorld(t, 1, "m")
+		w.router.cfg.Frontier = lagging{w}
+		w.sendCut()
+		w.must(put("a", "1"))
+		ranges := &firstViewRefuses{fakeRanges: fakeRanges{w}, err: &rangepb.Error{Kind: kind}}
+		w.router.cfg.Ranges = ranges
+		read := get("a", "")
+		read.Range.Serializable = true
+		if res := w.must(read); res.Range.Count != 1 || ranges.views != 2 {
+			t.Errorf("after %v and with %d views: %v", ranges.err, ranges.views, res.Range)
+		}
+	}
+}
+
+// firstViewRefuses opens every view, but no key can be read from the first one.
+type firstViewRefuses struct {
+	fakeRanges
+	err   error
+	views int
+}
+
+func (r *firstViewRefuses) View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error) {
+	v, err := r.fakeRanges.View(rev, pieces)
+	if r.views++; r.views == 1 && err == nil {
+		v = refusingView{v, r.err}
+	}
+	return v, err
+}
+
+type refusingView struct {
+	mvcc.OpenView
+	err error
+}
+
+func (v refusingView) Get([]byte) (*mvccpb.KeyValue, error) { return nil, v.err }
 
 // lagging is a frontier that always stands at revision 2.
 type lagging struct{ *world }
