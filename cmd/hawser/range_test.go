@@ -24,6 +24,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/ports"
 )
 
 // fakeAdmin is a directory of ranges that splits as the real one promises to
@@ -302,11 +303,7 @@ func TestExitCodes(t *testing.T) {
 	}
 	t.Cleanup(func() { silent.Close() })
 	// closed refuses connections.
-	closed, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	closed.Close()
+	closed := ports.Loopback(t)
 
 	for _, tc := range []struct {
 		what string
@@ -319,10 +316,10 @@ func TestExitCodes(t *testing.T) {
 		{"split of unknown range", []string{"range", "split", "--id", "99", "--endpoints", hawser}, exitNotFound, "no range 99"},
 		{"range too small", []string{"range", "split", "--id", "2", "--endpoints", hawser}, exitPrecondition, "too few keys"},
 		{"plain etcd", []string{"range", "list", "--endpoints", etcd}, exitNotHawser, "a plain etcd?"},
-		{"refused connection", []string{"range", "list", "--endpoints", closed.Addr().String()}, exitNoAnswer, "no server answers"},
+		{"refused connection", []string{"range", "list", "--endpoints", closed}, exitNoAnswer, "no server answers"},
 		{"silent server", []string{"range", "list", "--dial-timeout", "100ms", "--endpoints", silent.Addr().String()}, exitNoAnswer, "no server answers"},
 		{"split without answer", []string{"range", "split", "a", "--command-timeout", "100ms", "--endpoints", stuckAddr}, exitNoAnswer, "may have been done"},
-		{"second endpoint answers", []string{"range", "list", "--endpoints", closed.Addr().String() + "," + hawser}, 0, ""},
+		{"second endpoint answers", []string{"range", "list", "--endpoints", closed + "," + hawser}, 0, ""},
 		{"TLS without a server that has it", []string{"range", "list", "--endpoints", "https://" + hawser}, exitNoAnswer, "tls: "},
 		{"a certificate that is not there", []string{"range", "list", "--cert", "/none", "--key", "/none", "--endpoints", hawser}, exitUsage, "--cert, --key: open /none"},
 		{"Unix socket", []string{"range", "list", "--endpoints", "unix:///x"}, exitUsage, "must be http or https"},

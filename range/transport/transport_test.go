@@ -21,6 +21,8 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/tests/ports"
 )
 
 const testCluster = 0xc1
@@ -77,7 +79,7 @@ func newHost(t testing.TB, cluster, id uint64, change func(*Config)) *host {
 		change(&cfg)
 	}
 	h.Transport = New(cfg)
-	h.serve("127.0.0.1:0")
+	h.serve(ports.Loopback(t))
 	t.Cleanup(func() {
 		h.mu.Lock()
 		hold := h.mu.hold

@@ -22,6 +22,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -113,12 +114,7 @@ func (p *process) descriptors(t *testing.T, to *syscall.Rlimit) (before syscall.
 // TestMetricsHaveConnectionsOfTheirOwn: clients that hold all connections do not keep
 // the health checks of --listen-metrics-urls waiting.
 func TestMetricsHaveConnectionsOfTheirOwn(t *testing.T) {
-	free, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := free.Addr().String()
-	_ = free.Close() // the server's now
+	address := ports.Loopback(t)
 	p := launchLimited(t, 170, 170, filepath.Join(testcluster.Dir(t), "data"), "--listen-metrics-urls", "http://"+address)
 	p.awaitReady(t)
 	idle(t, p.address, 100)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -14,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/ports"
 )
 
 // Running is a server process that a test started.
@@ -29,10 +30,6 @@ type Running struct {
 	logBeforeStop string
 }
 
-// startAttempts bounds the tries to start a server on ports that the system had just offered: between the offer and the
-// server's own listen another process can take them.
-const startAttempts = 5
-
 // readyWithin bounds the time a server may take until it is ready.
 const readyWithin = 60 * time.Second
 
@@ -44,7 +41,7 @@ func StartEtcd(t testing.TB, extraFlags ...string) *Running {
 	t.Helper()
 	binary := Server.Path(t)
 	return StartServer(t, func(client string) *exec.Cmd {
-		peer := freeAddress(t)
+		peer := ports.Loopback(t)
 		args := append([]string{
 			"--data-dir", t.TempDir(),
 			"--listen-client-urls", "http://" + client, "--advertise-client-urls", "http://" + client,
@@ -57,36 +54,30 @@ func StartEtcd(t testing.TB, extraFlags ...string) *Running {
 }
 
 // StartServer starts the server that command makes for a client address (host:port), waits until GET /readyz on that address
-// answers 200, and stops the server with SIGTERM at the end of the test. command is called again with a new address if the
-// server ends before it is ready. If the test fails, the tail of the server's log is printed.
+// answers 200, and stops the server with SIGTERM at the end of the test.
+// If the test fails, the tail of the server's log is printed.
 func StartServer(t testing.TB, command func(clientAddress string) *exec.Cmd) *Running {
 	t.Helper()
-	var last error
-	for range startAttempts {
-		address := freeAddress(t)
-		server := &Running{Endpoint: address, cmd: command(address), done: make(chan struct{})}
-		server.cmd.Stdout = &server.log
-		server.cmd.Stderr = &server.log
-		server.cmd.Env = withoutEtcdVariables(os.Environ())
-		// A server must not outlive a test binary that is killed.
-		server.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		if err := server.start(); err != nil {
-			t.Fatalf("start %s: %v", server.cmd.Path, err)
-		}
-		if last = server.waitReady(t.Context()); last == nil {
-			t.Cleanup(func() {
-				server.Stop()
-				if log := server.logBeforeStop; t.Failed() && log != "" {
-					t.Logf("log of %s on %s before it was stopped:\n%s", server.cmd.Path, address, log)
-				}
-			})
-			return server
-		}
-		server.Stop()
-		last = fmt.Errorf("%w\n%s", last, server.log.tail(4<<10))
+	address := ports.Loopback(t)
+	server := &Running{Endpoint: address, cmd: command(address), done: make(chan struct{})}
+	server.cmd.Stdout = &server.log
+	server.cmd.Stderr = &server.log
+	server.cmd.Env = withoutEtcdVariables(os.Environ())
+	// A server must not outlive a test binary that is killed.
+	server.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	if err := server.start(); err != nil {
+		t.Fatalf("start %s: %v", server.cmd.Path, err)
 	}
-	t.Fatalf("the server did not start: %v", last)
-	return nil
+	t.Cleanup(func() {
+		server.Stop()
+		if log := server.logBeforeStop; t.Failed() && log != "" {
+			t.Logf("log of %s on %s before it was stopped:\n%s", server.cmd.Path, address, log)
+		}
+	})
+	if err := server.waitReady(t.Context()); err != nil {
+		t.Fatalf("the server did not start: %v", err)
+	}
+	return server
 }
 
 // start starts the process from a goroutine that lives as long as the process, because Pdeathsig follows the thread that forked.
@@ -155,17 +146,6 @@ func (r *Running) waitReady(ctx context.Context) error {
 			return fmt.Errorf("not ready within %s", readyWithin)
 		}
 	}
-}
-
-// freeAddress returns a loopback address with a port that the system has just offered.
-func freeAddress(t testing.TB) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().String()
 }
 
 // withoutEtcdVariables drops what would configure a server behind the test's back.

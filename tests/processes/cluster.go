@@ -10,6 +10,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/tests/ports"
 )
 
 // Options say what a cluster is made of.
@@ -40,7 +42,7 @@ type Cluster struct {
 
 	opt      Options
 	token    string
-	reserved []*reservation
+	reserved []*ports.Reservation
 }
 
 // Start starts a cluster and waits until every member serves.
@@ -58,7 +60,7 @@ func Start(ctx context.Context, opt Options) (*Cluster, error) {
 				return nil, err
 			}
 			c.reserved = append(c.reserved, r)
-			*address = r.address
+			*address = r.Address
 		}
 		c.Members = append(c.Members, m)
 	}
@@ -126,7 +128,7 @@ func (c *Cluster) Ended() error {
 func (c *Cluster) Close() {
 	_ = c.each(c.Members, func(m *Member) error { m.Kill(); return nil }) // it never fails
 	for _, r := range c.reserved {
-		r.release()
+		r.Release()
 	}
 	c.reserved = nil
 }

@@ -15,6 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/tests/ports"
 )
 
 // Network is a network of its own for the members of a cluster, in which the way from
@@ -122,12 +124,12 @@ func (n *Network) Close() {
 }
 
 // reserve reserves a port for a member.
-func (n *Network) reserve(place int) (r *reservation, err error) {
+func (n *Network) reserve(place int) (r *ports.Reservation, err error) {
 	if n == nil {
-		return reserve(netip.AddrFrom4([4]byte{127, 0, 0, 1}))
+		return ports.Reserve(netip.AddrFrom4([4]byte{127, 0, 0, 1}))
 	}
 	err = inside(n.places[place], func() error {
-		r, err = reserve(hostOf(place))
+		r, err = ports.Reserve(hostOf(place))
 		return err
 	})
 	return r, err
