@@ -41,19 +41,13 @@ func (s *sessions) begin(ctx context.Context, lease int64) (*concurrency.Session
 
 // clientOf returns the client for one call; it needs no Close. When a caller leaves, etcd's
 // package concurrency deletes its key under the client's context, so that names the caller.
+//
+// A caller that leaves before its put is answered may leave the key behind, as in etcd. To
+// delete it later is not safe: a retry under the same lease has the same key, and may hold the lock.
 func (s *sessions) clientOf(ctx context.Context) *clientv3.Client {
 	c := clientv3.NewCtxClient(context.WithoutCancel(ctx), clientv3.WithZapLogger(s.client.GetLogger()))
-	c.KV, c.Lease, c.Watcher = patientKV{s.client.KV}, s.client.Lease, s.client.Watcher
+	c.KV, c.Lease, c.Watcher = s.client.KV, s.client.Lease, s.client.Watcher
 	return c
-}
-
-// patientKV waits for the answer to a transaction though the caller has left, for a request's
-// timeout at most: package concurrency deletes only a key that it knows to be put.
-type patientKV struct{ clientv3.KV }
-
-// Txn implements clientv3.KV.
-func (kv patientKV) Txn(ctx context.Context) clientv3.Txn {
-	return kv.KV.Txn(context.WithoutCancel(ctx))
 }
 
 // context ends with the call, and when the server stops.
@@ -85,7 +79,7 @@ type lockServer struct {
 	sessions
 }
 
-// Lock waits for the lock. Who leaves meanwhile leaves no key behind.
+// Lock waits for the lock. A waiter that leaves takes its key along.
 func (s *lockServer) Lock(ctx context.Context, r *lpb.LockRequest) (*lpb.LockResponse, error) {
 	session, ctx, cancel, err := s.begin(ctx, r.Lease)
 	if err != nil {
@@ -120,7 +114,7 @@ type electionServer struct {
 
 var errMissingLeaderKey = errors.New(`"leader" field must be provided`)
 
-// Campaign waits until the caller is elected. Who leaves meanwhile leaves no key behind.
+// Campaign waits until the caller is elected. A waiter that leaves takes its key along.
 func (s *electionServer) Campaign(ctx context.Context, r *epb.CampaignRequest) (*epb.CampaignResponse, error) {
 	session, ctx, cancel, err := s.begin(ctx, r.Lease)
 	if err != nil {

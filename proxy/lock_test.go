@@ -14,11 +14,12 @@ import (
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 )
 
-// heldKV has a lock that somebody else holds. The caller leaves when its key is put, before the
-// answer has come. Only a call with a token deletes that key.
+// heldKV has a lock that somebody else holds. The caller leaves when it begins to wait, or, if
+// early, before its put is answered. Only a call with a token deletes its key.
 type heldKV struct {
 	pb.KVClient
 	leave        func()
+	early        bool
 	put, deleted bool
 }
 
@@ -28,12 +29,15 @@ func (kv *heldKV) Txn(ctx context.Context, r *pb.TxnRequest, _ ...grpc.CallOptio
 		return &pb.TxnResponse{}, err
 	}
 	kv.put = true
-	kv.leave()
+	if kv.early {
+		kv.leave()
+	}
 	holder := &pb.ResponseOp_ResponseRange{ResponseRange: &pb.RangeResponse{Kvs: []*mvccpb.KeyValue{{CreateRevision: 2}}}}
 	return &pb.TxnResponse{Header: &pb.ResponseHeader{Revision: 3}, Succeeded: true, Responses: []*pb.ResponseOp{{}, {Response: holder}}}, ctx.Err()
 }
 
 func (kv *heldKV) Range(ctx context.Context, _ *pb.RangeRequest, _ ...grpc.CallOption) (*pb.RangeResponse, error) {
+	kv.leave()
 	return nil, ctx.Err()
 }
 
@@ -52,9 +56,10 @@ func (unrenewed) KeepAlive(context.Context, clientv3.LeaseID) (<-chan *clientv3.
 	return none, nil
 }
 
-// TestCallerThatLeavesEarlyLeavesNoKey: its key would get the lock in its turn, and keep it as
-// long as the lease lives (etcd/K1, etcd/K2).
-func TestCallerThatLeavesEarlyLeavesNoKey(t *testing.T) {
+// TestCallerThatLeaves: one that waits takes its key along (etcd/K1, etcd/K2). One whose put is
+// still under way must not: by the time of the answer it may have asked again, and hold the
+// lock with the same key.
+func TestCallerThatLeaves(t *testing.T) {
 	for name, call := range map[string]func(context.Context, sessions) error{
 		"lock": func(ctx context.Context, s sessions) error {
 			_, err := (&lockServer{sessions: s}).Lock(ctx, &lpb.LockRequest{Name: []byte("l"), Lease: 7})
@@ -65,11 +70,13 @@ func TestCallerThatLeavesEarlyLeavesNoKey(t *testing.T) {
 			return err
 		},
 	} {
-		ctx, leave := context.WithCancel(metadata.NewIncomingContext(t.Context(), metadata.Pairs("token", "t")))
-		kv, client := &heldKV{leave: leave}, clientv3.NewCtxClient(t.Context())
-		client.KV, client.Lease = clientv3.NewKVFromKVClient(kv, client), unrenewed{}
-		if err := call(ctx, sessions{client: client}); err == nil || !kv.put || !kv.deleted {
-			t.Errorf("%s: %v; the key was put: %v, deleted: %v", name, err, kv.put, kv.deleted)
+		for _, early := range []bool{false, true} {
+			ctx, leave := context.WithCancel(metadata.NewIncomingContext(t.Context(), metadata.Pairs("token", "t")))
+			kv, client := &heldKV{leave: leave, early: early}, clientv3.NewCtxClient(t.Context())
+			client.KV, client.Lease = clientv3.NewKVFromKVClient(kv, client), unrenewed{}
+			if err := call(ctx, sessions{client: client}); err == nil || !kv.put || kv.deleted == early {
+				t.Errorf("%s, early %v: %v; the key was put: %v, deleted: %v", name, early, err, kv.put, kv.deleted)
+			}
 		}
 	}
 }

@@ -114,6 +114,8 @@ func TestWhoWaitsForALockCanLeave(t *testing.T) {
 		left <- err
 	}()
 	waiting(2)
+	// Others can read the key before its put is answered. The call waits only once it watches.
+	testcluster.Wait(t, func() string { return "the waiter's watch" }, func() bool { return n.Inside().Core().Watch.Stats().Watchers == 1 })
 	leave()
 	if err := <-left; status.Code(err) != codes.Canceled {
 		t.Errorf("who left is told %v", err)
