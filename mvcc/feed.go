@@ -22,8 +22,8 @@ type EventsPart struct {
 	// Next is where the rest begins, above the last revision that was asked for if there
 	// is none.
 	Next Place
-	// Complete: deletions of spans above it may lack their events (EventsComplete).
-	Complete int64
+	// Pending are the deletions whose events may be missing, in the order of their revisions.
+	Pending []PendingSpan
 }
 
 // UpTo returns the revision at or below which all events are in.
@@ -33,9 +33,14 @@ func (p *EventsPart) UpTo() int64 { return p.Next.Revision - 1 }
 // from a place on up to a revision, or the first of them. Errors are those of Events.
 // pause, which may be nil, is called now and then, and ends it with its error.
 func (s *Store) ReadEvents(spans []Access, from Place, upTo int64, limit EventsLimit, pause func() error) (part EventsPart, err error) {
-	part.Complete = latestRevision
-	for _, a := range spans {
-		part.Complete = min(part.Complete, s.EventsComplete(a.Start, a.End, from.Revision-1))
+	// The list first: what has left it is in the engine.
+	if list := s.pending.list.Load(); list != nil {
+		for i := range *list {
+			p := &(*list)[i]
+			if from.Revision <= p.rev && p.rev <= upTo && slices.ContainsFunc(spans, func(a Access) bool { return p.touches(a.Start, a.End) }) {
+				part.Pending = append(part.Pending, PendingSpan{p.start, p.end, p.rev})
+			}
+		}
 	}
 	err = s.readEvents(&part, from, upTo, limit, pause, func(row EventRow) bool { return inSpans(spans, row.Key) })
 	return part, err
@@ -52,7 +57,6 @@ var ErrLargeRevision = errors.New("mvcc: a revision has more events than are rea
 func (s *Store) FeedEvents(start, end []byte, after, upTo int64, limit EventsLimit) (part EventsPart, err error) {
 	// The list first: what a step moves from it to the engine meanwhile is in both.
 	list := s.pending.list.Load()
-	part.Complete = latestRevision
 	err = s.readEvents(&part, Place{Revision: after + 1}, upTo, limit, nil, func(row EventRow) bool {
 		return bytes.Compare(row.Key, start) >= 0 && (end == nil || bytes.Compare(row.Key, end) < 0) && !list.names(row.Revision, row.Sub)
 	})

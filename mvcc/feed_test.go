@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -140,8 +141,8 @@ func TestFeedOfADeletionThatIsWrittenOut(t *testing.T) {
 		}
 		pending := h.s.PendingIn([]byte("k03"), []byte("k20"))
 		read, err := h.s.ReadEvents([]Access{{Start: []byte("k03"), End: []byte("k20")}}, Place{Revision: before}, h.rev, all, nil)
-		if err != nil || (read.Complete == before) != (len(pending) > 0) {
-			t.Fatalf("%v; complete up to %d, pending %v", err, read.Complete, pending)
+		if err != nil || !reflect.DeepEqual(read.Pending, pending) {
+			t.Fatalf("%v; the read says %v is pending, not %v", err, read.Pending, pending)
 		}
 		did, err := h.s.MaterialiseStep(4)
 		if err != nil {

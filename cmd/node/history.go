@@ -32,12 +32,7 @@ type history struct {
 	lost func(error) bool
 }
 
-var _ watch.SpanHistory = history{}
-
-func (h history) PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
-	return h.PickEventsOf([]rangepb.Span{{}}, after, upTo, pick, fn)
-}
-
+// PickEventsOf implements remote.LocalHistory.
 func (h history) PickEventsOf(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
 	// A walk is long and never waits: on a machine with few cores all requests
 	// would queue behind it.

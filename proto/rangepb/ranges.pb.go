@@ -2226,7 +2226,9 @@ type EventsResponse struct {
 	NextRevision int64  `protobuf:"varint,3,opt,name=next_revision,json=nextRevision,proto3" json:"next_revision,omitempty"`
 	NextSub      uint32 `protobuf:"varint,4,opt,name=next_sub,json=nextSub,proto3" json:"next_sub,omitempty"`
 	// complete: deletions of spans above it may lack their events.
-	Complete      int64 `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`
+	Complete int64 `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`
+	// pending names those deletions, up to up_to. Older releases leave it out.
+	Pending       *Pending `protobuf:"bytes,6,opt,name=pending,proto3" json:"pending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2294,6 +2296,13 @@ func (x *EventsResponse) GetComplete() int64 {
 		return x.Complete
 	}
 	return 0
+}
+
+func (x *EventsResponse) GetPending() *Pending {
+	if x != nil {
+		return x.Pending
+	}
+	return nil
 }
 
 // FeedsRequest begins the feed of a range, or ends it.
@@ -2891,13 +2900,14 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\rfrom_revision\x18\x03 \x01(\x03R\ffromRevision\x12\x19\n" +
 	"\bfrom_sub\x18\x04 \x01(\rR\afromSub\x12\x13\n" +
 	"\x05up_to\x18\x05 \x01(\x03R\x04upTo\x12\x1b\n" +
-	"\tmax_bytes\x18\x06 \x01(\rR\bmaxBytes\"\xb7\x01\n" +
+	"\tmax_bytes\x18\x06 \x01(\rR\bmaxBytes\"\xea\x01\n" +
 	"\x0eEventsResponse\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\x12\x16\n" +
 	"\x06events\x18\x02 \x01(\fR\x06events\x12#\n" +
 	"\rnext_revision\x18\x03 \x01(\x03R\fnextRevision\x12\x19\n" +
 	"\bnext_sub\x18\x04 \x01(\rR\anextSub\x12\x1a\n" +
-	"\bcomplete\x18\x05 \x01(\x03R\bcomplete\"\x8c\x01\n" +
+	"\bcomplete\x18\x05 \x01(\x03R\bcomplete\x121\n" +
+	"\apending\x18\x06 \x01(\v2\x17.hawser.rangepb.PendingR\apending\"\x8c\x01\n" +
 	"\fFeedsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +
@@ -3038,45 +3048,46 @@ var file_proto_rangepb_ranges_proto_depIdxs = []int32{
 	3,  // 26: hawser.rangepb.TransferLeaderResponse.failure:type_name -> hawser.rangepb.Failure
 	5,  // 27: hawser.rangepb.EventsRequest.pieces:type_name -> hawser.rangepb.PieceRef
 	3,  // 28: hawser.rangepb.EventsResponse.failure:type_name -> hawser.rangepb.Failure
-	37, // 29: hawser.rangepb.FeedsResponse.chunk:type_name -> hawser.rangepb.Chunk
-	38, // 30: hawser.rangepb.FeedsResponse.pending:type_name -> hawser.rangepb.Pending
-	3,  // 31: hawser.rangepb.FeedsResponse.ended:type_name -> hawser.rangepb.Failure
-	1,  // 32: hawser.rangepb.Chunk.span:type_name -> hawser.rangepb.KeySpan
-	39, // 33: hawser.rangepb.Pending.spans:type_name -> hawser.rangepb.PendingSpan
-	1,  // 34: hawser.rangepb.PendingSpan.span:type_name -> hawser.rangepb.KeySpan
-	6,  // 35: hawser.rangepb.Ranges.Write:input_type -> hawser.rangepb.WriteRequest
-	8,  // 36: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
-	13, // 37: hawser.rangepb.Ranges.Latch:input_type -> hawser.rangepb.LatchRequest
-	15, // 38: hawser.rangepb.Ranges.Unlatch:input_type -> hawser.rangepb.UnlatchRequest
-	17, // 39: hawser.rangepb.Ranges.Await:input_type -> hawser.rangepb.AwaitRequest
-	20, // 40: hawser.rangepb.Ranges.Read:input_type -> hawser.rangepb.ReadRequest
-	23, // 41: hawser.rangepb.Ranges.Hash:input_type -> hawser.rangepb.HashRequest
-	25, // 42: hawser.rangepb.Ranges.HalfKey:input_type -> hawser.rangepb.HalfKeyRequest
-	27, // 43: hawser.rangepb.Ranges.LeaseKeys:input_type -> hawser.rangepb.LeaseKeysRequest
-	29, // 44: hawser.rangepb.Ranges.Prod:input_type -> hawser.rangepb.ProdRequest
-	31, // 45: hawser.rangepb.Ranges.TransferLeader:input_type -> hawser.rangepb.TransferLeaderRequest
-	33, // 46: hawser.rangepb.Ranges.Events:input_type -> hawser.rangepb.EventsRequest
-	35, // 47: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
-	40, // 48: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
-	7,  // 49: hawser.rangepb.Ranges.Write:output_type -> hawser.rangepb.WriteResponse
-	10, // 50: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
-	14, // 51: hawser.rangepb.Ranges.Latch:output_type -> hawser.rangepb.LatchResponse
-	16, // 52: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
-	18, // 53: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
-	21, // 54: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
-	24, // 55: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
-	26, // 56: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
-	28, // 57: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
-	30, // 58: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
-	32, // 59: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
-	34, // 60: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
-	36, // 61: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
-	41, // 62: hawser.rangepb.Ranges.Ping:output_type -> hawser.rangepb.PingResponse
-	49, // [49:63] is the sub-list for method output_type
-	35, // [35:49] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	38, // 29: hawser.rangepb.EventsResponse.pending:type_name -> hawser.rangepb.Pending
+	37, // 30: hawser.rangepb.FeedsResponse.chunk:type_name -> hawser.rangepb.Chunk
+	38, // 31: hawser.rangepb.FeedsResponse.pending:type_name -> hawser.rangepb.Pending
+	3,  // 32: hawser.rangepb.FeedsResponse.ended:type_name -> hawser.rangepb.Failure
+	1,  // 33: hawser.rangepb.Chunk.span:type_name -> hawser.rangepb.KeySpan
+	39, // 34: hawser.rangepb.Pending.spans:type_name -> hawser.rangepb.PendingSpan
+	1,  // 35: hawser.rangepb.PendingSpan.span:type_name -> hawser.rangepb.KeySpan
+	6,  // 36: hawser.rangepb.Ranges.Write:input_type -> hawser.rangepb.WriteRequest
+	8,  // 37: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
+	13, // 38: hawser.rangepb.Ranges.Latch:input_type -> hawser.rangepb.LatchRequest
+	15, // 39: hawser.rangepb.Ranges.Unlatch:input_type -> hawser.rangepb.UnlatchRequest
+	17, // 40: hawser.rangepb.Ranges.Await:input_type -> hawser.rangepb.AwaitRequest
+	20, // 41: hawser.rangepb.Ranges.Read:input_type -> hawser.rangepb.ReadRequest
+	23, // 42: hawser.rangepb.Ranges.Hash:input_type -> hawser.rangepb.HashRequest
+	25, // 43: hawser.rangepb.Ranges.HalfKey:input_type -> hawser.rangepb.HalfKeyRequest
+	27, // 44: hawser.rangepb.Ranges.LeaseKeys:input_type -> hawser.rangepb.LeaseKeysRequest
+	29, // 45: hawser.rangepb.Ranges.Prod:input_type -> hawser.rangepb.ProdRequest
+	31, // 46: hawser.rangepb.Ranges.TransferLeader:input_type -> hawser.rangepb.TransferLeaderRequest
+	33, // 47: hawser.rangepb.Ranges.Events:input_type -> hawser.rangepb.EventsRequest
+	35, // 48: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
+	40, // 49: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
+	7,  // 50: hawser.rangepb.Ranges.Write:output_type -> hawser.rangepb.WriteResponse
+	10, // 51: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
+	14, // 52: hawser.rangepb.Ranges.Latch:output_type -> hawser.rangepb.LatchResponse
+	16, // 53: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
+	18, // 54: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
+	21, // 55: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
+	24, // 56: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
+	26, // 57: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
+	28, // 58: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
+	30, // 59: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
+	32, // 60: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
+	34, // 61: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
+	36, // 62: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
+	41, // 63: hawser.rangepb.Ranges.Ping:output_type -> hawser.rangepb.PingResponse
+	50, // [50:64] is the sub-list for method output_type
+	36, // [36:50] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_proto_rangepb_ranges_proto_init() }

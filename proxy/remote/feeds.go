@@ -376,13 +376,9 @@ func (f *Feeds) takeChunk(id uint64, widest rangepb.Span, m *rangepb.Chunk) erro
 }
 
 func (f *Feeds) takePending(x *feed, m *rangepb.Pending) error {
-	pending := make([]mvcc.PendingSpan, len(m.GetSpans()))
-	for i, p := range m.GetSpans() {
-		span, err := rangewire.SpanOf(p.GetSpan())
-		if err != nil {
-			return err
-		}
-		pending[i] = mvcc.PendingSpan{Start: span.Start, End: span.End, Revision: p.GetRevision()}
+	pending, err := rangewire.PendingSpansOf(m)
+	if err != nil {
+		return err
 	}
 	f.mu.Lock()
 	before := len(x.pending)

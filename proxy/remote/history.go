@@ -20,6 +20,11 @@ import (
 // LocalEvents reads events of pieces that have a replica here: range/host.
 type LocalEvents func(pieces []rangepb.Piece, from mvcc.Place, upTo int64, limit mvcc.EventsLimit, pause func() error) (mvcc.EventsPart, error)
 
+// LocalHistory is the history of this node. pick may see rows of other keys, too.
+type LocalHistory interface {
+	PickEventsOf(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error
+}
+
 // History is the history that watchers read when ranges are elsewhere: the events of the
 // nodes that have them, in the order of revisions. Of each node it holds a part of a
 // megabyte.
@@ -27,7 +32,7 @@ type History struct {
 	Feeds *Feeds
 	// Here is the history of this node, for the ranges that have a replica here. nil:
 	// there are none. Unresolved says that some replica is not here for now.
-	Here watch.SpanHistory
+	Here LocalHistory
 	// HereEvents is the same in parts, for spans of which others are elsewhere.
 	HereEvents LocalEvents
 	// HerePrevious reads previous versions of keys of the ranges that have a replica here.
@@ -39,6 +44,8 @@ type History struct {
 	// lost: the history of this node is damaged.
 	lost atomic.Bool
 }
+
+var _ watch.SpanHistory = (*History)(nil)
 
 // Lose says that the history of this node is damaged: that of others is read from now on,
 // where they have any. It reports whether that is news.
@@ -53,11 +60,14 @@ const (
 
 // PickEvents implements watch.History, over all keys.
 func (h *History) PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
-	return h.PickEventsOf([]rangepb.Span{{}}, after, upTo, pick, fn)
+	return h.PickEventsOf([]rangepb.Span{{}}, after, upTo, everyDeletion, pick, fn)
 }
 
+func everyDeletion(mvcc.PendingSpan) bool { return true }
+
 // PickEventsOf implements watch.SpanHistory.
-func (h *History) PickEventsOf(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
+func (h *History) PickEventsOf(spans []rangepb.Span, after, upTo int64, needs func(mvcc.PendingSpan) bool,
+	pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
 	if h.Feeds.r.elsewhere.Load() == 0 && !h.lost.Load() {
 		return h.here(spans, after, upTo, pick, fn)
 	}
@@ -72,12 +82,11 @@ func (h *History) PickEventsOf(spans []rangepb.Span, after, upTo int64, pick fun
 	if len(sources) == 1 && sources[0].node == h.Feeds.r.cfg.NodeID && h.Here != nil {
 		return h.here(spans, after, upTo, pick, fn)
 	}
-	complete := min(upTo, h.complete(spans, after))
 	for {
 		var first *source
 		for _, s := range sources {
 			for len(s.events) == 0 && s.next.Revision <= upTo {
-				if err := h.read(s, upTo, complete); err != nil {
+				if err := h.read(s, upTo, needs); err != nil {
 					return err
 				}
 			}
@@ -154,18 +163,9 @@ func (s *source) head() mvcc.Place {
 	return mvcc.Place{Revision: s.events[0].Revision, Sub: s.events[0].Sub}
 }
 
-// complete is up to where the events of deletions are in the history, as far as is known.
-func (h *History) complete(spans []rangepb.Span, after int64) int64 {
-	least := h.Feeds.EventsComplete(spans[0].Start, spans[0].End, after)
-	for _, s := range spans[1:] {
-		least = min(least, h.Feeds.EventsComplete(s.Start, s.End, after))
-	}
-	return least
-}
-
-// read reads the next part of a source. Where a deletion that is known to be written out is
-// not, as at another replica, the watchers wait.
-func (h *History) read(s *source, upTo, complete int64) error {
+// read reads the next part of a source. If that has not written out a deletion that is needed,
+// the watchers wait.
+func (h *History) read(s *source, upTo int64, needs func(mvcc.PendingSpan) bool) error {
 	r := h.Feeds.r
 	var part mvcc.EventsPart
 	var err error
@@ -187,7 +187,7 @@ func (h *History) read(s *source, upTo, complete int64) error {
 			r.passOver(p.RangeID, s.node)
 		}
 		return h.later(err)
-	case s.node != r.cfg.NodeID && part.Complete < complete:
+	case slices.ContainsFunc(part.Pending, needs):
 		return h.later(mvcc.ErrPending)
 	}
 	s.events, s.next = part.Events, part.Next
@@ -217,7 +217,12 @@ func (h *History) readAt(s *source, upTo int64) (part mvcc.EventsPart, err error
 		return part, err
 	}
 	part.Next = mvcc.Place{Revision: out.GetNextRevision(), Sub: out.GetNextSub()}
-	part.Complete = out.GetComplete()
+	if out.GetPending() == nil && out.GetComplete() < upTo {
+		return part, mvcc.ErrPending // an older release does not say whom it concerns
+	}
+	if part.Pending, err = rangewire.PendingSpansOf(out.GetPending()); err != nil {
+		return part, err
+	}
 	if comparePlaces(part.Next, s.next) <= 0 {
 		return part, fmt.Errorf("%w: events from %v go on at %v", rangewire.ErrMalformed, s.next, part.Next)
 	}

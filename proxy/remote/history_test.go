@@ -1,11 +1,14 @@
 package remote
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math/rand"
 	"slices"
 	"testing"
+
+	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -67,7 +70,7 @@ func TestHistoryOfSeveralNodes(t *testing.T) {
 				return out
 			}
 			got := read(func(pick func(mvcc.EventRow) (bool, bool), fn func(mvcc.Event) error) error {
-				return h.PickEventsOf(spans, after, upTo, pick, fn)
+				return h.PickEventsOf(spans, after, upTo, everyDeletion, pick, fn)
 			})
 			want := read(func(pick func(mvcc.EventRow) (bool, bool), fn func(mvcc.Event) error) error {
 				return store.PickEvents(after, upTo, pick, fn)
@@ -154,5 +157,34 @@ func TestHistoryOfAnIdleRange(t *testing.T) {
 	h := &History{Feeds: NewFeeds(newRanges(t, l.config(wire{2: n})), taken(resolved), nil)}
 	if err := h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { return nil }); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// olderRelease is a node whose answers do not name pending deletions.
+type olderRelease struct{ grpc.ClientConnInterface }
+
+func (o olderRelease) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	err := o.ClientConnInterface.Invoke(ctx, method, args, reply, opts...)
+	if events, ok := reply.(*rangepb.EventsResponse); ok {
+		events.Pending = nil
+	}
+	return err
+}
+
+// During an upgrade, history is read only up to where an older node says that it is complete.
+func TestHistoryOfAnOlderRelease(t *testing.T) {
+	store, last := storeWithPendingDeletion(t)
+	nodes := wire{2: {t: t, store: store}}
+	cfg := newLayout([]string{""}, []uint64{2}).config(nodes)
+	cfg.Conn = func(id uint64) (grpc.ClientConnInterface, error) {
+		conn, err := nodes.conn(id)
+		return olderRelease{conn}, err
+	}
+	h := &History{Feeds: NewFeeds(newRanges(t, cfg), taken(last), nil), LaterPause: -1}
+	for upTo, want := range map[int64]error{5: nil, 6: watch.ErrLater} {
+		err := h.PickEvents(0, upTo, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { return nil })
+		if !errors.Is(err, want) {
+			t.Errorf("up to %d: %v, want %v", upTo, err, want)
+		}
 	}
 }

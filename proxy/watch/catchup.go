@@ -2,6 +2,7 @@ package watch
 
 import (
 	"errors"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -18,9 +19,13 @@ type History interface {
 
 // SpanHistory is a History that is better read for some spans than for all: what comes
 // from other nodes costs its way. pick may see rows of other keys, too.
+//
+// The replica that is read may be behind the one that Config.EventsComplete speaks for. If it
+// has not written out a deletion for which needs is true, the error is ErrLater.
 type SpanHistory interface {
 	History
-	PickEventsOf(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error
+	PickEventsOf(spans []rangepb.Span, after, upTo int64, needs func(mvcc.PendingSpan) bool,
+		pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error
 }
 
 // ErrLater: the history cannot be read now, and has ended no watcher. Who says so has
@@ -141,7 +146,7 @@ func (t *Task) Run(history History) TaskResult {
 		return nil
 	}
 	if some, ok := history.(SpanHistory); ok {
-		res.err = some.PickEventsOf(t.spans(), t.After, t.UpTo, pick, take)
+		res.err = some.PickEventsOf(t.spans(), t.After, t.UpTo, t.needs, pick, take)
 	} else {
 		res.err = history.PickEvents(t.After, t.UpTo, pick, take)
 	}
@@ -164,6 +169,14 @@ func (t *Task) spans() []rangepb.Span {
 		out[i] = rangepb.Span{Start: w.start, End: w.end}
 	}
 	return out
+}
+
+// needs reports whether a rider is owed events of a deletion in this task.
+func (t *Task) needs(p mvcc.PendingSpan) bool {
+	deleted := rangepb.Span{Start: p.Start, End: p.End}
+	return slices.ContainsFunc(t.riders, func(w *watcher) bool {
+		return !w.noDelete && w.pos < p.Revision && p.Revision <= w.ride.upTo && deleted.Overlaps(rangepb.Span{Start: w.start, End: w.end})
+	})
 }
 
 // settle makes a watcher that is behind synced if it has reached its group,

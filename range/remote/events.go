@@ -36,9 +36,11 @@ func (s *Server) Events(ctx context.Context, m *rangepb.EventsRequest) (*rangepb
 	case err != nil:
 		return &rangepb.EventsResponse{Failure: rangewire.FailureOf(pieces[0].RangeID, err)}, nil
 	}
-	return &rangepb.EventsResponse{
-		Events: packed(part.Events), NextRevision: part.Next.Revision, NextSub: part.Next.Sub, Complete: part.Complete,
-	}, nil
+	out := &rangepb.EventsResponse{Events: packed(part.Events), NextRevision: part.Next.Revision, NextSub: part.Next.Sub, Complete: m.GetUpTo()}
+	if len(part.Pending) > 0 {
+		out.Complete, out.Pending = part.Pending[0].Revision-1, rangewire.PendingOf(part.Pending)
+	}
+	return out, nil
 }
 
 func (s *Server) eventPieces(m *rangepb.EventsRequest) ([]rangepb.Piece, error) {

@@ -404,11 +404,7 @@ func (s *Server) sendPending(st *feedStream, f *feed, send func(*rangepb.FeedsRe
 	if len(spans) == 0 && !told {
 		return nil
 	}
-	m := &rangepb.Pending{}
-	for _, p := range spans {
-		m.Spans = append(m.Spans, &rangepb.PendingSpan{Span: &rangepb.KeySpan{Start: p.Start, End: p.End}, Revision: p.Revision})
-	}
-	return send(&rangepb.FeedsResponse{RangeId: f.rangeID, Body: &rangepb.FeedsResponse_Pending{Pending: m}})
+	return send(&rangepb.FeedsResponse{RangeId: f.rangeID, Body: &rangepb.FeedsResponse_Pending{Pending: rangewire.PendingOf(spans)}})
 }
 
 // errEnded: a feed has ended, and the client was told.

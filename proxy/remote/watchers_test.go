@@ -1,0 +1,127 @@
+package remote
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/watch"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// watchOver returns the watch service of a node without replicas. It reads the history of two
+// ranges, which meet at "m" and are complete up to last, from n.
+func watchOver(t *testing.T, n *node, last int64) (*watch.Service, *Feeds) {
+	cfg := newLayout([]string{"", "m"}, []uint64{2, 3}).config(wire{2: n, 3: n})
+	h := &History{LaterPause: -1}
+	s := watch.NewService(watch.NewFrontier(), watch.Config{
+		History:        h,
+		EventsComplete: func(start, end []byte, after int64) int64 { return h.Feeds.EventsComplete(start, end, after) },
+	})
+	h.Feeds = NewFeeds(newRanges(t, cfg), s, nil)
+	s.Loaded(rangepb.Span{}, last)
+	s.Cut(&placementpb.Cut{
+		First: true, Revision: last, Compacted: -1,
+		Descriptors: []*rangepb.RangeDescriptor{cfg.Descriptor(1), cfg.Descriptor(2)},
+		Marks:       []*placementpb.Mark{{RangeId: 1, Revision: last}, {RangeId: 2, Revision: last}},
+	})
+	s.Step()
+	return s, h.Feeds
+}
+
+// catchUp does more reads of history than a few watchers need.
+func catchUp(s *watch.Service) {
+	for range 5 {
+		s.Step()
+		s.ReadHistory()
+	}
+}
+
+// storeWithPendingDeletion has a1, a2, x1 and x2, their deletion at revision 6, which is not
+// written out, and then x9 and z.
+func storeWithPendingDeletion(t *testing.T) (store *mvcc.Store, last int64) {
+	opts := mvcc.EngineOptions(vfs.NewMem())
+	opts.Logger = quiet{}
+	db, err := pebble.Open("", opts)
+	must(t, err)
+	t.Cleanup(func() { _ = db.Close() })
+	store, err = mvcc.Open(db, mvcc.Options{})
+	must(t, err)
+	put := func(key string) *mvcc.Request { return &mvcc.Request{Put: &pb.PutRequest{Key: []byte(key)}} }
+	deletion := &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("y")}}
+	last = 1
+	for _, req := range []*mvcc.Request{put("a1"), put("a2"), put("x1"), put("x2"), deletion, put("x9"), put("z")} {
+		last++
+		v, err := store.View(newest)
+		must(t, err)
+		res, err := mvcc.Evaluate(v, req, mvcc.Env{SpanKeys: 1})
+		must(t, err)
+		effects, err := mvcc.CutSpans(v, res.Effects, [][]byte{{}, []byte("m")})
+		must(t, err)
+		must(t, v.Close())
+		b := db.NewBatch()
+		must(t, store.Apply(b, last, effects))
+		must(t, b.Commit(pebble.NoSync))
+	}
+	return store, last
+}
+
+// A deletion over two ranges is pending on the replica that is read. The feed of the first
+// range says so; that of the second comes from a replica that has written it out. A watcher
+// shares its read with one of the first range, and waits if and only if it needs the deletion.
+func TestWatcherWaitsForADeletionThatTheReplicaHasNotWrittenOut(t *testing.T) {
+	x, y := []byte("x"), []byte("y")
+	for _, tt := range []struct {
+		name     string
+		watcher  watch.CreateRequest
+		writeOut bool
+		want     string
+	}{
+		{"it needs the deletion", watch.CreateRequest{Start: x, End: y, StartRevision: 2}, true, "PUT x1, PUT x2, DELETE x1, DELETE x2, PUT x9"},
+		{"it begins at the deletion", watch.CreateRequest{Start: x, End: y, StartRevision: 6}, true, "DELETE x1, DELETE x2, PUT x9"},
+		{"it begins later", watch.CreateRequest{Start: x, End: y, StartRevision: 7}, false, "PUT x9"},
+		{"it wants no deletes", watch.CreateRequest{Start: x, End: y, StartRevision: 2, NoDelete: true}, false, "PUT x1, PUT x2, PUT x9"},
+		{"it has other keys", watch.CreateRequest{Start: y, End: []byte("zz"), StartRevision: 2}, false, "PUT z"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			store, last := storeWithPendingDeletion(t)
+			s, feeds := watchOver(t, &node{t: t, store: store}, last)
+			feeds.mu.feeds[1] = &feed{pending: store.PendingIn([]byte{}, []byte("m"))}
+			stream := s.Open()
+			tt.watcher.Current = last
+			stream.Create(tt.watcher)
+			s.Open().Create(watch.CreateRequest{Start: []byte("a"), End: []byte("b"), StartRevision: 2, Current: last})
+			catchUp(s)
+			for tt.writeOut && store.PendingSpans() > 0 {
+				_, err := store.MaterialiseStep(100)
+				must(t, err)
+			}
+			catchUp(s)
+			responses, err := stream.Next(t.Context())
+			must(t, err)
+			var got []string
+			for _, r := range responses {
+				events, err := r.Events(nil)
+				must(t, err)
+				for _, e := range events {
+					got = append(got, e.Type.String()+" "+string(e.Kv.Key))
+				}
+			}
+			if got := strings.Join(got, ", "); got != tt.want {
+				t.Errorf("got %q, want %q", got, tt.want)
+			}
+		})
+	}
+}
