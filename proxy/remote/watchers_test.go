@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"math/rand"
 	"strings"
 	"testing"
 
@@ -123,5 +124,20 @@ func TestWatcherWaitsForADeletionThatTheReplicaHasNotWrittenOut(t *testing.T) {
 				t.Errorf("got %q, want %q", got, tt.want)
 			}
 		})
+	}
+}
+
+// Another node may forget history before this one has the cut that tells of the compaction.
+// A client goes on at the revision that it is told, so that must lie ahead of it.
+func TestWatcherIsCompactedBeforeTheCutSaysSo(t *testing.T) {
+	store, last := newStore(t, rand.New(rand.NewSource(1)))
+	s, _ := watchOver(t, &node{t: t, store: store, refuse: func(rangepb.Piece) error { return mvcc.ErrCompacted }}, last)
+	stream := s.Open()
+	stream.Create(watch.CreateRequest{Start: []byte("x"), End: []byte("y"), StartRevision: 2, Current: last})
+	catchUp(s)
+	responses, err := stream.Next(t.Context())
+	must(t, err)
+	if r := responses[len(responses)-1]; !r.Canceled || r.CompactRevision != 3 {
+		t.Errorf("cancelled: %v, at compact revision %d", r.Canceled, r.CompactRevision)
 	}
 }

@@ -357,9 +357,12 @@ func (h *Hub) waitAgain(ws []*watcher) {
 // follows the revision after is.
 func (h *Hub) compactedUnder(after int64, ws []*watcher) {
 	_, compacted := h.frontier.Revision()
+	// Another node may have forgotten it before the cut that says so is here. A compaction
+	// keeps the events of its own revision, so it was at after+2 at least.
+	compacted = max(compacted, after+2)
 	var others []*watcher
 	for _, w := range ws {
-		if w.pos == after || w.pos+1 < compacted {
+		if w.pos+1 < compacted {
 			h.cancelCompacted(w, compacted)
 		} else {
 			others = append(others, w)
