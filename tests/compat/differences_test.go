@@ -76,6 +76,24 @@ func TestRequestsThatKillEtcd(t *testing.T) {
 	has("new", 1, 3)
 }
 
+// TestHashWhereEtcdOverlooksAKey covers D6 for HashKV: the two differ at the revision that has
+// deleted all keys and put one again, the comparison leaves that out, and afterwards they agree.
+func TestHashWhereEtcdOverlooksAKey(t *testing.T) {
+	t.Parallel()
+	settings := ReadSettings(t)
+	put := &pb.PutRequest{Key: []byte("k")}
+	deleteAll := &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}
+	Campaign{Target: settings.Target}.Replay(t, settings, []Op{
+		{Kind: Put, Request: put},
+		{Kind: Compact, Request: &pb.CompactionRequest{Revision: 2, Physical: true}},
+		{Kind: Txn, Request: &pb.TxnRequest{Success: []*pb.RequestOp{deleteOp(deleteAll), putOp(put)}}},
+		{Kind: HashKV, Request: &pb.HashKVRequest{}},
+		{Kind: Put, Request: &pb.PutRequest{Key: []byte("other")}},
+		{Kind: HashKV, Request: &pb.HashKVRequest{Revision: 3}},
+		{Kind: HashKV, Request: &pb.HashKVRequest{}},
+	})
+}
+
 // TestStreamWithSortTarget covers D5: RangeStream with a sort target and no order answers as Range, and as etcd's RangeStream
 // where that answers as etcd's Range: within its first chunk of ten keys.
 func TestStreamWithSortTarget(t *testing.T) {

@@ -1,6 +1,7 @@
 package compat
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -184,7 +185,8 @@ func (r *Runner) callBoth(ctx context.Context, op Op) (a, b *answer) {
 func (r *Runner) isLeftOut(op Op) bool {
 	switch request := op.Request.(type) {
 	case *pb.HashKVRequest:
-		return r.State.compactions[request.Revision] // D4
+		return r.State.compactions[request.Revision] || // D4
+			r.State.putAfterDeleteAt(cmp.Or(request.Revision, r.State.Revision)) // D6
 	case *pb.CompactionRequest:
 		return r.State.putAfterDeleteAt(request.Revision) // D6
 	}
