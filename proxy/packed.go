@@ -104,7 +104,7 @@ func (s *watchServer) encode(r *watch.Response, p *packedResponse, hold func(n i
 }
 
 func (s *watchServer) pieces(r *watch.Response, hold func(n int64) error) (events [][]byte, err error) {
-	for b, err := range r.Encoded(s.cfg.Previous) {
+	for b, err := range r.Encoded(s.cfg.Previous, s.cfg.PreviousBatch) {
 		if err != nil {
 			return nil, err
 		}
@@ -130,7 +130,7 @@ func (s *watchServer) sendPackedFragments(r *watch.Response, wr *pb.WatchRespons
 	}
 	piece := &packedResponse{frame: more}
 	n, size := 0, len(more)
-	for b, err := range r.Encoded(s.cfg.Previous) {
+	for b, err := range r.Encoded(s.cfg.Previous, s.cfg.PreviousBatch) {
 		if err != nil {
 			return err
 		}

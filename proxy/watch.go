@@ -27,6 +27,8 @@ type WatchConfig struct {
 	Guard *Guard
 	// Previous reads the version of a key at a revision, for prev_kv.
 	Previous watch.PreviousReader
+	// PreviousBatch reads those of several keys at once. May be nil.
+	PreviousBatch watch.BatchReader
 	// FillHeader completes a header that has its revision.
 	FillHeader func(*pb.ResponseHeader)
 	// FragmentBytes is the size from which a response is split for a watcher

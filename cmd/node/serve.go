@@ -28,6 +28,7 @@ func (n *Node) serve() error {
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
 			Service: c.Watch, Current: c.current, Guard: n.guard,
 			Previous:      c.Cluster.history.Previous,
+			PreviousBatch: c.Cluster.history.PreviousBatch,
 			FillHeader:    proxy.FillHeader(c.ClusterID, c.NodeID, &c.Meta),
 			FragmentBytes: n.cfg.MaxRequestBytes + 512<<10,
 			Responses:     c.Router.Responses(),

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -339,3 +340,56 @@ func (h *History) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 // previousTries last some seconds: a watcher that asked for previous versions waits for a
 // range that is split, or moves.
 const previousTries = 60
+
+// batchKeyBytes ends a batch of previous versions that has long keys.
+const batchKeyBytes = 64 << 10
+
+// PreviousBatch is a watch.BatchReader: it reads in one message the first keys that lie in one
+// range without a replica here. What it fails to read is left to Previous, which tries again.
+func (h *History) PreviousBatch(keys iter.Seq[[]byte], rev int64) map[string]*mvccpb.KeyValue {
+	r := h.Feeds.r
+	if r.elsewhere.Load() == 0 {
+		return nil
+	}
+	d, ops := h.firstPoints(keys)
+	if len(ops) == 0 {
+		return nil
+	}
+	piece := rangepb.Piece{RangeID: d.RangeId, Epoch: d.Epoch, Start: d.Start, End: d.Span().End, Resolve: rev}
+	out, err := r.read(r.ctx, &piece, rev, ops)
+	versions := make(map[string]*mvccpb.KeyValue, len(ops))
+	switch {
+	case errors.Is(err, mvcc.ErrCompacted):
+		for _, op := range ops {
+			versions[string(op.Span.Start)] = nil
+		}
+	case err == nil:
+		for i, res := range out.Results { // fewer than ops, if the values are large
+			point := ops[i].Span
+			rows, err := rowsOf(res, rangepb.Span{Start: point.Start, End: point.End})
+			if err != nil {
+				break
+			}
+			versions[string(point.Start)] = append(rows, nil)[0]
+		}
+	}
+	return versions
+}
+
+// firstPoints returns the range of the first key, and the reads of a batch in it: none if the
+// range is here, or not known.
+func (h *History) firstPoints(keys iter.Seq[[]byte]) (d *rangepb.RangeDescriptor, ops []*rangepb.ReadOp) {
+	r, size := h.Feeds.r, 0
+	for key := range keys {
+		if d == nil {
+			if d = r.cfg.Lookup(key); d == nil || r.isLocal(d.RangeId) {
+				break
+			}
+		}
+		if len(ops) == pointsAtOnce || size >= batchKeyBytes || !d.Span().Contains(key) {
+			break
+		}
+		ops, size = append(ops, &rangepb.ReadOp{Span: pointOf(key)}), size+len(key)
+	}
+	return d, ops
+}

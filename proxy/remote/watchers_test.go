@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"fmt"
 	"math/rand"
 	"strings"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -50,9 +52,29 @@ func catchUp(s *watch.Service) {
 	}
 }
 
+func putOf(key, value string) *mvcc.Request {
+	return &mvcc.Request{Put: &pb.PutRequest{Key: []byte(key), Value: []byte(value)}}
+}
+
+func deleteOf(start, end string) *mvcc.Request {
+	return &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte(start), RangeEnd: []byte(end)}}
+}
+
 // storeWithPendingDeletion has a1, a2, x1 and x2, their deletion at revision 6, which is not
 // written out, and then x9 and z.
 func storeWithPendingDeletion(t *testing.T) (store *mvcc.Store, last int64) {
+	return storeAfter(t, putOf("a1", ""), putOf("a2", ""), putOf("x1", ""), putOf("x2", ""), deleteOf("a", "y"), putOf("x9", ""), putOf("z", ""))
+}
+
+func writeOut(t *testing.T, store *mvcc.Store) {
+	for store.PendingSpans() > 0 {
+		_, err := store.MaterialiseStep(100)
+		must(t, err)
+	}
+}
+
+// storeAfter returns a store that has applied requests, and has not written out their deletions.
+func storeAfter(t *testing.T, requests ...*mvcc.Request) (store *mvcc.Store, last int64) {
 	opts := mvcc.EngineOptions(vfs.NewMem())
 	opts.Logger = quiet{}
 	db, err := pebble.Open("", opts)
@@ -60,10 +82,8 @@ func storeWithPendingDeletion(t *testing.T) (store *mvcc.Store, last int64) {
 	t.Cleanup(func() { _ = db.Close() })
 	store, err = mvcc.Open(db, mvcc.Options{})
 	must(t, err)
-	put := func(key string) *mvcc.Request { return &mvcc.Request{Put: &pb.PutRequest{Key: []byte(key)}} }
-	deletion := &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("y")}}
 	last = 1
-	for _, req := range []*mvcc.Request{put("a1"), put("a2"), put("x1"), put("x2"), deletion, put("x9"), put("z")} {
+	for _, req := range requests {
 		last++
 		v, err := store.View(newest)
 		must(t, err)
@@ -105,9 +125,8 @@ func TestWatcherWaitsForADeletionThatTheReplicaHasNotWrittenOut(t *testing.T) {
 			stream.Create(tt.watcher)
 			s.Open().Create(watch.CreateRequest{Start: []byte("a"), End: []byte("b"), StartRevision: 2, Current: last})
 			catchUp(s)
-			for tt.writeOut && store.PendingSpans() > 0 {
-				_, err := store.MaterialiseStep(100)
-				must(t, err)
+			if tt.writeOut {
+				writeOut(t, store)
 			}
 			catchUp(s)
 			responses, err := stream.Next(t.Context())
@@ -139,5 +158,65 @@ func TestWatcherIsCompactedBeforeTheCutSaysSo(t *testing.T) {
 	must(t, err)
 	if r := responses[len(responses)-1]; !r.Canceled || r.CompactRevision != 3 {
 		t.Errorf("cancelled: %v, at compact revision %d", r.Canceled, r.CompactRevision)
+	}
+}
+
+// The previous versions of a large delete cost a few messages, not one for each key. The same
+// keys are deleted twice, so a batch must not outlive its revision.
+func TestPreviousVersionsAreReadInBatches(t *testing.T) {
+	const keys = 600
+	var requests []*mvcc.Request
+	for _, round := range []string{"first", "second"} {
+		for i := range keys {
+			key := fmt.Sprintf("%c%03d", "ax"[i%2], i)
+			requests = append(requests, putOf(key, round+key))
+		}
+		requests = append(requests, deleteOf("a", "y"), putOf("x599", "between"), deleteOf("a", "y"))
+	}
+	store, last := storeAfter(t, requests...)
+	writeOut(t, store)
+	for _, tt := range []struct {
+		name       string
+		chunkBytes uint32
+		compacted  bool
+		mostReads  int
+	}{{"whole answers", 0, false, 30}, {"answers that are cut short", 1000, false, 150}, {"compacted", 0, true, 30}} {
+		t.Run(tt.name, func(t *testing.T) {
+			n := &node{t: t, store: store}
+			s, feeds := watchOver(t, n, last)
+			stream := s.Open()
+			stream.Create(watch.CreateRequest{Start: []byte("a"), End: []byte("y"), StartRevision: 2, Current: last, PrevKV: true, NoPut: true})
+			catchUp(s)
+			responses, err := stream.Next(t.Context())
+			must(t, err)
+			reads := 0
+			n.refuse = func(rangepb.Piece) error {
+				if reads++; tt.compacted {
+					return mvcc.ErrCompacted
+				}
+				return nil
+			}
+			feeds.r.cfg.ChunkBytes = tt.chunkBytes
+			h, got := &History{Feeds: feeds}, &pb.WatchResponse{}
+			for _, r := range responses {
+				for b, err := range r.Encoded(watch.ReadPrevious(h.Previous), h.PreviousBatch) {
+					must(t, err)
+					must(t, proto.UnmarshalOptions{Merge: true}.Unmarshal(b, got))
+				}
+			}
+			if len(got.Events) != 2*(keys+1) || reads > tt.mostReads {
+				t.Errorf("%d events with %d reads", len(got.Events), reads)
+			}
+			for _, e := range got.Events {
+				want, err := store.PrevKV(e.Kv.Key, e.Kv.ModRevision)
+				must(t, err)
+				if tt.compacted {
+					want = nil
+				}
+				if !proto.Equal(e.PrevKv, want) {
+					t.Fatalf("%v, want the previous version %v", e, want)
+				}
+			}
+		})
 	}
 }

@@ -108,13 +108,15 @@ func (r *Response) NumEvents() int { return len(r.events) + r.packed.n }
 // Encoded gives the events as they stand in an encoded WatchResponse, in order, each
 // piece with whole ones, with previous values where they were asked for. Nobody may
 // change a piece. What was given the response does not hold any more, so it can be
-// called once, but see ReadsPrevious.
-func (r *Response) Encoded(previous PreviousReader) iter.Seq2[[]byte, error] {
+// called once, but see ReadsPrevious. batch may be nil.
+func (r *Response) Encoded(previous PreviousReader, batch BatchReader) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		p := packer{next: firstChunkBytes}
+		ahead := readAhead{one: previous, batch: batch}
 		for events := r.events; len(events) > 0; events = events[1:] {
 			m := new(mvccpb.Event)
-			err := r.message(m, events[0], previous)
+			ahead.rest = events
+			err := r.message(m, events[0], ahead.read)
 			if !r.prevKV {
 				r.events = events[1:]
 			}

@@ -153,7 +153,7 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, opt DatalessOptions) {
 		Version: "test",
 		Router:  p.Router,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
-			Service: p.Watch, Current: p.current, Previous: history.Previous,
+			Service: p.Watch, Current: p.current, Previous: history.Previous, PreviousBatch: history.PreviousBatch,
 			FillHeader:    proxy.FillHeader(p.core.ClusterID, p.core.NodeID, &p.core.Meta),
 			FragmentBytes: 2 << 20, Responses: p.Router.Responses(),
 		}),
