@@ -188,3 +188,22 @@ func TestHistoryOfAnOlderRelease(t *testing.T) {
 		}
 	}
 }
+
+// In a read of several nodes, the replicas here are held to the same rule as those of others.
+func TestHistoryWaitsForADeletionThatIsPendingHere(t *testing.T) {
+	pending, last := storeWithPendingDeletion(t)
+	written, _ := storeWithPendingDeletion(t)
+	writeOut(t, written)
+	cfg := newLayout([]string{"", "m"}, []uint64{1}, []uint64{2}).config(wire{2: {t: t, store: written}})
+	here := &node{t: t, store: pending}
+	cfg.Local = here
+	h := &History{Feeds: NewFeeds(newRanges(t, cfg), taken(last), nil), HereEvents: here.Events, LaterPause: -1}
+	read := func() error {
+		return h.PickEvents(0, last, func(mvcc.EventRow) (bool, bool) { return true, true }, func(mvcc.Event) error { return nil })
+	}
+	if err := read(); !errors.Is(err, mvcc.ErrPending) {
+		t.Errorf("while it is pending: %v", err)
+	}
+	writeOut(t, pending)
+	must(t, read())
+}
