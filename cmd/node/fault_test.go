@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,6 +21,7 @@ import (
 type faultyDisk struct {
 	vfs.FS
 	broken, watched atomic.Bool
+	logWrites       atomic.Int64 // that have not failed
 	mu              struct {
 		sync.Mutex
 		written []string
@@ -54,6 +56,9 @@ func newFaultyDisk(disk vfs.FS) *faultyDisk {
 		}
 		if d.broken.Load() && strings.HasSuffix(op.Path, ".log") {
 			return errorfs.ErrInjected
+		}
+		if op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, ".log") {
+			d.logWrites.Add(1)
 		}
 		return nil
 	}))
@@ -101,6 +106,12 @@ func await(t *testing.T, what string, step func(ctx context.Context) error) erro
 func TestStopAfterFaultOfTheDiskReportsIt(t *testing.T) {
 	for _, again := range []bool{false, true} {
 		n, disk := startOnFaultyDisk(t)
+		// The engine syncs a log that it closes, if that has bytes from after its last sync.
+		for before := disk.logWrites.Load(); disk.logWrites.Load() == before; runtime.Gosched() {
+			if err := n.core.DB.LogData(make([]byte, 1<<10), pebble.NoSync); err != nil {
+				t.Fatal(err)
+			}
+		}
 		disk.broken.Store(true)
 		if _, err := dial(t, n).Put(t.Context(), "b", "1"); err == nil {
 			t.Fatal("a put on a broken disk was acknowledged")

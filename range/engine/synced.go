@@ -228,7 +228,13 @@ func (f *notingFile) Sync() error { return f.note(f.File.Sync) }
 
 func (f *notingFile) SyncData() error { return f.note(f.File.SyncData) }
 
+// errLogFailed refuses the sync with which the engine closes a log, if that log has failed.
+var errLogFailed = errors.New("engine: the log has failed before")
+
 func (f *notingFile) note(sync func() error) error {
+	if f.failed.Load() {
+		return errLogFailed
+	}
 	written := f.written.Load()
 	if err := sync(); err != nil {
 		f.failed.Store(true)
