@@ -81,7 +81,16 @@ func (l *Log) loadNothing() error {
 		if err != nil {
 			return err
 		}
-		if found {
+		if !found {
+			continue
+		}
+		// A split, on another goroutine, may have begun the group since the conf state was
+		// looked for. It writes all rows at once.
+		_, begun, err := getRow(l.db, keys.Group(l.id, keys.KindConfState))
+		if err != nil {
+			return err
+		}
+		if !begun {
 			return fmt.Errorf("a row of kind %c but no conf state: %w", kind, ErrCorrupt)
 		}
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -56,6 +57,13 @@ func NewBlank(cfg Config, replicaID uint64) (*Blank, error) {
 	if err != nil {
 		return nil, fmt.Errorf("replica of range %d: %w", cfg.RangeID, err)
 	}
+	// A split may have begun the replica since the caller looked: then the Blank gives way at once.
+	begun := !log.Blank()
+	if begun {
+		if _, err := load(cfg.DB, cfg.RangeID); errors.Is(err, ErrNoReplica) {
+			return nil, fmt.Errorf("%w: range %d has a log but no descriptor", ErrCorrupt, cfg.RangeID)
+		}
+	}
 	g, err := raftgroup.New(raftgroup.Config{
 		ID: cfg.RangeID, ReplicaID: replicaID, Log: log, Machine: blankMachine{}, Logger: cfg.Logger,
 		ElectionTicks: cfg.ElectionTicks, Seed: cfg.Seed, Snapshots: cfg.Carrier != nil,
@@ -65,7 +73,7 @@ func NewBlank(cfg Config, replicaID uint64) (*Blank, error) {
 	}
 	return &Blank{
 		log:   cfg.Logger.With(zap.Uint64("range", cfg.RangeID), zap.Uint64("replica", replicaID)),
-		group: g, raft: raftgroup.NewDriver(g, cfg.Carrier),
+		group: g, raft: raftgroup.NewDriver(g, cfg.Carrier), reload: begun,
 	}, nil
 }
 
