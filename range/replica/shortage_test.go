@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -53,15 +54,16 @@ func TestShortageWhileALogIsApplied(t *testing.T) {
 		},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			short, refused := false, 0
+			var short atomic.Bool // the engine uses the disk from goroutines of its own
+			var refused atomic.Int64
 			told := &toldEvents{}
 			link := &instantLink{next: 2}
 			n := &node{tb: t, id: 1, link: link, events: told, disk: func(fs vfs.FS) vfs.FS {
 				return errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
-					if !short || !strings.HasSuffix(op.Path, ".sst") || op.Kind != errorfs.OpFileReadAt && op.Kind != errorfs.OpOpen {
+					if !short.Load() || !strings.HasSuffix(op.Path, ".sst") || op.Kind != errorfs.OpFileReadAt && op.Kind != errorfs.OpOpen {
 						return nil
 					}
-					refused++
+					refused.Add(1)
 					return syscall.EMFILE
 				}))
 			}}
@@ -100,20 +102,20 @@ func TestShortageWhileALogIsApplied(t *testing.T) {
 			}
 			n.store.Post(1, &placementpb.FromSequencer{Epoch: 1, Session: 1, Body: &placementpb.FromSequencer_Decided{Decided: tc.decided}})
 			n.run()
-			short = true
+			short.Store(true)
 			for range 3 {
 				n.settle()
 				n.store.Tick()
 			}
-			if refused == 0 || tc.done(n) || !slices.Equal(answers, []string{"9 <nil>"}) || fmt.Sprint(told.events) != "[z@9]" {
-				t.Fatalf("%d reads refused, answers %v, events %v", refused, answers, told.events)
+			if refused.Load() == 0 || tc.done(n) || !slices.Equal(answers, []string{"9 <nil>"}) || fmt.Sprint(told.events) != "[z@9]" {
+				t.Fatalf("%d reads refused, answers %v, events %v", refused.Load(), answers, told.events)
 			}
 			if tc.decided.GetSplit() == nil {
 				write(1) // its entry is in the batch of a round that tries again
 				n.store.Tick()
 				n.settle()
 			}
-			short = false
+			short.Store(false)
 			n.store.Tick()
 			n.settle()
 			if !tc.done(n) || fmt.Sprint(told.events) != tc.events {
