@@ -33,8 +33,10 @@ type host struct {
 	t    testing.TB
 	id   uint64
 	addr string
-	srv  *grpc.Server
-	logs *observer.ObservedLogs
+	// meeting keeps the streams of others waiting while the host is told of its peers.
+	meeting sync.RWMutex
+	srv     *grpc.Server
+	logs    *observer.ObservedLogs
 
 	mu struct {
 		sync.Mutex
@@ -101,10 +103,19 @@ func (h *host) serve(addr string) {
 		h.t.Fatal(err)
 	}
 	h.addr = l.Addr().String()
-	h.srv = grpc.NewServer(ServerOptions()...)
+	h.srv = grpc.NewServer(append(ServerOptions(), grpc.ChainStreamInterceptor(
+		func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+			h.awaitPeers()
+			return handler(srv, s)
+		}))...)
 	h.Register(h.srv)
 	srv := h.srv
 	go srv.Serve(l)
+}
+
+func (h *host) awaitPeers() {
+	h.meeting.RLock()
+	defer h.meeting.RUnlock()
 }
 
 // knows makes nodes peers of each other, each with the replica of its own number in the
@@ -114,6 +125,8 @@ func knows(t testing.TB, hosts ...*host) {
 	var ids []uint64
 	for _, h := range hosts {
 		ids = append(ids, h.id)
+		h.meeting.Lock() // else the first could be refused by the second, and both would log that
+		defer h.meeting.Unlock()
 	}
 	for _, h := range hosts {
 		for group := range uint64(3) {
