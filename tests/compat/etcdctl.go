@@ -58,7 +58,9 @@ func newCtlAt(t testing.TB, endpoint string) *ctl {
 }
 
 func (c *ctl) command(ctx context.Context, command ctlCommand) *exec.Cmd {
-	cmd := exec.CommandContext(ctx, c.binary, append([]string{"--endpoints", c.endpoint}, command.args...)...)
+	// What is printed is compared, not whether it comes within etcdctl's own few seconds.
+	flags := []string{"--endpoints", c.endpoint, "--dial-timeout", answerWithin.String(), "--command-timeout", answerWithin.String()}
+	cmd := exec.CommandContext(ctx, c.binary, append(flags, command.args...)...)
 	cmd.Stdin = strings.NewReader(command.stdin)
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
 	return cmd
