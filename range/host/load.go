@@ -35,12 +35,8 @@ func (h *Host) load(id uint64) (store.Member, error) {
 			return h.loadBlank(id, called)
 		}
 	}
-	if IsDamage(err) || durable.IsNewer(err) {
-		// Another attempt would find the same, so clients are told at once.
-		return nil, fmt.Errorf("%w: %w", store.ErrNotServed, err)
-	}
 	if err != nil {
-		return nil, err
+		return nil, notLoaded(h.Readers, id, err)
 	}
 	h.roster.load(id)
 	h.tellGone(r)
@@ -51,14 +47,21 @@ func (h *Host) load(id uint64) (store.Member, error) {
 // spoken to. The range stays awaited: when a split begins it, the replica is loaded.
 func (h *Host) loadBlank(id, replicaID uint64) (store.Member, error) {
 	p, err := replica.NewBlank(h.replicaConfig(id), replicaID)
-	if IsDamage(err) || durable.IsNewer(err) {
-		return nil, fmt.Errorf("%w: %w", store.ErrNotServed, err)
-	}
 	if err != nil {
-		return nil, err
+		return nil, notLoaded(h.Readers, id, err)
 	}
 	h.roster.load(id)
 	return &blankMember{Blank: p, host: h, id: id}, nil
+}
+
+// notLoaded returns the store's error for a replica that could not be loaded. If another
+// attempt would find the same, the range is no longer served here, and reads are told at once.
+func notLoaded(readers *replica.Readers, id uint64, err error) error {
+	if !IsDamage(err) && !durable.IsNewer(err) {
+		return err
+	}
+	readers.Lose(id)
+	return fmt.Errorf("%w: %w", store.ErrNotServed, err)
 }
 
 // Receive takes what another node says to a replica of a group: a Raft message, or a

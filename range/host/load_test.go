@@ -2,12 +2,16 @@ package host
 
 import (
 	"context"
+	"errors"
 	"math"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
 )
 
@@ -60,6 +64,36 @@ func TestARangeThatIsNotHereIsNotServed(t *testing.T) {
 	}
 	if ids := h.Loaded(); len(ids) != 0 {
 		t.Errorf("loaded: %v", ids)
+	}
+}
+
+// Whatever damage keeps a replica from being loaded, the range counts as damaged, and reads
+// hear of it at once: only then do they go to other nodes.
+func TestReplicaThatCannotBeLoadedIsDamaged(t *testing.T) {
+	for name, row := range map[string][]byte{
+		"vote":      keys.Group(2, keys.KindHardState),
+		"log entry": keys.LogEntry(2, 2),
+		"tombstone": keys.Tombstone(2),
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newReceiver(t, descriptor(1, "", ""))
+			must(t, r.engine.DB.Set(row, nil, nil))
+			var before, after error
+			r.Readers.Await(2, 1, 1, func(err error) { before = err })
+			if r.votes(2, 2, 3, 7) {
+				t.Error("it votes")
+			}
+			r.Readers.Await(2, 1, 1, func(err error) { after = err })
+			viewed := r.Readers.Check(rangepb.Piece{RangeID: 2, Epoch: 1})
+			for _, err := range []error{before, after, viewed} {
+				if !errors.Is(err, replica.ErrFailed) {
+					t.Errorf("a read hears %v", err)
+				}
+			}
+			if ids, _ := r.Damaged.List(); !slices.Equal(ids, []uint64{2}) {
+				t.Errorf("damaged: %v", ids)
+			}
+		})
 	}
 }
 

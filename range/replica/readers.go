@@ -247,6 +247,9 @@ func (r *Readers) state(rangeID uint64) (*readState, error) {
 	err = errors.Join(err, snap.Close())
 	switch {
 	case errors.Is(err, ErrNoReplica):
+		if s != nil && s.failed.Load() {
+			return s, nil // see Lose
+		}
 		return r.newReadState(rangeID), nil
 	case err != nil:
 		if shortage.Is(err) {
@@ -342,8 +345,8 @@ func (s *readState) failUnlessShort(err error) {
 	}
 }
 
-// Lose says that the replica of a range never begins here, for the one that it would be split
-// from is damaged. Who waits for it, and who asks later, hears ErrFailed.
+// Lose says that the replica of a range never runs here: it cannot be loaded, or the one that it
+// would be split from is damaged. Who waits for it, and who asks later, hears ErrFailed.
 func (r *Readers) Lose(rangeID uint64) { r.begin(rangeID, nil).fail() }
 
 // fail ends the reading of a replica that found damage.
