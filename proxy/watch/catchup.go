@@ -334,7 +334,7 @@ func (h *Hub) advance(w *watcher, done int64) {
 	if len(events)+r.packed.n > 0 {
 		// header.revision of catching up is the current one (etcd/W10) as of the
 		// read: what is newer has not been looked for.
-		resp := &Response{WatchID: w.id, Revision: r.upTo, Fragment: w.fragment, prevKV: w.prevKV, events: events, packed: r.packed}
+		resp := &Response{WatchID: w.id, Revision: r.upTo, Fragment: w.fragment, prevKV: w.prevKV, compacted: w.compacted, events: events, packed: r.packed}
 		if !w.stream.push(resp, false) {
 			return // Drained asks again
 		}

@@ -156,7 +156,7 @@ func (s *Stream) Create(r CreateRequest) {
 		id: id, stream: s, start: start, end: end,
 		prevKV: r.PrevKV, fragment: r.Fragment, progress: r.Progress,
 		noPut: r.NoPut, noDelete: r.NoDelete,
-		asked: r.StartRevision, min: r.StartRevision,
+		asked: r.StartRevision, min: r.StartRevision, compacted: r.Compacted,
 	}
 	if w.min == 0 {
 		w.min = r.Current + 1

@@ -17,6 +17,10 @@ type watcher struct {
 	stream     *Stream
 	start, end []byte // end empty: to the end of the keyspace
 
+	// compacted is the compacted revision when it was created. An event of that revision has
+	// no previous value, whether or not the node still holds one (etcd/W12).
+	compacted int64
+
 	prevKV, fragment, progress bool
 	noPut, noDelete            bool
 
@@ -66,6 +70,7 @@ type Response struct {
 	CompactRevision int64
 	Fragment        bool // the watcher asked for fragments
 	prevKV          bool
+	compacted       int64 // as the watcher's
 	events          []*event
 	// packed are the events behind those.
 	packed packed
@@ -99,7 +104,7 @@ func (r *Response) Events(previous PreviousReader) ([]*mvccpb.Event, error) {
 // message makes m the message of an event for this response.
 func (r *Response) message(m *mvccpb.Event, e *event, previous PreviousReader) (err error) {
 	m.Kv, m.Type = e.kv, eventType(e.delete)
-	if r.prevKV && !e.isCreate() {
+	if r.prevKV && !e.isCreate() && e.revision > r.compacted {
 		m.PrevKv, err = e.previousKV(previous)
 	}
 	return err
