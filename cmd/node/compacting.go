@@ -18,6 +18,7 @@ func (s compacting) SetForgotten(rev int64) error {
 func (s compacting) Pending() int64 { return s.c.MVCC.Pending() }
 
 func (s compacting) MaterialiseStep(maxKeys int) (did mvcc.Materialised, err error) {
+	s.c.Compactor.BeginGrace() // the step may be the last, which watchers and a compaction both wait for
 	err = s.c.engine.Fault.Write(func() error {
 		did, err = s.c.MVCC.MaterialiseStep(maxKeys)
 		return err

@@ -3,8 +3,10 @@ package node
 import (
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -35,5 +37,47 @@ func TestNoPreviousValueFromBelowTheCompactedRevision(t *testing.T) {
 	d.settle()
 	if got := d.events(w); len(got) != 2 || got[0].PrevKv != nil || got[1].PrevKv == nil {
 		t.Errorf("events: %v", got)
+	}
+}
+
+// A watcher that has kept up gets the events of a large deletion, although a compaction has
+// waited for that deletion, too, and has its turn first (etcd/W9).
+func TestWatcherReadsALargeDeletionBeforeItIsCompacted(t *testing.T) {
+	const grace = 3
+	d := openDriven(t, func(c *CoreConfig) {
+		c.Limits.MaxDeletedKeys, c.Router.SpanKeys, c.Compactor.GraceTicks = 1, 1, grace
+	})
+	d.settle()
+	d.write("a")
+	w := d.Watch.Open()
+	defer w.Close()
+	w.Create(watch.CreateRequest{Start: []byte("a"), End: []byte("c"), PrevKV: true, Current: d.write("b"), Compacted: -1})
+	var later []func()
+	d.Router.Start(&mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("c")}},
+		func(f func()) { later = append(later, f) }, func(*mvcc.Result, error) {})
+	for d.settle(); len(later) > 0; later = later[1:] {
+		later[0]()
+		d.settle()
+	}
+	compacted := d.write("z")
+	d.Compactor.Request(compacted)
+	if d.MVCC.Pending() == 0 {
+		t.Fatal("no large deletion waits to be written out")
+	}
+	for _, step := range []func() (bool, error){d.Materialiser.Step, d.Compactor.Step} {
+		if more, err := step(); more || err != nil {
+			t.Fatalf("step = %t, %v", more, err)
+		}
+	}
+	d.settle()
+	if got := d.events(w); len(got) != 2 || got[0].PrevKv == nil {
+		t.Errorf("events: %v", got)
+	}
+	for range grace {
+		d.Tick(grace)
+	}
+	d.settle()
+	if got := d.MVCC.Forgotten(); got != compacted {
+		t.Errorf("forgotten %d after the grace period, want %d", got, compacted)
 	}
 }

@@ -108,7 +108,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			Responses:      router.NewResponses(c.MaxResponseBytes),
 		},
 		Compactor: compactor.Config{
-			BatchLimit: c.CompactionBatchLimit, Pause: c.CompactionSleepInterval,
+			BatchLimit: c.CompactionBatchLimit, Pause: c.CompactionSleepInterval, GraceTicks: ticks(10 * time.Second),
 		},
 	}
 }

@@ -40,9 +40,7 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Ranges.Readers.Tick(awaitTicks)
 	c.quota.poll()
 	// Feeds of other nodes move the frontier, too, and do not tell the compactor.
-	if c.Compactor.Waiting() {
-		c.Compactor.Kick()
-	}
+	c.Compactor.Tick()
 	nudged, first := 0, uint64(0)
 	for _, id := range c.Frontier.Tick(c.cfg.ElectionTicks) {
 		if c.Ranges.Damaged.Has(id) {

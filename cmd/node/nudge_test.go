@@ -27,12 +27,16 @@ type drivenCore struct {
 	lose func(*placementpb.Grant) bool
 }
 
-func openDriven(t *testing.T) *drivenCore {
-	c, err := OpenCore(CoreConfig{
+func openDriven(t *testing.T, tune ...func(*CoreConfig)) *drivenCore {
+	cfg := CoreConfig{
 		Engine: engine.Config{FS: vfs.NewCrashableMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 1 }},
 		Store:  store.Config{ManualSync: true, FreeBytes: func() (uint64, error) { return 1 << 40, nil }},
 		Logger: zaptest.NewLogger(t),
-	})
+	}
+	for _, f := range tune {
+		f(&cfg)
+	}
+	c, err := OpenCore(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}

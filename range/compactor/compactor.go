@@ -50,7 +50,9 @@ type Config struct {
 	// sooner if there is little to do, or if somebody waits for it (WhenRemoved).
 	// Default one minute, negative for as soon as Pause allows.
 	Spread time.Duration
-	// Hurry says that room is short: nothing is spread. May be nil.
+	// GraceTicks is the length of a grace period (BeginGrace) in calls of Tick. 0: none.
+	GraceTicks int
+	// Hurry says that room is short: nothing is spread or put off. May be nil.
 	Hurry func() bool
 	// Stepped is told how long a step took, and Finished how long a compaction did,
 	// rests included. Under Start only. Both or none.
@@ -77,6 +79,7 @@ type Compactor struct {
 		again, redone int
 		waiters       []waiter
 		err           error
+		grace         grace
 	}
 }
 
@@ -160,6 +163,7 @@ func (c *Compactor) WhenRemoved(revision int64, done func(error)) {
 	if c.mu.finished < revision && c.mu.err == nil {
 		c.mu.waiters = append(c.mu.waiters, waiter{revision, done})
 		c.mu.Unlock()
+		c.Kick() // it may be waiting out a grace period
 		return
 	}
 	err := c.mu.err
@@ -184,11 +188,12 @@ func (c *Compactor) Step() (more bool, err error) {
 	// One after the other: with a higher target the store would begin again, and
 	// never end while targets come faster than it reaches one.
 	if forgotten := c.cfg.Store.Forgotten(); finished >= forgotten && forgotten < wanted {
-		if c.cfg.Complete() < wanted {
-			return false, nil // Kick comes when the frontier has moved
+		next, ok := c.due(forgotten, wanted)
+		if !ok {
+			return false, nil // Kick comes when the frontier has moved, and with each Tick
 		}
-		if err := c.cfg.Store.SetForgotten(wanted); err != nil {
-			return false, c.fail(fmt.Errorf("compactor: forget revisions below %d: %w", wanted, err))
+		if err := c.cfg.Store.SetForgotten(next); err != nil {
+			return false, c.fail(fmt.Errorf("compactor: forget revisions below %d: %w", next, err))
 		}
 	}
 	target := c.cfg.Store.Forgotten()
@@ -252,6 +257,9 @@ func (c *Compactor) Awaited() bool {
 	return len(c.mu.waiters) > 0
 }
 
+// urgent says whether somebody waits for the removal, or room is short.
+func (c *Compactor) urgent() bool { return c.Awaited() || c.cfg.Hurry != nil && c.cfg.Hurry() }
+
 // shortagePause is the time between two attempts while the machine is short of
 // something.
 const shortagePause = 100 * time.Millisecond
@@ -266,7 +274,7 @@ func (c *Compactor) pause(took, left time.Duration) time.Duration {
 		return 0
 	}
 	pause := max(c.cfg.Pause, 2*took)
-	if c.Awaited() || c.cfg.Hurry != nil && c.cfg.Hurry() {
+	if c.urgent() {
 		return pause
 	}
 	steps := c.cfg.Store.Backlog()/int64(c.cfg.BatchLimit) + 1

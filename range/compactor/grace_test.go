@@ -1,0 +1,57 @@
+package compactor
+
+import (
+	"slices"
+	"testing"
+)
+
+func stepToRest(t *testing.T, c *Compactor) {
+	t.Helper()
+	for more := true; more; {
+		var err error
+		if more, err = c.Step(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestGracePeriodsDoNotStarveCompactions(t *testing.T) {
+	s := &fakeStore{}
+	c := New(Config{Store: s, GraceTicks: 3, Complete: func() int64 { return 100 }})
+	for rev := int64(1); rev <= 10; rev++ {
+		c.BeginGrace()
+		c.Request(rev)
+		stepToRest(t, c)
+		c.Tick()
+	}
+	if want := []int64{1, 4, 7}; !slices.Equal(s.forgets, want) {
+		t.Errorf("forgot %v, want %v", s.forgets, want)
+	}
+}
+
+func TestWhatEndsAGracePeriod(t *testing.T) {
+	for name, end := range map[string]func(*Compactor){
+		"time":                  (*Compactor).Tick,
+		"a physical compaction": func(c *Compactor) { c.WhenRemoved(10, func(error) {}) },
+		"lack of room":          func(c *Compactor) { c.cfg.Hurry = func() bool { return true } },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, complete := &fakeStore{}, int64(10)
+			c := New(Config{Store: s, GraceTicks: 1, Complete: func() int64 { return complete }})
+			expect := func(when string, want int64) {
+				t.Helper()
+				if stepToRest(t, c); s.forgotten != want {
+					t.Fatalf("%s: forgotten %d, want %d", when, s.forgotten, want)
+				}
+			}
+			c.BeginGrace()
+			c.Request(10)
+			expect("within the period", 0)
+			end(c)
+			complete = 9 // a snapshot has brought a deletion that is not written out
+			expect("while events are missing", 0)
+			complete = 10
+			expect("after the period", 10)
+		})
+	}
+}
