@@ -265,6 +265,8 @@ func (f *Feeds) serve(s *feedStream) error {
 	defer sender.Wait()
 	defer cancel()
 	sender.Go(func() {
+		// Recv need not fail after Send has: gRPC opens a stream again that no server has seen.
+		defer cancel()
 		for {
 			f.mu.Lock()
 			wanted := s.wanted
@@ -272,7 +274,7 @@ func (f *Feeds) serve(s *feedStream) error {
 			f.mu.Unlock()
 			for _, id := range wanted {
 				if err := stream.Send(f.request(id, s.node)); err != nil {
-					return // Recv says why
+					return
 				}
 			}
 			select {

@@ -5,12 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"math/rand"
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -413,6 +416,45 @@ func TestFeedsRestWhenAllNodesFail(t *testing.T) {
 	if least, took := feedBackoff(2)+feedBackoff(3)+feedBackoff(4), time.Since(began); took < least {
 		t.Errorf("five attempts took %v, the pauses alone are %v", took, least)
 	}
+}
+
+// halfBroken is a connection whose streams cannot send, and do not tell their receiver.
+type halfBroken struct{ grpc.ClientConnInterface }
+
+func (halfBroken) NewStream(ctx context.Context, _ *grpc.StreamDesc, _ string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
+	return halfBrokenStream{ctx: ctx}, nil
+}
+
+type halfBrokenStream struct {
+	grpc.ClientStream
+	ctx context.Context
+}
+
+func (halfBrokenStream) SendMsg(any) error { return io.EOF }
+
+func (s halfBrokenStream) RecvMsg(any) error {
+	<-s.ctx.Done()
+	return s.ctx.Err()
+}
+
+func TestFeedsLeaveAStreamThatCannotSend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLayout([]string{""}, []uint64{2, 3})
+		var asked atomic.Int64
+		cfg := l.config(nil)
+		cfg.Conn = func(uint64) (grpc.ClientConnInterface, error) {
+			asked.Add(1)
+			return halfBroken{}, nil
+		}
+		r := New(cfg)
+		defer r.Close()
+		service := watch.NewService(watch.NewFrontier(), watch.Config{})
+		NewFeeds(r, service, nil).Cut(&placementpb.Cut{First: true, Descriptors: l.ranges})
+		synctest.Wait()
+		if got := asked.Load(); got != 2 {
+			t.Errorf("%d nodes were asked, want both", got)
+		}
+	})
 }
 
 // Watchers of a proxy without data get every event once and in order, from replicas that
