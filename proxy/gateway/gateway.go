@@ -27,8 +27,9 @@ const oldPrefix = "/v3beta/"
 type Config struct {
 	// MaxMessageBytes is the largest message that the services receive.
 	MaxMessageBytes int
-	// Patience is how long a client may take to send its request, and how long it may take
-	// nothing of an answer that is there.
+	// Patience is how long a client may take to send its request, how long it may take
+	// nothing of an answer that is there, and how long it has to close a WebSocket whose
+	// call has ended.
 	Patience time.Duration
 	// Hold is called with the memory that an answer takes until it has been written; it may
 	// wait for it, or refuse with an error of gRPC. release gives it back.

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -271,5 +272,44 @@ func TestWebSocketAnswersOneRequest(t *testing.T) {
 	}
 	if _, _, err := conn.ReadMessage(); !websocket.IsCloseError(err, websocket.CloseNormalClosure) {
 		t.Errorf("after the answer: %v", err)
+	}
+}
+
+// readWithoutClosing asks for a range and reads until the server ends, which it does not answer.
+func readWithoutClosing(t *testing.T, patience time.Duration) *websocket.Conn {
+	t.Helper()
+	address, _, _ := start(t, patience, 1)
+	conn := dialSocket(t, address, "/v3/kv/range")
+	conn.SetCloseHandler(func(int, string) error { return nil })
+	err := conn.WriteMessage(websocket.TextMessage, []byte("{}"))
+	for err == nil {
+		_, _, err = conn.ReadMessage()
+	}
+	return conn
+}
+
+// TestWebSocketIsReadUntilTheClientCloses: a socket that gets data after it was closed is reset,
+// and what it has not sent of the answer is lost. A ping is enough for that.
+func TestWebSocketIsReadUntilTheClientCloses(t *testing.T) {
+	conn := readWithoutClosing(t, time.Hour)
+	for range 16 { // more than the system buffers
+		if err := errors.Join(
+			conn.WriteMessage(websocket.PingMessage, nil), conn.WriteMessage(websocket.TextMessage, make([]byte, 1<<20)),
+		); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := conn.WriteMessage(websocket.CloseMessage, nil); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := io.ReadAll(conn.NetConn()); err != nil {
+		t.Errorf("after both have closed: %v", err)
+	}
+}
+
+// TestWebSocketThatIsNeverClosedIsLeft, however much its client sends.
+func TestWebSocketThatIsNeverClosedIsLeft(t *testing.T) {
+	conn := readWithoutClosing(t, 20*time.Millisecond)
+	for conn.WriteMessage(websocket.PingMessage, nil) == nil { // until the server has left
 	}
 }

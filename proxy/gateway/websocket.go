@@ -56,8 +56,15 @@ func (g *Gateway) serveWebSocket(w http.ResponseWriter, r *http.Request) {
 	}()
 	answer := &socketAnswer{conn: conn, header: http.Header{}, patience: g.cfg.Patience}
 	g.serve(answer, call)
-	answer.end()
 	body.Close()
+	if answer.end() == nil {
+		// The client closes in turn when it has read everything (RFC 6455, 7.1.1). Were the socket
+		// closed before, anything that the client sends would reset it and cut the answer off.
+		select {
+		case <-left:
+		case <-time.After(g.cfg.Patience):
+		}
+	}
 	conn.Close()
 	<-left
 }
@@ -137,8 +144,9 @@ func (a *socketAnswer) endMessage() error {
 }
 
 // end sends what is left of the answer, and says that it was all.
-func (a *socketAnswer) end() {
-	if a.endMessage() == nil {
-		_ = a.conn.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseNormalClosure, ""), time.Now().Add(a.patience))
+func (a *socketAnswer) end() error {
+	if err := a.endMessage(); err != nil {
+		return err
 	}
+	return a.conn.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseNormalClosure, ""), time.Now().Add(a.patience))
 }
