@@ -1,8 +1,10 @@
 package engine
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"strings"
 	"testing"
 
@@ -22,20 +24,23 @@ func openSmall(t *testing.T, fs vfs.FS, tune func(*pebble.Options)) *Engine {
 	return e
 }
 
-// logSizes returns the sizes of the logs that there are.
-func logSizes(t *testing.T, fs vfs.FS) (sizes []int64) {
+// fileSizes returns the sizes of the engine's files whose names end so. An open engine removes
+// files in the background: one that goes meanwhile is left out.
+func fileSizes(t *testing.T, fs vfs.FS, suffix string) (sizes []int64) {
 	t.Helper()
 	names, err := fs.List("data/engine")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range names {
-		if strings.HasSuffix(n, ".log") {
-			info, err := fs.Stat(fs.PathJoin("data/engine", n))
-			if err != nil {
-				t.Fatal(err)
-			}
+	for _, name := range names {
+		if !strings.HasSuffix(name, suffix) {
+			continue
+		}
+		info, err := fs.Stat(fs.PathJoin("data/engine", name))
+		if err == nil {
 			sizes = append(sizes, info.Size())
+		} else if !errors.Is(err, os.ErrNotExist) {
+			t.Fatal(err)
 		}
 	}
 	return sizes
@@ -67,7 +72,7 @@ func TestLogsAreKeptForReuseOnlyWithinBounds(t *testing.T) {
 	}
 	fill(4 << 20)
 	e.DB.TestOnlyWaitForCleaning()
-	sizes := logSizes(t, fs)
+	sizes := fileSizes(t, fs, ".log")
 	if got := e.logs.bytes(); got != sum(sizes) {
 		t.Errorf("%d bytes of logs are counted, there are %v", got, sizes)
 	}
@@ -79,14 +84,14 @@ func TestLogsAreKeptForReuseOnlyWithinBounds(t *testing.T) {
 	}
 	fill(1 << 20)
 	e.DB.TestOnlyWaitForCleaning()
-	if sizes := logSizes(t, fs); sum(sizes) > 3<<20 {
+	if sizes := fileSizes(t, fs, ".log"); sum(sizes) > 3<<20 {
 		t.Errorf("a huge write leaves logs of %v", sizes)
 	}
 	if err := e.Defragment(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	e.DB.TestOnlyWaitForCleaning()
-	sizes = logSizes(t, fs)
+	sizes = fileSizes(t, fs, ".log")
 	if got := e.logs.bytes(); got != sum(sizes) || got > 64<<10 {
 		t.Errorf("after a defragmentation there are logs of %v, %d are counted", sizes, got)
 	}
@@ -136,7 +141,7 @@ func TestNothingSyncedIsLostWhenLogsAreReused(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if got, sizes := e.logs.bytes(), logSizes(t, fs); got < sum(sizes) {
+			if got, sizes := e.logs.bytes(), fileSizes(t, fs, ".log"); got < sum(sizes) {
 				t.Errorf("step %d: logs of %v, counted as %d bytes", step, sizes, got)
 			}
 		}

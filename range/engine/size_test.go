@@ -10,23 +10,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// diskBytes is the size of the engine's files.
-func diskBytes(t *testing.T, fs vfs.FS) (n int64) {
-	t.Helper()
-	names, err := fs.List("data/engine")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, name := range names {
-		info, err := fs.Stat(fs.PathJoin("data/engine", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		n += info.Size()
-	}
-	return n
-}
-
 // TestSizeIsThatOfTheFiles: with the open log and with those that are kept, and
 // what is in use stays at what a defragmentation leaves, within a tenth.
 func TestSizeIsThatOfTheFiles(t *testing.T) {
@@ -41,7 +24,7 @@ func TestSizeIsThatOfTheFiles(t *testing.T) {
 	check := func(when string) Size {
 		t.Helper()
 		e.DB.TestOnlyWaitForCleaning()
-		s, files := e.Size(), diskBytes(t, fs)
+		s, files := e.Size(), sum(fileSizes(t, fs, ""))
 		// Beside tables and logs there are files of a few bytes that are not counted.
 		if s.Total < files-4<<10 || s.Total > files+4<<10 {
 			t.Errorf("%s: %+v, and the files have %d bytes", when, s, files)
