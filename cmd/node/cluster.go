@@ -39,7 +39,7 @@ func newCluster(c *Core) *Cluster {
 	x := &Cluster{core: c}
 	x.Ranges = remote.New(remote.Config{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Conn: x.conn,
-		SilentAfter: c.cfg.electionTimeout(),
+		SilentAfter: c.cfg.electionTimeout(), ReplacedAfter: c.cfg.electionTimeout(),
 		Descriptor: func(id uint64) *rangepb.RangeDescriptor {
 			if d := x.directory(); d != nil {
 				return d.ByID(id)

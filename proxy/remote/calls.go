@@ -37,32 +37,6 @@ func send(ctx context.Context, conn grpc.ClientConnInterface, method string, in,
 	return stream.RecvMsg(out)
 }
 
-// errReplaced ends a call to a node that stays silent and does not lead the range any more.
-var errReplaced = errors.New("remote: another node leads by now")
-
-// whileLed returns a context for a call to a node as the leader of a range. It ends after
-// CallTimeout, and with errReplaced when the replica here follows another leader.
-func (r *Ranges) whileLed(ctx context.Context, rangeID, node uint64) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	began := time.Now()
-	var look *time.Timer
-	look = time.AfterFunc(r.cfg.CallTimeout, func() {
-		switch now := r.followed(rangeID); {
-		case now != 0 && now != node:
-			cancel(errReplaced)
-		case time.Since(began) >= r.cfg.CallTimeout:
-			cancel(context.DeadlineExceeded)
-		default:
-			look.Reset(r.cfg.LostAfter)
-		}
-	})
-	look.Reset(r.cfg.LostAfter) // not before look is set
-	return ctx, func() {
-		look.Stop()
-		cancel(nil)
-	}
-}
-
 // atLeader asks the nodes of a range until one does not say that it does not lead. ask
 // returns what the node said: only an error that proves that nothing was done, and that
 // another node may be able to, lets the next one be asked.

@@ -107,7 +107,7 @@ func TestSilentLeaderIsPassedOver(t *testing.T) {
 	here.leader.Store(20)
 	l := newLayout([]string{""}, []uint64{1, 2, 3})
 	cfg := l.config(wire{2: silent, 3: leads})
-	cfg.Local, cfg.LostAfter = here, time.Millisecond
+	cfg.Local, cfg.ReplacedAfter = here, time.Millisecond
 	r := newRanges(t, cfg)
 	r.learnLeader(1, 2)
 	lost := make(chan rangepb.WriteAnswer, 1)

@@ -64,10 +64,12 @@ type Config struct {
 	// CallTimeout bounds a write or a latch at a node that does not answer. 0:
 	// 2 min; connections that are broken end earlier.
 	CallTimeout time.Duration
-	// LostAfter is how long a write or a latch is at least under way at a node before it is
-	// given up because the range has another leader by now. A node that knows that it does
-	// not lead any more says so earlier; one that stands still, or is cut off, says nothing.
-	// It also bounds the wait for one replica to resolve a revision. 0: 1 s.
+	// ReplacedAfter is how long a node has to answer a write or a latch once the replica here
+	// follows another leader: an election timeout. A node whose disk stands still answers pings,
+	// but not these. 0: 1 s.
+	ReplacedAfter time.Duration
+	// LostAfter is how long one replica has to resolve a revision, or to be woken, before the
+	// next one is asked. 0: 1 s.
 	LostAfter time.Duration
 	// SilentAfter is how long a node may leave a ping unanswered before all calls to it fail:
 	// an election timeout, after which others lead its ranges. 0: nodes are not pinged.
@@ -116,6 +118,9 @@ func New(cfg Config) *Ranges {
 	}
 	if cfg.CallTimeout == 0 {
 		cfg.CallTimeout = 2 * time.Minute
+	}
+	if cfg.ReplacedAfter == 0 {
+		cfg.ReplacedAfter = time.Second
 	}
 	if cfg.LostAfter == 0 {
 		cfg.LostAfter = time.Second

@@ -36,9 +36,9 @@ type writes struct {
 
 // sentWrite is a write that waits for its answer.
 type sentWrite struct {
-	m     *rangepb.WriteRequest
-	size  int
-	since time.Time
+	m    *rangepb.WriteRequest
+	size int
+	call leaderCall
 	// answer is called once and does not block. An error that is errNotSent proves that the
 	// message did not leave this node.
 	answer func(writeReply)
@@ -72,7 +72,7 @@ func (r *Ranges) writesTo(node uint64) *writes {
 
 // ask asks for a write.
 func (w *writes) ask(m *rangepb.WriteRequest, size int, answer func(writeReply)) {
-	c := &sentWrite{m: m, size: size, since: time.Now(), answer: answer}
+	c := &sentWrite{m: m, size: size, call: leaderCall{rangeID: m.RangeId, node: w.node, began: time.Now()}, answer: answer}
 	w.mu.Lock()
 	w.mu.waiting = append(w.mu.waiting, c)
 	begins := !w.mu.running
@@ -98,26 +98,12 @@ func (w *writes) write(m *rangepb.WriteRequest, size int) (*rangepb.WriteRespons
 	return a.out, a.err
 }
 
-// expire answers the writes that the node keeps for long: if another leads their range by
-// now, as a node that stands still says nothing and closes no connection, or after
-// CallTimeout.
+// expire is a tick for all writes, and answers those that are given up.
 func (w *writes) expire() {
-	cfg := &w.r.cfg
-	lost := func(c *sentWrite) error {
-		switch age := time.Since(c.since); {
-		case age >= cfg.CallTimeout:
-			return context.DeadlineExceeded
-		case age >= cfg.LostAfter:
-			if node := w.r.followed(c.m.RangeId); node != 0 && node != w.node {
-				return errReplaced
-			}
-		}
-		return nil
-	}
 	var answers []func()
 	w.mu.Lock()
 	w.mu.waiting = slices.DeleteFunc(w.mu.waiting, func(c *sentWrite) bool {
-		err := lost(c)
+		err := c.call.tick(w.r)
 		if err != nil {
 			answers = append(answers, func() { c.answer(writeReply{err: errors.Join(errNotSent, err)}) })
 		}
@@ -127,7 +113,7 @@ func (w *writes) expire() {
 		if c == nil {
 			continue
 		}
-		if err := lost(c); err != nil {
+		if err := c.call.tick(w.r); err != nil {
 			w.mu.sent[n] = nil // its answer may come
 			answers = append(answers, func() { c.answer(writeReply{err: err}) })
 		}
@@ -158,7 +144,7 @@ func (w *writes) run() {
 	var helpers sync.WaitGroup
 	defer helpers.Wait()
 	defer cancel()
-	helpers.Go(func() { w.expireEvery(ctx, w.r.cfg.LostAfter) })
+	helpers.Go(func() { w.expireEvery(ctx, w.r.cfg.ReplacedAfter/replacedTicks) })
 	conn, err := w.r.cfg.Conn(w.node)
 	var g grpc.BidiStreamingClient[rangepb.WritesRequest, rangepb.WritesResponse]
 	if err == nil {
