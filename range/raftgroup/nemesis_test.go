@@ -26,7 +26,10 @@ func TestReplicasAgreeUnderFaults(t *testing.T) {
 			n.elect(1)
 			n.stabilize()
 			proposals := 0
-			for range steps {
+			// The seed does not decide what a crash keeps, so runs differ. One in which little has
+			// happened goes on for longer.
+			eventful := func() bool { return len(n.history) >= 20 && len(n.leaders) >= 2 }
+			for step := 0; step < steps || step < 4*steps && !eventful(); step++ {
 				n.fault(rng, &proposals)
 			}
 			clear(n.cut)
@@ -46,7 +49,7 @@ func TestReplicasAgreeUnderFaults(t *testing.T) {
 			must(t, leader.g.Tick())
 			n.stabilize()
 			n.checkAll(t)
-			if len(n.history) < 20 || len(n.leaders) < 2 {
+			if !eventful() {
 				t.Errorf("only %d entries and %d leaders", len(n.history), len(n.leaders))
 			}
 			t.Logf("%d entries, %d terms with a leader", len(n.history), len(n.leaders))
