@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -140,9 +141,15 @@ func TestLoadsEnd(t *testing.T) {
 	if !errors.Is(err, broken) {
 		t.Errorf("got %v", err)
 	}
-	if m, err := closedLoop(t.Context(), p, 4, 1<<30, 10*time.Millisecond, nothing); err != nil || len(m.latencies) == 0 {
-		t.Errorf("%v, %v", m, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		m, err := closedLoop(t.Context(), p, 4, 1<<30, 10*time.Second, func(context.Context, pb.KVClient, int) error {
+			<-time.After(4 * time.Second)
+			return nil
+		})
+		if err != nil || len(m.latencies) != 4*3 { // each client begins at 0, 4 and 8 s
+			t.Errorf("%v, %v", m, err)
+		}
+	})
 	stop := make(chan struct{})
 	_, err = openLoop(t.Context(), p, 2, 100_000, stop, func(_ context.Context, _ pb.KVClient, i int) error {
 		if i == 20 {
