@@ -84,6 +84,15 @@ func (d *Driver) Close(why error) {
 	d.group.Close()
 }
 
+// SetHeldBack says whether the leader has work that waits for syncs of other groups. That counts
+// as waiting for its own disk: after an election timeout of it, leadership is handed over.
+func (d *Driver) SetHeldBack(held bool) {
+	g := d.group
+	if g.heldBack = held; !held && g.unsynced == 0 {
+		g.stalledTicks = 0
+	}
+}
+
 // Handle takes an item of the inbox that concerns raft alone: *raftpb.Message, Received or
 // Sent. An error says that it was dropped.
 func (d *Driver) Handle(ev any) error {

@@ -91,6 +91,8 @@ type Group struct {
 	unsynced     int
 	stalledTicks int
 	idleTicks    int
+	// heldBack: the leader waits for syncs of other groups (Driver.SetHeldBack).
+	heldBack bool
 	// durableCommit is the highest commit index in a HardState row that is known to
 	// be durable, committing the same of rows whose sync is in flight.
 	durableCommit, committing uint64

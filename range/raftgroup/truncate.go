@@ -94,7 +94,7 @@ func (g *Group) leaderTicked() {
 	if g.idleTicks++; g.idleTicks == g.election.ticks {
 		g.log.DropAppliedTail()
 	}
-	if g.unsynced == 0 {
+	if g.unsynced == 0 && !g.heldBack {
 		g.stalledTicks = 0
 		return
 	}

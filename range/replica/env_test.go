@@ -59,6 +59,7 @@ type node struct {
 	dead           bool
 	silent         bool   // nothing that it sends leaves
 	unheard        uint64 // a node that does not answer its pings
+	stalled        bool   // no sync ends
 }
 
 // open opens everything on n.fs, as a process does when it starts.
@@ -106,6 +107,9 @@ func (n *node) open() {
 }
 
 func (n *node) load(id uint64) (store.Member, error) {
+	if id == neighbourID {
+		return &neighbour{tb: n.tb}, nil
+	}
 	r, err := replica.New(replica.Config{
 		RangeID: id, NodeID: n.id, DB: n.db, MVCC: n.mvcc, Readers: n.readers, Link: n.link,
 		Events: n.events, Began: n.began, Logger: n.logger, Limits: n.limits,
@@ -132,6 +136,39 @@ func (m *member) Close(err error) {
 		delete(m.node.loaded, m.id)
 	}
 	m.Replica.Close(err)
+}
+
+// neighbour is another group of the store. It asks for a sync whenever it gets an item.
+type neighbour struct {
+	tb    testing.TB
+	asked bool
+}
+
+const neighbourID = 1 << 40
+
+func (g *neighbour) Handle(any)     { g.asked = true }
+func (*neighbour) Tick()            {}
+func (*neighbour) WantsTicks() bool { return false }
+func (*neighbour) Close(error)      {}
+
+func (g *neighbour) Flush(r *store.Round) {
+	if !g.asked {
+		return
+	}
+	g.asked = false
+	if err := r.Batch.LogData(nil, nil); err != nil {
+		g.tb.Fatal(err)
+	}
+	r.NeedSync()
+}
+
+// stall has the disk stand still while another group has all the syncs that the store allows.
+func (n *node) stall() {
+	n.stalled = true
+	for range 2 { // store.Config.MaxSyncs
+		n.store.Post(neighbourID, struct{}{})
+		n.run()
+	}
 }
 
 // bootstrap begins a range on the node.
@@ -169,6 +206,9 @@ func (n *node) run() (worked bool) {
 // sync ends the oldest sync in flight.
 func (n *node) sync() bool {
 	n.tb.Helper()
+	if n.stalled {
+		return false
+	}
 	ok, err := n.store.SyncNext(0)
 	if n.dead {
 		return false

@@ -31,13 +31,26 @@ type leader struct {
 	transfer transfer
 	leadership
 
-	tick     uint64
-	flushes  uint64 // so far
-	lowSpace bool   // as of the last Flush
+	tick    uint64
+	flushes uint64 // so far
+	disk    diskState
 	// budget is that of the evaluation under way, kept for its memory.
 	budget mvcc.Budget
 	// fault is what must stop the replica. It sticks; the Replica looks at it.
 	fault error
+}
+
+// diskState is what the store has told the leader about the disk in the last Flush.
+type diskState struct {
+	lowSpace bool
+	// heldBack: the leader had work, and was not allowed to append because of syncs in flight.
+	heldBack bool
+}
+
+// canPropose asks the store whether a leader that has work may append in this round.
+func (d *diskState) canPropose(round Round) bool {
+	d.heldBack = !round.CanPropose()
+	return !d.heldBack
 }
 
 // rangeState is what the leader sees of the applier.
@@ -97,7 +110,7 @@ func (l *leader) String() string {
 // beforeRaft does, ahead of raft's turn, what items, ticks and durable batches since the
 // last Flush ask for.
 func (l *leader) beforeRaft(round Round) {
-	l.lowSpace = round.LowSpace()
+	l.disk = diskState{lowSpace: round.LowSpace()}
 	l.flushes++
 	l.lookAtLeadership()
 	if l.mayGather() {
@@ -199,7 +212,7 @@ func (l *leader) handleWrite(w *Write) {
 		w.Refuse(err)
 		return
 	}
-	if l.lowSpace && addsData(w.Req) {
+	if l.disk.lowSpace && addsData(w.Req) {
 		w.Refuse(ErrNoSpace)
 		return
 	}
@@ -305,7 +318,7 @@ func (l *leader) mayGather() bool {
 
 // propose offers what is staged to raft.
 func (l *leader) propose(round Round) {
-	if !l.proposals.staged() || !round.CanPropose() || l.transfer.phase == transferOffered {
+	if !l.proposals.staged() || !l.disk.canPropose(round) || l.transfer.phase == transferOffered {
 		return
 	}
 	l.gathered = 0

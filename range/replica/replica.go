@@ -178,6 +178,7 @@ func (r *Replica) Flush(b *pebble.Batch, round Round) {
 	}
 	if r.failed == nil {
 		r.leader.beforeRaft(round)
+		r.raft.SetHeldBack(r.leader.disk.heldBack)
 		r.advance(b, round)
 		r.lookAtFault()
 	}

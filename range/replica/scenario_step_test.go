@@ -209,6 +209,11 @@ func (c *step) asWorld() bool {
 		c.tellAll(replica.NodeGone{NodeID: c.num("is", 0), Back: c.Cmd == "back"})
 	case "silent":
 		c.n.unheard = c.num("is", 0)
+	case "stall":
+		c.n.stall()
+	case "unstall":
+		c.n.stalled = false
+		c.settle()
 	case "isolate":
 		c.cut[c.n.id] = true
 	case "connect":

@@ -59,6 +59,7 @@ type scenario struct {
 //	sync [node=]   settle   tick [n=] [node=]   isolate node=   connect node=
 //	gone node= is=   back node= is=  the node hears that another is gone, or there again
 //	silent node= is=                 another node answers no pings of the node
+//	stall [node=]   unstall [node=]  the disk stands still during syncs of another group
 //	deliver | pass from= to=         all Raft messages that are under way | those of one link
 //	elect node= [alone]              it campaigns; alone: and that is all for now
 //	transfer [name=] [to=] [node=]   the leader on a node is to hand over to another
