@@ -20,7 +20,7 @@ type leaderCall struct {
 	rangeID, node uint64
 	began         time.Time
 	// replaced counts the ticks at which another node led, since node last did. Ticks are counted,
-	// not time: a process that was paused itself blames nobody.
+	// not time: a pause of this process does not count against the node.
 	replaced int
 }
 

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -27,6 +28,7 @@ func TestReplacedLeaderHasTimeToAnswer(t *testing.T) {
 		{"in time", map[time.Duration]uint64{2990 * ms: 30}, 3980 * ms, false},
 		{"too late", map[time.Duration]uint64{2990 * ms: 30}, 4300 * ms, true},
 		{"nobody leads", map[time.Duration]uint64{10 * ms: 0}, time.Minute, false},
+		{"longer than CallTimeout", nil, 3 * time.Minute, true},
 		{"it led again between", map[time.Duration]uint64{10 * ms: 30, 900 * ms: 20, 1900 * ms: 30}, 2800 * ms, false},
 	} {
 		for _, size := range []int{1, maxSharedWrite} { // on the shared stream, and in a call of its own
@@ -51,4 +53,22 @@ func TestReplacedLeaderHasTimeToAnswer(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A latch is given up like a write, and its transaction may begin again.
+func TestLatchAtAReplacedLeaderIsDropped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		here := &node{t: t}
+		here.leader.Store(20)
+		old := &node{t: t, unlatched: make(chan uint64, 4), latch: func(func(rangepb.LatchAnswer)) { here.leader.Store(30) }}
+		cfg := newLayout([]string{""}, []uint64{1, 2, 3}).config(wire{2: old})
+		cfg.Local = here
+		owner, spans := &placementpb.TxnID{NodeId: 1, Session: 2, Number: 3}, []mvcc.Access{{Start: []byte("a"), End: []byte("b")}}
+		began, answered := time.Now(), make(chan rangepb.LatchAnswer, 1)
+		newRanges(t, cfg).Latch(1, 1, owner, spans, func(a rangepb.LatchAnswer) { answered <- a })
+		var re *rangepb.Error
+		if a := <-answered; !errors.As(a.Err, &re) || re.Kind != rangepb.Dropped || time.Since(began) > 2*time.Second {
+			t.Errorf("after %v: %+v", time.Since(began), a)
+		}
+	})
 }
