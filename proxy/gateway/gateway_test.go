@@ -307,9 +307,12 @@ func TestWebSocketIsReadUntilTheClientCloses(t *testing.T) {
 	}
 }
 
-// TestWebSocketThatIsNeverClosedIsLeft, however much its client sends.
-func TestWebSocketThatIsNeverClosedIsLeft(t *testing.T) {
+// TestWebSocketEndsThoughTheClientNeverCloses: pings do not keep it open either.
+func TestWebSocketEndsThoughTheClientNeverCloses(t *testing.T) {
 	conn := readWithoutClosing(t, 20*time.Millisecond)
-	for conn.WriteMessage(websocket.PingMessage, nil) == nil { // until the server has left
+	for began := time.Now(); conn.WriteMessage(websocket.PingMessage, nil) == nil; {
+		if time.Since(began) > time.Minute {
+			t.Fatal("the connection is still there")
+		}
 	}
 }
