@@ -103,11 +103,15 @@ func (r *Round) Send(msgs []*raftpb.Message) {
 // CanPropose says whether the member should append to its log in this round.
 // It is false while Config.MaxSyncs syncs are in flight: what waits meanwhile
 // goes into one larger entry, and the member is flushed again when a sync ends.
+// It does not wait for syncs that begin later: followers, which do not ask, would starve it.
 // The meta group always can. A member that appends nevertheless is only slower.
 func (r *Round) CanPropose() bool {
 	s := r.shard
-	if r.slot.id == metaGroup || len(s.syncing) < s.store.cfg.MaxSyncs {
+	if r.slot.id == metaGroup || len(s.syncing) < s.store.cfg.MaxSyncs || s.overdue {
 		return true
+	}
+	if s.ahead == 0 {
+		s.ahead = len(s.syncing)
 	}
 	if !r.slot.gated {
 		r.slot.gated = true

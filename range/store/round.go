@@ -57,6 +57,7 @@ func (s *shard) run() (worked bool, err error) {
 // doRound is run without what becomes of a fault: its error is one, and the store
 // may have another when it returns.
 func (s *shard) doRound() (worked bool, err error) {
+	s.overdue = false
 	worked = s.finishSyncs()
 	if s.store.Err() != nil {
 		return worked, nil
@@ -262,6 +263,10 @@ func (s *shard) finishSyncs() (worked bool) {
 	if n > 0 {
 		s.syncing = slices.Delete(s.syncing, 0, n)
 		s.counters.syncing.Store(int64(len(s.syncing)))
+		s.overdue = s.ahead > 0 && s.ahead <= n
+		if s.ahead -= n; s.ahead < 0 || len(s.syncing) < s.store.cfg.MaxSyncs {
+			s.ahead = 0
+		}
 		for _, sl := range s.gated {
 			sl.gated = false
 			s.queue(sl)

@@ -46,6 +46,10 @@ type shard struct {
 	due []slotFunc
 	// gated holds slots to flush when a sync ends.
 	gated []*slot
+	// ahead is how many syncs are left of those that were in flight when slots began to wait.
+	// The round after the last has overdue set: all may append, however many syncs followed.
+	ahead   int
+	overdue bool
 	// touched holds slots flushed in this round.
 	touched []*slot
 	closed  bool
