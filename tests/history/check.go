@@ -3,6 +3,7 @@ package history
 import (
 	"fmt"
 	"iter"
+	"slices"
 	"sort"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -145,6 +146,9 @@ func (c *checker) checkOwners(ops []*Op) {
 		if o.Outcome == Unknown && o.writes() {
 			m.unknown = append(m.unknown, o)
 		}
+		if o.ordered() {
+			m.answered = append(m.answered, o)
+		}
 	}
 	for r := int64(2); r <= c.t.last; r++ {
 		if len(c.t.events[r]) > 0 && c.owners[r] == nil && !m.find(r, map[any]bool{}) {
@@ -160,9 +164,9 @@ func (c *checker) checkOwners(ops []*Op) {
 
 // makers are what may have made revisions that no answered request made.
 type makers struct {
-	t       *Truth
-	unknown []*Op
-	leases  map[int64]bool
+	t                 *Truth
+	unknown, answered []*Op
+	leases            map[int64]bool
 	// made is the revision that each has made, as far as is known: by *Op, or the id of a
 	// lease that has ended.
 	made map[any]int64
@@ -198,7 +202,7 @@ func (m *makers) find(rev int64, tried map[any]bool) bool {
 func (m *makers) candidates(rev int64) iter.Seq[any] {
 	return func(yield func(any) bool) {
 		for _, o := range m.unknown {
-			if _, effects := m.t.apply(o, rev-1); sameEvents(effects, m.t.events[rev]) && !yield(o) {
+			if _, effects := m.t.apply(o, rev-1); sameEvents(effects, m.t.events[rev]) && !m.seenBefore(rev, o) && !yield(o) {
 				return
 			}
 		}
@@ -208,11 +212,16 @@ func (m *makers) candidates(rev int64) iter.Seq[any] {
 	}
 }
 
+// seenBefore reports whether a revision was reached, as an answer shows, before o was asked for.
+func (m *makers) seenBefore(rev int64, o *Op) bool {
+	return slices.ContainsFunc(m.answered, func(a *Op) bool { return a.Return < o.Call && a.header() >= rev })
+}
+
 // checkRealTime: what was answered before a request began is below it (I3).
 func (c *checker) checkRealTime(ops []*Op) {
 	var answered []*Op
 	for _, o := range ops {
-		if o.Outcome == OK && (o.Range == nil || !o.Range.Serializable) {
+		if o.ordered() {
 			answered = append(answered, o)
 		}
 	}

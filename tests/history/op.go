@@ -56,6 +56,9 @@ type Op struct {
 	Answer proto.Message
 }
 
+// ordered reports whether the request was answered with a revision that respects real time (I3).
+func (o *Op) ordered() bool { return o.Outcome == OK && !o.Range.GetSerializable() }
+
 // header returns the revision in the answer's header.
 func (o *Op) header() int64 {
 	type headed interface{ GetHeader() *pb.ResponseHeader }

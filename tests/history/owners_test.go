@@ -59,3 +59,28 @@ func TestLeaseIsNotTakenToEndEarly(t *testing.T) {
 		t.Errorf("lease 7 ended at revision %d, want 5: %v", ended[7], errs)
 	}
 }
+
+// TestRequestMakesNoRevisionBeforeItsCall: a read has seen the deletion before the delete of
+// unknown fate was asked for. So the lease has made it, or nothing.
+func TestRequestMakesNoRevisionBeforeItsCall(t *testing.T) {
+	key := []byte("k")
+	run := &Run{
+		Truth: []Event{
+			{Kv: &mvccpb.KeyValue{Key: key, CreateRevision: 2, ModRevision: 2, Version: 1, Lease: 7}},
+			{Delete: true, Kv: &mvccpb.KeyValue{Key: key, ModRevision: 3}},
+		},
+		Ops: []*Op{
+			{Call: 1, Outcome: Unknown, Put: &pb.PutRequest{Key: key, Lease: 7}},
+			{Call: 2, Return: 3, Range: &pb.RangeRequest{Key: key}, Answer: &pb.RangeResponse{Header: &pb.ResponseHeader{Revision: 3}}},
+			{Call: 4, Outcome: Unknown, Delete: &pb.DeleteRangeRequest{Key: key}},
+		},
+		Leases: map[int64]bool{7: true},
+	}
+	if ended, errs := CheckLeases(run); len(errs) > 0 || ended[7] != 3 {
+		t.Errorf("lease 7 ended at revision %d, want 3: %v", ended[7], errs)
+	}
+	run.Leases = nil
+	if errs := Check(run); len(errs) != 1 {
+		t.Errorf("a deletion before its request: %v", errs)
+	}
+}
