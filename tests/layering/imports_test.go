@@ -3,7 +3,6 @@
 package layering
 
 import (
-	"bytes"
 	"go/ast"
 	"go/parser"
 	"go/token"
@@ -246,7 +245,6 @@ func TestThePictureRefusesWhatItShould(t *testing.T) {
 type goFile struct {
 	name   string // slash path from the module's root
 	isTest bool
-	lines  int
 	set    *token.FileSet
 	syntax *ast.File
 }
@@ -284,7 +282,7 @@ func parseFile(t *testing.T, name string, content []byte) *goFile {
 		t.Fatal(err)
 	}
 	return &goFile{
-		name: name, isTest: strings.HasSuffix(name, "_test.go"), lines: bytes.Count(content, []byte("\n")), set: set, syntax: syntax,
+		name: name, isTest: strings.HasSuffix(name, "_test.go"), set: set, syntax: syntax,
 	}
 }
 
