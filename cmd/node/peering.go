@@ -2,9 +2,7 @@ package node
 
 import (
 	"context"
-	"fmt"
 	"math"
-	"net/url"
 	"sync"
 	"time"
 
@@ -12,7 +10,6 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	placementremote "github.com/hawser-kv/hawser/placement/remote"
@@ -46,10 +43,6 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 	if err := n.listenForPeers(); err != nil {
 		return nil, err
 	}
-	protection, err := n.peerCredentials(c.founding.Members)
-	if err != nil {
-		return nil, err
-	}
 	p := &peering{n: n, core: c, others: newLinkedNodes(c.NodeID, c.founding.metaVoters())}
 	n.peering = p
 	p.ctx, p.cancel = context.WithCancel(context.Background())
@@ -61,8 +54,9 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 		Snapshots:    p.takeSnapshot,
 		Link:         p.linked,
 		SnapshotRate: n.cfg.SnapshotRateBytes,
+		Network:      n.peerNetwork(),
 		DialOptions: []grpc.DialOption{
-			grpc.WithTransportCredentials(protection), grpc.WithChainStreamInterceptor(p.greet),
+			grpc.WithChainStreamInterceptor(p.greet),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)),
 		},
 		Logger: n.log,
@@ -199,17 +193,12 @@ func (p *peering) begin(ctx context.Context) error {
 			Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
 		}).Register(p.server)
 	}
+	peers := make(map[uint64][]string)
 	for _, m := range c.founding.Members {
-		if m.NodeId == c.NodeID {
-			continue
-		}
-		addr, err := peerAddress(m)
-		if err != nil {
-			return err
-		}
-		if err := p.transport.SetPeer(m.NodeId, addr); err != nil {
-			return err
-		}
+		peers[m.NodeId] = m.PeerUrls
+	}
+	if err := p.transport.SetPeers(peers); err != nil {
+		return err
 	}
 	p.n.serveOn(p.n.peerListeners, p.server.Serve)
 	if err := p.introduce(ctx); err != nil {
@@ -229,20 +218,4 @@ func (p *peering) stop() {
 	}
 	p.transport.Stop()
 	p.snapshots.Wait()
-}
-
-// peerAddress is where a member is reached: the first of its peer URLs.
-func peerAddress(m *placementpb.FoundingMember) (string, error) {
-	if len(m.PeerUrls) == 0 {
-		return "", fmt.Errorf("member %s has no peer URL", m.Name)
-	}
-	u, err := url.Parse(m.PeerUrls[0])
-	if err != nil {
-		return "", fmt.Errorf("member %s: %w", m.Name, err)
-	}
-	network, address := config.ListenAddress(*u)
-	if network == "unix" {
-		return "unix:" + address, nil
-	}
-	return address, nil
 }

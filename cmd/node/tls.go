@@ -11,17 +11,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // clientTLS returns what protects the addresses for clients, nil if none is to be. A file
@@ -45,21 +41,6 @@ func (n *Node) clientTLS() (*tls.Config, error) {
 	// endpoints speak beside gRPC.
 	t.NextProtos = []string{"http/1.1", "h2"}
 	return t, nil
-}
-
-// peerCredentials protect the connections that this node makes to others. All have TLS or
-// none has.
-func (n *Node) peerCredentials(members []*placementpb.FoundingMember) (credentials.TransportCredentials, error) {
-	if !slices.ContainsFunc(members, func(m *placementpb.FoundingMember) bool {
-		return len(m.PeerUrls) > 0 && strings.HasPrefix(m.PeerUrls[0], "https://")
-	}) {
-		return insecure.NewCredentials(), nil
-	}
-	t, err := n.peerTLS.ClientConfig()
-	if err != nil {
-		return nil, fmt.Errorf("TLS between nodes: %w", err)
-	}
-	return credentials.NewTLS(t), nil
 }
 
 // certificates completes and checks what protects a port, "client" or "peer".

@@ -3,6 +3,7 @@ package transport
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +18,6 @@ import (
 type peer struct {
 	t    *Transport
 	node uint64
-	addr string
 	conn *grpc.ClientConn
 	// snapshots is a connection of its own.
 	snapshots *grpc.ClientConn
@@ -47,10 +47,10 @@ type outgoing struct {
 // elections and heartbeats must not be lost behind a follower that is slow.
 const controlShare = 8
 
-func newPeer(t *Transport, node uint64, addr string, conn, snapshots *grpc.ClientConn) *peer {
+func newPeer(t *Transport, node uint64, conn, snapshots *grpc.ClientConn) *peer {
 	p := &peer{
-		t: t, node: node, addr: addr, conn: conn, snapshots: snapshots, wake: make(chan struct{}, 1),
-		log: t.log.With(zap.String("peer", fmt.Sprintf("%x", node)), zap.String("address", addr)),
+		t: t, node: node, conn: conn, snapshots: snapshots, wake: make(chan struct{}, 1),
+		log: t.log.With(zap.String("peer", fmt.Sprintf("%x", node))),
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
@@ -262,6 +262,11 @@ func (p *peer) drop(msgs []outgoing) {
 	p.done(size)
 }
 
+// address is the log field with the node's peer URLs.
+func (p *peer) address() zap.Field {
+	return zap.String("address", strings.Join(p.t.urlsOf(p.node), ","))
+}
+
 // away names the episode in which the node is not reached.
 func (p *peer) away() string { return fmt.Sprintf("away %d", p.node) }
 
@@ -269,7 +274,7 @@ func (p *peer) away() string { return fmt.Sprintf("away %d", p.node) }
 func (p *peer) arrived() {
 	p.up.Store(true)
 	p.t.episodes.ends(p.away())
-	p.log.Info("connected to a node")
+	p.log.Info("connected to a node", p.address())
 	if p.t.cfg.Link != nil {
 		p.t.cfg.Link(p.node, true, nil)
 	}
@@ -278,7 +283,7 @@ func (p *peer) arrived() {
 // down notes that the node takes no frames, and why.
 func (p *peer) down(why error) {
 	if first := p.t.episodes.begins(p.away()); first {
-		p.log.Warn("a node is not reached", zap.Error(why))
+		p.log.Warn("a node is not reached", p.address(), zap.Error(why))
 	}
 	if was := p.up.Swap(false); was && p.t.cfg.Link != nil {
 		p.t.cfg.Link(p.node, false, why)

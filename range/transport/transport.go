@@ -7,8 +7,6 @@ package transport
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -18,8 +16,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/keepalive"
+
+	"github.com/hawser-kv/hawser/range/peernet"
 )
 
 // Config says what a Transport works with. Fields without a default are required.
@@ -47,7 +45,9 @@ type Config struct {
 	// SnapshotRate bounds the bytes a second of all snapshots that this node sends.
 	// Default DefaultSnapshotRate.
 	SnapshotRate int64
-	// DialOptions of the connections, credentials among them.
+	// Network configures how peers are dialled. Its IDs and logger are taken from this Config.
+	Network peernet.Config
+	// DialOptions are added to those of the connections.
 	DialOptions []grpc.DialOption
 	// MaxQueuedBytes bounds what waits for one node; more is dropped. Default 64 MiB.
 	MaxQueuedBytes int
@@ -98,6 +98,7 @@ type Transport struct {
 	// Addresses say on which node a replica is.
 	Addresses *Addresses
 
+	network  *peernet.Network
 	episodes *episodes
 	refusals atomic.Uint64 // streams of others that were refused
 
@@ -108,6 +109,7 @@ type Transport struct {
 	mu struct {
 		sync.RWMutex
 		peers   map[uint64]*peer
+		urls    map[uint64][]string
 		stopped bool
 	}
 	running sync.WaitGroup
@@ -120,73 +122,16 @@ func New(cfg Config) *Transport {
 		cfg: cfg, log: cfg.Logger, Addresses: NewAddresses(cfg.Locate), episodes: newEpisodes(),
 		sending: make(chan struct{}, maxSnapshotSends), receiving: make(chan struct{}, maxSnapshotReceives),
 	}
+	cfg.Network.NodeID = cfg.NodeID
+	t.network = peernet.New(cfg.Network)
 	t.pace.perSecond = cfg.SnapshotRate
 	t.mu.peers = make(map[uint64]*peer)
 	return t
 }
 
-// SetPeer says under which address (host:port) a node is reached; its messages go
-// there from now on. An error says that the address is none.
-func (t *Transport) SetPeer(node uint64, addr string) error {
-	if node == t.cfg.NodeID || node == 0 {
-		return fmt.Errorf("transport: node %x cannot be a peer of node %x", node, t.cfg.NodeID)
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.mu.stopped {
-		return nil
-	}
-	old := t.mu.peers[node]
-	if old != nil && old.addr == addr {
-		return nil
-	}
-	conn, err := t.dial(addr)
-	if err != nil {
-		return fmt.Errorf("transport: node %x at %q: %w", node, addr, err)
-	}
-	snapshots, err := t.dial(addr)
-	if err != nil {
-		return errors.Join(fmt.Errorf("transport: node %x at %q: %w", node, addr, err), conn.Close())
-	}
-	if old != nil {
-		old.stop()
-	}
-	p := newPeer(t, node, addr, conn, snapshots)
-	t.mu.peers[node] = p
-	t.running.Add(1)
-	go func() {
-		defer t.running.Done()
-		p.run()
-	}()
-	return nil
-}
-
-// dial returns a connection, which connects when it is first used.
-func (t *Transport) dial(addr string) (*grpc.ClientConn, error) {
-	return grpc.NewClient(addr, append([]grpc.DialOption{
-		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: t.cfg.MinBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: t.cfg.MaxBackoff},
-			MinConnectTimeout: 2 * time.Second,
-		}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(MaxFrameBytes)),
-		grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow),
-	}, t.cfg.DialOptions...)...)
-}
-
-// RemovePeer forgets a node. What waits for it is dropped.
-func (t *Transport) RemovePeer(node uint64) {
-	t.mu.Lock()
-	p := t.mu.peers[node]
-	delete(t.mu.peers, node)
-	t.mu.Unlock()
-	if p != nil {
-		p.stop()
-	}
-}
-
 // Conn is the connection to a node that carries the frames, for other services
-// beside them; nil if the node is not known. It is closed with the Transport.
+// beside them; nil if the node is not known. It is closed with the Transport, or when the node
+// is removed.
 func (t *Transport) Conn(node uint64) *grpc.ClientConn {
 	if p := t.peer(node); p != nil {
 		return p.conn

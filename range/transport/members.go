@@ -1,0 +1,148 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
+)
+
+// SetPeers replaces the set of peers, given as peer URLs by node ID. An entry for this node is
+// ignored. A removed peer's connections are closed, its frames and snapshots are refused, and
+// Config.Link reports it down. A peer whose URLs change keeps its Conn. SetPeers does not wait
+// for the network. If a URL is invalid, nothing changes.
+func (t *Transport) SetPeers(urls map[uint64][]string) error {
+	return t.changePeers(func(peers map[uint64][]string) {
+		clear(peers)
+		for node, list := range urls {
+			peers[node] = slices.Clone(list)
+		}
+		delete(peers, t.cfg.NodeID)
+	})
+}
+
+// SetPeer adds or changes one peer, which is reached at addr (host:port) without TLS.
+func (t *Transport) SetPeer(node uint64, addr string) error {
+	return t.changePeers(func(peers map[uint64][]string) { peers[node] = []string{"http://" + addr} })
+}
+
+// RemovePeer removes one peer and drops the messages queued for it.
+func (t *Transport) RemovePeer(node uint64) {
+	_ = t.changePeers(func(peers map[uint64][]string) { delete(peers, node) }) // the rest was valid before
+}
+
+// Peers returns the IDs of all peers in ascending order.
+func (t *Transport) Peers() []uint64 {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return slices.Sorted(maps.Keys(t.mu.peers))
+}
+
+// NodeOf returns the peer whose Conn is conn.
+func (t *Transport) NodeOf(conn *grpc.ClientConn) (node uint64, ok bool) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for node, p := range t.mu.peers {
+		if p.conn == conn {
+			return node, true
+		}
+	}
+	return 0, false
+}
+
+func (t *Transport) changePeers(change func(peers map[uint64][]string)) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.mu.stopped {
+		return nil
+	}
+	urls := make(map[uint64][]string)
+	maps.Copy(urls, t.mu.urls)
+	change(urls)
+	for node := range urls {
+		if node == t.cfg.NodeID || node == 0 {
+			return fmt.Errorf("transport: node %x cannot be a peer of node %x", node, t.cfg.NodeID)
+		}
+	}
+	if err := t.network.SetPeers(urls); err != nil {
+		return fmt.Errorf("transport: %w", err)
+	}
+	for node, p := range t.mu.peers {
+		if list, ok := urls[node]; !ok {
+			delete(t.mu.peers, node)
+			p.stop()
+		} else if !slices.Equal(list, t.mu.urls[node]) {
+			p.conn.ResetConnectBackoff()
+			p.snapshots.ResetConnectBackoff()
+		}
+	}
+	t.mu.urls = urls
+	for node := range urls {
+		if t.mu.peers[node] != nil {
+			continue
+		}
+		if err := t.addPeerLocked(node); err != nil {
+			return fmt.Errorf("transport: node %x: %w", node, err)
+		}
+	}
+	return nil
+}
+
+func (t *Transport) addPeerLocked(node uint64) error {
+	conn, err := t.dial(node)
+	if err != nil {
+		return err
+	}
+	snapshots, err := t.dial(node)
+	if err != nil {
+		return errors.Join(err, conn.Close())
+	}
+	p := newPeer(t, node, conn, snapshots)
+	t.mu.peers[node] = p
+	t.running.Go(func() {
+		p.run()
+		if p.up.Swap(false) && t.cfg.Link != nil && t.removed(node) {
+			t.cfg.Link(node, false, errRemoved)
+		}
+	})
+	return nil
+}
+
+var errRemoved = errors.New("the node was removed from the cluster")
+
+// removed reports whether a running Transport no longer has the peer.
+func (t *Transport) removed(node uint64) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return !t.mu.stopped && t.mu.peers[node] == nil
+}
+
+// urlsOf returns a peer's URLs.
+func (t *Transport) urlsOf(node uint64) []string {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.mu.urls[node]
+}
+
+// dial returns a client connection, which connects on first use. Name resolution, proxies and
+// TLS are left to package peernet.
+func (t *Transport) dial(node uint64) (*grpc.ClientConn, error) {
+	return grpc.NewClient(fmt.Sprintf("passthrough:///%x", node), append([]grpc.DialOption{
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return t.network.Dial(ctx, node) }),
+		grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: t.cfg.MinBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: t.cfg.MaxBackoff},
+			MinConnectTimeout: t.network.DialTimeout(),
+		}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true}),
+		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(MaxFrameBytes)),
+		grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow),
+	}, t.cfg.DialOptions...)...)
+}
