@@ -53,7 +53,6 @@ const (
 	// Of the engine; etcd has none like these.
 	DefaultEngineCacheBytes = 128 << 20
 	// Of a cluster; etcd has none like these.
-	DefaultReplicas            = 3
 	DefaultSnapshotRateBytes   = 64 << 20
 	DefaultEngineMemTableBytes = 16 << 20
 )
@@ -120,6 +119,9 @@ type Config struct {
 	// /readyz. None by default.
 	ListenMetricsURLs []url.URL
 
+	// SocketOpts apply to all TCP listeners.
+	SocketOpts transport.SocketOpts
+
 	// ListenPeerURLs are where a node of several listens for the others, and
 	// InitialAdvertisePeerURLs where they connect to. A server of one node opens no
 	// peer port; what it advertises is what MemberList shows.
@@ -137,8 +139,14 @@ type Config struct {
 	InitialClusterToken string
 
 	// Replicas is how many nodes of a new cluster hold each range: all of them if there
-	// are fewer. It must be the same on all nodes.
+	// are fewer. It must be the same on all nodes. The default is ReplicasAuto.
 	Replicas int
+	// NoStrictReconfigCheck allows membership changes that would cost the cluster its quorum.
+	NoStrictReconfigCheck bool
+	// MaxLearners bounds the learner members, NoLearners for none. Read it with LearnerLimit.
+	MaxLearners int
+	// ForceNewCluster changes nothing on a single node. A member of several refuses to start.
+	ForceNewCluster bool
 	// SnapshotRateBytes bounds the bytes a second of all snapshots that this node sends.
 	SnapshotRateBytes int64
 
@@ -268,7 +276,7 @@ func (c *Config) EnsureDefaults() {
 	}
 	setDefault(&c.InitialClusterState, ClusterNew)
 	setDefault(&c.InitialClusterToken, DefaultClusterToken)
-	setDefault(&c.Replicas, DefaultReplicas)
+	setDefault(&c.MaxLearners, DefaultMaxLearners)
 	setDefault(&c.SnapshotRateBytes, DefaultSnapshotRateBytes)
 	setDefault(&c.TLSMinVersion, DefaultTLSMinVersion)
 	setDefault(&c.SelfSignedCertYears, 1)
@@ -334,6 +342,9 @@ func (c *Config) Warnings() []string {
 	}
 	if c.MaxConcurrentStreams == math.MaxUint32 {
 		w = append(w, "--max-concurrent-streams is unlimited: one connection can take all memory")
+	}
+	if c.ForceNewCluster {
+		w = append(w, "--force-new-cluster has no effect on a single node; remove it")
 	}
 	if c.UnsafeNoFsync {
 		w = append(w, "--unsafe-no-fsync is set: a crash of the machine will lose data")

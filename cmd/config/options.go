@@ -39,8 +39,12 @@ var serverOptions = []option{
 	textOption("initial-cluster-token", "tells apart clusters made from the same settings",
 		func(c *Config) *string { return &c.InitialClusterToken }, checkNotBlank),
 
-	integerOption("replicas", "nodes of a new cluster that hold each range; the same on all",
-		func(c *Config) *int { return &c.Replicas }, 1, maxReplicas),
+	replicasOption(),
+	inverted(boolOption("strict-reconfig-check", "reject membership changes that would lose quorum", func(c *Config) *bool { return &c.NoStrictReconfigCheck })),
+	maxLearnersOption(),
+	boolOption("force-new-cluster", "no effect on a single node; a member of several refuses to start", func(c *Config) *bool { return &c.ForceNewCluster }),
+	boolOption("socket-reuse-port", "set SO_REUSEPORT on listeners", func(c *Config) *bool { return &c.SocketOpts.ReusePort }),
+	boolOption("socket-reuse-address", "set SO_REUSEADDR on listeners", func(c *Config) *bool { return &c.SocketOpts.ReuseAddress }),
 	integerOption("snapshot-rate-bytes", "bytes a second of all snapshots that this node sends to others",
 		func(c *Config) *int64 { return &c.SnapshotRateBytes }, 1<<16, 1<<40),
 

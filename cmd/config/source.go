@@ -20,6 +20,10 @@ var otherVariables = []string{"ETCD_UNSUPPORTED_ARCH"}
 // Source reads a configuration from where operators put it. NewSource declares
 // the flags; after the flag set has been parsed, Load does the rest.
 type Source struct {
+	// HasData reports whether a data directory is initialized, so that the --initial-* flags
+	// no longer matter. If it is nil, none is.
+	HasData func(dir string) bool
+
 	fs *pflag.FlagSet
 	// text is what each flag was given on the command line.
 	text       map[string]*string
@@ -101,12 +105,11 @@ func (s *Source) Load(environ []string) (Config, []string, error) {
 	l.config.EnsureDefaults()
 	// Fields that failed to parse hold their default here, so what Validate
 	// adds is about other things.
-	if err := l.config.Validate(); err != nil {
+	l.problems = append(l.problems, l.config.Validate())
+	if err := l.config.validateBootstrap(); err != nil && s.HasData != nil && s.HasData(l.config.DataDir) {
+		l.warnings = append(l.warnings, "ignored because the data directory is already initialized: "+err.Error())
+	} else {
 		l.problems = append(l.problems, err)
-	} else if l.config.Several() {
-		for _, label := range l.single {
-			l.problems = append(l.problems, fmt.Errorf("%s: is not supported in a cluster of several nodes yet", label))
-		}
 	}
 	return l.config, append(l.warnings, l.config.Warnings()...), errors.Join(l.problems...)
 }
@@ -116,8 +119,6 @@ type loader struct {
 	config   Config
 	warnings []string
 	problems []error
-	// single are the options that only a single node may be given.
-	single []string
 }
 
 // set gives one option its text. label names the source: "--name=x".
@@ -141,9 +142,6 @@ func (l *loader) foreign(o foreignOption, label, text string) {
 	}
 	if warning != "" {
 		l.warnings = append(l.warnings, label+": "+warning)
-		if o.single {
-			l.single = append(l.single, label)
-		}
 	}
 }
 

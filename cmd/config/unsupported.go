@@ -25,9 +25,6 @@ type foreignOption struct {
 	accepted []string
 	// refused: other values end the start. Else they are taken with a warning.
 	refused bool
-	// single: a single node takes other values with a warning, a member of several is
-	// refused with them.
-	single bool
 	// reason completes "--name=value: ...", for the refusal or the warning.
 	reason string
 }
@@ -47,22 +44,18 @@ const (
 	noTracing   = "distributed tracing is not supported yet"
 	noRotation  = "log rotation is not supported; rotate from outside"
 	noPart      = "has no effect: Hawser does not have this part of etcd"
-	fixedSet    = "has no effect: members of a cluster cannot be changed yet"
 	always      = "has no effect: Hawser always does so"
 	neverChecks = "has no effect: replicas are not compared in the background yet"
-	oneNode     = "has no effect on a single node"
 	noUse       = "has no effect: what it belongs to is switched off"
 )
 
 var foreignOptions = slices.Concat(
 	tuning(noPart, duration, "5s", "raft-read-timeout", "raft-write-timeout"),
 
-	tuning(fixedSet, number, "1", "max-learners"),
-	tuning(fixedSet, boolean, "true", "strict-reconfig-check"),
 	tuning(always, boolean, "true", "pre-vote", "initial-election-tick-advance"),
-	ofSingle(oneNode, boolean, "false", "force-new-cluster"),
 	tuning(neverChecks, duration, "0s", "corrupt-check-time"),
 	tuning(neverChecks, duration, "1m", "compact-hash-check-time"),
+	tuning(neverChecks, boolean, "false", "experimental-initial-corrupt-check"),
 	tuning(noPart, duration, "5s", "downgrade-check-time"),
 	tuning(noPart, number, "5000", "snapshot-catchup-entries"),
 
@@ -77,9 +70,6 @@ var foreignOptions = slices.Concat(
 
 	refused("a second folder is not supported: one engine holds log and data", anyText, "", "wal-dir"),
 	refused("locking memory is not supported yet", boolean, "false", "memory-mlock"),
-	refused("sharing a port is not supported yet", boolean, "false", "socket-reuse-port"),
-	// Listeners have SO_REUSEADDR in any case.
-	tuning("", boolean, "false", "socket-reuse-address"),
 	refused("only zap exists", anyText, "zap", "logger"),
 	refused(noRotation, boolean, "false", "enable-log-rotation"),
 	tuning(noUse, anyText, `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`, "log-rotation-config-json"),
@@ -118,16 +108,6 @@ func tuning(reason string, k kind, accepted string, names ...string) []foreignOp
 	var list []foreignOption
 	for _, name := range names {
 		list = append(list, foreignOption{name: name, kind: k, accepted: strings.Split(accepted, "|"), reason: reason})
-	}
-	return list
-}
-
-// ofSingle makes options that a single node takes with a warning, for it has nothing that
-// they could change; a member of several is refused with them.
-func ofSingle(reason string, k kind, accepted string, names ...string) []foreignOption {
-	list := tuning(reason, k, accepted, names...)
-	for i := range list {
-		list[i].single = true
 	}
 	return list
 }

@@ -41,8 +41,8 @@ func (c *Config) Validate() error {
 		report("--engine-cache-bytes=%d must be at least twice --engine-memtable-bytes=%d: memtables are counted in it",
 			c.EngineCacheBytes, c.EngineMemTableBytes)
 	}
-	if err := c.checkPeerURLs(); err != nil {
-		report("--initial-cluster=%s: %w", c.InitialCluster, err)
+	if c.ForceNewCluster && c.Several() {
+		report("--force-new-cluster is not supported in a cluster of several nodes: remove the flag")
 	}
 	if err := c.checkTLS(); err != nil {
 		problems = append(problems, err)
@@ -51,6 +51,14 @@ func (c *Config) Validate() error {
 		problems = append(problems, err)
 	}
 	return errors.Join(problems...)
+}
+
+// validateBootstrap checks the settings that only a node without data needs.
+func (c *Config) validateBootstrap() error {
+	if err := c.checkPeerURLs(); err != nil {
+		return fmt.Errorf("--initial-cluster=%s: %w", c.InitialCluster, err)
+	}
+	return nil
 }
 
 // formatCluster writes the initial cluster of one member.

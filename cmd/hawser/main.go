@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/grpclog"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/cmd/node"
 )
 
 // Exit codes, for scripts. They are part of the interface: see docs/cli.md.
@@ -114,6 +115,7 @@ ETCD_* variables; what is not built yet is refused by name.`,
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return failf(exitUsage, "%w", err) })
 	printVersion := root.Flags().Bool("version", false, "print the version and exit")
 	source := config.NewSource(root.Flags())
+	source.HasData = node.HasData
 	root.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *printVersion {
 			return writeVersion(a.stdout, outputTable)

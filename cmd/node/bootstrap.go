@@ -27,6 +27,9 @@ func (c *Core) bootstrap() error {
 	if err != nil && !errors.Is(err, raftlog.ErrNotFound) {
 		return c.explain(metaPart, err)
 	}
+	if c.cfg.ForceNewCluster && known.several() {
+		return errForceNewCluster
+	}
 	c.founding = known
 	switch carries := known.metaReplica(c.NodeID) != 0; {
 	case applied, found && !carries:

@@ -59,6 +59,8 @@ type CoreConfig struct {
 	// Founding says who the nodes of a new cluster are, the same on each; nil: this one
 	// alone. A data directory with data knows its own.
 	Founding *placementpb.Founding
+	// ForceNewCluster makes OpenCore fail if the data is that of a cluster of several nodes.
+	ForceNewCluster bool
 	// Boundaries are the keys at which a new cluster begins with further ranges, in order and
 	// the same on each node.
 	Boundaries [][]byte

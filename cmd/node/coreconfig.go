@@ -47,8 +47,11 @@ func idsOf(cluster config.Cluster, name string) func() (clusterID, nodeID uint64
 
 // foundingOf is a new cluster as the flags describe it, nil for a node that is alone.
 func foundingOf(cluster config.Cluster, replicas int) *placementpb.Founding {
-	if len(cluster.Members) == 1 {
+	if len(cluster.Members) <= 1 {
 		return nil
+	}
+	if replicas == config.ReplicasAuto {
+		replicas = 3
 	}
 	f := &placementpb.Founding{Replicas: uint32(min(replicas, len(cluster.Members)))}
 	for _, m := range cluster.Members {
@@ -67,7 +70,8 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	ticks := func(d time.Duration) int { return ticksOf(d, c.HeartbeatInterval) }
 	return CoreConfig{
 		Engine: engine.Config{
-			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name), MustExist: c.InitialClusterState == config.ClusterExisting,
+			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
+			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,
 			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.openFiles, NoSync: c.UnsafeNoFsync,
 		},
 		Logger:   n.log,
@@ -84,7 +88,8 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 				return n.core.freeBytes()
 			},
 		},
-		QuotaBytes: c.QuotaBackendBytes,
+		ForceNewCluster: c.ForceNewCluster,
+		QuotaBytes:      c.QuotaBackendBytes,
 		Sequencer: sequencer.Config{
 			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: ticks(5 * time.Second),
 			Leases: lease.Config{

@@ -64,7 +64,7 @@ func (n *Node) listen() error {
 		{"metrics", n.cfg.ListenMetricsURLs, &n.metricsListeners, newPlaces(metricsConnections, n.log)},
 	} {
 		for _, u := range group.urls {
-			l, err := listenOn(u)
+			l, err := n.bind(u)
 			if err != nil {
 				n.closeListeners()
 				return fmt.Errorf("listen for %s on %s: %w", group.what, u.String(), err)
@@ -105,9 +105,9 @@ func (n *Node) listenForPeers() error {
 		var l net.Listener
 		if config.IsSecure(u) {
 			// It checks beside the certificate that it is for the address of who connects.
-			l, err = transport.NewListener(u.Host, u.Scheme, &n.peerTLS)
+			l, err = transport.NewListenerWithOpts(u.Host, u.Scheme, transport.WithTLSInfo(&n.peerTLS), transport.WithSocketOpts(&n.cfg.SocketOpts))
 		} else {
-			l, err = listenOn(u)
+			l, err = n.bind(u)
 		}
 		if err != nil {
 			return fmt.Errorf("listen for other nodes on %s: %w", u.String(), err)

@@ -92,7 +92,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if n.passwords, err = auth.NewPasswords(cfg.BcryptCost); err != nil {
 		return nil, err
 	}
-	cluster, err := cfg.Cluster()
+	cluster, err := cfg.initialCluster()
 	if err != nil {
 		return nil, err
 	}

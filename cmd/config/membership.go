@@ -1,0 +1,54 @@
+package config
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+)
+
+const (
+	// ReplicasAuto is --replicas=auto, the default: the number follows the cluster's size.
+	ReplicasAuto = 0
+	// DefaultMaxLearners is etcd's.
+	DefaultMaxLearners = 1
+	// NoLearners is --max-learners=0. A zero field would mean the default.
+	NoLearners = -1
+)
+
+// LearnerLimit returns how many learner members the cluster may have at once.
+func (c *Config) LearnerLimit() int { return max(c.MaxLearners, 0) }
+
+func replicasOption() option {
+	o := integerOption("replicas", "replicas of each range in a new cluster: auto (one on every member, at most 5) or a number; the same on all members",
+		func(c *Config) *int { return &c.Replicas }, 1, maxReplicas)
+	get, set := o.get, o.set
+	o.get = func(c *Config) string {
+		if c.Replicas == ReplicasAuto {
+			return "auto"
+		}
+		return get(c)
+	}
+	o.set = func(c *Config, text string) error {
+		if text == "auto" {
+			c.Replicas = ReplicasAuto
+		} else if err := set(c, text); err != nil {
+			return fmt.Errorf("%w, or auto", err)
+		}
+		return nil
+	}
+	return o
+}
+
+func maxLearnersOption() option {
+	o := integerOption("max-learners", "maximum number of learner members", func(c *Config) *int { return &c.MaxLearners }, 0, math.MaxInt)
+	set := o.set
+	o.get = func(c *Config) string { return strconv.Itoa(c.LearnerLimit()) }
+	o.set = func(c *Config, text string) error {
+		err := set(c, text)
+		if err == nil && c.MaxLearners == 0 {
+			c.MaxLearners = NoLearners
+		}
+		return err
+	}
+	return o
+}
