@@ -50,6 +50,10 @@ type Config struct {
 	Link         Link
 	// Incarnation is the node's: see placementpb.Node. Empty: S does not check it.
 	Incarnation []byte
+	// MaxVersion is the highest cluster version that the node supports, and StoredVersion
+	// returns the one to which its data directory is raised. 0 and nil mean version 1.
+	MaxVersion    placementpb.Version
+	StoredVersion func() uint32
 	// MetaReplica is this node's replica of the meta group, 0 if it has none. MetaTerm
 	// returns the newest term that the replica has seen, before its vote in that term
 	// leaves the node (R1). nil only without a replica.
@@ -277,6 +281,7 @@ func (c *Client) unlockAndSubscribe() {
 	m := &placementpb.ToSequencer{
 		ClusterId: c.cfg.ClusterID, NodeId: c.cfg.NodeID, Session: c.mu.session,
 		Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{
+			MaxVersion: uint32(c.cfg.MaxVersion), StoredVersion: c.cfg.storedVersion(),
 			RevokesLeases: c.cfg.LeasesExpired != nil, Incarnation: c.cfg.Incarnation, MetaReplica: c.cfg.MetaReplica}},
 	}
 	c.mu.Unlock()
@@ -360,6 +365,8 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 		id = b.Compact.Id
 	case *placementpb.FromSequencer_Auth:
 		id = b.Auth.Id
+	case *placementpb.FromSequencer_Upgrade:
+		id = b.Upgrade.Id
 	case *placementpb.FromSequencer_Alarm:
 		id = b.Alarm.Id
 	case *placementpb.FromSequencer_Node:

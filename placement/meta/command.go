@@ -25,6 +25,9 @@ func EncodeCommand(cmd *placementpb.MetaCommand) []byte {
 	if len(cmd.GetTransaction().GetRevokes()) > 1 {
 		cmd.Format = togetherFormat
 	}
+	if needsVersion2(cmd) {
+		cmd.Format = gatedFormat
+	}
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(cmd)
 	if err != nil {
 		// Only a string that is not UTF-8 or a missing required field can
@@ -41,8 +44,8 @@ func DecodeCommand(data []byte) (*placementpb.MetaCommand, error) {
 	if err := proto.Unmarshal(data, cmd); err != nil {
 		return nil, &CorruptError{What: "meta log entry", Reason: err.Error()}
 	}
-	if cmd.Format > togetherFormat {
-		return nil, &durable.NewerFormatError{What: "meta log entry", Format: cmd.Format, Known: togetherFormat}
+	if cmd.Format > gatedFormat {
+		return nil, &durable.NewerFormatError{What: "meta log entry", Format: cmd.Format, Known: gatedFormat}
 	}
 	if cmd.Format == 0 || cmd.Command == nil {
 		return nil, &CorruptError{What: "meta log entry", Reason: "no format or no command"}

@@ -29,6 +29,7 @@ type State struct {
 	directory      directory
 	leases         leases
 	authentication authentication
+	version        version
 	alarms         alarms
 	nodes          nodes
 
@@ -62,6 +63,7 @@ func New() *State {
 	s.add(&s.leases)
 	s.authentication = authentication{state: auth.New(), loading: auth.NewLoader()}
 	s.add(&s.authentication)
+	s.add(&s.version)
 	s.add(&s.alarms)
 	s.add(&s.nodes)
 	return s
@@ -123,6 +125,9 @@ func (s *State) Apply(index, term uint64, cmd *placementpb.MetaCommand) (Changes
 	e := &entry{index: index, term: term}
 	if _, ok := cmd.Command.(*placementpb.MetaCommand_Bootstrap); !ok && s.ClusterID == 0 {
 		return Changes{}, e.invalid("%T before bootstrap", cmd.Command)
+	}
+	if err := s.checkGate(e, cmd); err != nil {
+		return Changes{}, err
 	}
 	for _, p := range s.parts {
 		if mine, err := p.apply(e, cmd); err != nil {

@@ -94,6 +94,9 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 		m.Body = &placementpb.FromSequencer_Auth{Auth: &placementpb.AuthResult{Id: p.request, Revision: s.bound.revision()}}
 		// Behind that cut, which the next flushCuts sends.
 		s.speech.replyInOrder(p.node, m, s.speech.rounds.needed())
+	case *placementpb.MetaCommand_ClusterVersion:
+		s.version.applied(c.ClusterVersion, &s.changes)
+
 	case *placementpb.MetaCommand_Alarm:
 		s.alarms.applied(&p, c.Alarm, &s.changes, &s.speech)
 

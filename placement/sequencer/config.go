@@ -31,6 +31,12 @@ type Config struct {
 	// SplitTicks is for how many ticks a split waits for the range's leader to
 	// register before it is refused as BUSY. Default 50.
 	SplitTicks int
+	// UpgradeTicks is how long members have for each step of raising the cluster
+	// version before they are named as blockers. Default 30.
+	UpgradeTicks int
+	// NewSecret returns a new token secret of placementpb.TokenSecretBytes random
+	// bytes. Required if a node supports cluster version 2.
+	NewSecret func() []byte
 	// Leases are the limits of client leases.
 	Leases lease.Config
 }
@@ -43,5 +49,6 @@ func (c *Config) EnsureDefaults() {
 	c.MaxAborted = cmp.Or(c.MaxAborted, 1<<16)
 	c.WakeTicks = cmp.Or(c.WakeTicks, 10)
 	c.SplitTicks = cmp.Or(c.SplitTicks, 50)
+	c.UpgradeTicks = cmp.Or(c.UpgradeTicks, 30)
 	c.Leases.EnsureDefaults()
 }

@@ -26,6 +26,8 @@ func (s *Sequencer) flushCuts() {
 			cut := &placementpb.Cut{Revision: s.bound.revision(), Compacted: s.compaction.committed}
 			c.fill(cut, n.cut)
 			s.authentication.fill(cut, n.cut)
+			s.version.fill(cut, n.cut)
+			s.upgrade.fill(cut, n.cut)
 			s.alarms.fill(cut, n.cut)
 			s.membership.fill(cut, n.cut)
 			s.speech.cut(n, cut)
@@ -49,6 +51,8 @@ func (s *Sequencer) firstCut(n *node) {
 	cut := &placementpb.Cut{First: true, Revision: s.bound.revision(), Compacted: s.compaction.committed}
 	s.directory.fill(cut)
 	cut.Auth = s.authentication.committed.Snapshot()
+	s.version.fill(cut, 0)
+	s.upgrade.fill(cut, 0)
 	cut.Alarms = s.alarms.committed.List()
 	cut.Nodes = s.membership.committed.List()
 	s.speech.cut(n, cut)

@@ -70,6 +70,10 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 		s.compact(n, b.Compact)
 	case *placementpb.ToSequencer_Auth:
 		s.changeAuth(n, b.Auth)
+	case *placementpb.ToSequencer_Upgrade:
+		s.askUpgrade(n, b.Upgrade)
+	case *placementpb.ToSequencer_VersionReport:
+		s.versionReported(n, b.VersionReport)
 	case *placementpb.ToSequencer_Alarm:
 		s.alarms.asked(n, b.Alarm, &s.proposals, &s.speech)
 	case *placementpb.ToSequencer_Node:
@@ -127,6 +131,8 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 		s.speech.refuseCompact(n, b.Compact, reason, s.bound.revision(), 0, 0)
 	case *placementpb.ToSequencer_Auth:
 		s.speech.authResult(n, &placementpb.AuthResult{Id: b.Auth.Id, Refused: true, Reason: reason}, 0, 0)
+	case *placementpb.ToSequencer_Upgrade:
+		s.speech.upgradeResult(n, &placementpb.UpgradeResult{Id: b.Upgrade.Id, Refused: true, Reason: reason})
 	case *placementpb.ToSequencer_Alarm:
 		s.speech.alarmResult(n, &placementpb.AlarmResult{Id: b.Alarm.Id, Refused: true, Reason: reason}, 0, 0)
 	case *placementpb.ToSequencer_Node:
@@ -143,10 +149,17 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 		s.speech.refuseNode(m.NodeId, m.Session)
 		return
 	}
+	support := supportOf(m.GetSubscribe())
+	if support.max < s.version.committed.Number() {
+		s.speech.refuseOldRelease(m.NodeId, m.Session)
+		return
+	}
 	n, newer := s.sessions.begin(m.NodeId, m.Session)
 	if !newer {
 		return
 	}
+	n.support = support
+	s.raiseIfPrepared()
 	n.revokes = m.GetSubscribe().GetRevokesLeases()
 	s.sessions.setReplica(n, m.GetSubscribe().GetMetaReplica())
 	s.closeRanges(n)

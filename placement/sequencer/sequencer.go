@@ -33,6 +33,8 @@ type Sequencer struct {
 	bound          bound
 	compaction     compaction
 	authentication authentication
+	version        clusterVersion
+	upgrade        upgrade
 	alarms         alarms
 	membership     membership
 	directory      directory
@@ -139,6 +141,7 @@ func (s *Sequencer) load(st *meta.State) {
 	s.bound.load(st.Bound)
 	s.compaction = compaction{proposed: st.Compacted, committed: st.Compacted}
 	s.authentication = newAuthentication(st.Auth())
+	s.version = clusterVersion{proposed: st.VersionRecord(), committed: st.VersionRecord()}
 	s.alarms = newAlarms(st.Alarms())
 	s.membership = newMembership(st.Nodes())
 	s.directory.nextID = st.NextRangeID
@@ -169,6 +172,7 @@ func (s *Sequencer) serve() {
 	s.phase = serving
 	// First cuts go before answers.
 	s.flushCuts()
+	s.raiseIfPrepared()
 	s.release()
 	// A range that opens may be split at once, which changes the directory.
 	var ranges []*ledger
@@ -243,6 +247,7 @@ func (s *Sequencer) Tick() {
 	if s.phase != serving {
 		return
 	}
+	s.upgrade.tick(s.cfg.UpgradeTicks)
 	s.leasing.tick(writes)
 	for _, id := range s.wakes.tick() {
 		s.speech.wakeAll(&s.sessions, s.directory.get(id))

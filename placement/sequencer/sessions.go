@@ -32,6 +32,8 @@ type node struct {
 	began bool
 	// revokes: it revokes leases when it is asked to.
 	revokes bool
+	// support is what it has said of cluster versions.
+	support versionSupport
 	// replica of the meta group that the node has and that looks at check_term, 0: none.
 	// partner: with S it is a majority of the group.
 	replica uint64

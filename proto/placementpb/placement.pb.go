@@ -59,6 +59,9 @@ const (
 	// The permit is not of the authentication as it is now (R9): permissions are
 	// checked anew.
 	RefusalReason_REFUSAL_REASON_STALE_PERMIT RefusalReason = 20
+	// The request needs a cluster version to which some member cannot rise, or the node that
+	// subscribes does not support the cluster's version.
+	RefusalReason_REFUSAL_REASON_CLUSTER_VERSION RefusalReason = 21
 	// The lease to grant exists.
 	RefusalReason_REFUSAL_REASON_LEASE_EXISTS RefusalReason = 30
 	// The lease is closed: it is being revoked. Ask again.
@@ -87,6 +90,7 @@ var (
 		11: "REFUSAL_REASON_BUSY",
 		12: "REFUSAL_REASON_INVALID",
 		20: "REFUSAL_REASON_STALE_PERMIT",
+		21: "REFUSAL_REASON_CLUSTER_VERSION",
 		30: "REFUSAL_REASON_LEASE_EXISTS",
 		31: "REFUSAL_REASON_LEASE_CLOSED",
 		50: "REFUSAL_REASON_OTHER_INCARNATION",
@@ -107,6 +111,7 @@ var (
 		"REFUSAL_REASON_BUSY":              11,
 		"REFUSAL_REASON_INVALID":           12,
 		"REFUSAL_REASON_STALE_PERMIT":      20,
+		"REFUSAL_REASON_CLUSTER_VERSION":   21,
 		"REFUSAL_REASON_LEASE_EXISTS":      30,
 		"REFUSAL_REASON_LEASE_CLOSED":      31,
 		"REFUSAL_REASON_OTHER_INCARNATION": 50,
@@ -416,6 +421,8 @@ type ToSequencer struct {
 	//	*ToSequencer_Split
 	//	*ToSequencer_Compact
 	//	*ToSequencer_Auth
+	//	*ToSequencer_Upgrade
+	//	*ToSequencer_VersionReport
 	//	*ToSequencer_Alarm
 	//	*ToSequencer_LeaseGrant
 	//	*ToSequencer_LeaseKeepAlive
@@ -586,6 +593,24 @@ func (x *ToSequencer) GetAuth() *AuthRequest {
 	return nil
 }
 
+func (x *ToSequencer) GetUpgrade() *UpgradeRequest {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_Upgrade); ok {
+			return x.Upgrade
+		}
+	}
+	return nil
+}
+
+func (x *ToSequencer) GetVersionReport() *VersionReport {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_VersionReport); ok {
+			return x.VersionReport
+		}
+	}
+	return nil
+}
+
 func (x *ToSequencer) GetAlarm() *AlarmRequest {
 	if x != nil {
 		if x, ok := x.Body.(*ToSequencer_Alarm); ok {
@@ -706,6 +731,14 @@ type ToSequencer_Auth struct {
 	Auth *AuthRequest `protobuf:"bytes,20,opt,name=auth,proto3,oneof"`
 }
 
+type ToSequencer_Upgrade struct {
+	Upgrade *UpgradeRequest `protobuf:"bytes,21,opt,name=upgrade,proto3,oneof"`
+}
+
+type ToSequencer_VersionReport struct {
+	VersionReport *VersionReport `protobuf:"bytes,22,opt,name=version_report,json=versionReport,proto3,oneof"`
+}
+
 type ToSequencer_Alarm struct {
 	Alarm *AlarmRequest `protobuf:"bytes,40,opt,name=alarm,proto3,oneof"`
 }
@@ -760,6 +793,10 @@ func (*ToSequencer_Compact) isToSequencer_Body() {}
 
 func (*ToSequencer_Auth) isToSequencer_Body() {}
 
+func (*ToSequencer_Upgrade) isToSequencer_Body() {}
+
+func (*ToSequencer_VersionReport) isToSequencer_Body() {}
+
 func (*ToSequencer_Alarm) isToSequencer_Body() {}
 
 func (*ToSequencer_LeaseGrant) isToSequencer_Body() {}
@@ -808,6 +845,7 @@ type FromSequencer struct {
 	//	*FromSequencer_Split
 	//	*FromSequencer_Compact
 	//	*FromSequencer_Auth
+	//	*FromSequencer_Upgrade
 	//	*FromSequencer_Alarm
 	//	*FromSequencer_Lease
 	//	*FromSequencer_Leases
@@ -998,6 +1036,15 @@ func (x *FromSequencer) GetAuth() *AuthResult {
 	return nil
 }
 
+func (x *FromSequencer) GetUpgrade() *UpgradeResult {
+	if x != nil {
+		if x, ok := x.Body.(*FromSequencer_Upgrade); ok {
+			return x.Upgrade
+		}
+	}
+	return nil
+}
+
 func (x *FromSequencer) GetAlarm() *AlarmResult {
 	if x != nil {
 		if x, ok := x.Body.(*FromSequencer_Alarm); ok {
@@ -1095,6 +1142,10 @@ type FromSequencer_Auth struct {
 	Auth *AuthResult `protobuf:"bytes,20,opt,name=auth,proto3,oneof"`
 }
 
+type FromSequencer_Upgrade struct {
+	Upgrade *UpgradeResult `protobuf:"bytes,21,opt,name=upgrade,proto3,oneof"`
+}
+
 type FromSequencer_Alarm struct {
 	Alarm *AlarmResult `protobuf:"bytes,40,opt,name=alarm,proto3,oneof"`
 }
@@ -1139,6 +1190,8 @@ func (*FromSequencer_Compact) isFromSequencer_Body() {}
 
 func (*FromSequencer_Auth) isFromSequencer_Body() {}
 
+func (*FromSequencer_Upgrade) isFromSequencer_Body() {}
+
 func (*FromSequencer_Alarm) isFromSequencer_Body() {}
 
 func (*FromSequencer_Lease) isFromSequencer_Body() {}
@@ -1160,7 +1213,11 @@ type Subscribe struct {
 	Incarnation []byte `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// meta_replica is the node's replica of the meta group, 0 if it has none or does not look
 	// at check_term.
-	MetaReplica   uint64 `protobuf:"varint,3,opt,name=meta_replica,json=metaReplica,proto3" json:"meta_replica,omitempty"`
+	MetaReplica uint64 `protobuf:"varint,3,opt,name=meta_replica,json=metaReplica,proto3" json:"meta_replica,omitempty"`
+	// max_version is the highest cluster version that the node supports, and stored_version
+	// the one to which its data directory is raised. Absent means 1.
+	MaxVersion    uint32 `protobuf:"varint,20,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
+	StoredVersion uint32 `protobuf:"varint,21,opt,name=stored_version,json=storedVersion,proto3" json:"stored_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1216,6 +1273,20 @@ func (x *Subscribe) GetMetaReplica() uint64 {
 	return 0
 }
 
+func (x *Subscribe) GetMaxVersion() uint32 {
+	if x != nil {
+		return x.MaxVersion
+	}
+	return 0
+}
+
+func (x *Subscribe) GetStoredVersion() uint32 {
+	if x != nil {
+		return x.StoredVersion
+	}
+	return 0
+}
+
 // Cut says: the newest revision is `revision`; a range is complete up to it
 // once it has resolved its m. It carries only what changed since the cut
 // before it; a range that is not named keeps its m (R6).
@@ -1235,6 +1306,11 @@ type Cut struct {
 	Auth *AuthSnapshot `protobuf:"bytes,20,opt,name=auth,proto3" json:"auth,omitempty"`
 	// auth_changes are what changed in it since the cut before, in order.
 	AuthChanges []*AuthChange `protobuf:"bytes,21,rep,name=auth_changes,json=authChanges,proto3" json:"auth_changes,omitempty"`
+	// cluster_version comes with the first cut of a subscription, and when it has changed.
+	// A sequencer that supports only version 1 never sends it.
+	ClusterVersion *ClusterVersion `protobuf:"bytes,22,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
+	// upgrade asks for a VersionReport.
+	Upgrade *UpgradeStep `protobuf:"bytes,23,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
 	// alarms that are raised; with the first cut of a subscription, and when they
 	// have changed since the cut before.
 	Alarms *AlarmList `protobuf:"bytes,40,opt,name=alarms,proto3" json:"alarms,omitempty"`
@@ -1327,6 +1403,20 @@ func (x *Cut) GetAuth() *AuthSnapshot {
 func (x *Cut) GetAuthChanges() []*AuthChange {
 	if x != nil {
 		return x.AuthChanges
+	}
+	return nil
+}
+
+func (x *Cut) GetClusterVersion() *ClusterVersion {
+	if x != nil {
+		return x.ClusterVersion
+	}
+	return nil
+}
+
+func (x *Cut) GetUpgrade() *UpgradeStep {
+	if x != nil {
+		return x.Upgrade
 	}
 	return nil
 }
@@ -3281,6 +3371,130 @@ func (x *CompactResult) GetRevision() int64 {
 	return 0
 }
 
+// UpgradeRequest asks S to raise the cluster version to at least version. S refuses it as
+// NOT_SERVING while the raise is under way; the node repeats it.
+type UpgradeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpgradeRequest) Reset() {
+	*x = UpgradeRequest{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpgradeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpgradeRequest) ProtoMessage() {}
+
+func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
+func (*UpgradeRequest) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *UpgradeRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *UpgradeRequest) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+// UpgradeResult answers UpgradeRequest.
+type UpgradeResult struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Refused bool                   `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"`
+	Reason  RefusalReason          `protobuf:"varint,3,opt,name=reason,proto3,enum=hawser.placementpb.RefusalReason" json:"reason,omitempty"`
+	// blockers come with REFUSAL_REASON_CLUSTER_VERSION.
+	Blockers      []*UpgradeBlocker `protobuf:"bytes,4,rep,name=blockers,proto3" json:"blockers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpgradeResult) Reset() {
+	*x = UpgradeResult{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpgradeResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpgradeResult) ProtoMessage() {}
+
+func (x *UpgradeResult) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpgradeResult.ProtoReflect.Descriptor instead.
+func (*UpgradeResult) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *UpgradeResult) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *UpgradeResult) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
+}
+
+func (x *UpgradeResult) GetReason() RefusalReason {
+	if x != nil {
+		return x.Reason
+	}
+	return RefusalReason_REFUSAL_REASON_UNSPECIFIED
+}
+
+func (x *UpgradeResult) GetBlockers() []*UpgradeBlocker {
+	if x != nil {
+		return x.Blockers
+	}
+	return nil
+}
+
 // AuthRequest asks S to change authentication: whether it is on, users, roles,
 // permissions. S checks that the user may, on its own state. Without a change it asks
 // for the auth revision.
@@ -3296,7 +3510,7 @@ type AuthRequest struct {
 
 func (x *AuthRequest) Reset() {
 	*x = AuthRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3308,7 +3522,7 @@ func (x *AuthRequest) String() string {
 func (*AuthRequest) ProtoMessage() {}
 
 func (x *AuthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3321,7 +3535,7 @@ func (x *AuthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRequest.ProtoReflect.Descriptor instead.
 func (*AuthRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{31}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *AuthRequest) GetId() uint64 {
@@ -3366,7 +3580,7 @@ type AuthResult struct {
 
 func (x *AuthResult) Reset() {
 	*x = AuthResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3378,7 +3592,7 @@ func (x *AuthResult) String() string {
 func (*AuthResult) ProtoMessage() {}
 
 func (x *AuthResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3391,7 +3605,7 @@ func (x *AuthResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthResult.ProtoReflect.Descriptor instead.
 func (*AuthResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{32}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AuthResult) GetId() uint64 {
@@ -3466,7 +3680,7 @@ type AuthChange struct {
 
 func (x *AuthChange) Reset() {
 	*x = AuthChange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3478,7 +3692,7 @@ func (x *AuthChange) String() string {
 func (*AuthChange) ProtoMessage() {}
 
 func (x *AuthChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3491,7 +3705,7 @@ func (x *AuthChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthChange.ProtoReflect.Descriptor instead.
 func (*AuthChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{33}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AuthChange) GetChange() isAuthChange_Change {
@@ -3678,7 +3892,7 @@ type AuthEnable struct {
 
 func (x *AuthEnable) Reset() {
 	*x = AuthEnable{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3690,7 +3904,7 @@ func (x *AuthEnable) String() string {
 func (*AuthEnable) ProtoMessage() {}
 
 func (x *AuthEnable) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3703,7 +3917,7 @@ func (x *AuthEnable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthEnable.ProtoReflect.Descriptor instead.
 func (*AuthEnable) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{34}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{36}
 }
 
 type AuthDisable struct {
@@ -3714,7 +3928,7 @@ type AuthDisable struct {
 
 func (x *AuthDisable) Reset() {
 	*x = AuthDisable{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3726,7 +3940,7 @@ func (x *AuthDisable) String() string {
 func (*AuthDisable) ProtoMessage() {}
 
 func (x *AuthDisable) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3739,7 +3953,7 @@ func (x *AuthDisable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDisable.ProtoReflect.Descriptor instead.
 func (*AuthDisable) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{35}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{37}
 }
 
 type AuthAddUser struct {
@@ -3755,7 +3969,7 @@ type AuthAddUser struct {
 
 func (x *AuthAddUser) Reset() {
 	*x = AuthAddUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3767,7 +3981,7 @@ func (x *AuthAddUser) String() string {
 func (*AuthAddUser) ProtoMessage() {}
 
 func (x *AuthAddUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3780,7 +3994,7 @@ func (x *AuthAddUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthAddUser.ProtoReflect.Descriptor instead.
 func (*AuthAddUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{36}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AuthAddUser) GetName() string {
@@ -3813,7 +4027,7 @@ type AuthDeleteUser struct {
 
 func (x *AuthDeleteUser) Reset() {
 	*x = AuthDeleteUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3825,7 +4039,7 @@ func (x *AuthDeleteUser) String() string {
 func (*AuthDeleteUser) ProtoMessage() {}
 
 func (x *AuthDeleteUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3838,7 +4052,7 @@ func (x *AuthDeleteUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDeleteUser.ProtoReflect.Descriptor instead.
 func (*AuthDeleteUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{37}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AuthDeleteUser) GetName() string {
@@ -3859,7 +4073,7 @@ type AuthSetPassword struct {
 
 func (x *AuthSetPassword) Reset() {
 	*x = AuthSetPassword{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3871,7 +4085,7 @@ func (x *AuthSetPassword) String() string {
 func (*AuthSetPassword) ProtoMessage() {}
 
 func (x *AuthSetPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3884,7 +4098,7 @@ func (x *AuthSetPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthSetPassword.ProtoReflect.Descriptor instead.
 func (*AuthSetPassword) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{38}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AuthSetPassword) GetName() string {
@@ -3911,7 +4125,7 @@ type AuthGrantRole struct {
 
 func (x *AuthGrantRole) Reset() {
 	*x = AuthGrantRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3923,7 +4137,7 @@ func (x *AuthGrantRole) String() string {
 func (*AuthGrantRole) ProtoMessage() {}
 
 func (x *AuthGrantRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3936,7 +4150,7 @@ func (x *AuthGrantRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthGrantRole.ProtoReflect.Descriptor instead.
 func (*AuthGrantRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{39}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AuthGrantRole) GetUser() string {
@@ -3963,7 +4177,7 @@ type AuthRevokeRole struct {
 
 func (x *AuthRevokeRole) Reset() {
 	*x = AuthRevokeRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3975,7 +4189,7 @@ func (x *AuthRevokeRole) String() string {
 func (*AuthRevokeRole) ProtoMessage() {}
 
 func (x *AuthRevokeRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3988,7 +4202,7 @@ func (x *AuthRevokeRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRevokeRole.ProtoReflect.Descriptor instead.
 func (*AuthRevokeRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{40}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AuthRevokeRole) GetUser() string {
@@ -4014,7 +4228,7 @@ type AuthAddRole struct {
 
 func (x *AuthAddRole) Reset() {
 	*x = AuthAddRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4026,7 +4240,7 @@ func (x *AuthAddRole) String() string {
 func (*AuthAddRole) ProtoMessage() {}
 
 func (x *AuthAddRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4039,7 +4253,7 @@ func (x *AuthAddRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthAddRole.ProtoReflect.Descriptor instead.
 func (*AuthAddRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{41}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AuthAddRole) GetName() string {
@@ -4058,7 +4272,7 @@ type AuthDeleteRole struct {
 
 func (x *AuthDeleteRole) Reset() {
 	*x = AuthDeleteRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4070,7 +4284,7 @@ func (x *AuthDeleteRole) String() string {
 func (*AuthDeleteRole) ProtoMessage() {}
 
 func (x *AuthDeleteRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4083,7 +4297,7 @@ func (x *AuthDeleteRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDeleteRole.ProtoReflect.Descriptor instead.
 func (*AuthDeleteRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{42}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AuthDeleteRole) GetName() string {
@@ -4104,7 +4318,7 @@ type AuthGrantPermission struct {
 
 func (x *AuthGrantPermission) Reset() {
 	*x = AuthGrantPermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4116,7 +4330,7 @@ func (x *AuthGrantPermission) String() string {
 func (*AuthGrantPermission) ProtoMessage() {}
 
 func (x *AuthGrantPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4129,7 +4343,7 @@ func (x *AuthGrantPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthGrantPermission.ProtoReflect.Descriptor instead.
 func (*AuthGrantPermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{43}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AuthGrantPermission) GetRole() string {
@@ -4163,7 +4377,7 @@ type AuthRevokePermission struct {
 
 func (x *AuthRevokePermission) Reset() {
 	*x = AuthRevokePermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4175,7 +4389,7 @@ func (x *AuthRevokePermission) String() string {
 func (*AuthRevokePermission) ProtoMessage() {}
 
 func (x *AuthRevokePermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4188,7 +4402,7 @@ func (x *AuthRevokePermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRevokePermission.ProtoReflect.Descriptor instead.
 func (*AuthRevokePermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{44}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AuthRevokePermission) GetRole() string {
@@ -4217,7 +4431,7 @@ type AuthInterval struct {
 
 func (x *AuthInterval) Reset() {
 	*x = AuthInterval{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4229,7 +4443,7 @@ func (x *AuthInterval) String() string {
 func (*AuthInterval) ProtoMessage() {}
 
 func (x *AuthInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4242,7 +4456,7 @@ func (x *AuthInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthInterval.ProtoReflect.Descriptor instead.
 func (*AuthInterval) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{45}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AuthInterval) GetKey() []byte {
@@ -4272,7 +4486,7 @@ type AuthSnapshot struct {
 
 func (x *AuthSnapshot) Reset() {
 	*x = AuthSnapshot{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4284,7 +4498,7 @@ func (x *AuthSnapshot) String() string {
 func (*AuthSnapshot) ProtoMessage() {}
 
 func (x *AuthSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4297,7 +4511,7 @@ func (x *AuthSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthSnapshot.ProtoReflect.Descriptor instead.
 func (*AuthSnapshot) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{46}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AuthSnapshot) GetHeader() *AuthHeader {
@@ -4342,7 +4556,7 @@ type AuthHeader struct {
 
 func (x *AuthHeader) Reset() {
 	*x = AuthHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4354,7 +4568,7 @@ func (x *AuthHeader) String() string {
 func (*AuthHeader) ProtoMessage() {}
 
 func (x *AuthHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4367,7 +4581,7 @@ func (x *AuthHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthHeader.ProtoReflect.Descriptor instead.
 func (*AuthHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{47}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AuthHeader) GetEnabled() bool {
@@ -4408,7 +4622,7 @@ type AuthUser struct {
 
 func (x *AuthUser) Reset() {
 	*x = AuthUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4420,7 +4634,7 @@ func (x *AuthUser) String() string {
 func (*AuthUser) ProtoMessage() {}
 
 func (x *AuthUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4433,7 +4647,7 @@ func (x *AuthUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthUser.ProtoReflect.Descriptor instead.
 func (*AuthUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{48}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AuthUser) GetId() uint64 {
@@ -4481,7 +4695,7 @@ type AuthHeldRole struct {
 
 func (x *AuthHeldRole) Reset() {
 	*x = AuthHeldRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4493,7 +4707,7 @@ func (x *AuthHeldRole) String() string {
 func (*AuthHeldRole) ProtoMessage() {}
 
 func (x *AuthHeldRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4506,7 +4720,7 @@ func (x *AuthHeldRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthHeldRole.ProtoReflect.Descriptor instead.
 func (*AuthHeldRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{49}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AuthHeldRole) GetName() string {
@@ -4535,7 +4749,7 @@ type AuthRole struct {
 
 func (x *AuthRole) Reset() {
 	*x = AuthRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4547,7 +4761,7 @@ func (x *AuthRole) String() string {
 func (*AuthRole) ProtoMessage() {}
 
 func (x *AuthRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4560,7 +4774,7 @@ func (x *AuthRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRole.ProtoReflect.Descriptor instead.
 func (*AuthRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{50}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AuthRole) GetId() uint64 {
@@ -4591,7 +4805,7 @@ type AuthPermission struct {
 
 func (x *AuthPermission) Reset() {
 	*x = AuthPermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4603,7 +4817,7 @@ func (x *AuthPermission) String() string {
 func (*AuthPermission) ProtoMessage() {}
 
 func (x *AuthPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4616,7 +4830,7 @@ func (x *AuthPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthPermission.ProtoReflect.Descriptor instead.
 func (*AuthPermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{51}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AuthPermission) GetRoleId() uint64 {
@@ -4660,7 +4874,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4672,7 +4886,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4685,7 +4899,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{52}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Alarm) GetKind() int32 {
@@ -4712,7 +4926,7 @@ type AlarmList struct {
 
 func (x *AlarmList) Reset() {
 	*x = AlarmList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4724,7 +4938,7 @@ func (x *AlarmList) String() string {
 func (*AlarmList) ProtoMessage() {}
 
 func (x *AlarmList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4737,7 +4951,7 @@ func (x *AlarmList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmList.ProtoReflect.Descriptor instead.
 func (*AlarmList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{53}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AlarmList) GetAlarms() []*Alarm {
@@ -4759,7 +4973,7 @@ type AlarmRequest struct {
 
 func (x *AlarmRequest) Reset() {
 	*x = AlarmRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4771,7 +4985,7 @@ func (x *AlarmRequest) String() string {
 func (*AlarmRequest) ProtoMessage() {}
 
 func (x *AlarmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4784,7 +4998,7 @@ func (x *AlarmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmRequest.ProtoReflect.Descriptor instead.
 func (*AlarmRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{54}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AlarmRequest) GetId() uint64 {
@@ -4824,7 +5038,7 @@ type AlarmResult struct {
 
 func (x *AlarmResult) Reset() {
 	*x = AlarmResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4836,7 +5050,7 @@ func (x *AlarmResult) String() string {
 func (*AlarmResult) ProtoMessage() {}
 
 func (x *AlarmResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4849,7 +5063,7 @@ func (x *AlarmResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmResult.ProtoReflect.Descriptor instead.
 func (*AlarmResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{55}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AlarmResult) GetId() uint64 {
@@ -4898,7 +5112,7 @@ type AlarmChange struct {
 
 func (x *AlarmChange) Reset() {
 	*x = AlarmChange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4910,7 +5124,7 @@ func (x *AlarmChange) String() string {
 func (*AlarmChange) ProtoMessage() {}
 
 func (x *AlarmChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4923,7 +5137,7 @@ func (x *AlarmChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmChange.ProtoReflect.Descriptor instead.
 func (*AlarmChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{56}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AlarmChange) GetAlarm() *Alarm {
@@ -4960,7 +5174,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4972,7 +5186,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4985,7 +5199,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{57}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Node) GetNodeId() uint64 {
@@ -5040,7 +5254,7 @@ type NodeList struct {
 
 func (x *NodeList) Reset() {
 	*x = NodeList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5052,7 +5266,7 @@ func (x *NodeList) String() string {
 func (*NodeList) ProtoMessage() {}
 
 func (x *NodeList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5065,7 +5279,7 @@ func (x *NodeList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeList.ProtoReflect.Descriptor instead.
 func (*NodeList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{58}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *NodeList) GetNodes() []*Node {
@@ -5087,7 +5301,7 @@ type NodeRegister struct {
 
 func (x *NodeRegister) Reset() {
 	*x = NodeRegister{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5099,7 +5313,7 @@ func (x *NodeRegister) String() string {
 func (*NodeRegister) ProtoMessage() {}
 
 func (x *NodeRegister) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5112,7 +5326,7 @@ func (x *NodeRegister) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRegister.ProtoReflect.Descriptor instead.
 func (*NodeRegister) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{59}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *NodeRegister) GetId() uint64 {
@@ -5144,7 +5358,7 @@ type NodeResult struct {
 
 func (x *NodeResult) Reset() {
 	*x = NodeResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5156,7 +5370,7 @@ func (x *NodeResult) String() string {
 func (*NodeResult) ProtoMessage() {}
 
 func (x *NodeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5169,7 +5383,7 @@ func (x *NodeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResult.ProtoReflect.Descriptor instead.
 func (*NodeResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{60}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *NodeResult) GetId() uint64 {
@@ -5213,7 +5427,7 @@ type LeaseGrant struct {
 
 func (x *LeaseGrant) Reset() {
 	*x = LeaseGrant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5225,7 +5439,7 @@ func (x *LeaseGrant) String() string {
 func (*LeaseGrant) ProtoMessage() {}
 
 func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5238,7 +5452,7 @@ func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseGrant.ProtoReflect.Descriptor instead.
 func (*LeaseGrant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{61}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *LeaseGrant) GetId() uint64 {
@@ -5273,7 +5487,7 @@ type LeaseKeepAlive struct {
 
 func (x *LeaseKeepAlive) Reset() {
 	*x = LeaseKeepAlive{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5285,7 +5499,7 @@ func (x *LeaseKeepAlive) String() string {
 func (*LeaseKeepAlive) ProtoMessage() {}
 
 func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5298,7 +5512,7 @@ func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeepAlive.ProtoReflect.Descriptor instead.
 func (*LeaseKeepAlive) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *LeaseKeepAlive) GetId() uint64 {
@@ -5326,7 +5540,7 @@ type LeaseQuery struct {
 
 func (x *LeaseQuery) Reset() {
 	*x = LeaseQuery{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5338,7 +5552,7 @@ func (x *LeaseQuery) String() string {
 func (*LeaseQuery) ProtoMessage() {}
 
 func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5351,7 +5565,7 @@ func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseQuery.ProtoReflect.Descriptor instead.
 func (*LeaseQuery) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *LeaseQuery) GetId() uint64 {
@@ -5378,7 +5592,7 @@ type LeaseList struct {
 
 func (x *LeaseList) Reset() {
 	*x = LeaseList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5390,7 +5604,7 @@ func (x *LeaseList) String() string {
 func (*LeaseList) ProtoMessage() {}
 
 func (x *LeaseList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5403,7 +5617,7 @@ func (x *LeaseList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseList.ProtoReflect.Descriptor instead.
 func (*LeaseList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LeaseList) GetId() uint64 {
@@ -5430,7 +5644,7 @@ type LeaseClose struct {
 
 func (x *LeaseClose) Reset() {
 	*x = LeaseClose{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5442,7 +5656,7 @@ func (x *LeaseClose) String() string {
 func (*LeaseClose) ProtoMessage() {}
 
 func (x *LeaseClose) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5455,7 +5669,7 @@ func (x *LeaseClose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseClose.ProtoReflect.Descriptor instead.
 func (*LeaseClose) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LeaseClose) GetId() uint64 {
@@ -5497,7 +5711,7 @@ type LeaseOpen struct {
 
 func (x *LeaseOpen) Reset() {
 	*x = LeaseOpen{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5509,7 +5723,7 @@ func (x *LeaseOpen) String() string {
 func (*LeaseOpen) ProtoMessage() {}
 
 func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5522,7 +5736,7 @@ func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseOpen.ProtoReflect.Descriptor instead.
 func (*LeaseOpen) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *LeaseOpen) GetLeases() []int64 {
@@ -5560,7 +5774,7 @@ type LeaseAnswer struct {
 
 func (x *LeaseAnswer) Reset() {
 	*x = LeaseAnswer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5572,7 +5786,7 @@ func (x *LeaseAnswer) String() string {
 func (*LeaseAnswer) ProtoMessage() {}
 
 func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5585,7 +5799,7 @@ func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseAnswer.ProtoReflect.Descriptor instead.
 func (*LeaseAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *LeaseAnswer) GetId() uint64 {
@@ -5648,7 +5862,7 @@ type LeaseSpan struct {
 
 func (x *LeaseSpan) Reset() {
 	*x = LeaseSpan{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5660,7 +5874,7 @@ func (x *LeaseSpan) String() string {
 func (*LeaseSpan) ProtoMessage() {}
 
 func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5673,7 +5887,7 @@ func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseSpan.ProtoReflect.Descriptor instead.
 func (*LeaseSpan) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *LeaseSpan) GetStart() []byte {
@@ -5703,7 +5917,7 @@ type LeaseListed struct {
 
 func (x *LeaseListed) Reset() {
 	*x = LeaseListed{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5715,7 +5929,7 @@ func (x *LeaseListed) String() string {
 func (*LeaseListed) ProtoMessage() {}
 
 func (x *LeaseListed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5728,7 +5942,7 @@ func (x *LeaseListed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseListed.ProtoReflect.Descriptor instead.
 func (*LeaseListed) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *LeaseListed) GetId() uint64 {
@@ -5769,7 +5983,7 @@ type LeaseExpired struct {
 
 func (x *LeaseExpired) Reset() {
 	*x = LeaseExpired{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5781,7 +5995,7 @@ func (x *LeaseExpired) String() string {
 func (*LeaseExpired) ProtoMessage() {}
 
 func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5794,7 +6008,7 @@ func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseExpired.ProtoReflect.Descriptor instead.
 func (*LeaseExpired) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *LeaseExpired) GetLeases() []int64 {
@@ -5824,6 +6038,7 @@ type MetaCommand struct {
 	//	*MetaCommand_Reported
 	//	*MetaCommand_Compact
 	//	*MetaCommand_Auth
+	//	*MetaCommand_ClusterVersion
 	//	*MetaCommand_Alarm
 	//	*MetaCommand_GrantLeases
 	//	*MetaCommand_RecordLeases
@@ -5836,7 +6051,7 @@ type MetaCommand struct {
 
 func (x *MetaCommand) Reset() {
 	*x = MetaCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5848,7 +6063,7 @@ func (x *MetaCommand) String() string {
 func (*MetaCommand) ProtoMessage() {}
 
 func (x *MetaCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5861,7 +6076,7 @@ func (x *MetaCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaCommand.ProtoReflect.Descriptor instead.
 func (*MetaCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *MetaCommand) GetFormat() uint32 {
@@ -5975,6 +6190,15 @@ func (x *MetaCommand) GetAuth() *AuthChange {
 	return nil
 }
 
+func (x *MetaCommand) GetClusterVersion() *ClusterVersion {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_ClusterVersion); ok {
+			return x.ClusterVersion
+		}
+	}
+	return nil
+}
+
 func (x *MetaCommand) GetAlarm() *AlarmChange {
 	if x != nil {
 		if x, ok := x.Command.(*MetaCommand_Alarm); ok {
@@ -6064,6 +6288,10 @@ type MetaCommand_Auth struct {
 	Auth *AuthChange `protobuf:"bytes,20,opt,name=auth,proto3,oneof"`
 }
 
+type MetaCommand_ClusterVersion struct {
+	ClusterVersion *ClusterVersion `protobuf:"bytes,21,opt,name=cluster_version,json=clusterVersion,proto3,oneof"`
+}
+
 type MetaCommand_Alarm struct {
 	Alarm *AlarmChange `protobuf:"bytes,40,opt,name=alarm,proto3,oneof"`
 }
@@ -6104,6 +6332,8 @@ func (*MetaCommand_Compact) isMetaCommand_Command() {}
 
 func (*MetaCommand_Auth) isMetaCommand_Command() {}
 
+func (*MetaCommand_ClusterVersion) isMetaCommand_Command() {}
+
 func (*MetaCommand_Alarm) isMetaCommand_Command() {}
 
 func (*MetaCommand_GrantLeases) isMetaCommand_Command() {}
@@ -6127,7 +6357,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6139,7 +6369,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6152,7 +6382,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Bootstrap) GetClusterId() uint64 {
@@ -6186,7 +6416,7 @@ type RaiseBound struct {
 
 func (x *RaiseBound) Reset() {
 	*x = RaiseBound{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6198,7 +6428,7 @@ func (x *RaiseBound) String() string {
 func (*RaiseBound) ProtoMessage() {}
 
 func (x *RaiseBound) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6211,7 +6441,7 @@ func (x *RaiseBound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseBound.ProtoReflect.Descriptor instead.
 func (*RaiseBound) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RaiseBound) GetBound() int64 {
@@ -6231,7 +6461,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6243,7 +6473,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6256,7 +6486,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *HandOver) GetLast() int64 {
@@ -6276,7 +6506,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6288,7 +6518,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6301,7 +6531,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *Activate) GetRangeIds() []uint64 {
@@ -6322,7 +6552,7 @@ type DeactivateRange struct {
 
 func (x *DeactivateRange) Reset() {
 	*x = DeactivateRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6334,7 +6564,7 @@ func (x *DeactivateRange) String() string {
 func (*DeactivateRange) ProtoMessage() {}
 
 func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6347,7 +6577,7 @@ func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeactivateRange.ProtoReflect.Descriptor instead.
 func (*DeactivateRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DeactivateRange) GetRangeId() uint64 {
@@ -6381,7 +6611,7 @@ type Transaction struct {
 
 func (x *Transaction) Reset() {
 	*x = Transaction{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6393,7 +6623,7 @@ func (x *Transaction) String() string {
 func (*Transaction) ProtoMessage() {}
 
 func (x *Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6406,7 +6636,7 @@ func (x *Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transaction.ProtoReflect.Descriptor instead.
 func (*Transaction) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Transaction) GetOwner() *TxnID {
@@ -6450,7 +6680,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6462,7 +6692,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6475,7 +6705,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Split) GetLeft() *rangepb.RangeDescriptor {
@@ -6510,7 +6740,7 @@ type Reported struct {
 
 func (x *Reported) Reset() {
 	*x = Reported{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6522,7 +6752,7 @@ func (x *Reported) String() string {
 func (*Reported) ProtoMessage() {}
 
 func (x *Reported) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6535,7 +6765,7 @@ func (x *Reported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reported.ProtoReflect.Descriptor instead.
 func (*Reported) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Reported) GetRangeId() uint64 {
@@ -6562,7 +6792,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6574,7 +6804,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6587,7 +6817,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Compact) GetRevision() int64 {
@@ -6607,7 +6837,7 @@ type GrantLeases struct {
 
 func (x *GrantLeases) Reset() {
 	*x = GrantLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6619,7 +6849,7 @@ func (x *GrantLeases) String() string {
 func (*GrantLeases) ProtoMessage() {}
 
 func (x *GrantLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6632,7 +6862,7 @@ func (x *GrantLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeases.ProtoReflect.Descriptor instead.
 func (*GrantLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *GrantLeases) GetLeases() []*MetaLease {
@@ -6652,7 +6882,7 @@ type RecordLeases struct {
 
 func (x *RecordLeases) Reset() {
 	*x = RecordLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6664,7 +6894,7 @@ func (x *RecordLeases) String() string {
 func (*RecordLeases) ProtoMessage() {}
 
 func (x *RecordLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6677,7 +6907,7 @@ func (x *RecordLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLeases.ProtoReflect.Descriptor instead.
 func (*RecordLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RecordLeases) GetPairs() []*MetaLeasePair {
@@ -6697,7 +6927,7 @@ type CheckpointLeases struct {
 
 func (x *CheckpointLeases) Reset() {
 	*x = CheckpointLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6709,7 +6939,7 @@ func (x *CheckpointLeases) String() string {
 func (*CheckpointLeases) ProtoMessage() {}
 
 func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6722,7 +6952,7 @@ func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeases.ProtoReflect.Descriptor instead.
 func (*CheckpointLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *CheckpointLeases) GetLeases() []*LeaseCheckpoint {
@@ -6743,7 +6973,7 @@ type LeaseCheckpoint struct {
 
 func (x *LeaseCheckpoint) Reset() {
 	*x = LeaseCheckpoint{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6755,7 +6985,7 @@ func (x *LeaseCheckpoint) String() string {
 func (*LeaseCheckpoint) ProtoMessage() {}
 
 func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6768,7 +6998,7 @@ func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseCheckpoint.ProtoReflect.Descriptor instead.
 func (*LeaseCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *LeaseCheckpoint) GetLease() int64 {
@@ -6798,7 +7028,7 @@ type MetaLease struct {
 
 func (x *MetaLease) Reset() {
 	*x = MetaLease{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6810,7 +7040,7 @@ func (x *MetaLease) String() string {
 func (*MetaLease) ProtoMessage() {}
 
 func (x *MetaLease) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6823,7 +7053,7 @@ func (x *MetaLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLease.ProtoReflect.Descriptor instead.
 func (*MetaLease) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *MetaLease) GetLease() int64 {
@@ -6860,7 +7090,7 @@ type MetaLeasePair struct {
 
 func (x *MetaLeasePair) Reset() {
 	*x = MetaLeasePair{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6872,7 +7102,7 @@ func (x *MetaLeasePair) String() string {
 func (*MetaLeasePair) ProtoMessage() {}
 
 func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6885,7 +7115,7 @@ func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLeasePair.ProtoReflect.Descriptor instead.
 func (*MetaLeasePair) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *MetaLeasePair) GetLease() int64 {
@@ -6922,7 +7152,7 @@ type MetaFormerEnd struct {
 
 func (x *MetaFormerEnd) Reset() {
 	*x = MetaFormerEnd{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6934,7 +7164,7 @@ func (x *MetaFormerEnd) String() string {
 func (*MetaFormerEnd) ProtoMessage() {}
 
 func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6947,7 +7177,7 @@ func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaFormerEnd.ProtoReflect.Descriptor instead.
 func (*MetaFormerEnd) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *MetaFormerEnd) GetRangeId() uint64 {
@@ -6984,7 +7214,7 @@ type MetaRange struct {
 
 func (x *MetaRange) Reset() {
 	*x = MetaRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6996,7 +7226,7 @@ func (x *MetaRange) String() string {
 func (*MetaRange) ProtoMessage() {}
 
 func (x *MetaRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7009,7 +7239,7 @@ func (x *MetaRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaRange.ProtoReflect.Descriptor instead.
 func (*MetaRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *MetaRange) GetDesc() *rangepb.RangeDescriptor {
@@ -7047,7 +7277,7 @@ type MetaHeader struct {
 
 func (x *MetaHeader) Reset() {
 	*x = MetaHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7059,7 +7289,7 @@ func (x *MetaHeader) String() string {
 func (*MetaHeader) ProtoMessage() {}
 
 func (x *MetaHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7072,7 +7302,7 @@ func (x *MetaHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaHeader.ProtoReflect.Descriptor instead.
 func (*MetaHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *MetaHeader) GetFormat() uint32 {
@@ -7124,7 +7354,7 @@ type Founding struct {
 
 func (x *Founding) Reset() {
 	*x = Founding{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7136,7 +7366,7 @@ func (x *Founding) String() string {
 func (*Founding) ProtoMessage() {}
 
 func (x *Founding) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7149,7 +7379,7 @@ func (x *Founding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founding.ProtoReflect.Descriptor instead.
 func (*Founding) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Founding) GetMembers() []*FoundingMember {
@@ -7178,7 +7408,7 @@ type FoundingMember struct {
 
 func (x *FoundingMember) Reset() {
 	*x = FoundingMember{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7190,7 +7420,7 @@ func (x *FoundingMember) String() string {
 func (*FoundingMember) ProtoMessage() {}
 
 func (x *FoundingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7203,7 +7433,7 @@ func (x *FoundingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingMember.ProtoReflect.Descriptor instead.
 func (*FoundingMember) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *FoundingMember) GetNodeId() uint64 {
@@ -7231,8 +7461,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x19proto/rangepb/range.proto\"\x80\n" +
-	"\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\x8c\v\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -7252,7 +7481,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"deactivate\x128\n" +
 	"\x05split\x18\f \x01(\v2 .hawser.placementpb.SplitRequestH\x00R\x05split\x12>\n" +
 	"\acompact\x18\r \x01(\v2\".hawser.placementpb.CompactRequestH\x00R\acompact\x125\n" +
-	"\x04auth\x18\x14 \x01(\v2\x1f.hawser.placementpb.AuthRequestH\x00R\x04auth\x128\n" +
+	"\x04auth\x18\x14 \x01(\v2\x1f.hawser.placementpb.AuthRequestH\x00R\x04auth\x12>\n" +
+	"\aupgrade\x18\x15 \x01(\v2\".hawser.placementpb.UpgradeRequestH\x00R\aupgrade\x12J\n" +
+	"\x0eversion_report\x18\x16 \x01(\v2!.hawser.placementpb.VersionReportH\x00R\rversionReport\x128\n" +
 	"\x05alarm\x18( \x01(\v2 .hawser.placementpb.AlarmRequestH\x00R\x05alarm\x12A\n" +
 	"\vlease_grant\x18\x1e \x01(\v2\x1e.hawser.placementpb.LeaseGrantH\x00R\n" +
 	"leaseGrant\x12N\n" +
@@ -7266,7 +7497,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
 	"lease_open\x18# \x01(\v2\x1d.hawser.placementpb.LeaseOpenH\x00R\tleaseOpen\x126\n" +
 	"\x04node\x182 \x01(\v2 .hawser.placementpb.NodeRegisterH\x00R\x04nodeB\x06\n" +
-	"\x04body\"\xf2\b\n" +
+	"\x04body\"\xb1\t\n" +
 	"\rFromSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -7289,17 +7520,21 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x04wake\x18\f \x01(\v2\x18.hawser.placementpb.WakeH\x00R\x04wake\x127\n" +
 	"\x05split\x18\r \x01(\v2\x1f.hawser.placementpb.SplitResultH\x00R\x05split\x12=\n" +
 	"\acompact\x18\x0e \x01(\v2!.hawser.placementpb.CompactResultH\x00R\acompact\x124\n" +
-	"\x04auth\x18\x14 \x01(\v2\x1e.hawser.placementpb.AuthResultH\x00R\x04auth\x127\n" +
+	"\x04auth\x18\x14 \x01(\v2\x1e.hawser.placementpb.AuthResultH\x00R\x04auth\x12=\n" +
+	"\aupgrade\x18\x15 \x01(\v2!.hawser.placementpb.UpgradeResultH\x00R\aupgrade\x127\n" +
 	"\x05alarm\x18( \x01(\v2\x1f.hawser.placementpb.AlarmResultH\x00R\x05alarm\x127\n" +
 	"\x05lease\x18\x1e \x01(\v2\x1f.hawser.placementpb.LeaseAnswerH\x00R\x05lease\x129\n" +
 	"\x06leases\x18\x1f \x01(\v2\x1f.hawser.placementpb.LeaseListedH\x00R\x06leases\x12G\n" +
 	"\rlease_expired\x18  \x01(\v2 .hawser.placementpb.LeaseExpiredH\x00R\fleaseExpired\x124\n" +
 	"\x04node\x182 \x01(\v2\x1e.hawser.placementpb.NodeResultH\x00R\x04nodeB\x06\n" +
-	"\x04body\"w\n" +
+	"\x04body\"\xbf\x01\n" +
 	"\tSubscribe\x12%\n" +
 	"\x0erevokes_leases\x18\x01 \x01(\bR\rrevokesLeases\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\fR\vincarnation\x12!\n" +
-	"\fmeta_replica\x18\x03 \x01(\x04R\vmetaReplica\"\xc6\x03\n" +
+	"\fmeta_replica\x18\x03 \x01(\x04R\vmetaReplica\x12\x1f\n" +
+	"\vmax_version\x18\x14 \x01(\rR\n" +
+	"maxVersion\x12%\n" +
+	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\"\xce\x04\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12.\n" +
 	"\x05marks\x18\x02 \x03(\v2\x18.hawser.placementpb.MarkR\x05marks\x12A\n" +
@@ -7308,7 +7543,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\tcompacted\x18\x05 \x01(\x03R\tcompacted\x12\x14\n" +
 	"\x05first\x18\x06 \x01(\bR\x05first\x124\n" +
 	"\x04auth\x18\x14 \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12A\n" +
-	"\fauth_changes\x18\x15 \x03(\v2\x1e.hawser.placementpb.AuthChangeR\vauthChanges\x125\n" +
+	"\fauth_changes\x18\x15 \x03(\v2\x1e.hawser.placementpb.AuthChangeR\vauthChanges\x12K\n" +
+	"\x0fcluster_version\x18\x16 \x01(\v2\".hawser.placementpb.ClusterVersionR\x0eclusterVersion\x129\n" +
+	"\aupgrade\x18\x17 \x01(\v2\x1f.hawser.placementpb.UpgradeStepR\aupgrade\x125\n" +
 	"\x06alarms\x18( \x01(\v2\x1d.hawser.placementpb.AlarmListR\x06alarms\x122\n" +
 	"\x05nodes\x182 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\"=\n" +
 	"\x04Mark\x12\x19\n" +
@@ -7452,7 +7689,15 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x03R\brevision\"i\n" +
+	"\brevision\x18\x04 \x01(\x03R\brevision\":\n" +
+	"\x0eUpgradeRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\"\xb4\x01\n" +
+	"\rUpgradeResult\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
+	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
+	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x12>\n" +
+	"\bblockers\x18\x04 \x03(\v2\".hawser.placementpb.UpgradeBlockerR\bblockers\"i\n" +
 	"\vAuthRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x126\n" +
@@ -7623,7 +7868,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\arefused\x18\x03 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x04 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\"*\n" +
 	"\fLeaseExpired\x12\x1a\n" +
-	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\x89\b\n" +
+	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xd8\b\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -7640,7 +7885,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\breported\x18\n" +
 	" \x01(\v2\x1c.hawser.placementpb.ReportedH\x00R\breported\x127\n" +
 	"\acompact\x18\v \x01(\v2\x1b.hawser.placementpb.CompactH\x00R\acompact\x124\n" +
-	"\x04auth\x18\x14 \x01(\v2\x1e.hawser.placementpb.AuthChangeH\x00R\x04auth\x127\n" +
+	"\x04auth\x18\x14 \x01(\v2\x1e.hawser.placementpb.AuthChangeH\x00R\x04auth\x12M\n" +
+	"\x0fcluster_version\x18\x15 \x01(\v2\".hawser.placementpb.ClusterVersionH\x00R\x0eclusterVersion\x127\n" +
 	"\x05alarm\x18( \x01(\v2\x1f.hawser.placementpb.AlarmChangeH\x00R\x05alarm\x12D\n" +
 	"\fgrant_leases\x18\x1e \x01(\v2\x1f.hawser.placementpb.GrantLeasesH\x00R\vgrantLeases\x12G\n" +
 	"\rrecord_leases\x18\x1f \x01(\v2 .hawser.placementpb.RecordLeasesH\x00R\frecordLeases\x12S\n" +
@@ -7716,7 +7962,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x0eFoundingMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
-	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\xd6\x04\n" +
+	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\xfa\x04\n" +
 	"\rRefusalReason\x12\x1e\n" +
 	"\x1aREFUSAL_REASON_UNSPECIFIED\x10\x00\x12!\n" +
 	"\x1dREFUSAL_REASON_NOT_REGISTERED\x10\x01\x12\x1e\n" +
@@ -7732,7 +7978,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x12\x17\n" +
 	"\x13REFUSAL_REASON_BUSY\x10\v\x12\x1a\n" +
 	"\x16REFUSAL_REASON_INVALID\x10\f\x12\x1f\n" +
-	"\x1bREFUSAL_REASON_STALE_PERMIT\x10\x14\x12\x1f\n" +
+	"\x1bREFUSAL_REASON_STALE_PERMIT\x10\x14\x12\"\n" +
+	"\x1eREFUSAL_REASON_CLUSTER_VERSION\x10\x15\x12\x1f\n" +
 	"\x1bREFUSAL_REASON_LEASE_EXISTS\x10\x1e\x12\x1f\n" +
 	"\x1bREFUSAL_REASON_LEASE_CLOSED\x10\x1f\x12$\n" +
 	" REFUSAL_REASON_OTHER_INCARNATION\x102\x12\x1f\n" +
@@ -7785,7 +8032,7 @@ func file_proto_placementpb_placement_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_placement_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
+var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
 var file_proto_placementpb_placement_proto_goTypes = []any{
 	(RefusalReason)(0),              // 0: hawser.placementpb.RefusalReason
 	(AuthRefusal)(0),                // 1: hawser.placementpb.AuthRefusal
@@ -7823,68 +8070,74 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*SplitResult)(nil),             // 33: hawser.placementpb.SplitResult
 	(*CompactRequest)(nil),          // 34: hawser.placementpb.CompactRequest
 	(*CompactResult)(nil),           // 35: hawser.placementpb.CompactResult
-	(*AuthRequest)(nil),             // 36: hawser.placementpb.AuthRequest
-	(*AuthResult)(nil),              // 37: hawser.placementpb.AuthResult
-	(*AuthChange)(nil),              // 38: hawser.placementpb.AuthChange
-	(*AuthEnable)(nil),              // 39: hawser.placementpb.AuthEnable
-	(*AuthDisable)(nil),             // 40: hawser.placementpb.AuthDisable
-	(*AuthAddUser)(nil),             // 41: hawser.placementpb.AuthAddUser
-	(*AuthDeleteUser)(nil),          // 42: hawser.placementpb.AuthDeleteUser
-	(*AuthSetPassword)(nil),         // 43: hawser.placementpb.AuthSetPassword
-	(*AuthGrantRole)(nil),           // 44: hawser.placementpb.AuthGrantRole
-	(*AuthRevokeRole)(nil),          // 45: hawser.placementpb.AuthRevokeRole
-	(*AuthAddRole)(nil),             // 46: hawser.placementpb.AuthAddRole
-	(*AuthDeleteRole)(nil),          // 47: hawser.placementpb.AuthDeleteRole
-	(*AuthGrantPermission)(nil),     // 48: hawser.placementpb.AuthGrantPermission
-	(*AuthRevokePermission)(nil),    // 49: hawser.placementpb.AuthRevokePermission
-	(*AuthInterval)(nil),            // 50: hawser.placementpb.AuthInterval
-	(*AuthSnapshot)(nil),            // 51: hawser.placementpb.AuthSnapshot
-	(*AuthHeader)(nil),              // 52: hawser.placementpb.AuthHeader
-	(*AuthUser)(nil),                // 53: hawser.placementpb.AuthUser
-	(*AuthHeldRole)(nil),            // 54: hawser.placementpb.AuthHeldRole
-	(*AuthRole)(nil),                // 55: hawser.placementpb.AuthRole
-	(*AuthPermission)(nil),          // 56: hawser.placementpb.AuthPermission
-	(*Alarm)(nil),                   // 57: hawser.placementpb.Alarm
-	(*AlarmList)(nil),               // 58: hawser.placementpb.AlarmList
-	(*AlarmRequest)(nil),            // 59: hawser.placementpb.AlarmRequest
-	(*AlarmResult)(nil),             // 60: hawser.placementpb.AlarmResult
-	(*AlarmChange)(nil),             // 61: hawser.placementpb.AlarmChange
-	(*Node)(nil),                    // 62: hawser.placementpb.Node
-	(*NodeList)(nil),                // 63: hawser.placementpb.NodeList
-	(*NodeRegister)(nil),            // 64: hawser.placementpb.NodeRegister
-	(*NodeResult)(nil),              // 65: hawser.placementpb.NodeResult
-	(*LeaseGrant)(nil),              // 66: hawser.placementpb.LeaseGrant
-	(*LeaseKeepAlive)(nil),          // 67: hawser.placementpb.LeaseKeepAlive
-	(*LeaseQuery)(nil),              // 68: hawser.placementpb.LeaseQuery
-	(*LeaseList)(nil),               // 69: hawser.placementpb.LeaseList
-	(*LeaseClose)(nil),              // 70: hawser.placementpb.LeaseClose
-	(*LeaseOpen)(nil),               // 71: hawser.placementpb.LeaseOpen
-	(*LeaseAnswer)(nil),             // 72: hawser.placementpb.LeaseAnswer
-	(*LeaseSpan)(nil),               // 73: hawser.placementpb.LeaseSpan
-	(*LeaseListed)(nil),             // 74: hawser.placementpb.LeaseListed
-	(*LeaseExpired)(nil),            // 75: hawser.placementpb.LeaseExpired
-	(*MetaCommand)(nil),             // 76: hawser.placementpb.MetaCommand
-	(*Bootstrap)(nil),               // 77: hawser.placementpb.Bootstrap
-	(*RaiseBound)(nil),              // 78: hawser.placementpb.RaiseBound
-	(*HandOver)(nil),                // 79: hawser.placementpb.HandOver
-	(*Activate)(nil),                // 80: hawser.placementpb.Activate
-	(*DeactivateRange)(nil),         // 81: hawser.placementpb.DeactivateRange
-	(*Transaction)(nil),             // 82: hawser.placementpb.Transaction
-	(*Split)(nil),                   // 83: hawser.placementpb.Split
-	(*Reported)(nil),                // 84: hawser.placementpb.Reported
-	(*Compact)(nil),                 // 85: hawser.placementpb.Compact
-	(*GrantLeases)(nil),             // 86: hawser.placementpb.GrantLeases
-	(*RecordLeases)(nil),            // 87: hawser.placementpb.RecordLeases
-	(*CheckpointLeases)(nil),        // 88: hawser.placementpb.CheckpointLeases
-	(*LeaseCheckpoint)(nil),         // 89: hawser.placementpb.LeaseCheckpoint
-	(*MetaLease)(nil),               // 90: hawser.placementpb.MetaLease
-	(*MetaLeasePair)(nil),           // 91: hawser.placementpb.MetaLeasePair
-	(*MetaFormerEnd)(nil),           // 92: hawser.placementpb.MetaFormerEnd
-	(*MetaRange)(nil),               // 93: hawser.placementpb.MetaRange
-	(*MetaHeader)(nil),              // 94: hawser.placementpb.MetaHeader
-	(*Founding)(nil),                // 95: hawser.placementpb.Founding
-	(*FoundingMember)(nil),          // 96: hawser.placementpb.FoundingMember
-	(*rangepb.RangeDescriptor)(nil), // 97: hawser.rangepb.RangeDescriptor
+	(*UpgradeRequest)(nil),          // 36: hawser.placementpb.UpgradeRequest
+	(*UpgradeResult)(nil),           // 37: hawser.placementpb.UpgradeResult
+	(*AuthRequest)(nil),             // 38: hawser.placementpb.AuthRequest
+	(*AuthResult)(nil),              // 39: hawser.placementpb.AuthResult
+	(*AuthChange)(nil),              // 40: hawser.placementpb.AuthChange
+	(*AuthEnable)(nil),              // 41: hawser.placementpb.AuthEnable
+	(*AuthDisable)(nil),             // 42: hawser.placementpb.AuthDisable
+	(*AuthAddUser)(nil),             // 43: hawser.placementpb.AuthAddUser
+	(*AuthDeleteUser)(nil),          // 44: hawser.placementpb.AuthDeleteUser
+	(*AuthSetPassword)(nil),         // 45: hawser.placementpb.AuthSetPassword
+	(*AuthGrantRole)(nil),           // 46: hawser.placementpb.AuthGrantRole
+	(*AuthRevokeRole)(nil),          // 47: hawser.placementpb.AuthRevokeRole
+	(*AuthAddRole)(nil),             // 48: hawser.placementpb.AuthAddRole
+	(*AuthDeleteRole)(nil),          // 49: hawser.placementpb.AuthDeleteRole
+	(*AuthGrantPermission)(nil),     // 50: hawser.placementpb.AuthGrantPermission
+	(*AuthRevokePermission)(nil),    // 51: hawser.placementpb.AuthRevokePermission
+	(*AuthInterval)(nil),            // 52: hawser.placementpb.AuthInterval
+	(*AuthSnapshot)(nil),            // 53: hawser.placementpb.AuthSnapshot
+	(*AuthHeader)(nil),              // 54: hawser.placementpb.AuthHeader
+	(*AuthUser)(nil),                // 55: hawser.placementpb.AuthUser
+	(*AuthHeldRole)(nil),            // 56: hawser.placementpb.AuthHeldRole
+	(*AuthRole)(nil),                // 57: hawser.placementpb.AuthRole
+	(*AuthPermission)(nil),          // 58: hawser.placementpb.AuthPermission
+	(*Alarm)(nil),                   // 59: hawser.placementpb.Alarm
+	(*AlarmList)(nil),               // 60: hawser.placementpb.AlarmList
+	(*AlarmRequest)(nil),            // 61: hawser.placementpb.AlarmRequest
+	(*AlarmResult)(nil),             // 62: hawser.placementpb.AlarmResult
+	(*AlarmChange)(nil),             // 63: hawser.placementpb.AlarmChange
+	(*Node)(nil),                    // 64: hawser.placementpb.Node
+	(*NodeList)(nil),                // 65: hawser.placementpb.NodeList
+	(*NodeRegister)(nil),            // 66: hawser.placementpb.NodeRegister
+	(*NodeResult)(nil),              // 67: hawser.placementpb.NodeResult
+	(*LeaseGrant)(nil),              // 68: hawser.placementpb.LeaseGrant
+	(*LeaseKeepAlive)(nil),          // 69: hawser.placementpb.LeaseKeepAlive
+	(*LeaseQuery)(nil),              // 70: hawser.placementpb.LeaseQuery
+	(*LeaseList)(nil),               // 71: hawser.placementpb.LeaseList
+	(*LeaseClose)(nil),              // 72: hawser.placementpb.LeaseClose
+	(*LeaseOpen)(nil),               // 73: hawser.placementpb.LeaseOpen
+	(*LeaseAnswer)(nil),             // 74: hawser.placementpb.LeaseAnswer
+	(*LeaseSpan)(nil),               // 75: hawser.placementpb.LeaseSpan
+	(*LeaseListed)(nil),             // 76: hawser.placementpb.LeaseListed
+	(*LeaseExpired)(nil),            // 77: hawser.placementpb.LeaseExpired
+	(*MetaCommand)(nil),             // 78: hawser.placementpb.MetaCommand
+	(*Bootstrap)(nil),               // 79: hawser.placementpb.Bootstrap
+	(*RaiseBound)(nil),              // 80: hawser.placementpb.RaiseBound
+	(*HandOver)(nil),                // 81: hawser.placementpb.HandOver
+	(*Activate)(nil),                // 82: hawser.placementpb.Activate
+	(*DeactivateRange)(nil),         // 83: hawser.placementpb.DeactivateRange
+	(*Transaction)(nil),             // 84: hawser.placementpb.Transaction
+	(*Split)(nil),                   // 85: hawser.placementpb.Split
+	(*Reported)(nil),                // 86: hawser.placementpb.Reported
+	(*Compact)(nil),                 // 87: hawser.placementpb.Compact
+	(*GrantLeases)(nil),             // 88: hawser.placementpb.GrantLeases
+	(*RecordLeases)(nil),            // 89: hawser.placementpb.RecordLeases
+	(*CheckpointLeases)(nil),        // 90: hawser.placementpb.CheckpointLeases
+	(*LeaseCheckpoint)(nil),         // 91: hawser.placementpb.LeaseCheckpoint
+	(*MetaLease)(nil),               // 92: hawser.placementpb.MetaLease
+	(*MetaLeasePair)(nil),           // 93: hawser.placementpb.MetaLeasePair
+	(*MetaFormerEnd)(nil),           // 94: hawser.placementpb.MetaFormerEnd
+	(*MetaRange)(nil),               // 95: hawser.placementpb.MetaRange
+	(*MetaHeader)(nil),              // 96: hawser.placementpb.MetaHeader
+	(*Founding)(nil),                // 97: hawser.placementpb.Founding
+	(*FoundingMember)(nil),          // 98: hawser.placementpb.FoundingMember
+	(*VersionReport)(nil),           // 99: hawser.placementpb.VersionReport
+	(*rangepb.RangeDescriptor)(nil), // 100: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 101: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 102: hawser.placementpb.UpgradeStep
+	(*UpgradeBlocker)(nil),          // 103: hawser.placementpb.UpgradeBlocker
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	7,   // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -7897,132 +8150,140 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	29,  // 7: hawser.placementpb.ToSequencer.deactivate:type_name -> hawser.placementpb.Deactivate
 	32,  // 8: hawser.placementpb.ToSequencer.split:type_name -> hawser.placementpb.SplitRequest
 	34,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
-	36,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
-	59,  // 11: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
-	66,  // 12: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
-	67,  // 13: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
-	68,  // 14: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
-	69,  // 15: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
-	70,  // 16: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
-	71,  // 17: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
-	64,  // 18: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
-	8,   // 19: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	12,  // 20: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	14,  // 21: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	17,  // 22: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	23,  // 23: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	24,  // 24: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	27,  // 25: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	30,  // 26: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	31,  // 27: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	33,  // 28: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	35,  // 29: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	37,  // 30: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	60,  // 31: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	72,  // 32: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	74,  // 33: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	75,  // 34: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	65,  // 35: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	9,   // 36: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	97,  // 37: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	51,  // 38: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	38,  // 39: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	58,  // 40: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	63,  // 41: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	24,  // 42: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 43: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	15,  // 44: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 45: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	10,  // 46: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 47: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	97,  // 48: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	19,  // 49: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	20,  // 50: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	18,  // 51: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	20,  // 52: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	20,  // 53: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 54: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	25,  // 55: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	26,  // 56: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	20,  // 57: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	19,  // 58: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	97,  // 59: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	97,  // 60: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	20,  // 61: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 62: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	97,  // 63: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	97,  // 64: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	0,   // 65: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	38,  // 66: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 67: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 68: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	39,  // 69: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	40,  // 70: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	41,  // 71: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	42,  // 72: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	43,  // 73: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	44,  // 74: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	45,  // 75: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	46,  // 76: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	47,  // 77: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	48,  // 78: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	49,  // 79: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	50,  // 80: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 81: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	50,  // 82: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	52,  // 83: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	55,  // 84: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	56,  // 85: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	53,  // 86: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	54,  // 87: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	50,  // 88: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 89: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	57,  // 90: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 91: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	57,  // 92: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 93: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	58,  // 94: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	57,  // 95: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	62,  // 96: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	62,  // 97: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 98: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	63,  // 99: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	20,  // 100: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	20,  // 101: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 102: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	73,  // 103: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 104: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	77,  // 105: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	78,  // 106: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	79,  // 107: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	80,  // 108: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	81,  // 109: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	82,  // 110: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	83,  // 111: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	84,  // 112: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	85,  // 113: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	38,  // 114: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	61,  // 115: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	86,  // 116: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	87,  // 117: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	88,  // 118: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	62,  // 119: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	97,  // 120: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	62,  // 121: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	20,  // 122: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	18,  // 123: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	97,  // 124: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	97,  // 125: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	90,  // 126: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	91,  // 127: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	89,  // 128: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	97,  // 129: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	96,  // 130: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	131, // [131:131] is the sub-list for method output_type
-	131, // [131:131] is the sub-list for method input_type
-	131, // [131:131] is the sub-list for extension type_name
-	131, // [131:131] is the sub-list for extension extendee
-	0,   // [0:131] is the sub-list for field type_name
+	38,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
+	36,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
+	99,  // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
+	61,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
+	68,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
+	69,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
+	70,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
+	71,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
+	72,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
+	73,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
+	66,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
+	8,   // 21: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	12,  // 22: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	14,  // 23: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	17,  // 24: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	23,  // 25: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	24,  // 26: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	27,  // 27: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	30,  // 28: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	31,  // 29: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	33,  // 30: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	35,  // 31: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	39,  // 32: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	37,  // 33: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	62,  // 34: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	74,  // 35: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	76,  // 36: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	77,  // 37: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	67,  // 38: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	9,   // 39: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	100, // 40: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	53,  // 41: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	40,  // 42: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	101, // 43: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	102, // 44: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	60,  // 45: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	65,  // 46: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	24,  // 47: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 48: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	15,  // 49: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 50: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	10,  // 51: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 52: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	100, // 53: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	19,  // 54: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	20,  // 55: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	18,  // 56: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	20,  // 57: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	20,  // 58: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 59: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	25,  // 60: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	26,  // 61: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	20,  // 62: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	19,  // 63: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	100, // 64: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	100, // 65: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	20,  // 66: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 67: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	100, // 68: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	100, // 69: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	0,   // 70: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 71: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	103, // 72: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	40,  // 73: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 74: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 75: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	41,  // 76: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	42,  // 77: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	43,  // 78: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	44,  // 79: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	45,  // 80: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	46,  // 81: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	47,  // 82: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	48,  // 83: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	49,  // 84: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	50,  // 85: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	51,  // 86: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	52,  // 87: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 88: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	52,  // 89: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	54,  // 90: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	57,  // 91: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	58,  // 92: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	55,  // 93: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	56,  // 94: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	52,  // 95: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 96: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	59,  // 97: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 98: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	59,  // 99: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 100: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	60,  // 101: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	59,  // 102: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	64,  // 103: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	64,  // 104: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 105: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	65,  // 106: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	20,  // 107: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	20,  // 108: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 109: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	75,  // 110: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 111: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	79,  // 112: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	80,  // 113: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	81,  // 114: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	82,  // 115: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	83,  // 116: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	84,  // 117: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	85,  // 118: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	86,  // 119: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	87,  // 120: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	40,  // 121: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	101, // 122: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	63,  // 123: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	88,  // 124: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	89,  // 125: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	90,  // 126: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	64,  // 127: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	100, // 128: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	64,  // 129: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	20,  // 130: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	18,  // 131: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	100, // 132: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	100, // 133: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	92,  // 134: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	93,  // 135: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	91,  // 136: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	100, // 137: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	98,  // 138: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	139, // [139:139] is the sub-list for method output_type
+	139, // [139:139] is the sub-list for method input_type
+	139, // [139:139] is the sub-list for extension type_name
+	139, // [139:139] is the sub-list for extension extendee
+	0,   // [0:139] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -8030,6 +8291,7 @@ func file_proto_placementpb_placement_proto_init() {
 	if File_proto_placementpb_placement_proto != nil {
 		return
 	}
+	file_proto_placementpb_version_proto_init()
 	file_proto_placementpb_placement_proto_msgTypes[0].OneofWrappers = []any{
 		(*ToSequencer_Subscribe)(nil),
 		(*ToSequencer_Register)(nil),
@@ -8042,6 +8304,8 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_Split)(nil),
 		(*ToSequencer_Compact)(nil),
 		(*ToSequencer_Auth)(nil),
+		(*ToSequencer_Upgrade)(nil),
+		(*ToSequencer_VersionReport)(nil),
 		(*ToSequencer_Alarm)(nil),
 		(*ToSequencer_LeaseGrant)(nil),
 		(*ToSequencer_LeaseKeepAlive)(nil),
@@ -8064,6 +8328,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*FromSequencer_Split)(nil),
 		(*FromSequencer_Compact)(nil),
 		(*FromSequencer_Auth)(nil),
+		(*FromSequencer_Upgrade)(nil),
 		(*FromSequencer_Alarm)(nil),
 		(*FromSequencer_Lease)(nil),
 		(*FromSequencer_Leases)(nil),
@@ -8074,7 +8339,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*Decided_Txn)(nil),
 		(*Decided_Split)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[33].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[35].OneofWrappers = []any{
 		(*AuthChange_Enable)(nil),
 		(*AuthChange_Disable)(nil),
 		(*AuthChange_AddUser)(nil),
@@ -8087,7 +8352,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*AuthChange_GrantPermission)(nil),
 		(*AuthChange_RevokePermission)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[71].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[73].OneofWrappers = []any{
 		(*MetaCommand_Bootstrap)(nil),
 		(*MetaCommand_RaiseBound)(nil),
 		(*MetaCommand_HandOver)(nil),
@@ -8098,6 +8363,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_Reported)(nil),
 		(*MetaCommand_Compact)(nil),
 		(*MetaCommand_Auth)(nil),
+		(*MetaCommand_ClusterVersion)(nil),
 		(*MetaCommand_Alarm)(nil),
 		(*MetaCommand_GrantLeases)(nil),
 		(*MetaCommand_RecordLeases)(nil),
@@ -8110,7 +8376,7 @@ func file_proto_placementpb_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_placement_proto_rawDesc), len(file_proto_placementpb_placement_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   92,
+			NumMessages:   94,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

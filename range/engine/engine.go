@@ -9,6 +9,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -34,6 +36,8 @@ type Config struct {
 	Dir string
 	// NewIDs gives a new data directory its cluster and node id; neither is 0.
 	NewIDs func() (clusterID, nodeID uint64)
+	// ClusterVersion is the one at which a new data directory begins; 0: the newest.
+	ClusterVersion uint32
 	// MustExist refuses a directory without data with ErrNoData.
 	MustExist bool
 	// CacheBytes bounds the memory for blocks of tables that were read, with that of
@@ -72,6 +76,9 @@ type Engine struct {
 	Options *pebble.Options
 
 	dir *dataDir
+	// raised: the directory has raisedFormat. raising orders those who raise it.
+	raised  atomic.Bool
+	raising sync.Mutex
 	// synced is the notes of what is synced; nil if none are made.
 	synced *syncedTable
 	logs   *logFiles
@@ -90,7 +97,7 @@ func Open(cfg Config) (_ *Engine, err error) {
 	cfg.MemTableBytes = cmp.Or(cfg.MemTableBytes, DefaultMemTableBytes)
 	newID := func() Identity {
 		cluster, node := cfg.NewIDs()
-		return Identity{ClusterID: cluster, NodeID: node}
+		return Identity{Format: formatFor(cfg.ClusterVersion), ClusterID: cluster, NodeID: node}
 	}
 	if cfg.MustExist {
 		newID = nil
@@ -100,6 +107,7 @@ func Open(cfg Config) (_ *Engine, err error) {
 		return nil, err
 	}
 	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir}
+	e.raised.Store(dir.id.Format >= raisedFormat)
 	if err := e.Fault.Write(func() error { return e.open(cfg) }); err != nil {
 		return nil, errors.Join(err, e.Close())
 	}

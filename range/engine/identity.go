@@ -16,8 +16,8 @@ import (
 	"github.com/hawser-kv/hawser/range/keys"
 )
 
-// dataFormat is the version of the layout of a data directory. A server
-// refuses one that is newer than its own. Format 1 did not say whether there are
+// dataFormat is the version of the layout of a data directory at cluster
+// version 1. A server refuses one that is newer than raisedFormat. Format 1 did not say whether there are
 // notes of what is synced.
 const dataFormat = 2
 
@@ -49,9 +49,9 @@ func (id Identity) sum() uint32 {
 	return crc32.Checksum(b, castagnoli)
 }
 
-// sealed returns the identity in the present format.
+// sealed returns the identity in the present format; a raised one stays raised.
 func (id Identity) sealed() Identity {
-	id.Format = dataFormat
+	id.Format = max(id.Format, dataFormat)
 	id.Checksum = id.sum()
 	return id
 }
@@ -75,9 +75,9 @@ func readIdentity(fs vfs.FS, dir string) (Identity, error) {
 	}{&id.Format}); err != nil || id.Format < 1 {
 		return id, fmt.Errorf("%s: the file %s cannot be read: %w", dir, identityFile, ErrDamaged)
 	}
-	if id.Format > dataFormat {
+	if id.Format > raisedFormat {
 		return id, fmt.Errorf("%s: %w: %w", dir, ErrNewerFormat,
-			&durable.NewerFormatError{What: "the file " + identityFile, Format: uint32(id.Format), Known: dataFormat})
+			&durable.NewerFormatError{What: "the file " + identityFile, Format: uint32(id.Format), Known: raisedFormat})
 	}
 	if err := json.Unmarshal(b, &id); err != nil || id.Checksum != id.sum() {
 		return id, fmt.Errorf("%s: the file %s cannot be read: %w", dir, identityFile, ErrDamaged)

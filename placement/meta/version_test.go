@@ -1,0 +1,46 @@
+package meta
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+func setVersion(version uint32, secret []byte) *placementpb.MetaCommand {
+	return &placementpb.MetaCommand{Epoch: 3, Command: &placementpb.MetaCommand_ClusterVersion{
+		ClusterVersion: &placementpb.ClusterVersion{Version: version, TokenSecret: secret}}}
+}
+
+func TestClusterVersionIsStored(t *testing.T) {
+	m := newMachine(t)
+	m.must(bootstrap())
+	if v := m.state.Version(); v != placementpb.Version1 {
+		t.Fatalf("version %d without a row", v)
+	}
+	for _, fill := range []byte{'a', 'b'} {
+		secret := bytes.Repeat([]byte{fill}, placementpb.TokenSecretBytes)
+		m.must(setVersion(2, secret))
+		loaded, err := Load(m.db)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if loaded.Version() != placementpb.Version2 || !bytes.Equal(loaded.VersionRecord().TokenSecret, secret) {
+			t.Errorf("loaded %v", loaded.VersionRecord())
+		}
+	}
+	secret := bytes.Repeat([]byte{'s'}, placementpb.TokenSecretBytes)
+	for _, bad := range []*placementpb.MetaCommand{setVersion(1, secret), setVersion(uint32(placementpb.MaxVersion)+1, secret), setVersion(2, secret[1:])} {
+		_, err := m.state.Apply(9, 3, bad)
+		if !errors.Is(err, ErrInvalidCommand) || bytes.Contains([]byte(err.Error()), secret[:8]) {
+			t.Errorf("version %d: %v", bad.GetClusterVersion().Version, err)
+		}
+	}
+}
+
+func TestFormat3IsWhatItWas(t *testing.T) {
+	checkRecording(t, "testdata/format3_version.txt",
+		[]*placementpb.MetaCommand{bootstrap(), setVersion(2, bytes.Repeat([]byte{'s'}, placementpb.TokenSecretBytes))},
+		"cluster=7 bound=1 compacted=-1 next=2\nr1@1[,) active=false mark=1\n")
+}

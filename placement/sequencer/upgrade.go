@@ -1,0 +1,171 @@
+package sequencer
+
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// upgrade is an attempt to raise the cluster version. It has three steps:
+//
+//  1. Every member answers a probe. Nothing has changed yet, so an attempt that meets a dead
+//     or old member leaves all nodes able to roll back.
+//  2. Every member raises its data directory, which an older release then refuses to open.
+//  3. The version is proposed. No member can have rolled back since it stated its support.
+//
+// Only a repeated request begins step 2, so an abandoned attempt changes nothing.
+type upgrade struct {
+	// step is what cuts ask of the nodes, nil without an attempt. It is immutable.
+	step *placementpb.UpgradeStep
+	// attempts counts those of this term; age is the ticks since the step began.
+	attempts uint64
+	age      int
+	// changed numbers the newest step among all changes.
+	changed uint64
+}
+
+// versionSupport is what a node has said of versions in its newest session; zero without one.
+type versionSupport struct {
+	max, stored placementpb.Version
+	// attempt is the newest one that it has answered.
+	attempt uint64
+}
+
+func supportOf(s *placementpb.Subscribe) versionSupport {
+	return versionSupport{max: placementpb.VersionOf(s.GetMaxVersion()), stored: placementpb.VersionOf(s.GetStoredVersion())}
+}
+
+// ask sends all nodes a step of the newest attempt.
+func (u *upgrade) ask(prepare placementpb.Version, changes *changes) {
+	u.step, u.age = &placementpb.UpgradeStep{Attempt: u.attempts, Prepare: uint32(prepare)}, 0
+	changes.elsewhere()
+	u.changed = changes.newest
+	changes.now = true
+}
+
+func (u *upgrade) end() { u.step = nil }
+
+// tick ages the attempt. One that has timed out stays for as long again, so that all who
+// repeat their requests hear why.
+func (u *upgrade) tick(timeout int) {
+	if u.age++; u.age >= 2*timeout {
+		u.end()
+	}
+}
+
+// fill puts the step into a first cut, and into another if it began after the number.
+func (u *upgrade) fill(cut *placementpb.Cut, after uint64) {
+	if cut.First || u.changed > after {
+		cut.Upgrade = u.step
+	}
+}
+
+// requireVersion raises the cluster version to at least version, if all members but except
+// support it. except is a member that is being removed, or 0.
+//
+// With ok the version is proposed or committed, and entries that need it may follow. Otherwise
+// blockers are the members that prevent it. Without blockers the raise is under way, and the
+// caller refuses its request as NOT_SERVING so that it is repeated.
+func (s *Sequencer) requireVersion(version placementpb.Version, except uint64) (ok bool, blockers []*placementpb.UpgradeBlocker) {
+	if s.version.proposed.Number() >= version {
+		return true, nil
+	}
+	u := &s.upgrade
+	old := s.blockers(except, placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_OLD_RELEASE,
+		func(v versionSupport) bool { return v.max != 0 && v.max < version })
+	if len(old) > 0 {
+		u.end()
+		return false, old
+	}
+	waiting := s.unprepared(version, except)
+	if len(waiting) == 0 {
+		s.proposeVersion(version)
+		return true, nil
+	}
+	if u.step == nil {
+		u.attempts++
+		u.ask(0, &s.changes)
+	}
+	silent := s.blockers(except, placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_UNREACHABLE,
+		func(v versionSupport) bool { return v.attempt != u.attempts })
+	switch {
+	case len(silent) > 0:
+		waiting = silent
+	case placementpb.Version(u.step.Prepare) < version:
+		u.ask(version, &s.changes)
+	}
+	if u.age >= s.cfg.UpgradeTicks {
+		return false, waiting
+	}
+	return false, nil
+}
+
+// unprepared returns the members whose data directories are not known to be at the version.
+func (s *Sequencer) unprepared(version placementpb.Version, except uint64) []*placementpb.UpgradeBlocker {
+	return s.blockers(except, placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_NOT_PREPARED,
+		func(v versionSupport) bool { return v.stored < version })
+}
+
+// blockers returns the members that have the obstacle. except counts only if the others are a
+// majority without it: an old release stops at the entry that raises the version.
+func (s *Sequencer) blockers(except uint64, obstacle placementpb.UpgradeObstacle, has func(versionSupport) bool) (blockers []*placementpb.UpgradeBlocker) {
+	members := s.membership.proposed
+	for _, m := range members {
+		var support versionSupport
+		if n := s.sessions.get(m.NodeId); n != nil {
+			support = n.support
+		}
+		if has(support) && (m.NodeId != except || len(members) < 3) {
+			blockers = append(blockers, &placementpb.UpgradeBlocker{NodeId: m.NodeId, Name: m.Name, Obstacle: obstacle})
+		}
+	}
+	return blockers
+}
+
+// raiseIfPrepared raises the version unasked once no member can roll back anyway. New data
+// directories begin raised, so this starts new clusters at the newest version. It also
+// completes an attempt whose caller or sequencer has gone.
+func (s *Sequencer) raiseIfPrepared() {
+	const version = placementpb.MaxVersion
+	if s.phase != serving || s.version.proposed.Number() >= version {
+		return
+	}
+	prepared := len(s.unprepared(version, 0)) == 0
+	if len(s.membership.proposed) == 0 {
+		// A node that began alone is not on record before it registers.
+		prepared = len(s.sessions.order) > 0 &&
+			!slices.ContainsFunc(s.sessions.order, func(n *node) bool { return n.support.stored < version })
+	}
+	if prepared {
+		s.proposeVersion(version)
+	}
+}
+
+// versionReported takes a node's answer to a step.
+func (s *Sequencer) versionReported(n *node, r *placementpb.VersionReport) {
+	n.support.attempt = r.Attempt
+	n.support.stored = min(placementpb.VersionOf(r.StoredVersion), n.support.max)
+	s.raiseIfPrepared()
+}
+
+// askUpgrade raises the version on request. It succeeds when the version is committed, behind
+// the cut that tells the nodes.
+func (s *Sequencer) askUpgrade(n *node, r *placementpb.UpgradeRequest) {
+	result := &placementpb.UpgradeResult{Id: r.Id}
+	switch version := placementpb.Version(r.Version); {
+	case version > placementpb.MaxVersion:
+		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_INVALID
+	case version > s.version.committed.Number():
+		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING
+		if _, result.Blockers = s.requireVersion(version, 0); len(result.Blockers) > 0 {
+			result.Reason = placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION
+		}
+	}
+	s.speech.upgradeResult(n, result)
+}
+
+func (p *speech) upgradeResult(n *node, r *placementpb.UpgradeResult) {
+	m := p.to(n)
+	m.Body = &placementpb.FromSequencer_Upgrade{Upgrade: r}
+	p.replyInOrder(n, m, 0)
+}

@@ -1,0 +1,62 @@
+package sequencer
+
+import (
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// clusterVersion is the cluster version with the token secret, as proposed and as committed;
+// nil stands for version 1. Requests are judged by the proposed one, and nodes are told the
+// committed one.
+type clusterVersion struct {
+	proposed, committed *placementpb.ClusterVersion
+	// barrier is the number of the newest proposal that changes it.
+	barrier uint64
+	// changed numbers the newest committed change among all changes.
+	changed uint64
+}
+
+// fill puts the version into a first cut, and into another if it changed after the number.
+// Version 1 is stated too: a first cut without a version comes from an earlier release.
+func (v *clusterVersion) fill(cut *placementpb.Cut, after uint64) {
+	switch {
+	case !cut.First && v.changed <= after:
+	case v.committed == nil:
+		cut.ClusterVersion = &placementpb.ClusterVersion{Version: uint32(placementpb.Version1)}
+	default:
+		cut.ClusterVersion = v.committed
+	}
+}
+
+// applied tells all nodes of a committed change.
+func (v *clusterVersion) applied(record *placementpb.ClusterVersion, changes *changes) {
+	v.committed = record
+	changes.elsewhere()
+	v.changed = changes.newest
+	changes.now = true
+}
+
+// proposeVersion proposes the version with a new token secret.
+func (s *Sequencer) proposeVersion(version placementpb.Version) {
+	record := &placementpb.ClusterVersion{Version: uint32(version), TokenSecret: s.cfg.NewSecret()}
+	s.version.proposed = record
+	s.version.barrier = s.proposals.propose(
+		&placementpb.MetaCommand{Command: &placementpb.MetaCommand_ClusterVersion{ClusterVersion: record}}, proposal{})
+	s.upgrade.end()
+}
+
+// rotateTokenSecret proposes a new token secret. Below version 2 there is none to replace.
+// Every node with a session or a meta replica learns the new one.
+func (s *Sequencer) rotateTokenSecret() {
+	if current := s.version.proposed.Number(); current >= placementpb.Version2 {
+		s.proposeVersion(current)
+	}
+}
+
+// refuseOldRelease refuses a session to a node that does not support the cluster version.
+func (p *speech) refuseOldRelease(nodeID, session uint64) {
+	p.ready = append(p.ready, Envelope{nodeID, &placementpb.FromSequencer{
+		ClusterId: p.clusterID, Epoch: p.epoch, Session: session,
+		Body: &placementpb.FromSequencer_Node{Node: &placementpb.NodeResult{
+			Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION}},
+	}})
+}

@@ -1,0 +1,58 @@
+package placementpb
+
+import (
+	"fmt"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// Version is a cluster version. It says which formats the members may write, and never falls.
+type Version uint32
+
+const (
+	// Version1 is the version of a cluster that has none on record.
+	Version1 Version = 1
+	// Version2 allows membership changes, and signs simple tokens with a cluster secret.
+	Version2 Version = 2
+	// MaxVersion is the highest version that this release supports.
+	MaxVersion = Version2
+)
+
+// TokenSecretBytes is the length of ClusterVersion.TokenSecret.
+const TokenSecretBytes = 32
+
+// VersionOf reads a version field of a message, which earlier releases leave out.
+func VersionOf(field uint32) Version { return max(Version(field), Version1) }
+
+// Number returns the version; that of nil is Version1.
+func (v *ClusterVersion) Number() Version { return VersionOf(v.GetVersion()) }
+
+// UpgradeError names the members that keep the cluster from rising to a version.
+type UpgradeError struct {
+	Version  Version
+	Blockers []*UpgradeBlocker
+}
+
+func (e *UpgradeError) Error() string {
+	reasons := make([]string, len(e.Blockers))
+	for i, b := range e.Blockers {
+		reason := "is not ready"
+		switch b.Obstacle {
+		case UpgradeObstacle_UPGRADE_OBSTACLE_OLD_RELEASE:
+			reason = "runs an older release (upgrade it)"
+		case UpgradeObstacle_UPGRADE_OBSTACLE_UNREACHABLE:
+			reason = "does not answer (start it, or remove it from the cluster)"
+		case UpgradeObstacle_UPGRADE_OBSTACLE_NOT_PREPARED:
+			reason = "has not updated its data directory (check its log and try again)"
+		}
+		reasons[i] = fmt.Sprintf("member %s (%q) %s", NodeID(b.NodeId), b.Name, reason)
+	}
+	return fmt.Sprintf("hawser: cannot raise the cluster version to %d: %s", e.Version, strings.Join(reasons, "; "))
+}
+
+// GRPCStatus returns the error as clients see it.
+func (e *UpgradeError) GRPCStatus() *status.Status {
+	return status.New(codes.FailedPrecondition, e.Error())
+}

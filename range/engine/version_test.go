@@ -1,0 +1,45 @@
+package engine
+
+import (
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+func TestDataDirectoryKeepsItsClusterVersion(t *testing.T) {
+	fs := vfs.NewMem()
+	// visit opens the directory, raises it, and returns the format of its identity file.
+	visit := func(dir string, newAt, want, raiseTo uint32) int {
+		t.Helper()
+		e, err := Open(Config{FS: fs, Dir: dir, ClusterVersion: newAt, NewIDs: func() (uint64, uint64) { return 7, 8 }})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := e.ClusterVersion(); got != want {
+			t.Errorf("%s is at cluster version %d, want %d", dir, got, want)
+		}
+		if err := e.RaiseClusterVersion(3); err == nil {
+			t.Error("raised to an unknown version")
+		}
+		for _, err := range []error{e.Complete(), e.RaiseClusterVersion(raiseTo), e.Close()} {
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		id, err := readIdentity(fs, dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return id.Format
+	}
+	got := [...]int{
+		visit("new", 0, 2, 1),
+		visit("old", 1, 1, 1),
+		visit("old", 2, 1, 1), // opening does not raise it
+		visit("old", 2, 1, 2),
+		visit("old", 1, 2, 1), // nothing lowers it
+	}
+	if want := [...]int{3, 2, 2, 3, 3}; got != want {
+		t.Errorf("formats %v, want %v", got, want)
+	}
+}
