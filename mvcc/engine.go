@@ -8,6 +8,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
+// formatMajorVersion is fixed because Pebble upgrades a store to it on opening, after which
+// older binaries cannot open the store. A dependency update must not do that.
+const formatMajorVersion = pebble.FormatValueSeparation
+
 const (
 	// bloomBitsPerKey costs 10 bits a version in memory when cached and leaves
 	// one of a hundred look-ups of a missing key to read a block.
@@ -31,7 +35,7 @@ func EngineOptions(fs vfs.FS) *pebble.Options {
 	opts := &pebble.Options{
 		FS:                         fs,
 		Comparer:                   Comparer,
-		FormatMajorVersion:         pebble.FormatNewest,
+		FormatMajorVersion:         formatMajorVersion,
 		KeySchema:                  schema.Name,
 		KeySchemas:                 sstable.MakeKeySchemas(&schema),
 		L0CompactionThreshold:      6,

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -52,11 +53,12 @@ func (d *dataDir) checkManifest() (exists bool, firstLog uint64, err error) {
 		good = records.Offset()
 		firstLog = max(firstLog, firstLogOf(edit))
 	}
-	rest, err := io.ReadAll(io.NewSectionReader(f, good, maxSearchBytes))
+	rest, err := io.ReadAll(io.NewSectionReader(f, good, math.MaxInt64-good))
 	if err != nil {
 		return false, 0, fmt.Errorf("%s: read the manifest: %w", d.path, err)
 	}
-	if !cutOff(rest) {
+	rest = skipLeadingChunks(rest, good)
+	if !cutOff(rest[:min(len(rest), maxSearchBytes)]) {
 		return false, 0, fmt.Errorf("%s: the manifest %s is unreadable behind byte %d: %w", d.path, d.fs.PathBase(desc.ManifestFilename), good, ErrDamaged)
 	}
 	return d.wholeManifest(desc.ManifestFilename, good, firstLog)
@@ -99,7 +101,27 @@ func firstLogOf(edit []byte) uint64 {
 // for: some hundred records.
 const maxSearchBytes = 1 << 20
 
-// cutOff reports whether b, which begins with a record that cannot be read, is
+// skipLeadingChunks returns b from the first unreadable chunk on. b starts with an unreadable
+// record at the given offset of the manifest. Pebble writes each block of a record with a separate
+// call, so a crash can leave intact chunks before the missing one.
+func skipLeadingChunks(b []byte, offset int64) []byte {
+	const firstChunk, middleChunk = 2, 3
+	size := logBlock - int(offset%logBlock)
+	if size < chunkHeader { // padding: the record starts in the next block
+		b, size = b[min(size, len(b)):], logBlock
+	}
+	// Every chunk of a record except the last fills its block.
+	for kind := byte(firstChunk); len(b) >= size; kind = middleChunk {
+		if b[6] != kind || int(binary.LittleEndian.Uint16(b[4:])) != size-chunkHeader ||
+			binary.LittleEndian.Uint32(b) != masked(b[6:size]) {
+			break
+		}
+		b, size = b[size:], logBlock
+	}
+	return b
+}
+
+// cutOff reports whether b, which begins with a chunk that cannot be read, is
 // what a crash leaves of records that were written one after the other.
 func cutOff(b []byte) bool {
 	if len(b) > chunkHeader {
