@@ -85,6 +85,10 @@ func (c *liveCounts) staged(rev int64, events int) {
 	c.events.Add(int64(events))
 }
 
+// skipEventsUpTo makes every later checkpoint start its replay above rev. Event rows outlive the
+// versions that a snapshot removes, and a replay of those rows would count keys that are gone.
+func (c *liveCounts) skipEventsUpTo(rev int64) { c.staged(rev, 0) }
+
 // tend writes a checkpoint when one is due and splits runs that grew too
 // large. It is called before Apply stages anything: so mostly the batches before
 // are committed.

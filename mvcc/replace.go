@@ -59,6 +59,11 @@ func (r *Replacement) Finish() error {
 	if err := r.deriveRows(); err != nil {
 		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
 	}
+	last, err := r.s.lastRevision()
+	if err != nil {
+		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
+	}
+	r.s.counts.skipEventsUpTo(last)
 	r.s.recent.clear()
 	r.s.known.restart()
 	r.s.compaction.again()

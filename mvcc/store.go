@@ -96,6 +96,7 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	if err := s.counts.load(opts.Counts); err != nil {
 		return nil, err
 	}
+	s.counts.skipEventsUpTo(s.recent.known)
 	live, err := s.counts.count(nil, nil, latestRevision)
 	if err != nil {
 		return nil, err
