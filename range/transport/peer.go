@@ -3,6 +3,8 @@ package transport
 import (
 	"context"
 	"fmt"
+	"math"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,12 +28,15 @@ type peer struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wake   chan struct{} // of one element
+	// wakeBulk, of one element, wakes sendBulk.
+	wakeBulk chan struct{}
 
 	mu struct {
 		sync.Mutex
 		waiting []outgoing
 		bytes   int // of waiting and of what is being sent
 		unsent  bool
+		bulk    bulkQueue
 	}
 	up                               atomic.Bool
 	frames, bytes, messages, dropped atomic.Uint64
@@ -52,6 +57,8 @@ func newPeer(t *Transport, node uint64, conn, snapshots *grpc.ClientConn) *peer 
 		t: t, node: node, conn: conn, snapshots: snapshots, wake: make(chan struct{}, 1),
 		log: t.log.With(zap.String("peer", fmt.Sprintf("%x", node))),
 	}
+	p.wakeBulk = make(chan struct{}, 1)
+	p.mu.bulk = bulkQueue{threshold: t.cfg.TargetFrameBytes, limit: t.cfg.MaxQueuedBytes, newest: make(map[replicaKey]*raftpb.Message)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	return p
 }
@@ -60,18 +67,21 @@ func (p *peer) stop() { p.cancel() }
 
 // queue takes a message, or drops it if the queue is full.
 func (p *peer) queue(group uint64, m *raftpb.Message) {
-	size := sizeOf(m)
+	o := outgoing{group, m, sizeOf(m)}
 	limit := p.t.cfg.MaxQueuedBytes
 	if len(m.GetEntries()) > 0 {
 		limit -= limit / controlShare
 	}
 	p.mu.Lock()
-	// A single large message passes if nothing else waits.
-	full := p.mu.bytes+size > limit && p.mu.bytes > 0
-	if !full {
-		p.mu.waiting = append(p.mu.waiting, outgoing{group, m, size})
-		p.mu.bytes += size
-		p.mu.unsent = true
+	full := false
+	switch {
+	case p.mu.bulk.takes(o):
+		full = !p.mu.bulk.push(o)
+		signal(p.wakeBulk)
+	case p.mu.bytes+o.size > limit && p.mu.bytes > 0: // one message always fits an empty queue
+		full = true
+	default:
+		p.enqueueLocked(o)
 	}
 	p.mu.Unlock()
 	if !full {
@@ -84,6 +94,20 @@ func (p *peer) queue(group uint64, m *raftpb.Message) {
 	p.t.dropped(group, m)
 }
 
+func (p *peer) enqueueLocked(o outgoing) {
+	p.mu.waiting = append(p.mu.waiting, o)
+	p.mu.bytes += o.size
+	p.mu.unsent = true
+}
+
+// signal wakes the goroutine that waits on a channel of one element.
+func signal(wake chan<- struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}
+
 // slow names the event that the queue overflows.
 func (p *peer) slow() string { return fmt.Sprintf("slow %d", p.node) }
 
@@ -94,10 +118,7 @@ func (p *peer) flush() {
 	p.mu.unsent = false
 	p.mu.Unlock()
 	if unsent {
-		select {
-		case p.wake <- struct{}{}:
-		default:
-		}
+		signal(p.wake)
 	}
 }
 
@@ -121,7 +142,7 @@ func (p *peer) run() {
 	defer func() {
 		_ = p.conn.Close() // nothing is on them any more
 		_ = p.snapshots.Close()
-		p.drop(p.take())
+		p.dropQueued()
 	}()
 	pause := p.t.cfg.MinBackoff
 	for p.ctx.Err() == nil {
@@ -131,7 +152,7 @@ func (p *peer) run() {
 			return
 		}
 		p.down(err)
-		p.drop(p.take())
+		p.dropQueued()
 		if time.Since(began) > p.t.cfg.MaxBackoff {
 			pause = p.t.cfg.MinBackoff // it was there for a while
 		}
@@ -140,7 +161,7 @@ func (p *peer) run() {
 		case <-time.After(pause):
 		}
 		// What came meanwhile would be old when the node is there again.
-		p.drop(p.take())
+		p.dropQueued()
 		pause = min(2*pause, p.t.cfg.MaxBackoff)
 	}
 }
@@ -172,6 +193,12 @@ func (p *peer) stream() error {
 		return err
 	}
 	p.arrived()
+	var bulk sync.WaitGroup
+	bulk.Go(func() { p.sendBulk(ctx) })
+	defer func() {
+		cancel()
+		bulk.Wait()
+	}()
 	broken := make(chan error, 1)
 	p.t.running.Add(1)
 	go func() {
@@ -218,11 +245,7 @@ func (p *peer) isNode(ready *message) error {
 func (p *peer) sendAll(s grpc.ClientStream) error {
 	taken := p.take()
 	for len(taken) > 0 {
-		n, size := 0, 0
-		for n < len(taken) && (n == 0 || size+taken[n].size <= p.t.cfg.TargetFrameBytes) {
-			size += taken[n].size
-			n++
-		}
+		n, size := frameLength(taken, p.t.cfg.TargetFrameBytes)
 		f, err := p.t.frameOf(p.node, taken[:n])
 		if err == nil {
 			p.frames.Add(1)
@@ -236,30 +259,66 @@ func (p *peer) sendAll(s grpc.ClientStream) error {
 		p.messages.Add(uint64(n))
 		p.done(size)
 		clear(taken[:n])
-		taken = taken[n:]
+		if taken = taken[n:]; len(taken) > 0 {
+			taken = appendsLast(append(taken, p.take()...))
+		}
 	}
 	return nil
 }
 
+// frameLength returns how many of msgs fit a frame of the target size, at least one if there
+// are any, and their size.
+func frameLength(msgs []outgoing, target int) (n, size int) {
+	for n < len(msgs) && (n == 0 || size+msgs[n].size <= target) {
+		size += msgs[n].size
+		n++
+	}
+	return n, size
+}
+
+// appendsLast moves heartbeats, votes and responses ahead of a backlog of appends. Both kinds
+// keep their own order.
+func appendsLast(msgs []outgoing) []outgoing {
+	var others []outgoing
+	end := len(msgs)
+	for _, o := range slices.Backward(msgs) {
+		if o.m.GetType() == raftpb.MsgApp {
+			end--
+			msgs[end] = o
+		} else {
+			others = append(others, o)
+		}
+	}
+	slices.Reverse(others)
+	copy(msgs, others)
+	return msgs
+}
+
 func send(s grpc.ClientStream, m *message) error { return s.SendMsg(m) }
 
-// drop gives up messages, and says so once for each replica.
+// dropQueued empties both queues while there is no stream.
+func (p *peer) dropQueued() {
+	p.drop(p.take())
+	p.dropBulk()
+}
+
+// drop gives up messages that were taken from the queue.
 func (p *peer) drop(msgs []outgoing) {
-	if len(msgs) == 0 {
-		return
-	}
-	size := 0
-	type replica struct{ group, id uint64 }
-	told := make(map[replica]bool)
+	p.report(msgs)
+	_, size := frameLength(msgs, math.MaxInt)
+	p.done(size)
+}
+
+// report counts dropped messages and tells Raft once for each replica.
+func (p *peer) report(msgs []outgoing) {
+	told := make(map[replicaKey]bool)
 	for _, o := range msgs {
-		size += o.size
-		if r := (replica{o.group, o.m.GetTo()}); o.m.GetType() == raftpb.MsgApp && !told[r] {
-			told[r] = true
+		if o.m.GetType() == raftpb.MsgApp && !told[o.replica()] {
+			told[o.replica()] = true
 			p.t.dropped(o.group, o.m)
 		}
 	}
 	p.dropped.Add(uint64(len(msgs)))
-	p.done(size)
 }
 
 // address is the log field with the node's peer URLs.
@@ -294,7 +353,7 @@ func (p *peer) stats() Stats {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return Stats{
-		Up: p.up.Load(), QueuedBytes: p.mu.bytes, Frames: p.frames.Load(), Bytes: p.bytes.Load(),
+		Up: p.up.Load(), QueuedBytes: p.mu.bytes + p.mu.bulk.bytes, Frames: p.frames.Load(), Bytes: p.bytes.Load(),
 		Messages: p.messages.Load(), Dropped: p.dropped.Load(),
 	}
 }

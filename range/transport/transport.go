@@ -49,10 +49,11 @@ type Config struct {
 	Network peernet.Config
 	// DialOptions are added to those of the connections.
 	DialOptions []grpc.DialOption
-	// MaxQueuedBytes bounds what waits for one node; more is dropped. Default 64 MiB.
+	// MaxQueuedBytes bounds what waits for one node, and separately the bulk messages for it;
+	// more is dropped. Default 64 MiB.
 	MaxQueuedBytes int
-	// TargetFrameBytes is the size at which a frame is closed; a larger message has a
-	// frame of its own. Default 1 MiB.
+	// TargetFrameBytes is the size at which a frame is closed; a larger append travels as a
+	// bulk message (bulk.go). Default 1 MiB.
 	TargetFrameBytes int
 	// MinBackoff and MaxBackoff are the pauses between attempts to reach a node.
 	// Defaults 50 ms and 1 s.
@@ -64,9 +65,9 @@ type Config struct {
 const (
 	defaultMaxQueued   = 64 << 20
 	defaultTargetFrame = 1 << 20
-	// MaxFrameBytes bounds what a receiver takes at once: its gRPC server must let it through. One entry is at most what a
-	// group stages at once (raftgroup.MaxBatchBytes).
-	MaxFrameBytes = 96 << 20
+	// MaxFrameBytes bounds a frame; the receiver's gRPC server must accept that much. It exceeds
+	// the largest Raft entry, which holds up to 1 GiB of effects after smaller commands.
+	MaxFrameBytes = 1<<30 + 128<<20
 )
 
 func (c *Config) ensureDefaults() {

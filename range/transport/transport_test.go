@@ -266,7 +266,7 @@ func TestSlowNodeBlocksNobody(t *testing.T) {
 	until(t, "the heartbeat has arrived", func() bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		return len(b.mu.got) > 0 && strings.Contains(b.mu.got[len(b.mu.got)-1], "Heartbeat")
+		return strings.Contains(strings.Join(b.mu.got, " "), "Heartbeat")
 	})
 	until(t, "the queue is empty", func() bool { s, _ := a.Stats(2); return s.QueuedBytes == 0 })
 }
