@@ -60,7 +60,7 @@ func (s *deafServer) Converse(g grpc.BidiStreamingServer[placementpb.ConverseReq
 // another stream.
 func TestASequencerThatDoesNotListenEndsTheSession(t *testing.T) {
 	// More than the limit and what the connection holds on the way.
-	const limit, size, many = 1 << 20, 32 << 10, 200
+	const limit, size, many = 1 << 20 / payloadDiscount, 32 << 10, 200
 	s := &deafServer{listen: make(chan struct{}), heard: make(chan uint64, 10_000)}
 	n := &metaNode{pipe: bufconn.Listen(1 << 16), grpc: grpc.NewServer()}
 	placementpb.RegisterSequencerServer(n.grpc, s)

@@ -4,6 +4,8 @@ import (
 	"sync"
 
 	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 const (
@@ -15,6 +17,9 @@ const (
 	keptRoom = 4096
 	// batchBytes is what one message of a stream holds, but for its last part.
 	batchBytes = 1 << 20
+	// payloadDiscount is how many bytes of a payload count as one against the limit. With the
+	// default limit, the largest transaction (1 GiB) fills half of the queue.
+	payloadDiscount = 32
 )
 
 // queue has what is to be sent on one stream, encoded. What comes together while the
@@ -28,11 +33,34 @@ type queue struct {
 
 	mu struct {
 		sync.Mutex
-		waiting [][]byte
-		// bytes of what waits, and of what was taken and is not sent.
+		waiting []queued
+		// bytes is the weight of what waits, and of what was taken and is not sent.
 		bytes int
 		over  bool
 	}
+}
+
+// queued is an encoded message and what it counts against the limit.
+type queued struct {
+	data   []byte
+	weight int
+}
+
+// weigh returns what a message of the given size counts against the limit. The limit detects a
+// receiver that does not keep up. A payload says little about that, because one request can be
+// many times the limit, and ending the stream would only make the next session repeat it.
+func weigh(m proto.Message, size int) int {
+	payload := size > batchBytes
+	switch m := m.(type) {
+	case *placementpb.ToSequencer:
+		payload = payload || m.GetTxnCommit() != nil
+	case *placementpb.FromSequencer:
+		payload = payload || m.GetDecided() != nil || len(m.GetRegistered().GetDecided()) > 0
+	}
+	if payload {
+		size /= payloadDiscount
+	}
+	return size + messageOverhead
 }
 
 func newQueue(limit int) *queue { return &queue{limit: limit, wake: make(chan struct{}, 1)} }
@@ -50,8 +78,9 @@ func (q *queue) push(m proto.Message) bool {
 		q.mu.Unlock()
 		return false
 	}
-	q.mu.waiting = append(q.mu.waiting, b)
-	q.mu.bytes += len(b) + messageOverhead
+	e := queued{b, weigh(m, len(b))}
+	q.mu.waiting = append(q.mu.waiting, e)
+	q.mu.bytes += e.weight
 	first := len(q.mu.waiting) == 1
 	q.mu.Unlock()
 	if first {
@@ -71,7 +100,7 @@ func (q *queue) end() {
 }
 
 // take returns all that waits. What comes next is put into room.
-func (q *queue) take(room [][]byte) [][]byte {
+func (q *queue) take(room []queued) []queued {
 	if cap(room) > keptRoom {
 		room = nil
 	}
@@ -92,7 +121,8 @@ func (q *queue) sent(bytes int) {
 // send gives what waits to a stream, in batches, until one cannot be sent or done is
 // closed.
 func (q *queue) send(done <-chan struct{}, send func([][]byte) error) error {
-	var taken [][]byte
+	var taken []queued
+	var batch [][]byte
 	for {
 		select {
 		case <-done:
@@ -105,17 +135,19 @@ func (q *queue) send(done <-chan struct{}, send func([][]byte) error) error {
 				break
 			}
 			for rest := taken; len(rest) > 0; {
-				n, size := 0, 0
-				for n < len(rest) && size < batchBytes {
-					size += len(rest[n]) + messageOverhead
-					n++
+				n, size, weight := 0, 0, 0
+				for batch = batch[:0]; n < len(rest) && size < batchBytes; n++ {
+					batch = append(batch, rest[n].data)
+					size += len(rest[n].data) + messageOverhead
+					weight += rest[n].weight
 				}
-				if err := send(rest[:n]); err != nil {
+				if err := send(batch); err != nil {
 					return err
 				}
+				clear(batch)
 				clear(rest[:n])
 				rest = rest[n:]
-				q.sent(size)
+				q.sent(weight)
 			}
 		}
 	}

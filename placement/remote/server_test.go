@@ -120,7 +120,7 @@ func TestNothingComesLate(t *testing.T) {
 // TestWhoDoesNotListenCostsLittle: what waits for a node is bounded. Beyond that its
 // conversation ends, and nothing is said on it after what was dropped.
 func TestWhoDoesNotListenCostsLittle(t *testing.T) {
-	const limit, size, many = 1 << 20, 32 << 10, 200
+	const limit, size, many = 1 << 20 / payloadDiscount, 32 << 10, 200
 	n := startMetaNode(t, 2, func(cfg *ServerConfig) { cfg.MaxQueuedBytes = limit })
 	g := converse(t, n.dial(t))
 	if _, err := g.Recv(); err != nil {

@@ -24,8 +24,9 @@ const tableBytes = 64 << 20
 // as for the engine's own tables: all at its end would hold up everybody's syncs.
 const bytesPerSync = 512 << 10
 
-// maxGroupRows bounds the group's own rows, which are kept in memory until the install.
-// The meta group's are all there is of it: its directory, decided entries, leases.
+// maxGroupRows bounds a range's own rows, which are kept in memory until the install. The meta
+// group has no bound: its rows include decided transactions of up to 1 GiB each, every replica
+// holds them in memory anyway, and a replica that rejected them might be needed for the quorum.
 const maxGroupRows = 256 << 20
 
 // Incoming takes a stream on the receiver's side: it checks it and puts its versions
@@ -161,7 +162,7 @@ func (in *Incoming) addGroupRow(key, value []byte) error {
 	default:
 		return fmt.Errorf("%w: row of kind %q", ErrStream, kind)
 	}
-	if in.groupBytes += len(key) + len(value); in.groupBytes > maxGroupRows {
+	if in.groupBytes += len(key) + len(value); in.header.HasData && in.groupBytes > maxGroupRows {
 		return fmt.Errorf("%w: %d bytes of the group's own rows", ErrStream, in.groupBytes)
 	}
 	in.groupRows = append(in.groupRows, raftlog.Row{Key: bytes.Clone(key), Value: bytes.Clone(value)})

@@ -43,9 +43,6 @@ const streamVersion = 1
 // chunkBytes is the size at which a chunk is closed; a larger row has one of its own.
 const chunkBytes = 256 << 10
 
-// MaxChunkBytes bounds a chunk that is taken.
-const MaxChunkBytes = 96 << 20
-
 // Header is what a stream says of itself before its rows.
 type Header struct {
 	// Message is raft's MsgSnap, whose metadata say of which index the rows are. It has
