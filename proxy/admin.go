@@ -25,6 +25,7 @@ type adminServer struct {
 	guard               *Guard
 	replicas            Replicas
 	members             Members
+	clusterVersion      VersionGate
 	nodeLoads           func(context.Context) map[uint64]*placementpb.NodeLoad
 	transferLeader      func(ctx context.Context, rangeID, node uint64) error
 	clusterID, memberID uint64

@@ -135,6 +135,8 @@ type Config struct {
 	Members             Members
 	// Version is Hawser's own version, for Admin.ServerInfo and a metric.
 	Version string
+	// ClusterVersion may be nil: it is reported as unknown.
+	ClusterVersion VersionGate
 
 	Router *router.Router
 	// Guard says who may do what, the same as that of Watch. nil: nobody has looked, so

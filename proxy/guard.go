@@ -103,7 +103,7 @@ func (g *Guard) who(ctx context.Context) (caller, error) {
 		}
 		return c, nil
 	}
-	id, ok := g.tokens.Identify(strings.TrimPrefix(values[0], "Bearer "), c.view.Revision())
+	id, ok := g.identify(ctx, strings.TrimPrefix(values[0], "Bearer "), c.view.Revision())
 	if !ok {
 		g.denied.Add(1)
 		return c, errInvalidToken

@@ -167,7 +167,7 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 // LeaseKeepAlive renews the leases that the client names, one after the other
 // (etcd/L4).
 func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
-	ctx, cancel := context.WithCancel(stream.Context())
+	ctx, cancel := context.WithCancel(s.guard.beginStream(stream.Context()))
 	defer cancel()
 	ended := make(chan error, 1)
 	go func() { ended <- s.keepAlive(ctx, stream) }()

@@ -29,6 +29,7 @@ type maintenanceServer struct {
 	// requestTimeout bounds what asks the sequencer.
 	requestTimeout time.Duration
 	logger         *zap.Logger
+	clusterVersion VersionGate
 }
 
 // Status describes this member (etcd/MA2). It needs no quorum.
@@ -140,5 +141,5 @@ func (s *maintenanceServer) Downgrade(ctx context.Context, _ *pb.DowngradeReques
 	if _, err := s.guard.admin(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
-	return nil, errDowngrade
+	return nil, downgradeError(s.clusterVersion)
 }

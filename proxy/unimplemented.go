@@ -15,5 +15,4 @@ func unimplemented(what string) error {
 var (
 	errMembership = unimplemented("changing the members of the cluster is")
 	errSnapshot   = unimplemented("the Snapshot RPC is")
-	errDowngrade  = unimplemented("downgrading is")
 )

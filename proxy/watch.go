@@ -64,7 +64,7 @@ func NewWatchServer(cfg WatchConfig) pb.WatchServer {
 
 // Watch serves one stream: a goroutine receives, the caller's sends.
 func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]) error {
-	ctx, cancel := context.WithCancelCause(stream.Context())
+	ctx, cancel := context.WithCancelCause(s.cfg.Guard.beginStream(stream.Context()))
 	defer cancel(nil)
 	client := s.cfg.Service.Open()
 	defer client.Close()

@@ -70,6 +70,7 @@ func (c *Core) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 		}
 		return hash, v.Revision()
 	})
+	c.Version.signWithSecret(tokens)
 	c.Auth.Ended = tokens.End
 	return proxy.NewGuard(authCopy{c.Auth}, tokens, certNames)
 }

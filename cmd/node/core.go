@@ -70,7 +70,10 @@ type CoreConfig struct {
 	// QuotaBytes bounds what is in use of the engine: above it puts are refused, and
 	// NOSPACE is raised. 0: no bound.
 	QuotaBytes int64
-	// Random gives a new data directory its name. nil: the system's source of chance.
+	// MaxVersion is the highest cluster version that the node supports. Tests lower it to
+	// act as an earlier release. 0: placementpb.MaxVersion.
+	MaxVersion placementpb.Version
+	// Random gives a new data directory its name, and makes token secrets. nil: the system's source of chance.
 	Random io.Reader
 	// Registry takes what the node measures of its own work. nil: nothing is
 	// measured, and no clock is read for it.
@@ -99,6 +102,8 @@ type Core struct {
 	Auth *auth.Copy
 	// Alarms are those that are raised, as this node knows them.
 	Alarms *alarms
+	// Version is the cluster version, as this node knows it.
+	Version clusterVersion
 	// Meta is the meta group, as this node knows it.
 	Meta metaStatus
 	// Members are the nodes of the cluster, as this one knows them.
@@ -146,6 +151,8 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 	if cfg.Random == nil {
 		cfg.Random = rand.Reader
 	}
+	cfg.MaxVersion = cmp.Or(cfg.MaxVersion, placementpb.MaxVersion)
+	cfg.Engine.ClusterVersion = uint32(cfg.MaxVersion)
 	cfg.Engine.Logger = cfg.Logger
 	var m *measures
 	if cfg.Registry != nil {

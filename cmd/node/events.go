@@ -18,9 +18,11 @@ func (c *Core) takeCut(cut *placementpb.Cut) {
 		// revisions, so the node stops loudly.
 		panic(fmt.Sprintf("node: cut at revision %d: %v", cut.Revision, err))
 	}
+	c.Version.cut(cut) // before the users, whose tokens it signs
 	if err := c.Auth.Cut(cut); err != nil {
 		panic(fmt.Sprintf("node: cut at revision %d: %v", cut.Revision, err))
 	}
+	c.Version.warnOfWeakTokens()
 	c.Alarms.cut(cut)
 	c.Members.cut(cut)
 	c.Watch.Cut(cut)

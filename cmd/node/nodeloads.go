@@ -14,7 +14,10 @@ import (
 func (c *Core) nodeLoad() *placementpb.NodeLoad {
 	used, _ := c.Size()
 	free, _ := c.freeBytes() // 0: not known
-	return &placementpb.NodeLoad{Leads: c.Ranges.Leads(), DiskUsed: uint64(used), DiskFree: free, Leaving: c.Ranges.Leaders.Leaving() || unfitToLead(c)}
+	return &placementpb.NodeLoad{
+		Leads: c.Ranges.Leads(), DiskUsed: uint64(used), DiskFree: free, Leaving: c.Ranges.Leaders.Leaving() || unfitToLead(c),
+		MaxVersion: uint32(c.cfg.MaxVersion), StoredVersion: c.engine.ClusterVersion(),
+	}
 }
 
 // Load implements placementpb.NodesServer.

@@ -23,8 +23,8 @@ func (n *Node) serve() error {
 	sc := proxy.Config{
 		Guard: n.guard, Passwords: n.passwords,
 		ClusterID: c.ClusterID, MemberID: c.NodeID, Members: c.Members,
-		Version: version.Get().Version,
-		Router:  c.Router,
+		Version: version.Get().Version, ClusterVersion: &c.Version,
+		Router: c.Router,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
 			Service: c.Watch, Current: c.current, Guard: n.guard,
 			Previous:      c.Cluster.history.Previous,

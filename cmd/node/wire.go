@@ -63,7 +63,9 @@ func (c *Core) wirePlacement() (err error) {
 	c.quota = newQuota(c.cfg.QuotaBytes, func() int64 { return c.engine.Size().InUse }, c.engine.Flush)
 	c.Alarms = &alarms{nodeID: c.NodeID, quota: c.quota, log: c.log}
 	c.Members = newMembers(c.NodeID)
+	c.Version.core = c
 	sc := c.cfg.Sequencer
+	sc.NewSecret = secretsFrom(c.cfg.Random)
 	sc.Bootstrap = c.founding.firstRanges(c.ClusterID, c.cfg.Boundaries)
 	c.Placement, err = placement.Open(c.DB, placement.Config{
 		Sequencer: sc, ElectionTicks: c.cfg.ElectionTicks, Logger: c.log,
@@ -95,6 +97,7 @@ func (c *Core) wirePlacement() (err error) {
 	}
 	c.Client, err = client.New(client.Config{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, FirstSession: first, Link: link,
+		MaxVersion: c.cfg.MaxVersion, StoredVersion: c.engine.ClusterVersion,
 		Incarnation: c.incarnation, Refused: c.Members.refuse,
 		MetaReplica: c.founding.metaReplica(c.NodeID), MetaTerm: c.Meta.Term,
 		Range:      func(id uint64, m *placementpb.FromSequencer) { c.Store.Post(id, m) },

@@ -850,6 +850,281 @@ func (x *NodeInfo) GetDiskFree() uint64 {
 	return 0
 }
 
+type UpgradeStatusRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpgradeStatusRequest) Reset() {
+	*x = UpgradeStatusRequest{}
+	mi := &file_proto_adminpb_admin_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpgradeStatusRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpgradeStatusRequest) ProtoMessage() {}
+
+func (x *UpgradeStatusRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_admin_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpgradeStatusRequest.ProtoReflect.Descriptor instead.
+func (*UpgradeStatusRequest) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{13}
+}
+
+type UpgradeStatusResponse struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	ClusterVersion uint32                 `protobuf:"varint,1,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
+	// target_version is the highest cluster version that the server supports.
+	TargetVersion uint32 `protobuf:"varint,2,opt,name=target_version,json=targetVersion,proto3" json:"target_version,omitempty"`
+	// members by id.
+	Members       []*MemberVersion `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpgradeStatusResponse) Reset() {
+	*x = UpgradeStatusResponse{}
+	mi := &file_proto_adminpb_admin_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpgradeStatusResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpgradeStatusResponse) ProtoMessage() {}
+
+func (x *UpgradeStatusResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_admin_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpgradeStatusResponse.ProtoReflect.Descriptor instead.
+func (*UpgradeStatusResponse) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *UpgradeStatusResponse) GetClusterVersion() uint32 {
+	if x != nil {
+		return x.ClusterVersion
+	}
+	return 0
+}
+
+func (x *UpgradeStatusResponse) GetTargetVersion() uint32 {
+	if x != nil {
+		return x.TargetVersion
+	}
+	return 0
+}
+
+func (x *UpgradeStatusResponse) GetMembers() []*MemberVersion {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+// MemberVersion says which cluster versions a member can run.
+type MemberVersion struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// release of Hawser that it last started with.
+	Release string `protobuf:"bytes,3,opt,name=release,proto3" json:"release,omitempty"`
+	// alive: it has answered in time. What follows is 0 if not.
+	Alive bool `protobuf:"varint,4,opt,name=alive,proto3" json:"alive,omitempty"`
+	// max_version is the highest cluster version that its release supports.
+	MaxVersion uint32 `protobuf:"varint,5,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
+	// stored_version is the cluster version that a release must support to open its data.
+	StoredVersion uint32 `protobuf:"varint,6,opt,name=stored_version,json=storedVersion,proto3" json:"stored_version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberVersion) Reset() {
+	*x = MemberVersion{}
+	mi := &file_proto_adminpb_admin_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberVersion) ProtoMessage() {}
+
+func (x *MemberVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_admin_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberVersion.ProtoReflect.Descriptor instead.
+func (*MemberVersion) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *MemberVersion) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *MemberVersion) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MemberVersion) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
+}
+
+func (x *MemberVersion) GetAlive() bool {
+	if x != nil {
+		return x.Alive
+	}
+	return false
+}
+
+func (x *MemberVersion) GetMaxVersion() uint32 {
+	if x != nil {
+		return x.MaxVersion
+	}
+	return 0
+}
+
+func (x *MemberVersion) GetStoredVersion() uint32 {
+	if x != nil {
+		return x.StoredVersion
+	}
+	return 0
+}
+
+type FinishUpgradeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FinishUpgradeRequest) Reset() {
+	*x = FinishUpgradeRequest{}
+	mi := &file_proto_adminpb_admin_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishUpgradeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishUpgradeRequest) ProtoMessage() {}
+
+func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_admin_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
+func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{16}
+}
+
+type FinishUpgradeResponse struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	PreviousVersion uint32                 `protobuf:"varint,1,opt,name=previous_version,json=previousVersion,proto3" json:"previous_version,omitempty"`
+	ClusterVersion  uint32                 `protobuf:"varint,2,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *FinishUpgradeResponse) Reset() {
+	*x = FinishUpgradeResponse{}
+	mi := &file_proto_adminpb_admin_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FinishUpgradeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FinishUpgradeResponse) ProtoMessage() {}
+
+func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_admin_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
+func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *FinishUpgradeResponse) GetPreviousVersion() uint32 {
+	if x != nil {
+		return x.PreviousVersion
+	}
+	return 0
+}
+
+func (x *FinishUpgradeResponse) GetClusterVersion() uint32 {
+	if x != nil {
+		return x.ClusterVersion
+	}
+	return 0
+}
+
 type ServerInfoRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -858,7 +1133,7 @@ type ServerInfoRequest struct {
 
 func (x *ServerInfoRequest) Reset() {
 	*x = ServerInfoRequest{}
-	mi := &file_proto_adminpb_admin_proto_msgTypes[13]
+	mi := &file_proto_adminpb_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -870,7 +1145,7 @@ func (x *ServerInfoRequest) String() string {
 func (*ServerInfoRequest) ProtoMessage() {}
 
 func (x *ServerInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_admin_proto_msgTypes[13]
+	mi := &file_proto_adminpb_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -883,7 +1158,7 @@ func (x *ServerInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfoRequest.ProtoReflect.Descriptor instead.
 func (*ServerInfoRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{13}
+	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{18}
 }
 
 type ServerInfoResponse struct {
@@ -900,7 +1175,7 @@ type ServerInfoResponse struct {
 
 func (x *ServerInfoResponse) Reset() {
 	*x = ServerInfoResponse{}
-	mi := &file_proto_adminpb_admin_proto_msgTypes[14]
+	mi := &file_proto_adminpb_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -912,7 +1187,7 @@ func (x *ServerInfoResponse) String() string {
 func (*ServerInfoResponse) ProtoMessage() {}
 
 func (x *ServerInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_admin_proto_msgTypes[14]
+	mi := &file_proto_adminpb_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -925,7 +1200,7 @@ func (x *ServerInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfoResponse.ProtoReflect.Descriptor instead.
 func (*ServerInfoResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{14}
+	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ServerInfoResponse) GetVersion() string {
@@ -1027,7 +1302,24 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\aleaders\x18\b \x01(\x04R\aleaders\x12\x1b\n" +
 	"\tdisk_used\x18\t \x01(\x04R\bdiskUsed\x12\x1b\n" +
 	"\tdisk_free\x18\n" +
-	" \x01(\x04R\bdiskFree\"\x13\n" +
+	" \x01(\x04R\bdiskFree\"\x16\n" +
+	"\x14UpgradeStatusRequest\"\xa0\x01\n" +
+	"\x15UpgradeStatusResponse\x12'\n" +
+	"\x0fcluster_version\x18\x01 \x01(\rR\x0eclusterVersion\x12%\n" +
+	"\x0etarget_version\x18\x02 \x01(\rR\rtargetVersion\x127\n" +
+	"\amembers\x18\x03 \x03(\v2\x1d.hawser.adminpb.MemberVersionR\amembers\"\xb4\x01\n" +
+	"\rMemberVersion\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\arelease\x18\x03 \x01(\tR\arelease\x12\x14\n" +
+	"\x05alive\x18\x04 \x01(\bR\x05alive\x12\x1f\n" +
+	"\vmax_version\x18\x05 \x01(\rR\n" +
+	"maxVersion\x12%\n" +
+	"\x0estored_version\x18\x06 \x01(\rR\rstoredVersion\"\x16\n" +
+	"\x14FinishUpgradeRequest\"k\n" +
+	"\x15FinishUpgradeResponse\x12)\n" +
+	"\x10previous_version\x18\x01 \x01(\rR\x0fpreviousVersion\x12'\n" +
+	"\x0fcluster_version\x18\x02 \x01(\rR\x0eclusterVersion\"\x13\n" +
 	"\x11ServerInfoRequest\"\xa7\x01\n" +
 	"\x12ServerInfoResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x1d\n" +
@@ -1035,7 +1327,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x16\n" +
 	"\x06ranges\x18\x04 \x01(\x04R\x06ranges\x12'\n" +
-	"\x0floaded_replicas\x18\x05 \x01(\x04R\x0eloadedReplicas2\x97\x04\n" +
+	"\x0floaded_replicas\x18\x05 \x01(\x04R\x0eloadedReplicas2\xd3\x05\n" +
 	"\x05Admin\x12S\n" +
 	"\n" +
 	"ListRanges\x12!.hawser.adminpb.ListRangesRequest\x1a\".hawser.adminpb.ListRangesResponse\x12\\\n" +
@@ -1043,7 +1335,9 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"SplitRange\x12!.hawser.adminpb.SplitRangeRequest\x1a\".hawser.adminpb.SplitRangeResponse\x12_\n" +
 	"\x0eTransferLeader\x12%.hawser.adminpb.TransferLeaderRequest\x1a&.hawser.adminpb.TransferLeaderResponse\x12P\n" +
-	"\tListNodes\x12 .hawser.adminpb.ListNodesRequest\x1a!.hawser.adminpb.ListNodesResponse\x12S\n" +
+	"\tListNodes\x12 .hawser.adminpb.ListNodesRequest\x1a!.hawser.adminpb.ListNodesResponse\x12\\\n" +
+	"\rUpgradeStatus\x12$.hawser.adminpb.UpgradeStatusRequest\x1a%.hawser.adminpb.UpgradeStatusResponse\x12\\\n" +
+	"\rFinishUpgrade\x12$.hawser.adminpb.FinishUpgradeRequest\x1a%.hawser.adminpb.FinishUpgradeResponse\x12S\n" +
 	"\n" +
 	"ServerInfo\x12!.hawser.adminpb.ServerInfoRequest\x1a\".hawser.adminpb.ServerInfoResponseB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
 
@@ -1059,7 +1353,7 @@ func file_proto_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_proto_adminpb_admin_proto_rawDescData
 }
 
-var file_proto_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_proto_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_proto_adminpb_admin_proto_goTypes = []any{
 	(*ListRangesRequest)(nil),       // 0: hawser.adminpb.ListRangesRequest
 	(*ListRangesResponse)(nil),      // 1: hawser.adminpb.ListRangesResponse
@@ -1074,37 +1368,47 @@ var file_proto_adminpb_admin_proto_goTypes = []any{
 	(*ListNodesRequest)(nil),        // 10: hawser.adminpb.ListNodesRequest
 	(*ListNodesResponse)(nil),       // 11: hawser.adminpb.ListNodesResponse
 	(*NodeInfo)(nil),                // 12: hawser.adminpb.NodeInfo
-	(*ServerInfoRequest)(nil),       // 13: hawser.adminpb.ServerInfoRequest
-	(*ServerInfoResponse)(nil),      // 14: hawser.adminpb.ServerInfoResponse
-	nil,                             // 15: hawser.adminpb.ListRangesResponse.NodesEntry
-	(*rangepb.RangeDescriptor)(nil), // 16: hawser.rangepb.RangeDescriptor
+	(*UpgradeStatusRequest)(nil),    // 13: hawser.adminpb.UpgradeStatusRequest
+	(*UpgradeStatusResponse)(nil),   // 14: hawser.adminpb.UpgradeStatusResponse
+	(*MemberVersion)(nil),           // 15: hawser.adminpb.MemberVersion
+	(*FinishUpgradeRequest)(nil),    // 16: hawser.adminpb.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),   // 17: hawser.adminpb.FinishUpgradeResponse
+	(*ServerInfoRequest)(nil),       // 18: hawser.adminpb.ServerInfoRequest
+	(*ServerInfoResponse)(nil),      // 19: hawser.adminpb.ServerInfoResponse
+	nil,                             // 20: hawser.adminpb.ListRangesResponse.NodesEntry
+	(*rangepb.RangeDescriptor)(nil), // 21: hawser.rangepb.RangeDescriptor
 }
 var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ListRangesResponse.ranges:type_name -> hawser.adminpb.RangeInfo
-	15, // 1: hawser.adminpb.ListRangesResponse.nodes:type_name -> hawser.adminpb.ListRangesResponse.NodesEntry
-	16, // 2: hawser.adminpb.RangeInfo.desc:type_name -> hawser.rangepb.RangeDescriptor
+	20, // 1: hawser.adminpb.ListRangesResponse.nodes:type_name -> hawser.adminpb.ListRangesResponse.NodesEntry
+	21, // 2: hawser.adminpb.RangeInfo.desc:type_name -> hawser.rangepb.RangeDescriptor
 	2,  // 3: hawser.adminpb.DescribeRangeResponse.range:type_name -> hawser.adminpb.RangeInfo
 	5,  // 4: hawser.adminpb.DescribeRangeResponse.raft:type_name -> hawser.adminpb.RaftInfo
-	16, // 5: hawser.adminpb.SplitRangeResponse.left:type_name -> hawser.rangepb.RangeDescriptor
-	16, // 6: hawser.adminpb.SplitRangeResponse.right:type_name -> hawser.rangepb.RangeDescriptor
+	21, // 5: hawser.adminpb.SplitRangeResponse.left:type_name -> hawser.rangepb.RangeDescriptor
+	21, // 6: hawser.adminpb.SplitRangeResponse.right:type_name -> hawser.rangepb.RangeDescriptor
 	12, // 7: hawser.adminpb.ListNodesResponse.nodes:type_name -> hawser.adminpb.NodeInfo
-	0,  // 8: hawser.adminpb.Admin.ListRanges:input_type -> hawser.adminpb.ListRangesRequest
-	3,  // 9: hawser.adminpb.Admin.DescribeRange:input_type -> hawser.adminpb.DescribeRangeRequest
-	6,  // 10: hawser.adminpb.Admin.SplitRange:input_type -> hawser.adminpb.SplitRangeRequest
-	8,  // 11: hawser.adminpb.Admin.TransferLeader:input_type -> hawser.adminpb.TransferLeaderRequest
-	10, // 12: hawser.adminpb.Admin.ListNodes:input_type -> hawser.adminpb.ListNodesRequest
-	13, // 13: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
-	1,  // 14: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
-	4,  // 15: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
-	7,  // 16: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
-	9,  // 17: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
-	11, // 18: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
-	14, // 19: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
-	14, // [14:20] is the sub-list for method output_type
-	8,  // [8:14] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	15, // 8: hawser.adminpb.UpgradeStatusResponse.members:type_name -> hawser.adminpb.MemberVersion
+	0,  // 9: hawser.adminpb.Admin.ListRanges:input_type -> hawser.adminpb.ListRangesRequest
+	3,  // 10: hawser.adminpb.Admin.DescribeRange:input_type -> hawser.adminpb.DescribeRangeRequest
+	6,  // 11: hawser.adminpb.Admin.SplitRange:input_type -> hawser.adminpb.SplitRangeRequest
+	8,  // 12: hawser.adminpb.Admin.TransferLeader:input_type -> hawser.adminpb.TransferLeaderRequest
+	10, // 13: hawser.adminpb.Admin.ListNodes:input_type -> hawser.adminpb.ListNodesRequest
+	13, // 14: hawser.adminpb.Admin.UpgradeStatus:input_type -> hawser.adminpb.UpgradeStatusRequest
+	16, // 15: hawser.adminpb.Admin.FinishUpgrade:input_type -> hawser.adminpb.FinishUpgradeRequest
+	18, // 16: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
+	1,  // 17: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
+	4,  // 18: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
+	7,  // 19: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
+	9,  // 20: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
+	11, // 21: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
+	14, // 22: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
+	17, // 23: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
+	19, // 24: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
+	17, // [17:25] is the sub-list for method output_type
+	9,  // [9:17] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_admin_proto_init() }
@@ -1122,7 +1426,7 @@ func file_proto_adminpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_admin_proto_rawDesc), len(file_proto_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -218,7 +218,10 @@ type NodeLoad struct {
 	DiskFree uint64 `protobuf:"varint,3,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`
 	// leaving: the node hands over what it leads, and gets nothing: it is about to end, or its
 	// disk has too little room, or it has no file descriptors left.
-	Leaving       bool `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	Leaving bool `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	// max_version and stored_version are as in Subscribe.
+	MaxVersion    uint32 `protobuf:"varint,20,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
+	StoredVersion uint32 `protobuf:"varint,21,opt,name=stored_version,json=storedVersion,proto3" json:"stored_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -279,6 +282,20 @@ func (x *NodeLoad) GetLeaving() bool {
 		return x.Leaving
 	}
 	return false
+}
+
+func (x *NodeLoad) GetMaxVersion() uint32 {
+	if x != nil {
+		return x.MaxVersion
+	}
+	return 0
+}
+
+func (x *NodeLoad) GetStoredVersion() uint32 {
+	if x != nil {
+		return x.StoredVersion
+	}
+	return 0
 }
 
 // LedRange is a range and the Raft term in which it is led.
@@ -353,12 +370,15 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\breplicas\x18\x04 \x01(\rR\breplicas\",\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\x92\x01\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xda\x01\n" +
 	"\bNodeLoad\x122\n" +
 	"\x05leads\x18\x01 \x03(\v2\x1c.hawser.placementpb.LedRangeR\x05leads\x12\x1b\n" +
 	"\tdisk_used\x18\x02 \x01(\x04R\bdiskUsed\x12\x1b\n" +
 	"\tdisk_free\x18\x03 \x01(\x04R\bdiskFree\x12\x18\n" +
-	"\aleaving\x18\x04 \x01(\bR\aleaving\"9\n" +
+	"\aleaving\x18\x04 \x01(\bR\aleaving\x12\x1f\n" +
+	"\vmax_version\x18\x14 \x01(\rR\n" +
+	"maxVersion\x12%\n" +
+	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\"9\n" +
 	"\bLedRange\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term2\xa8\x01\n" +

@@ -19,13 +19,15 @@ import (
 // turned off.
 //
 // Another node's token is taken, and kept from then on, if that node signed it with the
-// hash of the user's password, within the TTL: clients send each request to another node.
+// cluster's secret and the hash of the user's password, within the TTL: clients send each
+// request to another node.
 type simple struct {
 	ttl time.Duration
 	now func() time.Time
 	// users is nil if there are no other nodes' tokens.
-	users Users
-	ended ended
+	users  Users
+	ended  ended
+	secret atomic.Pointer[secret]
 	// shards by the first byte of the token: every request looks one up.
 	shards [16]simpleShard
 }
@@ -65,12 +67,16 @@ type simpleShard struct {
 
 type simpleToken struct {
 	user string
+	// secret is the one that signed it.
+	secret     *secret
+	issuedHere bool
 	// used is when it was used last, in Unix nanoseconds.
 	used atomic.Int64
 }
 
 func newSimple(ttl time.Duration, now func() time.Time) *simple {
 	s := &simple{ttl: ttl, now: now, ended: ended{users: map[string]uint64{}}}
+	s.secret.Store(&secret{})
 	for i := range s.shards {
 		s.shards[i].tokens = map[string]*simpleToken{}
 	}
@@ -126,30 +132,30 @@ func (s *simple) shard(token string) *simpleShard {
 func (s *simple) Share(users Users) { s.users = users }
 
 // key returns what the tokens of a user are signed with, nil if there is nothing.
-func (s *simple) key(user string) []byte {
+func (s *simple) key(user string, secret *secret) []byte {
 	if s.users == nil {
 		return nil
 	}
 	hash, _ := s.users(user)
-	return hash
+	return secret.signingKey(hash)
 }
 
 // Assign makes a token: a signature, a dot, and a claim.
 func (s *simple) Assign(user string, revision uint64) (string, error) {
-	key := s.key(user)
+	secret := s.secret.Load()
+	key := s.key(user, secret)
 	if len(key) == 0 {
 		key = []byte(rand.Text()) // good on this node alone
 	}
 	now := s.now()
 	claim := newClaim(claim{now, revision, user})
 	token := sign(key, claim) + "." + claim
-	s.keep(token, user, now)
+	s.keep(token, &simpleToken{user: user, secret: secret, issuedHere: true}, now)
 	return token, nil
 }
 
 // keep remembers a token, and forgets some that are over.
-func (s *simple) keep(token, user string, now time.Time) {
-	t := &simpleToken{user: user}
+func (s *simple) keep(token string, t *simpleToken, now time.Time) {
 	t.used.Store(now.UnixNano())
 	shard := s.shard(token)
 	shard.Lock()
@@ -173,13 +179,14 @@ func (s *simple) recognize(token string) (user string, ok bool) {
 		return "", false
 	}
 	now := s.now()
-	key := s.key(c.user)
+	secret := s.secret.Load()
+	key := s.key(c.user, secret)
 	if len(key) == 0 || now.Sub(c.issued).Abs() > s.ttl || s.ended.has(c) || !hmac.Equal([]byte(sign(key, text)), []byte(signature)) {
 		return "", false
 	}
-	s.keep(token, c.user, now)
+	s.keep(token, &simpleToken{user: c.user, secret: secret}, now)
 	// If it was voided before it was there, End has not found it.
-	if s.ended.has(c) || !bytes.Equal(key, s.key(c.user)) {
+	if s.ended.has(c) || !bytes.Equal(key, s.key(c.user, secret)) {
 		s.EndToken(token)
 		return "", false
 	}
@@ -193,6 +200,10 @@ func (s *simple) over(t *simpleToken, now time.Time) bool {
 // Identify says whose the token is; it is of the current revision always, and lives
 // on for the TTL.
 func (s *simple) Identify(token string, revision uint64) (Identity, bool) {
+	return s.identify(token, revision, false)
+}
+
+func (s *simple) identify(token string, revision uint64, onStream bool) (Identity, bool) {
 	shard := s.shard(token)
 	shard.RLock()
 	t := shard.tokens[token]
@@ -205,7 +216,7 @@ func (s *simple) Identify(token string, revision uint64) (Identity, bool) {
 		return Identity{User: user, Revision: revision}, true
 	}
 	now := s.now()
-	if s.over(t, now) {
+	if s.over(t, now) || !onStream && s.retired(t) {
 		return Identity{}, false
 	}
 	// A token that many connections share is not written by each request.

@@ -266,7 +266,7 @@ func TestTokensThatCannotBeMade(t *testing.T) {
 
 // A client sends each request to another node.
 func TestSimpleTokensAreKnownOnAllNodes(t *testing.T) {
-	hashes, revision := map[string][]byte{"u": []byte("hash of u"), "v": []byte("hash of v")}, uint64(5)
+	hashes, revision := map[string][]byte{"u": hashOf(t, "u"), "v": hashOf(t, "v")}, uint64(5)
 	c := newClock()
 	node := func() *simple {
 		s := newSimple(time.Minute, c.time)
@@ -313,7 +313,7 @@ func TestSimpleTokensAreKnownOnAllNodes(t *testing.T) {
 		t.Error("another user's token was voided")
 	}
 	u3 := give("u")
-	hashes["u"] = []byte("another") // and End is about to be called
+	hashes["u"] = hashOf(t, "another") // and End is about to be called
 	if known(b, u3) {
 		t.Error("a token of an older password is good")
 	}

@@ -1,0 +1,60 @@
+package auth
+
+import (
+	"bytes"
+	"crypto/hmac"
+	"crypto/sha256"
+	"regexp"
+
+	"golang.org/x/crypto/bcrypt"
+)
+
+// SecretTokens are Tokens that are signed with the cluster's secret.
+type SecretTokens interface {
+	Tokens
+	// UseSecret replaces the secret; without one the password hash alone signs tokens, as
+	// cluster version 1 requires. A change retires every token, except those that this node
+	// issued itself under a secret. Calls must not overlap.
+	UseSecret(secret []byte)
+	// IdentifyOnStream is Identify for a token that was valid when its stream began. It
+	// accepts a retired token, because a client cannot replace the token of an open stream.
+	IdentifyOnStream(token string, revision uint64) (Identity, bool)
+}
+
+// secret is immutable; each change makes a new one.
+type secret struct{ bytes []byte }
+
+// UseSecret implements SecretTokens.
+func (s *simple) UseSecret(b []byte) {
+	if !bytes.Equal(s.secret.Load().bytes, b) {
+		s.secret.Store(&secret{b})
+	}
+}
+
+// IdentifyOnStream implements SecretTokens.
+func (s *simple) IdentifyOnStream(token string, revision uint64) (Identity, bool) {
+	return s.identify(token, revision, true)
+}
+
+// retired reports whether a change of the secret has ended the token for new requests.
+func (s *simple) retired(t *simpleToken) bool {
+	return t.secret != s.secret.Load() && (!t.issuedHere || len(t.secret.bytes) == 0)
+}
+
+// signingKey returns the key for the tokens of a user with the password hash. It is nil if no
+// password can match the hash: such a value, like "!", is easy to guess and locks the account.
+func (s *secret) signingKey(hash []byte) []byte {
+	if _, err := bcrypt.Cost(hash); err != nil || !bcryptBody.Match(hash) {
+		return nil
+	}
+	if len(s.bytes) == 0 {
+		return hash
+	}
+	h := hmac.New(sha256.New, s.bytes)
+	h.Write(hash)
+	return h.Sum(nil)
+}
+
+// bcryptBody matches a hash with a whole salt and digest. The last character of the digest
+// encodes only four bits.
+var bcryptBody = regexp.MustCompile(`^\$[^$]{1,2}\$\d\d\$[./A-Za-z0-9]{52}[.CGKOSWaeimquy26]`)

@@ -1,0 +1,27 @@
+package proxy
+
+import (
+	"context"
+
+	"github.com/hawser-kv/hawser/proxy/auth"
+)
+
+// streamTokenKey marks the context of a stream whose token was valid when it began.
+type streamTokenKey struct{}
+
+// beginStream returns the context for the requests of a stream. A token that is valid now
+// outlives a change of the cluster's secret on this stream: clientv3 never replaces the token
+// of an open Watch stream, so all its later watches would fail.
+func (g *Guard) beginStream(ctx context.Context) context.Context {
+	if c, err := g.who(ctx); err != nil || c.User == "" {
+		return ctx
+	}
+	return context.WithValue(ctx, streamTokenKey{}, true)
+}
+
+func (g *Guard) identify(ctx context.Context, token string, revision uint64) (auth.Identity, bool) {
+	if tokens, ok := g.tokens.(auth.SecretTokens); ok && ctx.Value(streamTokenKey{}) != nil {
+		return tokens.IdentifyOnStream(token, revision)
+	}
+	return g.tokens.Identify(token, revision)
+}
