@@ -122,7 +122,7 @@ ETCD_* variables; what is not built yet is refused by name.`,
 		}
 		return a.serve(cmd.Context(), source)
 	}
-	for _, cmd := range []*cobra.Command{a.versionCommand(), a.rangeCommand(), a.nodeCommand()} {
+	for _, cmd := range []*cobra.Command{a.versionCommand(), a.rangeCommand(), a.nodeCommand(), a.upgradeCommand()} {
 		refuseSecondValues(cmd)
 		root.AddCommand(cmd)
 	}
