@@ -49,6 +49,9 @@ func (n *Node) certificates(port string, info transport.TLSInfo, auto bool, list
 	prefix := "" // of the port's flags
 	if port == "peer" {
 		prefix = "peer-"
+		if warning := peerTrustWarning(&n.cfg.Config); warning != "" {
+			n.log.Warn(warning)
+		}
 	}
 	if auto && info.Empty() {
 		var hosts []string
