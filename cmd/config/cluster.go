@@ -140,11 +140,11 @@ func parsePeerURL(s string) (url.URL, error) {
 }
 
 // checkAdvertised checks that what this node advertises is what --initial-cluster says
-// of it. Hosts are compared as they are written.
+// of it. Hosts that are written differently are compared by their addresses.
 func (c *Config) checkAdvertised(own []url.URL) error {
 	advertised := sortedTexts(c.InitialAdvertisePeerURLs)
 	named := sortedTexts(own)
-	if slices.Equal(slices.Compact(advertised), slices.Compact(named)) {
+	if slices.Equal(slices.Compact(advertised), slices.Compact(named)) || sameEndpoints(c.InitialAdvertisePeerURLs, own) {
 		return nil
 	}
 	missing := func(of, from []string) string {

@@ -3,8 +3,8 @@
 //
 // Names, meanings and defaults are etcd's wherever etcd has the option, so
 // that an operator's unit file or static pod works unchanged. An option of
-// etcd that Hawser does not have is refused by name, never taken in silence;
-// see options.go for the table and unsupported.go for what is refused.
+// etcd that has no effect gets a warning; see options.go for the table and
+// unsupported.go for those without effect.
 package config
 
 import (
@@ -12,6 +12,7 @@ import (
 	"math"
 	"net/url"
 	"runtime"
+	"slices"
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
@@ -43,6 +44,7 @@ const (
 	DefaultAuthToken                   = "simple"
 	DefaultAuthTokenTTLSeconds         = 300
 	DefaultBcryptCost                  = 10
+	DefaultLogRotationJSON             = `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`
 	DefaultTLSMinVersion               = "TLS1.2"
 
 	// DefaultMaxConcurrentStreams bounds the streams of one connection. etcd
@@ -78,6 +80,8 @@ const (
 	maxMemTableBytes     = 1 << 30
 	maxTxnOpsLimit       = 1 << 16
 	maxElectionTimeout   = 50 * time.Second // as in etcd
+	minRetention         = time.Millisecond
+	maxRetention         = 250 * 365 * 24 * time.Hour
 	maxInterval          = 365 * 24 * time.Hour
 
 	// warnRequestBytes is where etcd warns that requests are large.
@@ -235,6 +239,10 @@ type Config struct {
 	// LogOutputs are default (stderr), stderr, stdout, or paths of files that
 	// are appended to.
 	LogOutputs []string
+	// EnableLogRotation rotates the files among them. LogRotationJSON holds the settings, with
+	// the keys of lumberjack.Logger.
+	EnableLogRotation bool
+	LogRotationJSON   string
 
 	// CORS are the origins whose pages may read what HTTP addresses answer, and HostWhitelist
 	// the names that clients may use for this node without TLS; "*" is any.
@@ -309,6 +317,7 @@ func (c *Config) EnsureDefaults() {
 			*list = []string{"*"}
 		}
 	}
+	setDefault(&c.LogRotationJSON, DefaultLogRotationJSON)
 	setDefault(&c.Metrics, "basic")
 	setDefault(&c.WarningUnaryRequestDuration, DefaultWarningUnaryRequestDuration)
 }
@@ -338,13 +347,16 @@ func (c *Config) ServerKeepalive() (interval, timeout time.Duration) {
 func (c *Config) Warnings() []string {
 	var w []string
 	if c.MaxRequestBytes > warnRequestBytes {
-		w = append(w, fmt.Sprintf("--max-request-bytes=%d is above %d: requests that large make everybody wait", c.MaxRequestBytes, warnRequestBytes))
+		w = append(w, fmt.Sprintf("--max-request-bytes=%d is above %d: requests that large delay all others", c.MaxRequestBytes, warnRequestBytes))
 	}
 	if c.MaxConcurrentStreams == math.MaxUint32 {
-		w = append(w, "--max-concurrent-streams is unlimited: one connection can take all memory")
+		w = append(w, "--max-concurrent-streams is unlimited: one connection can exhaust memory")
 	}
 	if c.ForceNewCluster {
 		w = append(w, "--force-new-cluster has no effect on a single node; remove it")
+	}
+	if c.EnableLogRotation && !slices.ContainsFunc(c.LogOutputs, isLogFile) {
+		w = append(w, "--enable-log-rotation has no effect: --log-outputs names no file")
 	}
 	if c.UnsafeNoFsync {
 		w = append(w, "--unsafe-no-fsync is set: a crash of the machine will lose data")

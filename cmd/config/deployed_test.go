@@ -139,7 +139,7 @@ func TestWhatDeployersOfEtcdSetIsAccepted(t *testing.T) {
 				ETCD_SNAPSHOT_COUNT=100000 ETCD_QUOTA_BACKEND_BYTES=2147483648 ETCD_CLIENT_CERT_AUTH=false
 				ETCD_PEER_TRUSTED_CA_FILE=/etc/ssl/etcd/ssl/ca.pem ETCD_PEER_CERT_FILE=/etc/ssl/etcd/ssl/member-node1.pem
 				ETCD_PEER_KEY_FILE=/etc/ssl/etcd/ssl/member-node1-key.pem ETCD_PEER_CLIENT_CERT_AUTH=True ETCD_UNSUPPORTED_ARCH=arm64`,
-			wantWarnings: []string{"SNAPSHOT_COUNT", "ETCD_PROXY"},
+			wantWarnings: []string{"SNAPSHOT_COUNT"},
 		},
 		{
 			what: "bitnami's chart, one replica, without authentication",

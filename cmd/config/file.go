@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -12,145 +14,267 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// nestedOptions are the groups of etcd's config file, with what is put before
-// the names inside to get the flag's name.
-var nestedOptions = map[string]string{
-	"client-transport-security": "",
-	"peer-transport-security":   "peer-",
-	"socket-options":            "socket-",
-}
+const (
+	// maxFileBytes bounds a config file; a real one has a few kilobytes.
+	maxFileBytes = 1 << 20
+	// maxExpandedBytes bounds a file with its aliases expanded. A node counts as nodeBytes
+	// plus its text.
+	maxExpandedBytes = 16 << 20
+	nodeBytes        = 256
+)
 
-// nestedNames are the names in a group, with the group's prefix, that differ
-// from the flag's.
-var nestedNames = map[string]string{
-	"allowed-hostname":      "client-cert-allowed-hostname",
-	"peer-allowed-cn":       "peer-cert-allowed-cn",
-	"peer-allowed-hostname": "peer-cert-allowed-hostname",
-}
+var errExpansion = errors.New("too large with its aliases expanded; check for an alias that refers to itself")
 
-// parseFile reads a config file: a YAML mapping (JSON is one) from flag names
-// to values. An empty value is as good as none, as in etcd; an unknown name is
-// an error, unlike in etcd, which takes a misspelt option in silence.
-func parseFile(l *loader, path string, content []byte) {
-	values, err := flatten(content)
+func readBounded(path string) ([]byte, error) {
+	f, err := os.Open(path)
 	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	content, err := io.ReadAll(io.LimitReader(f, maxFileBytes+1))
+	if len(content) > maxFileBytes {
+		return nil, fmt.Errorf("%s has more than %d bytes and is not a config file", path, maxFileBytes)
+	}
+	return content, err
+}
+
+// parseFile reads a config file: a YAML mapping (JSON is one) from keys to values. As in
+// etcd, an empty value counts as unset, keys match in any case, the last of two equal keys
+// wins, and only the first document is used.
+func parseFile(l *loader, path string, content []byte) {
+	f := &fileReader{budget: maxExpandedBytes, values: map[string]fileValue{}}
+	if err := f.read(content); err != nil {
 		l.problems = append(l.problems, fmt.Errorf("config file %s: %w", path, err))
 		return
 	}
-	label := func(name, text string) string { return fmt.Sprintf("%s: %s: %s", path, name, text) }
-	for _, o := range options {
-		text, ok := values[o.name]
-		delete(values, o.name)
-		if !ok || text == "" {
-			continue
+	for _, w := range f.warnings {
+		l.warnings = append(l.warnings, path+": "+w)
+	}
+	l.apply(func(name string, k kind) (setting, bool) {
+		v := f.values[name]
+		return setting{source: fmt.Sprintf("%s: line %d: %s", path, v.line, name), separator: ": ", text: flagText(k, v.text)}, v.text != ""
+	})
+	for _, u := range f.ignored {
+		if u.protects != "" && !asksForSomething(f.values[u.protects].text) {
+			l.problems = append(l.problems, fmt.Errorf("%s: %s; correct or remove it, or the server would be less protected than the file asks", path, u.message))
+		} else {
+			l.warnings = append(l.warnings, path+": "+u.message)
 		}
-		l.set(o, label(o.name, text), fileText(o.isDuration, text))
 	}
-	for _, o := range foreignOptions {
-		text, ok := values[o.name]
-		delete(values, o.name)
-		if !ok || text == "" {
-			continue
-		}
-		l.foreign(o, hideSecretInFile(path, o.name, label(o.name, text)), fileText(o.kind == duration, text))
-	}
-	for _, name := range sortedKeys(values) {
-		l.problems = append(l.problems, fmt.Errorf("%s: unknown option %q", path, name))
-	}
+	l.advertiseLocalhost()
 }
 
-// fileText turns a duration given as nanoseconds into the text of a flag.
-func fileText(isDuration bool, text string) string {
-	if isDuration {
-		if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+// flagText converts a YAML 1.1 scalar to the syntax of a flag. A duration without a unit
+// counts nanoseconds.
+func flagText(k kind, text string) string {
+	switch k {
+	case boolean:
+		switch strings.ToLower(text) {
+		case "y", "yes", "on":
+			return "true"
+		case "n", "no", "off":
+			return "false"
+		}
+	case number, numberOrText, duration:
+		if _, ok := parseInteger(text); !ok {
+			// Helm and JSON tools write large integers with an exponent.
+			if v, err := strconv.ParseFloat(text, 64); err == nil && v == math.Trunc(v) {
+				text = strconv.FormatFloat(v, 'f', 0, 64)
+			}
+		}
+		if n, ok := parseInteger(text); ok && k == duration {
 			return time.Duration(n).String()
 		}
 	}
 	return text
 }
 
-func hideSecretInFile(path, name, label string) string {
-	if hideSecret(name, "x=y") == "x" {
-		return path + ": " + name
-	}
-	return label
+func asksForSomething(text string) bool {
+	return text != "" && !strings.EqualFold(flagText(boolean, text), "false")
 }
 
-// flatten returns the values of a file as text, by flag name. Lists are joined
-// by commas.
-func flatten(content []byte) (map[string]string, error) {
-	values := make(map[string]string)
+// fileReader flattens a YAML file into values by flag name.
+type fileReader struct {
+	budget   int // bytes left of maxExpandedBytes
+	values   map[string]fileValue
+	ignored  []ignoredKey
+	warnings []string
+}
+
+type fileValue struct {
+	text string
+	line int
+}
+
+// ignoredKey is a key that has no effect.
+type ignoredKey struct {
+	message string
+	// protects is the security option that the key was evidently meant to set, if any.
+	protects string
+}
+
+func (f *fileReader) read(content []byte) error {
 	decoder := yaml.NewDecoder(bytes.NewReader(content))
-	var document yaml.Node
-	if err := decoder.Decode(&document); err != nil {
-		if errors.Is(err, io.EOF) {
-			return values, nil // an empty file changes nothing
+	for first := true; ; first = false {
+		var document yaml.Node
+		switch err := decoder.Decode(&document); {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil && first:
+			return err
+		case err != nil:
+			f.warnings = append(f.warnings, "only the first YAML document is used; after it: "+err.Error())
+			return nil
+		case len(document.Content) == 0 || isNull(document.Content[0]):
+		case first:
+			if err := f.section(document.Content[0], ""); err != nil {
+				return err
+			}
+		default:
+			f.ignore(fmt.Sprintf("line %d: only the first YAML document is used", document.Line), document.Content[0], "")
 		}
-		return nil, err
 	}
-	if err := decoder.Decode(new(yaml.Node)); !errors.Is(err, io.EOF) {
-		return nil, errors.New("has more than one document")
-	}
-	if len(document.Content) != 1 {
-		return values, nil
-	}
-	if err := flattenMapping(values, document.Content[0], "", true); err != nil {
-		return nil, err
-	}
-	return values, nil
 }
 
-func flattenMapping(values map[string]string, node *yaml.Node, prefix string, top bool) error {
-	if node.Kind == yaml.ScalarNode && node.Tag == "!!null" {
-		return nil
+func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
+
+// resolve follows an alias and charges the node to the budget.
+func (f *fileReader) resolve(n *yaml.Node) (*yaml.Node, error) {
+	if n.Kind == yaml.AliasNode {
+		n = n.Alias
 	}
-	if node.Kind != yaml.MappingNode {
-		return fmt.Errorf("line %d: expected `name: value` lines", node.Line)
+	if f.budget -= nodeBytes + len(n.Value); f.budget < 0 {
+		return nil, errExpansion
 	}
-	for i := 0; i+1 < len(node.Content); i += 2 {
-		key, value := node.Content[i], node.Content[i+1]
-		if key.Kind != yaml.ScalarNode {
-			return fmt.Errorf("line %d: a name must be plain text", key.Line)
-		}
-		if group, nested := nestedOptions[key.Value]; nested && top {
-			if err := flattenMapping(values, value, group, false); err != nil {
-				return fmt.Errorf("%s: %w", key.Value, err)
+	return n, nil
+}
+
+// section reads a mapping. path is its key in sections.
+func (f *fileReader) section(n *yaml.Node, path string) error {
+	n, err := f.resolve(n)
+	if err != nil || isNull(n) {
+		return err
+	}
+	if n.Kind != yaml.MappingNode {
+		return fmt.Errorf("line %d: expected `name: value` lines", n.Line)
+	}
+	// Merged keys go first, so that the mapping's own keys override them.
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		if n.Content[i].Tag == "!!merge" {
+			if err := f.merge(n.Content[i+1], path); err != nil {
+				return err
 			}
+		}
+	}
+	seen := map[string]bool{}
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		key, err := f.resolve(n.Content[i])
+		if err != nil {
+			return err
+		}
+		if key.Tag == "!!merge" {
 			continue
 		}
-		name := prefix + key.Value
-		if flag, renamed := nestedNames[name]; renamed && !top {
-			name = flag
+		name := strings.ToLower(key.Value)
+		if seen[name] {
+			f.warnings = append(f.warnings, fmt.Sprintf("line %d: %q is set twice; the last value is used", key.Line, key.Value))
 		}
-		if _, again := values[name]; again {
-			return fmt.Errorf("line %d: %s is set twice", key.Line, name)
+		seen[name] = true
+		if err := f.entry(path, name, key.Line, n.Content[i+1]); err != nil {
+			return err
 		}
-		text, err := scalarText(value)
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		values[name] = text
 	}
 	return nil
 }
 
-func scalarText(node *yaml.Node) (string, error) {
-	switch node.Kind {
-	case yaml.ScalarNode:
-		if node.Tag == "!!null" {
-			return "", nil
-		}
-		return node.Value, nil
-	case yaml.SequenceNode:
-		items := make([]string, len(node.Content))
-		for i, item := range node.Content {
-			if item.Kind != yaml.ScalarNode {
-				return "", fmt.Errorf("line %d: a list may hold plain values only", item.Line)
-			}
-			items[i] = item.Value
-		}
-		return strings.Join(items, ","), nil
-	default:
-		return "", fmt.Errorf("line %d: expected a value or a list", node.Line)
+// merge reads the value of a "<<" key. In a list, earlier mappings take precedence.
+func (f *fileReader) merge(n *yaml.Node, path string) error {
+	if n.Kind != yaml.SequenceNode {
+		return f.section(n, path)
 	}
+	for i := len(n.Content) - 1; i >= 0; i-- {
+		if err := f.section(n.Content[i], path); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f *fileReader) entry(path, key string, line int, value *yaml.Node) error {
+	if inner := joinPath(path, key); isSection(inner) {
+		return f.section(value, inner)
+	}
+	name, known := flagOfKey(path, key)
+	if !known {
+		f.unknown(path, key, line, value)
+		return nil
+	}
+	text, err := f.text(value)
+	if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	f.values[name] = fileValue{text, line}
+	return nil
+}
+
+// maxUnknownKeys bounds the keys that get a message; finding the nearest key is not free.
+const maxUnknownKeys = 1000
+
+func (f *fileReader) unknown(path, key string, line int, value *yaml.Node) {
+	if len(f.ignored) >= maxUnknownKeys {
+		return
+	}
+	near, isTypo := nearestKey(path, key)
+	message := fmt.Sprintf("line %d: unknown key %.100q is ignored; the nearest known key is %q", line, joinPath(path, key), joinPath(path, near))
+	if inner := joinPath(path, near); isTypo && isSection(inner) {
+		f.ignore(message, value, inner)
+		return
+	}
+	u := ignoredKey{message: message}
+	if text, _ := f.text(value); isTypo && asksForSomething(text) { // no text if it is a mapping
+		if name, _ := flagOfKey(path, near); isProtective(name) {
+			u.protects = name
+		}
+	}
+	f.ignored = append(f.ignored, u)
+}
+
+// ignore records that a mapping has no effect, with the security options that it sets.
+func (f *fileReader) ignore(message string, n *yaml.Node, path string) {
+	inner := &fileReader{budget: f.budget, values: map[string]fileValue{}, ignored: f.ignored}
+	_ = inner.section(n, path) // what is malformed sets nothing
+	f.budget = inner.budget
+	before := len(f.ignored)
+	for _, name := range sortedKeys(inner.values) {
+		if isProtective(name) && asksForSomething(inner.values[name].text) {
+			f.ignored = append(f.ignored, ignoredKey{message + " (it sets " + name + ")", name})
+		}
+	}
+	if len(f.ignored) == before {
+		f.ignored = append(f.ignored, ignoredKey{message: message})
+	}
+}
+
+// text returns a scalar, or the items of a list joined by commas.
+func (f *fileReader) text(n *yaml.Node) (string, error) {
+	n, err := f.resolve(n)
+	switch {
+	case err != nil || isNull(n):
+		return "", err
+	case n.Kind == yaml.ScalarNode:
+		return n.Value, nil
+	case n.Kind != yaml.SequenceNode:
+		return "", fmt.Errorf("line %d: expected a value or a list", n.Line)
+	}
+	items := make([]string, len(n.Content))
+	for i, item := range n.Content {
+		if item, err = f.resolve(item); err != nil {
+			return "", err
+		}
+		if item.Kind != yaml.ScalarNode {
+			return "", fmt.Errorf("line %d: a list may hold plain values only", item.Line)
+		}
+		items[i] = item.Value
+	}
+	return strings.Join(items, ","), nil
 }

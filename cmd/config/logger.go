@@ -1,9 +1,8 @@
 package config
 
 import (
+	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -31,25 +30,7 @@ func (c *Config) NewLogger() (lg *zap.Logger, sync func(), err error) {
 	default:
 		return nil, nil, fmt.Errorf("log-format: unknown format %q", c.LogFormat)
 	}
-	paths := make([]string, len(c.LogOutputs))
-	for i, output := range c.LogOutputs {
-		switch output {
-		case "default", "stderr":
-			paths[i] = "stderr"
-		case "stdout":
-			paths[i] = "stdout"
-		default:
-			// zap takes an output for a URL if it can; an absolute path is never
-			// one.
-			if paths[i], err = filepath.Abs(output); err != nil {
-				return nil, nil, fmt.Errorf("log-outputs: %w", err)
-			}
-			if err := os.MkdirAll(filepath.Dir(paths[i]), 0o700); err != nil {
-				return nil, nil, fmt.Errorf("log-outputs: %w", err)
-			}
-		}
-	}
-	sink, closeSink, err := zap.Open(paths...)
+	sink, closeSink, err := c.openLogOutputs()
 	if err != nil {
 		return nil, nil, fmt.Errorf("log-outputs: %w", err)
 	}
@@ -63,4 +44,20 @@ func (c *Config) NewLogger() (lg *zap.Logger, sync func(), err error) {
 func withTimeKey(e zapcore.EncoderConfig) zapcore.EncoderConfig {
 	e.TimeKey = "ts"
 	return e
+}
+
+// logLevelOption accepts every spelling that zap does.
+func logLevelOption() option {
+	return option{
+		name: "log-level", usage: "debug, info, warn, error, panic or fatal",
+		get: func(c *Config) string { return c.LogLevel },
+		set: func(c *Config, text string) error {
+			level, err := zapcore.ParseLevel(text)
+			if err != nil {
+				return errors.New("must be one of debug, info, warn, error, panic, fatal")
+			}
+			c.LogLevel = level.String()
+			return nil
+		},
+	}
 }

@@ -19,8 +19,9 @@ const (
 func (c *Config) LearnerLimit() int { return max(c.MaxLearners, 0) }
 
 func replicasOption() option {
-	o := integerOption("replicas", "replicas of each range in a new cluster: auto (one on every member, at most 5) or a number; the same on all members",
+	o := integerOption("replicas", "replicas per range in a new cluster: auto (one per member, at most 5) or a number",
 		func(c *Config) *int { return &c.Replicas }, 1, maxReplicas)
+	o.kind = numberOrText
 	get, set := o.get, o.set
 	o.get = func(c *Config) string {
 		if c.Replicas == ReplicasAuto {

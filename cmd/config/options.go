@@ -5,131 +5,172 @@ import (
 	"fmt"
 	"math"
 	"net/url"
-	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
 
-// options is every flag that has an effect, in the order of --help. An option
-// whose meaning depends on another comes after it.
-var options = slices.Concat(serverOptions, tlsOptions)
+// A group is a heading of --help. An option whose meaning depends on another comes after it.
+type group struct {
+	title   string
+	options []option
+}
 
-var serverOptions = []option{
-	textOption("name", "name of this node", func(c *Config) *string { return &c.Name }, checkName),
-	textOption("data-dir", "folder for all data (default NAME.hawser)", func(c *Config) *string { return &c.DataDir }, checkPath),
+var groups = []group{
+	{"Member", memberOptions}, {"Cluster", clusterOptions}, {"Storage", storageOptions}, {"Client requests", requestOptions},
+	{"TLS", tlsOptions}, {"Authentication and HTTP access", accessOptions}, {"Logging and monitoring", monitoringOptions},
+	{"Unsafe", unsafeOptions},
+}
 
-	urlsOption("listen-client-urls", "addresses to listen on for clients: http://host:port, unix:///path/of/socket; with TLS https, unixs",
-		func(c *Config) *[]url.URL { return &c.ListenClientURLs }, canListen),
-	urlsOption("advertise-client-urls", "addresses that clients are told to connect to (default: those listened on)",
+// options is every flag that has an effect.
+var options = func() (all []option) {
+	for _, g := range groups {
+		all = append(all, g.options...)
+	}
+	return all
+}()
+
+var memberOptions = []option{
+	textOption("name", "name of this member", func(c *Config) *string { return &c.Name }, checkName),
+	pathOption("data-dir", "data directory (default NAME.hawser)", func(c *Config) *string { return &c.DataDir }),
+	required(urlsOption("listen-client-urls", "URLs to listen on for clients: http(s)://IP:PORT or unix(s):///PATH",
+		func(c *Config) *[]url.URL { return &c.ListenClientURLs }, canListen)),
+	urlsOption("advertise-client-urls", "client URLs to publish in the member list (default: --listen-client-urls)",
 		func(c *Config) *[]url.URL { return &c.AdvertiseClientURLs }, canAdvertise),
-	optional(urlsOption("listen-client-http-urls", "addresses for HTTP alone, which then leaves the client addresses",
+	optional(urlsOption("listen-client-http-urls", "URLs to serve HTTP on; the client URLs then serve only gRPC",
 		func(c *Config) *[]url.URL { return &c.ListenClientHTTPURLs }, canListen)),
-	optional(urlsOption("listen-metrics-urls", "further addresses for metrics and health",
-		func(c *Config) *[]url.URL { return &c.ListenMetricsURLs }, canListen)),
-	urlsOption("listen-peer-urls", "addresses to listen on for other nodes (a single node opens no peer port)",
+	urlsOption("listen-peer-urls", "URLs to listen on for other members",
 		func(c *Config) *[]url.URL { return &c.ListenPeerURLs }, canListen),
-	urlsOption("initial-advertise-peer-urls", "addresses of this node in initial-cluster",
-		func(c *Config) *[]url.URL { return &c.InitialAdvertisePeerURLs }, canAdvertise),
-	textOption("initial-cluster", "members of a new cluster, NAME=URL[,...] (default: this node alone)",
-		func(c *Config) *string { return &c.InitialCluster }, checkNotBlank),
-	textOption("initial-cluster-state", "new, or existing to refuse an empty data directory",
-		func(c *Config) *string { return &c.InitialClusterState }, oneOf(ClusterNew, ClusterExisting)),
-	textOption("initial-cluster-token", "tells apart clusters made from the same settings",
-		func(c *Config) *string { return &c.InitialClusterToken }, checkNotBlank),
+	boolOption("socket-reuse-port", "set SO_REUSEPORT on listeners", func(c *Config) *bool { return &c.SocketOpts.ReusePort }),
+	boolOption("socket-reuse-address", "set SO_REUSEADDR on listeners", func(c *Config) *bool { return &c.SocketOpts.ReuseAddress }),
+}
 
+var clusterOptions = []option{
+	urlsOption("initial-advertise-peer-urls", "URLs at which other members reach this one",
+		func(c *Config) *[]url.URL { return &c.InitialAdvertisePeerURLs }, canAdvertise),
+	textOption("initial-cluster", "members for the first start, NAME=URL[,...] (default: this member alone)",
+		func(c *Config) *string { return &c.InitialCluster }, checkNotBlank),
+	textOption("initial-cluster-state", "new to bootstrap a cluster, existing if it already runs",
+		func(c *Config) *string { return &c.InitialClusterState }, oneOf(ClusterNew, ClusterExisting)),
+	textOption("initial-cluster-token", "distinguishes clusters that are bootstrapped with the same settings",
+		func(c *Config) *string { return &c.InitialClusterToken }, checkNotBlank),
 	replicasOption(),
 	inverted(boolOption("strict-reconfig-check", "reject membership changes that would lose quorum", func(c *Config) *bool { return &c.NoStrictReconfigCheck })),
 	maxLearnersOption(),
-	boolOption("force-new-cluster", "no effect on a single node; a member of several refuses to start", func(c *Config) *bool { return &c.ForceNewCluster }),
-	boolOption("socket-reuse-port", "set SO_REUSEPORT on listeners", func(c *Config) *bool { return &c.SocketOpts.ReusePort }),
-	boolOption("socket-reuse-address", "set SO_REUSEADDR on listeners", func(c *Config) *bool { return &c.SocketOpts.ReuseAddress }),
-	integerOption("snapshot-rate-bytes", "bytes a second of all snapshots that this node sends to others",
-		func(c *Config) *int64 { return &c.SnapshotRateBytes }, 1<<16, 1<<40),
-
-	millisecondsOption("heartbeat-interval", "milliseconds between heartbeats",
+	millisecondsOption("heartbeat-interval", "Raft heartbeat interval in milliseconds",
 		func(c *Config) *time.Duration { return &c.HeartbeatInterval }, time.Millisecond, 10*time.Second),
-	millisecondsOption("election-timeout", "milliseconds of silence before an election, at least 5 heartbeats",
+	millisecondsOption("election-timeout", "Raft election timeout in milliseconds, at least 5 heartbeats",
 		func(c *Config) *time.Duration { return &c.ElectionTimeout }, time.Millisecond, maxElectionTimeout),
+	integerOption("snapshot-rate-bytes", "bytes per second for all Raft snapshots that this member sends",
+		func(c *Config) *int64 { return &c.SnapshotRateBytes }, 1<<16, 1<<40),
+}
 
+var storageOptions = []option{
 	quotaOption(),
-	integerOption("shards", "workers that the ranges are spread over (default: one for each core, 16 at most)",
+	integerOption("shards", "workers that run the ranges (default: one per core, at most 16)",
 		func(c *Config) *int { return &c.Shards }, 1, maxShards),
-	integerOption("engine-cache-bytes", "bound of the engine's memory for blocks of tables and for memtables",
+	integerOption("engine-cache-bytes", "memory for the block cache and memtables, in bytes",
 		func(c *Config) *int64 { return &c.EngineCacheBytes }, minEngineBytes, maxEngineCacheBytes),
-	integerOption("engine-memtable-bytes", "what is written is gathered to so much before it goes to a table; at most half of the cache",
+	integerOption("engine-memtable-bytes", "memtable size in bytes, at most half of --engine-cache-bytes",
 		func(c *Config) *int64 { return &c.EngineMemTableBytes }, minEngineBytes, maxMemTableBytes),
-	integerOption("max-txn-ops", "operations allowed in a transaction",
-		func(c *Config) *int { return &c.MaxTxnOps }, 1, maxTxnOpsLimit),
-	integerOption("max-request-bytes", "largest request in bytes",
-		func(c *Config) *int { return &c.MaxRequestBytes }, 1, maxRequestBytesLimit),
-	integerOption("max-response-bytes", "memory for large responses, all together; twice the largest one",
+	textOption("auto-compaction-mode", "unit of the retention: periodic (time) or revision (count)",
+		func(c *Config) *string { return (*string)(&c.AutoCompactionMode) }, oneOf(string(Periodic), string(Revision))),
+	{
+		name: "auto-compaction-retention", usage: "history to keep: hours, a duration such as 30m, or revisions; 0 disables auto-compaction",
+		kind: numberOrText, get: formatRetention, set: parseRetention, substitute: durationAsRevisions,
+	},
+	clamped(integerOption("compaction-batch-limit", "revisions to delete in one compaction batch",
+		func(c *Config) *int { return &c.CompactionBatchLimit }, 1, math.MaxInt32)),
+	clamped(switchableDurationOption("compaction-sleep-interval", "minimum pause between compaction batches; 0 for none",
+		func(c *Config) *time.Duration { return &c.CompactionSleepInterval }, time.Microsecond, time.Hour)),
+}
+
+var requestOptions = []option{
+	clamped(integerOption("max-txn-ops", "maximum number of operations in a transaction",
+		func(c *Config) *int { return &c.MaxTxnOps }, 1, maxTxnOpsLimit)),
+	clamped(integerOption("max-request-bytes", "maximum request size in bytes",
+		func(c *Config) *int { return &c.MaxRequestBytes }, 1, maxRequestBytesLimit)),
+	integerOption("max-response-bytes", "memory for all large responses in bytes; one response may use half",
 		func(c *Config) *int64 { return &c.MaxResponseBytes }, 16<<20, 1<<40),
-	integerOption("max-concurrent-streams", "gRPC streams of one connection",
-		func(c *Config) *uint32 { return &c.MaxConcurrentStreams }, 1, math.MaxUint32),
-	durationOption("grpc-keepalive-min-time", "shortest interval of client pings that is allowed",
-		func(c *Config) *time.Duration { return &c.GRPCKeepAliveMinTime }, time.Millisecond, maxInterval),
-	switchableDurationOption("grpc-keepalive-interval", "silence after which the server pings a client, 0 for never",
-		func(c *Config) *time.Duration { return &c.GRPCKeepAliveInterval }, time.Second, maxInterval),
-	switchableDurationOption("grpc-keepalive-timeout", "wait for the answer to a ping before closing, 0 for gRPC's default",
-		func(c *Config) *time.Duration { return &c.GRPCKeepAliveTimeout }, time.Millisecond, maxInterval),
+	clamped(integerOption("max-concurrent-streams", "maximum number of gRPC streams per connection",
+		func(c *Config) *uint32 { return &c.MaxConcurrentStreams }, 1, math.MaxUint32)),
+	clamped(durationOption("grpc-keepalive-min-time", "minimum interval between a client's pings",
+		func(c *Config) *time.Duration { return &c.GRPCKeepAliveMinTime }, time.Nanosecond, maxInterval)),
+	clamped(switchableDurationOption("grpc-keepalive-interval", "idle time before the server pings a client; 0 disables pings",
+		func(c *Config) *time.Duration { return &c.GRPCKeepAliveInterval }, time.Second, maxInterval)),
+	clamped(switchableDurationOption("grpc-keepalive-timeout", "time to wait for a ping reply before closing; 0 for gRPC's default",
+		func(c *Config) *time.Duration { return &c.GRPCKeepAliveTimeout }, time.Millisecond, maxInterval)),
+	clamped(durationOption("watch-progress-notify-interval", "interval between progress notifications on an idle watch",
+		func(c *Config) *time.Duration { return &c.WatchProgressNotifyInterval }, 10*time.Millisecond, maxInterval)),
+	inverted(boolOption("enable-grpc-gateway", "serve the API as JSON over HTTP under /v3/", func(c *Config) *bool { return &c.NoGRPCGateway })),
+}
 
-	{
-		name: "auto-compaction-mode", usage: "what the retention counts: periodic (time) or revision (number)",
-		get: func(c *Config) string { return string(c.AutoCompactionMode) },
-		set: func(c *Config, text string) error {
-			if err := oneOf(string(Periodic), string(Revision))(text); err != nil {
-				return err
-			}
-			c.AutoCompactionMode = AutoCompactionMode(text)
-			return nil
-		},
-	},
-	{
-		name: "auto-compaction-retention", usage: "hours, a duration such as 30m, or revisions to keep; 0 for no automatic compaction",
-		get: formatRetention,
-		set: parseRetention,
-	},
-	integerOption("compaction-batch-limit", "revisions removed in one step of a compaction",
-		func(c *Config) *int { return &c.CompactionBatchLimit }, 1, math.MaxInt32),
-	switchableDurationOption("compaction-sleep-interval", "least pause between the steps of a compaction, 0 for none",
-		func(c *Config) *time.Duration { return &c.CompactionSleepInterval }, time.Microsecond, time.Hour),
-	durationOption("watch-progress-notify-interval", "interval of progress notifications of an idle watch",
-		func(c *Config) *time.Duration { return &c.WatchProgressNotifyInterval }, 10*time.Millisecond, maxInterval),
-
-	textOption("auth-token", "tokens of users: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION",
+var accessOptions = []option{
+	textOption("auth-token", "token type: simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION",
 		func(c *Config) *string { return &c.AuthToken }, checkAuthToken),
-	integerOption("auth-token-ttl", "seconds after which a simple token that is not used ends",
-		func(c *Config) *int64 { return &c.AuthTokenTTLSeconds }, 1, int64(maxInterval/time.Second)),
-	integerOption("bcrypt-cost", "cost of the hash of a password; one more doubles its time",
-		func(c *Config) *int { return &c.BcryptCost }, 4, 31),
+	clamped(integerOption("auth-token-ttl", "seconds after which an unused simple token expires",
+		func(c *Config) *int64 { return &c.AuthTokenTTLSeconds }, 1, int64(maxInterval/time.Second))),
+	substituting(integerOption("bcrypt-cost", "bcrypt cost of password hashes; each step doubles the time",
+		func(c *Config) *int { return &c.BcryptCost }, 4, 31), defaultBcryptCost),
+	protective(optional(listOption("cors", "origins allowed to make cross-origin HTTP requests; * for any",
+		func(c *Config) *[]string { return &c.CORS }, checkOrigins))),
+	protective(optional(listOption("host-whitelist", "Host headers allowed in HTTP requests without TLS; * for any",
+		func(c *Config) *[]string { return &c.HostWhitelist }, anyList))),
+}
 
-	textOption("log-level", "debug, info, warn, error, panic or fatal", func(c *Config) *string { return &c.LogLevel },
-		oneOf("debug", "info", "warn", "error", "panic", "fatal")),
+var monitoringOptions = []option{
+	logLevelOption(),
 	textOption("log-format", "json or console", func(c *Config) *string { return &c.LogFormat }, oneOf("json", "console")),
-	listOption("log-outputs", "default, stdout, stderr, or files", func(c *Config) *[]string { return &c.LogOutputs }, checkLogOutputs),
-	inverted(boolOption("enable-grpc-gateway", "serve the API as JSON over HTTP, below /v3/", func(c *Config) *bool { return &c.NoGRPCGateway })),
-	optional(listOption("cors", "origins whose web pages may read what is answered over HTTP, * for any",
-		func(c *Config) *[]string { return &c.CORS }, checkOrigins)),
-	optional(listOption("host-whitelist", "names that HTTP clients may use for this node without TLS, * for any",
-		func(c *Config) *[]string { return &c.HostWhitelist }, func([]string) error { return nil })),
+	substituting(listOption("log-outputs", "default (stderr), stdout, stderr, or file paths",
+		func(c *Config) *[]string { return &c.LogOutputs }, checkLogOutputs), journalAsStderr),
+	boolOption("enable-log-rotation", "rotate the files in --log-outputs", func(c *Config) *bool { return &c.EnableLogRotation }),
+	optional(textOption("log-rotation-config-json", "rotation settings; maxsize is in MiB, maxage in days",
+		func(c *Config) *string { return &c.LogRotationJSON }, func(string) error { return nil })),
+	clamped(durationOption("warning-unary-request-duration", "log requests that take longer than this",
+		func(c *Config) *time.Duration { return &c.WarningUnaryRequestDuration }, time.Nanosecond, maxInterval)),
+	optional(urlsOption("listen-metrics-urls", "additional URLs that serve metrics and health checks",
+		func(c *Config) *[]url.URL { return &c.ListenMetricsURLs }, canListen)),
+	substituting(textOption("metrics", "basic, or extensive to add gRPC latency histograms", func(c *Config) *string { return &c.Metrics },
+		oneOf("basic", "extensive")), func(string) string { return "basic" }),
 	boolOption("enable-pprof", "serve profiles at /debug/pprof", func(c *Config) *bool { return &c.EnablePprof }),
-	textOption("metrics", "basic, or extensive for latency histograms", func(c *Config) *string { return &c.Metrics },
-		oneOf("basic", "extensive")),
-	durationOption("warning-unary-request-duration", "time from which a request is logged as slow",
-		func(c *Config) *time.Duration { return &c.WarningUnaryRequestDuration }, time.Millisecond, maxInterval),
-	boolOption("unsafe-no-fsync", "never wait for the disk; a crash of the machine loses data",
-		func(c *Config) *bool { return &c.UnsafeNoFsync }),
+}
+
+var unsafeOptions = []option{
+	boolOption("force-new-cluster", "no effect on a single node; a member of a larger cluster refuses to start",
+		func(c *Config) *bool { return &c.ForceNewCluster }),
+	boolOption("unsafe-no-fsync", "disable fsync; a machine crash loses data", func(c *Config) *bool { return &c.UnsafeNoFsync }),
+}
+
+func pathOption(name, usage string, field func(*Config) *string) option {
+	o := textOption(name, usage, field, checkPath)
+	o.kind = filePath
+	return o
+}
+
+// defaultBcryptCost replaces a cost that is out of range, as etcd does.
+func defaultBcryptCost(text string) string {
+	if _, ok := parseInteger(text); !ok {
+		return ""
+	}
+	return strconv.Itoa(DefaultBcryptCost)
+}
+
+// durationAsRevisions reads a duration in revision mode as etcd does: by its nanoseconds.
+func durationAsRevisions(text string) string {
+	d, err := time.ParseDuration(text)
+	if err != nil {
+		return ""
+	}
+	return strconv.FormatInt(int64(d), 10)
 }
 
 func quotaOption() option {
 	return option{
-		name: "quota-backend-bytes", usage: "bytes in use in the store at which puts are refused; 0 or less for no bound but the disk",
+		name: "quota-backend-bytes", usage: "reject puts once the store uses this many bytes; 0 or less for no quota", kind: number,
 		get: func(c *Config) string { return strconv.FormatInt(c.QuotaBackendBytes, 10) },
 		set: func(c *Config, text string) error {
-			v, err := strconv.ParseInt(text, 10, 64)
-			if err != nil {
+			v, ok := parseInteger(text)
+			if !ok {
 				return errors.New("must be a whole number of bytes")
 			}
 			c.QuotaBackendBytes = v
@@ -148,7 +189,7 @@ func parseRetention(c *Config, text string) error {
 		c.AutoCompactionRevisions = n
 		return nil
 	}
-	maxHours := int64(maxInterval / time.Hour)
+	maxHours := int64(maxRetention / time.Hour)
 	var window time.Duration
 	if isNumber {
 		if n < 0 || n > maxHours {
@@ -157,9 +198,12 @@ func parseRetention(c *Config, text string) error {
 		window = time.Duration(n) * time.Hour
 	} else {
 		window, err = time.ParseDuration(text)
-		if err != nil || window < 0 || window > maxInterval {
+		if err != nil || window < 0 || window > maxRetention {
 			return fmt.Errorf("must be a number of hours from 0 to %d, or a duration such as 30m, in periodic mode", maxHours)
 		}
+	}
+	if window > 0 {
+		window = max(window, minRetention)
 	}
 	c.AutoCompactionWindow = window
 	return nil
@@ -191,7 +235,7 @@ func checkAuthToken(s string) error {
 
 func checkNotBlank(s string) error {
 	if strings.TrimSpace(s) == "" {
-		return errors.New("must not be empty")
+		return errEmpty
 	}
 	return nil
 }
@@ -213,9 +257,6 @@ func checkPath(s string) error {
 	if strings.ContainsRune(s, 0) {
 		return errors.New("must not contain a NUL byte")
 	}
-	if filepath.Clean(s) == string(filepath.Separator) {
-		return errors.New("must not be the root of the file system")
-	}
 	return nil
 }
 
@@ -225,20 +266,6 @@ func checkOrigins(origins []string) error {
 		u, err := url.Parse(o)
 		if o != "*" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.Scheme+"://"+u.Host != o) {
 			return fmt.Errorf("%q must be http://host or https://host, with the port if it is not the usual one", o)
-		}
-	}
-	return nil
-}
-
-func checkLogOutputs(outputs []string) error {
-	for _, o := range outputs {
-		switch {
-		case o == "":
-			return errors.New("must not have an empty entry")
-		case o == "systemd/journal":
-			return errors.New("systemd/journal is not supported yet; write to stderr, which systemd collects")
-		case o == "default" && len(outputs) > 1:
-			return errors.New("default stands alone; name stderr or stdout beside files")
 		}
 	}
 	return nil

@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 
@@ -30,52 +29,39 @@ type Source struct {
 	configFile string
 }
 
-// NewSource declares every option of the server in fs: those that have an
-// effect for --help, those of etcd that have none hidden.
+// NewSource declares the server's options in fs. Those without effect are hidden.
 func NewSource(fs *pflag.FlagSet) *Source {
 	s := &Source{fs: fs, text: make(map[string]*string)}
-	fs.StringVar(&s.configFile, "config-file", "", "YAML or JSON file with all options; flags and environment are then ignored")
-	var defaults Config
-	defaults.EnsureDefaults()
+	fs.StringVar(&s.configFile, "config-file", "", configFileUsage)
 	for _, o := range options {
-		shown := o.get(&defaults)
-		if o.name == "data-dir" || o.name == "advertise-client-urls" || o.name == "initial-cluster" {
-			shown = "" // follows from other options
-		}
-		s.declare(o.name, o.usage, shown, o.isBool)
+		s.declare(o.name, o.usage, o.kind)
 	}
 	for _, o := range foreignOptions {
-		s.declare(o.name, o.reason, "", o.kind == boolean)
-		_ = fs.MarkHidden(o.name) // fails for undeclared names only
+		s.declare(o.name, o.reason, o.kind).Hidden = true
 	}
 	return s
 }
 
-func (s *Source) declare(name, usage, shown string, isBool bool) {
-	v := &textValue{isBool: isBool}
+func (s *Source) declare(name, usage string, k kind) *pflag.Flag {
+	v := &textValue{kind: k}
 	s.text[name] = &v.text
 	f := s.fs.VarPF(v, name, "", usage)
-	f.DefValue = shown
-	if isBool {
+	if k == boolean {
 		f.NoOptDefVal = "true"
 	}
+	return f
 }
 
 // textValue keeps the text of a flag; it is checked in Load, with all others,
 // so that all problems are reported and not only the first.
 type textValue struct {
-	text   string
-	isBool bool
+	text string
+	kind kind
 }
 
 func (v *textValue) Set(s string) error { v.text = s; return nil }
 func (v *textValue) String() string     { return v.text }
-func (v *textValue) Type() string {
-	if v.isBool {
-		return "bool"
-	}
-	return "string"
-}
+func (v *textValue) Type() string       { return v.kind.String() }
 
 // Load returns the configuration with defaults filled in, and warnings to log.
 // environ is the process environment, as of os.Environ. The error lists every
@@ -106,7 +92,7 @@ func (s *Source) Load(environ []string) (Config, []string, error) {
 	// Fields that failed to parse hold their default here, so what Validate
 	// adds is about other things.
 	l.problems = append(l.problems, l.config.Validate())
-	if err := l.config.validateBootstrap(); err != nil && s.HasData != nil && s.HasData(l.config.DataDir) {
+	if err := errors.Join(append(l.bootstrapProblems, l.config.validateBootstrap())...); err != nil && s.HasData != nil && s.HasData(l.config.DataDir) {
 		l.warnings = append(l.warnings, "ignored because the data directory is already initialized: "+err.Error())
 	} else {
 		l.problems = append(l.problems, err)
@@ -114,84 +100,32 @@ func (s *Source) Load(environ []string) (Config, []string, error) {
 	return l.config, append(l.warnings, l.config.Warnings()...), errors.Join(l.problems...)
 }
 
-// loader collects values, warnings and problems from one source.
-type loader struct {
-	config   Config
-	warnings []string
-	problems []error
-}
-
-// set gives one option its text. label names the source: "--name=x".
-func (l *loader) set(o option, label, text string) {
-	if text == "" {
-		if !o.optional && o.name != "data-dir" {
-			l.problems = append(l.problems, fmt.Errorf("%s: must not be empty", label))
-		}
-		return
-	}
-	if err := o.set(&l.config, text); err != nil {
-		l.problems = append(l.problems, fmt.Errorf("%s: %w", label, err))
-	}
-}
-
-// foreign takes note of an option that etcd has and Hawser has not.
-func (l *loader) foreign(o foreignOption, label, text string) {
-	warning, err := o.check(text)
-	if err != nil {
-		l.problems = append(l.problems, fmt.Errorf("%s: %w", label, err))
-	}
-	if warning != "" {
-		l.warnings = append(l.warnings, label+": "+warning)
-	}
-}
-
 func variableOf(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
 func (s *Source) loadFlagsAndEnvironment(l *loader, env map[string]string) {
-	// given returns the text of an option and where it stands. An empty
-	// variable is as good as none, as in etcd, except for a conflict.
-	given := func(name string) (label, text string, ok bool) {
+	// An empty variable counts as unset, as in etcd, except in a conflict.
+	l.apply(func(name string, _ kind) (setting, bool) {
 		variable := variableOf(name)
 		value, inEnv := env[variable]
 		delete(env, variable)
-		if s.fs.Changed(name) {
-			if inEnv {
-				l.problems = append(l.problems, fmt.Errorf("%s and --%s are both set; remove one of them", variable, name))
-			}
-			text = *s.text[name]
-			return "--" + name + "=" + text, text, true
+		if !s.fs.Changed(name) {
+			return setting{variable, "=", value}, value != ""
 		}
-		return variable + "=" + value, value, value != ""
-	}
-	for _, o := range options {
-		if label, text, ok := given(o.name); ok {
-			l.set(o, label, text)
+		if inEnv && slices.Contains(currentNames(), name) {
+			l.problems = append(l.problems, fmt.Errorf("%s and --%s are both set; remove one of them", variable, name))
 		}
-	}
-	for _, o := range foreignOptions {
-		if label, text, ok := given(o.name); ok {
-			l.foreign(o, hideSecret(o.name, label), text)
-		}
-	}
+		return setting{"--" + name, "=", *s.text[name]}, true
+	})
 	delete(env, variableOf("config-file"))
 	for _, name := range otherVariables {
 		delete(env, name)
 	}
 	for _, name := range sortedKeys(env) {
 		// Without the value: an unknown variable may hold anything.
-		l.warnings = append(l.warnings, "unrecognized environment variable "+name)
+		l.warnf("unrecognized environment variable %s; the nearest known one is %s", name, variableOf(NearestFlag(strings.TrimPrefix(name, envPrefix))))
 	}
-}
-
-// hideSecret leaves a password out of messages.
-func hideSecret(name, label string) string {
-	if strings.Contains(name, "password") || name == "discovery-user" {
-		flag, _, _ := strings.Cut(label, "=")
-		return flag
-	}
-	return label
 }
 
 func (s *Source) loadFile(l *loader, path string, env map[string]string) {
@@ -212,23 +146,6 @@ func (s *Source) loadFile(l *loader, path string, env map[string]string) {
 		return
 	}
 	parseFile(l, path, content)
-}
-
-// maxFileBytes bounds a config file; a real one has a few kilobytes.
-const maxFileBytes = 1 << 20
-
-func readBounded(path string) ([]byte, error) {
-	info, err := os.Stat(path)
-	if err != nil {
-		return nil, err
-	}
-	if !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s is not a regular file", path)
-	}
-	if info.Size() > maxFileBytes {
-		return nil, fmt.Errorf("%s has %d bytes; more than %d is not a config file", path, info.Size(), maxFileBytes)
-	}
-	return os.ReadFile(path)
 }
 
 func sortedKeys[V any](m map[string]V) []string {

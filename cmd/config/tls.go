@@ -12,28 +12,31 @@ import (
 
 // tlsOptions are the flags that protect the ports.
 var tlsOptions = slices.Concat(
-	portTLSOptions("", "clients", func(c *Config) *transport.TLSInfo { return &c.ClientTLS }, func(c *Config) *bool { return &c.ClientAutoTLS }),
-	portTLSOptions("peer-", "other nodes", func(c *Config) *transport.TLSInfo { return &c.PeerTLS }, func(c *Config) *bool { return &c.PeerAutoTLS }),
+	portTLSOptions("", "client", func(c *Config) *transport.TLSInfo { return &c.ClientTLS }, func(c *Config) *bool { return &c.ClientAutoTLS }),
 	[]option{
-		fileOption("peer-crl-file", "list of certificates of nodes that are revoked", func(c *Config) *string { return &c.PeerTLS.CRLFile }),
-		optional(listOption("peer-cert-allowed-cn", "common names of which another node's certificate must have one",
-			func(c *Config) *[]string { return &c.PeerTLS.AllowedCNs }, checkNoBlanks)),
-		optional(listOption("peer-cert-allowed-hostname", "names of which another node's certificate must have one",
-			func(c *Config) *[]string { return &c.PeerTLS.AllowedHostnames }, checkNoBlanks)),
-		boolOption("peer-skip-client-san-verification", "take certificates of other nodes that are for other addresses",
+		fileOption("client-crl-file", "revocation list for client certificates", func(c *Config) *string { return &c.ClientTLS.CRLFile }),
+		allowListOption("client-cert-allowed-cn", "common names allowed in client certificates",
+			func(c *Config) *[]string { return &c.ClientTLS.AllowedCNs }),
+		allowListOption("client-cert-allowed-hostname", "host names allowed in client certificates",
+			func(c *Config) *[]string { return &c.ClientTLS.AllowedHostnames }),
+	},
+	portTLSOptions("peer-", "peer", func(c *Config) *transport.TLSInfo { return &c.PeerTLS }, func(c *Config) *bool { return &c.PeerAutoTLS }),
+	[]option{
+		fileOption("peer-crl-file", "revocation list for peer certificates", func(c *Config) *string { return &c.PeerTLS.CRLFile }),
+		allowListOption("peer-cert-allowed-cn", "common names allowed in peer certificates",
+			func(c *Config) *[]string { return &c.PeerTLS.AllowedCNs }),
+		allowListOption("peer-cert-allowed-hostname", "host names allowed in peer certificates",
+			func(c *Config) *[]string { return &c.PeerTLS.AllowedHostnames }),
+		boolOption("peer-skip-client-san-verification", "do not check a peer's address against its certificate",
 			func(c *Config) *bool { return &c.PeerTLS.SkipClientSANVerify }),
 
-		fileOption("client-crl-file", "list of certificates of clients that are revoked", func(c *Config) *string { return &c.ClientTLS.CRLFile }),
-		optional(listOption("client-cert-allowed-hostname", "names of which a client's certificate must have one",
-			func(c *Config) *[]string { return &c.ClientTLS.AllowedHostnames }, checkNoBlanks)),
-
-		optional(listOption("cipher-suites", "cipher suites that are allowed with TLS1.2 (default: those of Go)",
-			func(c *Config) *[]string { return &c.CipherSuites }, checkCipherSuites)),
-		optional(textOption("tls-min-version", "TLS1.2 or TLS1.3", func(c *Config) *string { return &c.TLSMinVersion }, checkTLSVersion)),
-		optional(textOption("tls-max-version", "TLS1.2 or TLS1.3 (default: the newest there is)",
+		protective(optional(listOption("cipher-suites", "cipher suites allowed with TLS 1.2 (default: Go's)",
+			func(c *Config) *[]string { return &c.CipherSuites }, checkCipherSuites))),
+		protective(optional(textOption("tls-min-version", "TLS1.2 or TLS1.3", func(c *Config) *string { return &c.TLSMinVersion }, checkTLSVersion))),
+		optional(textOption("tls-max-version", "TLS1.2 or TLS1.3 (default: the newest)",
 			func(c *Config) *string { return &c.TLSMaxVersion }, checkTLSVersion)),
-		integerOption("self-signed-cert-validity", "years that a generated certificate is valid",
-			func(c *Config) *int { return &c.SelfSignedCertYears }, 1, maxCertYears),
+		clamped(integerOption("self-signed-cert-validity", "validity of generated certificates in years",
+			func(c *Config) *int { return &c.SelfSignedCertYears }, 1, maxCertYears)),
 	},
 )
 
@@ -43,27 +46,24 @@ const maxCertYears = 100
 // portTLSOptions are the flags that each port has, with prefix before their names.
 func portTLSOptions(prefix, who string, info func(*Config) *transport.TLSInfo, auto func(*Config) *bool) []option {
 	return []option{
-		fileOption(prefix+"cert-file", "certificate of this server for "+who, func(c *Config) *string { return &info(c).CertFile }),
-		fileOption(prefix+"key-file", "its key", func(c *Config) *string { return &info(c).KeyFile }),
-		fileOption(prefix+"client-cert-file", "certificate for connections that this server makes (default: the one above)",
+		fileOption(prefix+"cert-file", "server certificate for "+who+" connections", func(c *Config) *string { return &info(c).CertFile }),
+		fileOption(prefix+"key-file", "private key of --"+prefix+"cert-file", func(c *Config) *string { return &info(c).KeyFile }),
+		fileOption(prefix+"client-cert-file", "certificate for outgoing connections (default: --"+prefix+"cert-file)",
 			func(c *Config) *string { return &info(c).ClientCertFile }),
-		fileOption(prefix+"client-key-file", "its key", func(c *Config) *string { return &info(c).ClientKeyFile }),
-		boolOption(prefix+"client-cert-auth", "take connections with a good certificate only, of "+who,
-			func(c *Config) *bool { return &info(c).ClientCertAuth }),
-		fileOption(prefix+"trusted-ca-file", "authorities whose certificates are good", func(c *Config) *string { return &info(c).TrustedCAFile }),
-		boolOption(prefix+"auto-tls", "generate a certificate if none is given", auto),
+		fileOption(prefix+"client-key-file", "private key of --"+prefix+"client-cert-file", func(c *Config) *string { return &info(c).ClientKeyFile }),
+		protective(boolOption(prefix+"client-cert-auth", "require a trusted certificate from every "+who,
+			func(c *Config) *bool { return &info(c).ClientCertAuth })),
+		fileOption(prefix+"trusted-ca-file", "CA bundle that verifies "+who+" certificates", func(c *Config) *string { return &info(c).TrustedCAFile }),
+		boolOption(prefix+"auto-tls", "generate a self-signed certificate for "+who+" connections", auto),
 	}
 }
 
 func fileOption(name, usage string, field func(*Config) *string) option {
-	return optional(textOption(name, usage, field, checkPath))
+	return protective(optional(pathOption(name, usage, field)))
 }
 
-func checkNoBlanks(list []string) error {
-	if slices.Contains(list, "") {
-		return errors.New("must not have an empty entry")
-	}
-	return nil
+func allowListOption(name, usage string, field func(*Config) *[]string) option {
+	return protective(optional(listOption(name, usage, field, anyList)))
 }
 
 func checkCipherSuites(names []string) error {
@@ -110,7 +110,7 @@ func (c *Config) checkTLS() error {
 	}{{"", &c.ClientTLS, c.ClientAutoTLS}, {"peer-", &c.PeerTLS, c.PeerAutoTLS}} {
 		if port.auto && port.info.Empty() && (port.info.ClientCertAuth || port.info.TrustedCAFile != "") {
 			// etcd drops these two in silence then.
-			problems = append(problems, fmt.Errorf("--%[1]sauto-tls cannot be with --%[1]sclient-cert-auth or --%[1]strusted-ca-file: give a certificate (--%[1]scert-file, --%[1]skey-file)", port.prefix))
+			problems = append(problems, fmt.Errorf("--%[1]sauto-tls cannot be combined with --%[1]sclient-cert-auth or --%[1]strusted-ca-file: give a certificate (--%[1]scert-file, --%[1]skey-file)", port.prefix))
 		}
 	}
 	if c.TLSMaxVersion != "" && c.TLSMinVersion > c.TLSMaxVersion {

@@ -9,131 +9,160 @@ import (
 	"time"
 )
 
-// A foreignOption is an option of etcd that Hawser does not have. It is known
-// by name so that the operator reads why, instead of "unknown flag".
-//
-// The default of etcd asks for nothing and is always accepted without a word.
-// What happens to another value says refused: a value that asks for something
-// that Hawser does not do, above all for protection, ends the start; one that
-// tunes what does not exist here, or what a single node has no use for, is taken
-// with a warning.
+// A foreignOption is an option that etcd has or had, and Hawser does not. etcd's default is
+// accepted silently, and any other value with a warning.
 type foreignOption struct {
 	name string
 	kind kind
-	// accepted are the values that ask for nothing: etcd's default first, then
-	// others that mean the same.
-	accepted []string
-	// refused: other values end the start. Else they are taken with a warning.
-	refused bool
-	// reason completes "--name=value: ...", for the refusal or the warning.
+	// etcdDefault is the value that asks for nothing.
+	etcdDefault string
+	// reason completes the message "--name=value: ...".
 	reason string
+	// bootstrap: another value is an error on a node without data. Ignoring it would make each
+	// node start a cluster of its own.
+	bootstrap bool
+	// removed: etcd 3.7 ignores the option in files and variables, so no value is an error.
+	removed bool
+	// successor is the option that takes the value instead, or NAME=VALUE to set one.
+	successor string
 }
 
-// kind is what the text of a foreign option must be, whatever becomes of it.
-type kind int
-
 const (
-	anyText kind = iota
-	boolean
-	number
-	duration
-)
-
-const (
-	noDiscovery = "discovery is not supported yet"
-	noTracing   = "distributed tracing is not supported yet"
-	noRotation  = "log rotation is not supported; rotate from outside"
+	noDiscovery = "discovery is not supported; set --initial-cluster instead"
+	noTracing   = "has no effect: Hawser has no distributed tracing"
 	noPart      = "has no effect: Hawser does not have this part of etcd"
 	always      = "has no effect: Hawser always does so"
-	neverChecks = "has no effect: replicas are not compared in the background yet"
-	noUse       = "has no effect: what it belongs to is switched off"
+	neverChecks = "has no effect: replicas are not compared in the background"
+	noUse       = "has no effect: Hawser has no discovery"
+	noV2        = "has no effect: etcd removed it with the v2 API"
+	noProxy     = "has no effect: etcd removed the v2 proxy, and this node runs as a full member"
+
+	featureGatesOption = "feature-gates"
 )
 
-var foreignOptions = slices.Concat(
-	tuning(noPart, duration, "5s", "raft-read-timeout", "raft-write-timeout"),
+var foreignOptions = slices.Concat(currentForeignOptions, experimentalOptions(), removedOptions)
 
-	tuning(always, boolean, "true", "pre-vote", "initial-election-tick-advance"),
-	tuning(neverChecks, duration, "0s", "corrupt-check-time"),
-	tuning(neverChecks, duration, "1m", "compact-hash-check-time"),
-	tuning(neverChecks, boolean, "false", "experimental-initial-corrupt-check"),
-	tuning(noPart, duration, "5s", "downgrade-check-time"),
-	tuning(noPart, number, "5000", "snapshot-catchup-entries"),
+// currentForeignOptions are those of etcd 3.7.
+var currentForeignOptions = slices.Concat(
+	ignored(noPart, duration, "5s", "raft-read-timeout", "raft-write-timeout", "downgrade-check-time"),
+	ignored(always, boolean, "true", "pre-vote", "initial-election-tick-advance"),
+	ignored(neverChecks, duration, "0s", "corrupt-check-time"),
+	ignored(neverChecks, duration, "1m", "compact-hash-check-time"),
+	ignored(noPart, number, "5000", "snapshot-catchup-entries"),
 
-	refused(noDiscovery, anyText, "", "discovery", "discovery-endpoints", "discovery-token", "discovery-srv", "discovery-srv-name"),
-	tuning(noUse, anyText, "", "discovery-proxy", "discovery-cert", "discovery-key", "discovery-cacert", "discovery-user", "discovery-password"),
-	tuning(noUse, duration, "2s", "discovery-dial-timeout", "discovery-keepalive-time"),
-	tuning(noUse, duration, "5s", "discovery-request-timeout"),
-	tuning(noUse, duration, "6s", "discovery-keepalive-timeout"),
-	tuning(noUse, anyText, "exit", "discovery-fallback"),
-	tuning(noUse, boolean, "true", "discovery-insecure-transport"),
-	tuning(noUse, boolean, "false", "discovery-insecure-skip-tls-verify"),
+	discovery("discovery", "discovery-endpoints", "discovery-token", "discovery-srv", "discovery-srv-name"),
+	ignored(noUse, anyText, "", "discovery-proxy", "discovery-cert", "discovery-key", "discovery-cacert", "discovery-user", "discovery-password"),
+	ignored(noUse, duration, "2s", "discovery-dial-timeout", "discovery-keepalive-time"),
+	ignored(noUse, duration, "5s", "discovery-request-timeout"),
+	ignored(noUse, duration, "6s", "discovery-keepalive-timeout"),
+	ignored(noUse, anyText, "exit", "discovery-fallback"),
+	ignored(noUse, boolean, "true", "discovery-insecure-transport"),
+	ignored(noUse, boolean, "false", "discovery-insecure-skip-tls-verify"),
 
-	refused("a second folder is not supported: one engine holds log and data", anyText, "", "wal-dir"),
-	refused("locking memory is not supported yet", boolean, "false", "memory-mlock"),
-	refused("only zap exists", anyText, "zap", "logger"),
-	refused(noRotation, boolean, "false", "enable-log-rotation"),
-	tuning(noUse, anyText, `{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}`, "log-rotation-config-json"),
-	refused(noTracing, boolean, "false", "enable-distributed-tracing"),
-	tuning(noUse, anyText, "localhost:4317", "distributed-tracing-address"),
-	tuning(noUse, anyText, "etcd", "distributed-tracing-service-name"),
-	tuning(noUse, anyText, "", "distributed-tracing-instance-id"),
-	tuning(noUse, number, "0", "distributed-tracing-sampling-rate"),
+	ignored("has no effect: the WAL is kept in the data directory", anyText, "", "wal-dir"),
+	ignored("has no effect: Hawser does not map its data into memory", boolean, "false", "memory-mlock"),
+	ignored("has no effect: Hawser always logs with zap", anyText, "zap", "logger"),
+	ignored(noTracing, boolean, "false", "enable-distributed-tracing"),
+	ignored(noTracing, anyText, "localhost:4317", "distributed-tracing-address"),
+	ignored(noTracing, anyText, "etcd", "distributed-tracing-service-name"),
+	ignored(noTracing, anyText, "", "distributed-tracing-instance-id"),
+	ignored(noTracing, number, "0", "distributed-tracing-sampling-rate"),
 
-	tuning(noPart, number, "10000", "snapshot-count"),
-	tuning(noPart, number, "5", "max-snapshots", "max-wals"),
-	tuning(noPart, anyText, "map", "backend-bbolt-freelist-type"),
-	tuning(noPart, duration, "0s", "backend-batch-interval"),
-	tuning(noPart, number, "0", "backend-batch-limit", "bootstrap-defrag-threshold-megabytes"),
-	tuning(noPart, duration, "100ms", "warning-apply-duration"),
-	tuning(noPart, anyText, "write-only", "v2-deprecation"),
-	[]foreignOption{{name: featureGatesOption}},
+	ignored(noPart, number, "10000", "snapshot-count"),
+	ignored(noPart, number, "5", "max-snapshots", "max-wals"),
+	ignored(noPart, anyText, "map", "backend-bbolt-freelist-type"),
+	ignored(noPart, duration, "0s", "backend-batch-interval"),
+	ignored(noPart, number, "0", "backend-batch-limit", "bootstrap-defrag-threshold-megabytes"),
+	ignored(noPart, duration, "100ms", "warning-apply-duration"),
+	ignored(noPart, anyText, "write-only", "v2-deprecation"),
+	ignored("has no effect: Hawser has no feature gates", anyText, "", featureGatesOption),
 )
 
-// featureGatesOption is a list of its own: each gate has a value.
-const featureGatesOption = "feature-gates"
+// removedOptions are those of etcd 3.6 and earlier that existing configurations still have.
+var removedOptions = removed(slices.Concat(
+	ignored(noProxy, anyText, "off", "proxy"),
+	ignored(noV2, number, "5000", "proxy-failure-wait", "proxy-write-timeout"),
+	ignored(noV2, number, "30000", "proxy-refresh-interval"),
+	ignored(noV2, number, "1000", "proxy-dial-timeout"),
+	ignored(noV2, number, "0", "proxy-read-timeout"),
+	ignored(noV2, boolean, "false", "enable-v2"),
+	ignored(noV2, anyText, "", "experimental-enable-v2v3"),
+	ignored("has no effect: use --log-level", anyText, "", "log-package-levels"),
+	ignored(neverChecks, boolean, "false", "experimental-initial-corrupt-check", "experimental-compact-hash-check-enabled"),
+	ignored(always, boolean, "false", "experimental-enable-lease-checkpoint", "experimental-enable-lease-checkpoint-persist"),
+	ignored(noPart, boolean, "false", "experimental-stop-grpc-service-on-defrag", "experimental-set-member-localaddr"),
+	ignored(noPart, boolean, "true", "experimental-txn-mode-write-with-shared-buffer"),
+	// etcd 3.7 still accepts these flags, with or without a value, and ignores them.
+	ignored(noPart, boolean, "false", "cluster-active-size", "cluster-remove-delay", "cluster-sync-interval", "config", "force",
+		"max-result-buffer", "max-retry-attempts", "peer-heartbeat-interval", "peer-election-timeout", "retry-interval", "snapshot",
+		"v", "vv", "test.coverprofile", "test.outputdir"),
+	[]foreignOption{
+		{name: "debug", kind: boolean, etcdDefault: "false", successor: "log-level=debug"},
+		{name: "log-output", etcdDefault: "default", successor: "log-outputs"},
+	},
+))
 
-// refused makes options that end the start unless the value is one of accepted,
-// which are separated by "|".
-func refused(reason string, k kind, accepted string, names ...string) []foreignOption {
-	list := tuning(reason, k, accepted, names...)
-	for i := range list {
-		list[i].refused = true
-	}
-	return list
-}
-
-// tuning makes options that are taken with a warning unless the value is one of
-// accepted. Without a reason there is no warning.
-func tuning(reason string, k kind, accepted string, names ...string) []foreignOption {
+// experimentalOptions returns the options that had the prefix "experimental-" up to etcd 3.6.
+func experimentalOptions() []foreignOption {
 	var list []foreignOption
-	for _, name := range names {
-		list = append(list, foreignOption{name: name, kind: k, accepted: strings.Split(accepted, "|"), reason: reason})
+	for _, name := range []string{
+		"compaction-batch-limit", "compaction-sleep-interval", "max-learners", "peer-skip-client-san-verification",
+		"warning-unary-request-duration", "watch-progress-notify-interval",
+	} {
+		o, _ := findOption(name)
+		list = append(list, foreignOption{name: name, kind: o.kind, etcdDefault: o.defaultText(), successor: name})
 	}
-	return list
-}
-
-// check returns a warning to log, or the reason of the refusal.
-func (o foreignOption) check(value string) (warning string, err error) {
-	if o.name == featureGatesOption {
-		return checkFeatureGates(value)
-	}
-	value, err = o.kind.normal(value)
-	if err != nil {
-		return "", err
-	}
-	for _, a := range o.accepted {
-		if a, _ = o.kind.normal(a); a == value {
-			return "", nil
+	for _, o := range currentForeignOptions {
+		if strings.Contains(o.name, "distributed-tracing") || slices.Contains([]string{
+			"backend-bbolt-freelist-type", "bootstrap-defrag-threshold-megabytes", "compact-hash-check-time", "corrupt-check-time",
+			"downgrade-check-time", "memory-mlock", "snapshot-catchup-entries", "warning-apply-duration",
+		}, o.name) {
+			list = append(list, o)
 		}
 	}
-	if o.refused {
-		return "", errors.New(o.reason)
+	for i := range list {
+		list[i].name = "experimental-" + list[i].name
 	}
-	return o.reason, nil
+	return removed(list)
 }
 
-// normal returns the one form of a value of the kind, so that two forms of the
-// same value are equal.
+func ignored(reason string, k kind, etcdDefault string, names ...string) []foreignOption {
+	var list []foreignOption
+	for _, name := range names {
+		list = append(list, foreignOption{name: name, kind: k, etcdDefault: etcdDefault, reason: reason})
+	}
+	return list
+}
+
+func discovery(names ...string) []foreignOption {
+	list := ignored(noDiscovery, anyText, "", names...)
+	for i := range list {
+		list[i].bootstrap = true
+	}
+	return list
+}
+
+func removed(list []foreignOption) []foreignOption {
+	for i := range list {
+		list[i].removed = true
+	}
+	return list
+}
+
+// isDefault reports whether a value asks for nothing. The error is for a malformed one.
+func (o foreignOption) isDefault(value string) (bool, error) {
+	if o.name == featureGatesOption {
+		return value == "", checkFeatureGates(value)
+	}
+	value, err := o.kind.normal(value)
+	if err != nil {
+		return false, err
+	}
+	etcdDefault, err := o.kind.normal(o.etcdDefault)
+	return value == etcdDefault, err
+}
+
+// normal returns the canonical form of a value of the kind.
 func (k kind) normal(value string) (string, error) {
 	switch k {
 	case boolean:
@@ -143,9 +172,9 @@ func (k kind) normal(value string) (string, error) {
 		}
 		return strconv.FormatBool(b), nil
 	case number:
-		n, err := strconv.ParseInt(value, 0, 64)
-		if err != nil || n < 0 {
-			return "", errors.New("must be a whole number, 0 or more")
+		n, ok := parseInteger(value)
+		if !ok {
+			return "", errors.New("must be a whole number")
 		}
 		return strconv.FormatInt(n, 10), nil
 	case duration:
@@ -159,47 +188,12 @@ func (k kind) normal(value string) (string, error) {
 	}
 }
 
-// featureGates are etcd 3.7's gates. True: switching the gate on asks for
-// nothing that a single node would do differently.
-var featureGates = map[string]bool{
-	"AllAlpha": false, "AllBeta": true,
-	// A defrag stops nobody here.
-	"StopGRPCServiceOnDefrag": true,
-	// There is no other replica to compare with on a single node; checksums are
-	// checked whenever data is read.
-	"InitialCorruptCheck": true,
-	"CompactHashCheck":    true,
-	// It is about connections to other nodes.
-	"SetMemberLocalAddr":           true,
-	"LeaseCheckpoint":              false,
-	"LeaseCheckpointPersist":       false,
-	"PriorityRequest":              false,
-	"TxnModeWriteWithSharedBuffer": true,
-	"FastLeaseKeepAlive":           true,
-}
-
-func checkFeatureGates(list string) (warning string, err error) {
-	var without []string
-	for _, entry := range strings.Split(list, ",") {
-		if entry = strings.TrimSpace(entry); entry == "" {
-			continue
+func checkFeatureGates(list string) error {
+	for entry := range strings.SplitSeq(list, ",") {
+		_, value, _ := strings.Cut(entry, "=")
+		if _, err := strconv.ParseBool(strings.TrimSpace(value)); err != nil && strings.TrimSpace(entry) != "" {
+			return fmt.Errorf("%q is not of the form Gate=true or Gate=false", entry)
 		}
-		name, value, _ := strings.Cut(entry, "=")
-		on, err := strconv.ParseBool(value)
-		if err != nil {
-			return "", fmt.Errorf("%q is not of the form Gate=true or Gate=false", entry)
-		}
-		harmless, known := featureGates[name]
-		switch {
-		case !known:
-			return "", fmt.Errorf("unknown feature gate %q", name)
-		case on && !harmless:
-			return "", fmt.Errorf("feature gate %s is not supported yet", name)
-		}
-		without = append(without, name)
 	}
-	if len(without) == 0 {
-		return "", nil
-	}
-	return "no effect here: " + strings.Join(without, ", "), nil
+	return nil
 }

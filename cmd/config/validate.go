@@ -30,7 +30,7 @@ func (c *Config) Validate() error {
 	}
 	if len(c.AdvertiseClientURLs) == 0 {
 		if u := firstWildcard(c.ListenClientURLs); u != nil {
-			report("--advertise-client-urls must be set when --listen-client-urls has a wildcard address (%s): clients cannot connect to that", u)
+			report("--advertise-client-urls must be set when --listen-client-urls has a wildcard address (%s): clients cannot connect to it", u)
 		}
 	}
 	if c.ElectionTimeout < 5*c.HeartbeatInterval {
@@ -40,6 +40,9 @@ func (c *Config) Validate() error {
 	if c.EngineCacheBytes < 2*c.EngineMemTableBytes {
 		report("--engine-cache-bytes=%d must be at least twice --engine-memtable-bytes=%d: memtables are counted in it",
 			c.EngineCacheBytes, c.EngineMemTableBytes)
+	}
+	if _, err := c.rotatingFile(""); err != nil && c.EnableLogRotation {
+		report("--log-rotation-config-json=%s: %w", c.LogRotationJSON, err)
 	}
 	if c.ForceNewCluster && c.Several() {
 		report("--force-new-cluster is not supported in a cluster of several nodes: remove the flag")
@@ -98,7 +101,7 @@ func (c *Config) checkListenTwice() error {
 				continue
 			}
 			if other, taken := user[address]; taken {
-				problems = append(problems, fmt.Errorf("--%s and --%s both want %s", other, l.flag, address))
+				problems = append(problems, fmt.Errorf("--%s and --%s both listen on %s; change one of them", other, l.flag, address))
 			}
 			user[address] = l.flag
 		}

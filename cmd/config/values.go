@@ -3,7 +3,6 @@ package config
 import (
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"slices"
 	"strconv"
@@ -18,10 +17,16 @@ type option struct {
 	usage string
 	set   func(c *Config, text string) error
 	get   func(c *Config) string
-	// isBool: the flag alone means true.
-	isBool bool
-	// isDuration: an integer in a config file counts nanoseconds, as in etcd.
-	isDuration bool
+	kind  kind
+	// substitute returns what to use, with a warning, for a value that etcd starts with and set
+	// rejects. If it is nil or returns "", the value is an error.
+	substitute func(text string) string
+	// lowest and highest bound a number or a duration.
+	lowest, highest int64
+	// required: an empty value is an error. Otherwise it means the default.
+	required bool
+	// protective: ignoring it would leave the server less protected.
+	protective bool
 	// optional: it has no value by default, and an empty one means none.
 	optional bool
 }
@@ -29,6 +34,78 @@ type option struct {
 func optional(o option) option {
 	o.optional = true
 	return o
+}
+
+func required(o option) option {
+	o.required = true
+	return o
+}
+
+func protective(o option) option {
+	o.protective = true
+	return o
+}
+
+func substituting(o option, substitute func(text string) string) option {
+	o.substitute = substitute
+	return o
+}
+
+// clamped is a number or a duration that etcd does not bound. A value out of range becomes the
+// nearest bound; zero becomes the default.
+func clamped(o option) option {
+	return substituting(o, func(text string) string {
+		v, ok := parseInteger(text)
+		format := func(v int64) string { return strconv.FormatInt(v, 10) }
+		if o.kind == duration {
+			d, err := time.ParseDuration(text)
+			v, ok, format = int64(d), err == nil, func(v int64) string { return time.Duration(v).String() }
+		}
+		switch {
+		case !ok, v < 0 && o.kind == number:
+			return ""
+		case v < 0 && o.set(&Config{}, "0s") == nil:
+			return "0s" // it can be switched off
+		case v <= 0:
+			return o.defaultText()
+		}
+		return format(min(max(v, o.lowest), o.highest))
+	})
+}
+
+// kind is the type of an option's value.
+type kind int
+
+const (
+	anyText kind = iota
+	boolean
+	number
+	duration
+	// numberOrText is text that a config file may write as a number.
+	numberOrText
+	filePath
+	textList
+	urlList
+)
+
+// String is the name that --help shows.
+func (k kind) String() string {
+	return [...]string{"string", "bool", "int", "duration", "string", "path", "list", "urls"}[k]
+}
+
+var errEmpty = errors.New("must not be empty")
+
+// parseInteger reads a decimal number, or another Go integer literal as etcd does. A uint64
+// beyond int64 saturates.
+func parseInteger(text string) (int64, bool) {
+	v, err := strconv.ParseInt(text, 10, 64)
+	if errors.Is(err, strconv.ErrSyntax) {
+		v, err = strconv.ParseInt(text, 0, 64)
+	}
+	if errors.Is(err, strconv.ErrRange) {
+		_, err = strconv.ParseUint(text, 0, 64)
+	}
+	return v, err == nil
 }
 
 type integer interface {
@@ -51,7 +128,7 @@ func textOption(name, usage string, field func(*Config) *string, check func(stri
 
 func boolOption(name, usage string, field func(*Config) *bool) option {
 	return option{
-		name: name, usage: usage, isBool: true,
+		name: name, usage: usage, kind: boolean,
 		get: func(c *Config) string { return strconv.FormatBool(*field(c)) },
 		set: func(c *Config, text string) error {
 			v, err := strconv.ParseBool(text)
@@ -81,11 +158,11 @@ func inverted(o option) option {
 
 func integerOption[T integer](name, usage string, field func(*Config) *T, lowest, highest int64) option {
 	return option{
-		name: name, usage: usage,
+		name: name, usage: usage, kind: number, lowest: lowest, highest: highest,
 		get: func(c *Config) string { return strconv.FormatInt(int64(*field(c)), 10) },
 		set: func(c *Config, text string) error {
-			v, err := strconv.ParseInt(text, 10, 64)
-			if err != nil || v < lowest || v > highest {
+			v, ok := parseInteger(text)
+			if !ok || v < lowest || v > highest {
 				return fmt.Errorf("must be a whole number from %d to %d", lowest, highest)
 			}
 			*field(c) = T(v)
@@ -98,11 +175,11 @@ func integerOption[T integer](name, usage string, field func(*Config) *T, lowest
 // number of milliseconds, as etcd does for Raft's times.
 func millisecondsOption(name, usage string, field func(*Config) *time.Duration, lowest, highest time.Duration) option {
 	return option{
-		name: name, usage: usage,
+		name: name, usage: usage, kind: number,
 		get: func(c *Config) string { return strconv.FormatInt(field(c).Milliseconds(), 10) },
 		set: func(c *Config, text string) error {
-			v, err := strconv.ParseInt(text, 10, 64)
-			if err != nil || v < lowest.Milliseconds() || v > highest.Milliseconds() {
+			v, ok := parseInteger(text)
+			if !ok || v < lowest.Milliseconds() || v > highest.Milliseconds() {
 				return fmt.Errorf("must be a whole number of milliseconds from %d to %d", lowest.Milliseconds(), highest.Milliseconds())
 			}
 			*field(c) = time.Duration(v) * time.Millisecond
@@ -113,7 +190,7 @@ func millisecondsOption(name, usage string, field func(*Config) *time.Duration, 
 
 func durationOption(name, usage string, field func(*Config) *time.Duration, lowest, highest time.Duration) option {
 	return option{
-		name: name, usage: usage, isDuration: true,
+		name: name, usage: usage, kind: duration, lowest: int64(lowest), highest: int64(highest),
 		get: func(c *Config) string { return field(c).String() },
 		set: func(c *Config, text string) error {
 			v, err := time.ParseDuration(text)
@@ -151,7 +228,7 @@ func switchableDurationOption(name, usage string, field func(*Config) *time.Dura
 
 func urlsOption(name, usage string, field func(*Config) *[]url.URL, check func(url.URL) error) option {
 	return option{
-		name: name, usage: usage,
+		name: name, usage: usage, kind: urlList,
 		get: func(c *Config) string { return formatURLs(*field(c)) },
 		set: func(c *Config, text string) error {
 			urls, err := parseURLs(text)
@@ -169,143 +246,19 @@ func urlsOption(name, usage string, field func(*Config) *[]url.URL, check func(u
 	}
 }
 
-// schemes that URLs may have.
-var schemes = []string{"http", "https", "unix", "unixs"}
-
-// maxSocketPath is the longest path of a Unix socket that Linux takes.
-const maxSocketPath = 107
-
-// parseURLs reads a comma-separated list. Empty means none. Duplicates count
-// once; the order is kept.
-func parseURLs(text string) ([]url.URL, error) {
-	if text == "" {
-		return nil, nil
-	}
-	var urls []url.URL
-	for _, s := range strings.Split(text, ",") {
-		s = strings.TrimSpace(s)
-		u, err := url.Parse(s)
-		if err != nil {
-			return nil, err
-		}
-		switch {
-		case !slices.Contains(schemes, u.Scheme):
-			return nil, fmt.Errorf("%q is not of the form http://host:port", s)
-		case isSocket(*u):
-			err = checkSocketURL(s, u)
-		default:
-			err = checkHostURL(s, u)
-		}
-		if err != nil {
-			return nil, err
-		}
-		if !slices.Contains(urls, *u) {
-			urls = append(urls, *u)
-		}
-	}
-	return urls, nil
-}
-
-func checkHostPort(u *url.URL) error {
-	_, _, err := net.SplitHostPort(u.Host)
-	return err
-}
-
-func checkHostURL(s string, u *url.URL) error {
-	_, port, err := net.SplitHostPort(u.Host)
-	if err != nil {
-		return fmt.Errorf("%s: the address is not of the form host:port", s)
-	}
-	if n, err := strconv.Atoi(port); err != nil || n < 0 || n > 65535 {
-		return fmt.Errorf("%s: the port must be a number from 0 to 65535", s)
-	}
-	if u.Path != "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil {
-		return fmt.Errorf("%s: nothing may come before the host or after the port", s)
-	}
-	return nil
-}
-
-func checkSocketURL(s string, u *url.URL) error {
-	_, path := ListenAddress(*u)
-	switch {
-	case path == "" || u.Opaque != "" || u.RawQuery != "" || u.Fragment != "" || u.User != nil:
-		return fmt.Errorf("%s: a socket is of the form unix:///path, or unix://name in the working directory", s)
-	case strings.HasSuffix(path, "/") || len(path) > maxSocketPath:
-		return fmt.Errorf("%s: the path of a socket must name a file and have at most %d bytes", s, maxSocketPath)
-	}
-	return nil
-}
-
-func isSocket(u url.URL) bool { return u.Scheme == "unix" || u.Scheme == "unixs" }
-
-// ListenAddress returns what a URL of a valid configuration means to net.Listen.
-// A Unix socket's path is host and path, as in etcd.
-func ListenAddress(u url.URL) (network, address string) {
-	if isSocket(u) {
-		return "unix", u.Host + u.Path
-	}
-	return "tcp", u.Host
-}
-
-func mustParseURLs(text string) []url.URL {
-	urls, err := parseURLs(text)
-	if err != nil {
-		panic(fmt.Sprintf("config: built-in URL list %q: %v", text, err))
-	}
-	return urls
-}
-
-func formatURLs(urls []url.URL) string {
-	texts := make([]string, len(urls))
-	for i, u := range urls {
-		texts[i] = u.String()
-	}
-	return strings.Join(texts, ",")
-}
-
-// canListen refuses names: what a name resolves to when the server starts is
-// not what the operator can see in the configuration.
-func canListen(u url.URL) error {
-	if isSocket(u) {
-		return nil
-	}
-	if host := u.Hostname(); host != "localhost" && host != "" && net.ParseIP(host) == nil {
-		return fmt.Errorf("%s: listening needs an IP address or localhost, not a name", u.String())
-	}
-	return nil
-}
-
-func canAdvertise(u url.URL) error {
-	if u.Hostname() == "" && !isSocket(u) {
-		return fmt.Errorf("%s: the host is empty", u.String())
-	}
-	return nil
-}
-
-// firstWildcard returns the first URL that names all addresses of the machine:
-// it can be listened on but not connected to from elsewhere.
-func firstWildcard(urls []url.URL) *url.URL {
-	for i, u := range urls {
-		if isSocket(u) {
-			continue
-		}
-		if ip := net.ParseIP(u.Hostname()); u.Hostname() == "" || ip != nil && ip.IsUnspecified() {
-			return &urls[i]
-		}
-	}
-	return nil
-}
-
 func listOption(name, usage string, field func(*Config) *[]string, check func([]string) error) option {
 	return option{
-		name: name, usage: usage,
+		name: name, usage: usage, kind: textList,
 		get: func(c *Config) string { return strings.Join(*field(c), ",") },
 		set: func(c *Config, text string) error {
 			var list []string
 			for _, s := range strings.Split(text, ",") {
-				if s = strings.TrimSpace(s); !slices.Contains(list, s) {
+				if s = strings.TrimSpace(s); s != "" && !slices.Contains(list, s) {
 					list = append(list, s)
 				}
+			}
+			if len(list) == 0 {
+				return errors.New("must have an entry")
 			}
 			if err := check(list); err != nil {
 				return err
@@ -315,6 +268,8 @@ func listOption(name, usage string, field func(*Config) *[]string, check func([]
 		},
 	}
 }
+
+func anyList([]string) error { return nil }
 
 func oneOf(values ...string) func(string) error {
 	return func(s string) error {

@@ -267,7 +267,7 @@ func TestConfigurationReachesTheNode(t *testing.T) {
 }
 
 func TestInvalidConfigurationListsProblemsAndStartsNothing(t *testing.T) {
-	code, _, stderr := execute(t, "", "--max-txn-ops=0", "--wal-dir=x", "--metrics=none")
+	code, _, stderr := execute(t, "", "--max-txn-ops=-1", "--max-wals=x", "--log-format=none")
 	if code != exitUsage || strings.Count(stderr, "\n") != 4 {
 		t.Fatalf("code %d, stderr:\n%s", code, stderr)
 	}
@@ -304,7 +304,7 @@ func TestWrongConfigurationExitsTwo(t *testing.T) {
 		{args: []string{"--no-such-flag"}},
 		{args: []string{"--max-txn-ops=many"}},
 		{args: []string{"--election-timeout=60000"}},
-		{args: []string{"--wal-dir=w"}},
+		{args: []string{"--discovery-token=t"}},
 		{args: []string{"extra"}},
 		{args: []string{"rnge"}},
 		{args: []string{"--config-file=" + file}},

@@ -1,0 +1,127 @@
+package config
+
+import (
+	"fmt"
+	"net"
+	"net/url"
+	"strings"
+)
+
+// A setting is the value that a flag, a variable or a file gives an option.
+type setting struct {
+	// source and separator precede the text in messages: "--name" and "=".
+	source, separator string
+	text              string
+}
+
+// label names the setting in a message, without the value if that may be a password.
+func (s setting) label(name string) string {
+	if strings.Contains(name, "password") || name == "discovery-user" {
+		return s.source
+	}
+	return s.source + s.separator + s.text
+}
+
+// loader collects values, warnings and problems from one source.
+type loader struct {
+	config   Config
+	warnings []string
+	problems []error
+	// bootstrapProblems matter only if the data directory is not initialized.
+	bootstrapProblems []error
+}
+
+func (l *loader) warnf(format string, args ...any) {
+	l.warnings = append(l.warnings, fmt.Sprintf(format, args...))
+}
+
+// apply reads every option from a source. Old names go first, so that current ones win.
+func (l *loader) apply(lookup func(name string, k kind) (setting, bool)) {
+	for _, o := range foreignOptions {
+		if s, ok := lookup(o.name, o.kind); ok {
+			l.foreign(o, s.label(o.name), s.text)
+		}
+	}
+	for _, o := range options {
+		if s, ok := lookup(o.name, o.kind); ok {
+			if err := l.set(o, s.label(o.name), s.text); err != nil {
+				l.problems = append(l.problems, fmt.Errorf("%s: %w", s.label(o.name), err))
+			}
+		}
+	}
+	l.deriveBootstrapDefaults()
+}
+
+// set gives an option its text. An empty text means the default.
+func (l *loader) set(o option, label, text string) error {
+	if text == "" {
+		if o.required || o.kind == boolean || o.kind == number || o.kind == duration {
+			return errEmpty
+		}
+		return nil
+	}
+	err := o.set(&l.config, text)
+	if err == nil || o.substitute == nil {
+		return err
+	}
+	other := o.substitute(text)
+	if other == "" || o.set(&l.config, other) != nil {
+		return err
+	}
+	l.warnf("%s: %v; using %s", label, err, other)
+	return nil
+}
+
+// foreign handles an option that etcd has or had, and Hawser does not.
+func (l *loader) foreign(o foreignOption, label, text string) {
+	isDefault, err := o.isDefault(text)
+	switch {
+	case err != nil && o.removed:
+		l.warnf("%s is ignored: %v", label, err)
+	case err != nil:
+		l.problems = append(l.problems, fmt.Errorf("%s: %w", label, err))
+	case isDefault:
+	case o.successor != "":
+		name, value, fixed := strings.Cut(o.successor, "=")
+		if !fixed {
+			value = text
+		}
+		successor, _ := findOption(name)
+		if err := l.set(successor, label, value); err != nil {
+			l.warnf("%s is ignored: %v", label, err)
+		} else {
+			l.warnf("%s: this is an old name; use --%s", label, o.successor)
+		}
+	case o.bootstrap:
+		l.bootstrapProblems = append(l.bootstrapProblems, fmt.Errorf("%s: %s", label, o.reason))
+	default:
+		l.warnf("%s: %s", label, o.reason)
+	}
+}
+
+// deriveBootstrapDefaults treats two settings that spell out etcd's default as unset, where
+// etcd does.
+func (l *loader) deriveBootstrapDefaults() {
+	c := &l.config
+	if c.InitialCluster == DefaultName+"="+DefaultPeerURL && c.Name != "" && c.Name != DefaultName {
+		c.InitialCluster = ""
+	}
+	// etcd advertises the address of the default route then, and the list must name it.
+	if a := formatURLs(c.InitialAdvertisePeerURLs); (a == "" || a == DefaultPeerURL) && firstWildcard(c.ListenPeerURLs) != nil {
+		name := c.Name
+		setDefault(&name, DefaultName)
+		if members, err := parseCluster(c.InitialCluster); err == nil {
+			c.InitialAdvertisePeerURLs = members[name]
+		}
+	}
+}
+
+// advertiseLocalhost completes a config file that listens on a wildcard address and advertises
+// nothing. etcd accepts that in a file, but not on the command line.
+func (l *loader) advertiseLocalhost() {
+	c := &l.config
+	if u := firstWildcard(c.ListenClientURLs); u != nil && len(c.AdvertiseClientURLs) == 0 {
+		c.AdvertiseClientURLs = []url.URL{{Scheme: u.Scheme, Host: net.JoinHostPort("localhost", u.Port())}}
+		l.warnf("advertise-client-urls is not set; using %s, which clients on other machines cannot reach", formatURLs(c.AdvertiseClientURLs))
+	}
+}
