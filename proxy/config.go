@@ -149,6 +149,13 @@ type Config struct {
 	Storage   Storage
 	Alarms    Alarms
 	Replicas  Replicas
+	// Ready is closed when the node has joined its cluster. Until then the server answers
+	// only probes and metrics: it does not know yet whether authentication is enabled.
+	// nil: ready from the start.
+	Ready <-chan struct{}
+	// LocalRead reads from this node's own storage, for the liveness checks. It must not
+	// depend on another node. nil: a serializable read through Router.
+	LocalRead func() error
 	// Awaited says what reads on this node wait for at this moment, "" if for nothing
 	// that lasts; for who asks for its health. nil: it is not said.
 	Awaited func() string

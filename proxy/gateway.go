@@ -41,6 +41,10 @@ func newJSONGateway(server *grpc.Server, cfg *Config) (*jsonGateway, error) {
 // serveGateway refuses who would be known by the certificate that he shows: over the
 // gateway it says nothing, and he would be taken for nobody (etcd/A5).
 func (s *Server) serveGateway(w http.ResponseWriter, r *http.Request) {
+	if err := s.awaitReady(r.Context(), s.cfg.RequestTimeout); err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
 	if r.TLS != nil && s.cfg.Guard.knowsByCertificate() {
 		for _, chain := range r.TLS.VerifiedChains {
 			if len(chain) > 0 && chain[0].Subject.CommonName != "" {

@@ -22,6 +22,7 @@ func (s *Server) newHandler() http.Handler {
 	mux := http.NewServeMux()
 	s.addHealth(mux)
 	mux.HandleFunc("/version", getOnly(serveVersion))
+	mux.HandleFunc("/debug/vars", getOnly(s.serveVars))
 	if s.cfg.Debug != nil {
 		mux.Handle("/debug/", s.cfg.Debug)
 	}
@@ -72,6 +73,12 @@ func getOnly(f http.HandlerFunc) http.HandlerFunc {
 
 // readSomething reads as etcd's health checks do: any key would do.
 func (s *Server) readSomething(ctx context.Context, serializable bool) error {
+	if serializable && s.cfg.LocalRead != nil {
+		return s.cfg.LocalRead()
+	}
+	if err := s.awaitReady(ctx, s.cfg.ElectionTimeout); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
 	_, err := s.cfg.Router.Range(ctx, placementpb.Unchecked, &pb.RangeRequest{Key: []byte{0}, KeysOnly: true, Limit: 1, Serializable: serializable})
@@ -98,6 +105,8 @@ type healthBody struct {
 func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
 	serializable := query.Get("serializable") == "true"
+	// A node that is about to join is given the time to do so.
+	joined := serializable || s.awaitReady(r.Context(), s.cfg.ElectionTimeout) == nil
 	reason := ""
 	for _, a := range s.cfg.warnings().on() {
 		if !slices.Contains(query["exclude"], a.Alarm.String()) {
@@ -105,7 +114,7 @@ func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
 			break
 		}
 	}
-	if reason == "" && !serializable && s.cfg.Meta.Leader() == 0 {
+	if reason == "" && !serializable && (!joined || s.cfg.Meta.Leader() == 0) {
 		reason = "RAFT NO LEADER"
 	}
 	if reason == "" {

@@ -109,7 +109,7 @@ func NewServer(cfg Config) (*Server, error) {
 		grpc.WaitForHandlers(true),
 	}
 	s.grpc = grpc.NewServer(append(slices.Clip(calls),
-		grpc.Creds(newSecured()),
+		grpc.Creds(heldUntilReady{newSecured(), s}),
 		grpc.MaxConcurrentStreams(cfg.MaxConcurrentStreams),
 		grpc.ConnectionTimeout(cfg.HeaderTimeout),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.KeepaliveMinTime, PermitWithoutStream: false}),
@@ -179,6 +179,9 @@ func (s *Server) register() (*etcdServices, error) {
 
 // Metrics returns the server's metrics.
 func (s *Server) Metrics() *Metrics { return s.metrics }
+
+// RequestTimeout returns the time that the server allows a request.
+func (s *Server) RequestTimeout() time.Duration { return s.cfg.RequestTimeout }
 
 // ErrServerStopped is returned by Serve after Stop.
 var ErrServerStopped = errors.New("proxy: server stopped")

@@ -71,7 +71,8 @@ type Node struct {
 	closeOnce sync.Once
 }
 
-// Start opens the data directory, starts the node and returns when it serves.
+// Start opens the data directory, starts the node and returns when it serves
+// clients. It answers probes and metrics earlier, while it waits for a quorum.
 func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	cfg.EnsureDefaults()
 	if cfg.Logger == nil {
@@ -119,7 +120,12 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 		// leaves no gap.
 		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), giveUpTimeout)
 		defer cancel()
-		return nil, n.end(err, func() error { return n.stopCore(end, ctx.Err() != nil) })
+		return nil, n.end(err, func() error {
+			if n.server != nil {
+				n.server.Stop()
+			}
+			return n.stopCore(end, ctx.Err() != nil)
+		})
 	}
 	return n, nil
 }
@@ -160,6 +166,11 @@ func (n *Node) begin(ctx context.Context) error {
 	n.background(n.giveMemoryBack)
 	n.background(n.reclaim)
 	n.background(n.tellDamage)
+	// Probes are answered before anything that waits for other nodes.
+	ready := make(chan struct{})
+	if err := n.serve(ready); err != nil {
+		return err
+	}
 	if n.peering != nil {
 		if err := n.peering.begin(ctx); err != nil {
 			return err
@@ -176,7 +187,8 @@ func (n *Node) begin(ctx context.Context) error {
 		n.background(n.spreadLeaders)
 		n.background(n.giveLeaders)
 	}
-	return n.serve()
+	close(ready)
+	return nil
 }
 
 // background runs fn until the node stops.

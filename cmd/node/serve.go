@@ -13,7 +13,8 @@ import (
 	"github.com/hawser-kv/hawser/proxy/remote"
 )
 
-func (n *Node) serve() error {
+// serve starts answering probes and metrics. Clients are served once ready is closed.
+func (n *Node) serve(ready <-chan struct{}) error {
 	c := n.core
 	keepaliveInterval, keepaliveTimeout := n.cfg.ServerKeepalive()
 	var debug http.Handler
@@ -44,6 +45,7 @@ func (n *Node) serve() error {
 		RequestTimeout: 5*time.Second + 2*n.cfg.ElectionTimeout, ElectionTimeout: n.cfg.ElectionTimeout,
 		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), ExtensiveMetrics: n.cfg.Metrics == "extensive", SlowRequest: n.cfg.WarningUnaryRequestDuration,
 		NoGateway: n.cfg.NoGRPCGateway, Origins: n.cfg.CORS, Hosts: n.cfg.HostWhitelist, Debug: debug,
+		Ready: ready, LocalRead: c.readLocally,
 		Logger: n.log,
 	}
 	if n.cfg.TuneServer != nil {

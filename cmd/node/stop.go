@@ -24,11 +24,23 @@ func (n *Node) Close(ctx context.Context) error {
 		err = n.end(nil, func() error {
 			n.leave(ctx)
 			close(n.draining)
-			err := errors.Join(n.server.Drain(ctx), n.stopCore(ctx, true))
-			n.server.Stop()
-			return err
+			return errors.Join(n.drain(ctx), n.stopCore(ctx, true))
 		})
 	})
+	return err
+}
+
+// drain lets running requests finish and stops the server. Whatever outlasts the request
+// timeout, such as a watch whose client does not read, is cut off, and that is no error.
+func (n *Node) drain(ctx context.Context) error {
+	defer n.server.Stop()
+	limited, cancel := context.WithTimeout(ctx, n.server.RequestTimeout())
+	defer cancel()
+	err := n.server.Drain(limited)
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		n.log.Warn("closing client connections that are still busy", zap.Duration("waited", n.server.RequestTimeout()))
+		return nil
+	}
 	return err
 }
 
