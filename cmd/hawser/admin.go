@@ -39,15 +39,15 @@ type connection struct {
 func (c *connection) addFlags(cmd *cobra.Command) {
 	f := cmd.PersistentFlags()
 	c.flags = f
-	f.StringSliceVar(&c.endpoints, "endpoints", []string{"127.0.0.1:2379"}, "servers to ask; the first that answers is taken")
-	f.DurationVar(&c.dialTimeout, "dial-timeout", 2*time.Second, "how long to wait for each server's first answer")
-	f.StringVar(&c.user, "user", "", "who asks, name:password; with authentication on it must be root")
-	f.StringVar(&c.password, "password", "", "the password, if --user has only the name")
-	f.DurationVar(&c.commandTimeout, "command-timeout", 5*time.Second, "how long to wait for each answer")
-	f.StringVar(&c.tls.TrustedCAFile, "cacert", "", "authorities that the certificates of servers must be of (default: those of the system)")
-	f.StringVar(&c.tls.CertFile, "cert", "", "certificate to show to servers")
-	f.StringVar(&c.tls.KeyFile, "key", "", "its key")
-	f.BoolVar(&c.tls.InsecureSkipVerify, "insecure-skip-tls-verify", false, "take any certificate of a server")
+	f.StringSliceVar(&c.endpoints, "endpoints", []string{"127.0.0.1:2379"}, "server addresses; the first that responds is used")
+	f.DurationVar(&c.dialTimeout, "dial-timeout", 2*time.Second, "timeout for connecting to each endpoint")
+	f.StringVar(&c.user, "user", "", "NAME[:PASSWORD] of a user with the root role, if authentication is enabled")
+	f.StringVar(&c.password, "password", "", "password, if --user has none")
+	f.DurationVar(&c.commandTimeout, "command-timeout", 5*time.Second, "timeout for each request")
+	f.StringVar(&c.tls.TrustedCAFile, "cacert", "", "CA bundle that verifies servers (default: the system's)")
+	f.StringVar(&c.tls.CertFile, "cert", "", "client certificate")
+	f.StringVar(&c.tls.KeyFile, "key", "", "private key of --cert")
+	f.BoolVar(&c.tls.InsecureSkipVerify, "insecure-skip-tls-verify", false, "do not verify server certificates")
 }
 
 // readEnvironment gives the flags that are not given the values of etcdctl's variables.
@@ -137,7 +137,7 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		}
 		closeQuietly(conn)
 	}
-	return nil, failf(exitNoAnswer, "no server answers:\n  %s", strings.Join(silent, "\n  "))
+	return nil, failf(exitNoAnswer, "no server answers; check --endpoints and the TLS flags:\n  %s", strings.Join(silent, "\n  "))
 }
 
 // token is what the server gave for a password, "" before and without one.
@@ -212,7 +212,7 @@ func (a *admin) explain(err error) error {
 	case codes.Unimplemented:
 		return failf(exitNotHawser, "%s has no admin service: it is not a Hawser server (a plain etcd?), or an older one", a.endpoint)
 	case codes.Unavailable, codes.DeadlineExceeded:
-		return failf(exitNoAnswer, "%s does not answer any more: %s", a.endpoint, s.Message())
+		return failf(exitNoAnswer, "%s stopped responding: %s", a.endpoint, s.Message())
 	case codes.NotFound:
 		return failf(exitNotFound, "%s", s.Message())
 	case codes.AlreadyExists:

@@ -8,8 +8,6 @@ import (
 	"io"
 	"os"
 	"os/signal"
-	"regexp"
-	"strings"
 	"syscall"
 	"time"
 
@@ -80,7 +78,7 @@ func main() {
 // run executes one command line and returns the exit code.
 func (a *app) run(args []string) int {
 	root := a.rootCommand()
-	root.SetArgs(doubleDashes(args))
+	root.SetArgs(doubleDashes(root.Flags(), args))
 	err := root.Execute()
 	if err == nil {
 		return 0
@@ -100,8 +98,9 @@ func (a *app) rootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "hawser",
 		Short: "A key-value store with etcd's API, spread over many Raft groups",
-		Long: `Without a sub-command, hawser starts a server. It takes etcd's flags and
-ETCD_* variables; what is not built yet is refused by name.`,
+		Long: `Without a command, hawser starts a server. It accepts etcd's flags and config files, and
+each flag as a variable: ETCD_DATA_DIR for --data-dir. A setting of etcd that is not listed
+here has no effect and logs a warning.`,
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
@@ -111,8 +110,6 @@ ETCD_* variables; what is not built yet is refused by name.`,
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)
 	root.CompletionOptions.HiddenDefaultCmd = true
-	root.Flags().SortFlags = false
-	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return failf(exitUsage, "%w", err) })
 	printVersion := root.Flags().Bool("version", false, "print the version and exit")
 	source := config.NewSource(root.Flags())
 	source.HasData = node.HasData
@@ -126,23 +123,6 @@ ETCD_* variables; what is not built yet is refused by name.`,
 		refuseSecondValues(cmd)
 		root.AddCommand(cmd)
 	}
+	setUsage(root)
 	return root
-}
-
-var singleDash = regexp.MustCompile(`^-[a-z][a-z0-9-]+(=|$)`)
-
-// doubleDashes turns "-name x" into "--name x" in a server's command line: etcd
-// takes both. Sub-commands are ours and keep the usual meaning of one dash.
-func doubleDashes(args []string) []string {
-	if len(args) == 0 || !strings.HasPrefix(args[0], "-") {
-		return args
-	}
-	out := make([]string, len(args))
-	for i, arg := range args {
-		if singleDash.MatchString(arg) {
-			arg = "-" + arg
-		}
-		out[i] = arg
-	}
-	return out
 }

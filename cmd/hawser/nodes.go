@@ -28,7 +28,7 @@ func (a *app) nodeListCommand(conn *connection) *cobra.Command {
 	var format outputFormat
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List the nodes, and how busy those are that answer",
+		Short: "List the nodes and their load",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.nodeList(cmd.Context(), conn, format)

@@ -36,7 +36,7 @@ func (f *outputFormat) Set(s string) error {
 
 func (f *outputFormat) addFlag(cmd *cobra.Command) {
 	*f = outputTable
-	cmd.Flags().VarP(f, "output", "o", "how to print the answer")
+	cmd.Flags().VarP(f, "output", "o", "output format")
 }
 
 // The JSON of the commands. Keys are base64, as in etcdctl's JSON.

@@ -1,14 +1,9 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"strconv"
 	"time"
 
@@ -20,7 +15,7 @@ import (
 func (a *app) rangeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "range",
-		Short: "Show and split the ranges of a running server, and say which node leads one",
+		Short: "Inspect and split ranges, and transfer their leadership",
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -34,7 +29,7 @@ func (a *app) rangeListCommand(conn *connection) *cobra.Command {
 	var format outputFormat
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "List the ranges in the order of their keys",
+		Short: "List the ranges in key order",
 		Args:  cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.rangeList(cmd.Context(), conn, format)
@@ -151,19 +146,18 @@ func (a *app) rangeSplitCommand(conn *connection) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "split KEY... | --keys-file FILE | --id N",
 		Short: "Split ranges at keys, or halve one by size",
-		Long: `Each KEY becomes the first key of a new range. The keys may be in any order: the
-ranges are cut by halves, so that one that clients use is not cut again and
-again. The first split that fails ends the command, and what was done is printed.
-With --id the range is cut where its size halves, at the shortest key there.`,
+		Long: `Each KEY becomes the first key of a new range. Keys may be given in any order. The
+command stops at the first split that fails and prints the completed ones. With --id, the
+range is split near the middle of its data.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.rangeSplit(cmd.Context(), conn, args, o)
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.keysFile, "keys-file", "", "file with one key per line, - for standard input; empty lines are skipped")
+	f.StringVar(&o.keysFile, "keys-file", "", "file with one key per line, - for standard input; blank lines are skipped")
 	f.BoolVar(&o.hexKeys, "hex", false, "keys are given in hexadecimal")
-	f.StringVar(&o.id, "id", "", "halve this range instead")
-	f.BoolVar(&o.skipExisting, "skip-existing", false, "a key that is a boundary already counts as done")
+	f.StringVar(&o.id, "id", "", "split this range in half by size")
+	f.BoolVar(&o.skipExisting, "skip-existing", false, "skip keys that are already boundaries")
 	o.format.addFlag(cmd)
 	return cmd
 }
@@ -201,9 +195,9 @@ func describeSplitFailure(err error, req *adminpb.SplitRangeRequest) error {
 	}
 	switch exit.code {
 	case exitNoAnswer:
-		return failf(exit.code, "%s: %w; it may have been done all the same", what, exit.err)
+		return failf(exit.code, "%s: %w; the split may still have succeeded; check with \"hawser range list\"", what, exit.err)
 	case exitBoundary:
-		return failf(exit.code, "%s: %w; with --skip-existing it counts as done", what, exit.err)
+		return failf(exit.code, "%s: %w; use --skip-existing to ignore such keys", what, exit.err)
 	}
 	return failf(exit.code, "%s: %w", what, exit.err)
 }
@@ -234,9 +228,15 @@ func (a *app) splitRequests(args []string, o splitOptions) ([]*adminpb.SplitRang
 	keys := make([][]byte, len(args))
 	for i, arg := range args {
 		keys[i] = []byte(arg)
+		if o.hexKeys {
+			var err error
+			if keys[i], err = decodeHexKey(keys[i]); err != nil {
+				return nil, failf(exitUsage, "%w", err)
+			}
+		}
 	}
 	if o.keysFile != "" {
-		fromFile, err := a.readKeys(o.keysFile)
+		fromFile, err := a.readKeys(o.keysFile, o.hexKeys)
 		if err != nil {
 			return nil, failf(exitUsage, "--keys-file: %w", err)
 		}
@@ -257,43 +257,12 @@ func (a *app) splitRequests(args []string, o splitOptions) ([]*adminpb.SplitRang
 	}
 	requests := make([]*adminpb.SplitRangeRequest, len(keys))
 	for i, key := range keys {
-		if o.hexKeys {
-			decoded, err := hex.DecodeString(string(key))
-			if err != nil {
-				return nil, failf(exitUsage, "key %s is not hexadecimal: %w", adminpb.KeyText(key), err)
-			}
-			key = decoded
-		}
 		if len(key) == 0 {
 			return nil, failf(exitUsage, "the empty key is the start of the keyspace; nothing can be split there")
 		}
 		requests[i] = &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: key}}
 	}
 	return requests, nil
-}
-
-// maxKeyLine bounds a line of a keys file; a key is at most a request long.
-const maxKeyLine = 4 << 20
-
-func (a *app) readKeys(path string) ([][]byte, error) {
-	var r io.Reader = a.stdin
-	if path != "-" {
-		f, err := os.Open(path)
-		if err != nil {
-			return nil, err
-		}
-		defer f.Close()
-		r = f
-	}
-	var keys [][]byte
-	lines := bufio.NewScanner(r)
-	lines.Buffer(nil, maxKeyLine)
-	for lines.Scan() {
-		if line := lines.Bytes(); len(line) > 0 {
-			keys = append(keys, bytes.Clone(line))
-		}
-	}
-	return keys, lines.Err()
 }
 
 func parseRangeID(text string) (uint64, error) {

@@ -34,7 +34,7 @@ type startFunc func(ctx context.Context, c config.Config, lg *zap.Logger) (serve
 func (a *app) serve(ctx context.Context, source *config.Source) error {
 	c, warnings, err := source.Load(a.environ)
 	if err != nil {
-		return failf(exitUsage, "the configuration is not valid:\n%w", err)
+		return failf(exitUsage, "invalid configuration:\n%w", err)
 	}
 	lg, syncLog, err := c.NewLogger()
 	if err != nil {
@@ -67,7 +67,7 @@ func (a *app) serve(ctx context.Context, source *config.Source) error {
 }
 
 // errImpatient: another signal came before the start had ended.
-var errImpatient = errors.New("received another signal while the start was being given up: not waited for it")
+var errImpatient = errors.New("second signal received during startup; exiting now")
 
 // startUnlessSignalled starts the node. A signal ends the start; if it came too late for
 // that, the node has started all the same. Another signal ends the waiting: errImpatient.
@@ -104,7 +104,7 @@ func (a *app) startUnlessSignalled(ctx context.Context, c config.Config, lg *zap
 func (a *app) serveUntilEnd(ctx context.Context, srv server, lg *zap.Logger) error {
 	lg.Info("ready to serve client requests", zap.String("address", srv.ClientAddr()))
 	if err := a.notify("READY=1"); err != nil {
-		lg.Warn("failed to tell systemd that the server is ready", zap.Error(err))
+		lg.Warn("failed to notify systemd of readiness", zap.Error(err))
 	}
 	select {
 	case sig := <-a.signals:
@@ -112,7 +112,7 @@ func (a *app) serveUntilEnd(ctx context.Context, srv server, lg *zap.Logger) err
 		return a.stop(ctx, srv, lg)
 	case fault := <-srv.Err():
 		if fault == nil {
-			fault = errors.New("the node ended by itself")
+			fault = errors.New("the node stopped unexpectedly")
 		}
 		lg.Error("the node failed", zap.Error(fault))
 		err := a.stop(ctx, srv, lg)
@@ -126,7 +126,7 @@ func (a *app) serveUntilEnd(ctx context.Context, srv server, lg *zap.Logger) err
 // stop drains and ends the node. Another signal or drainTimeout ends the draining.
 func (a *app) stop(ctx context.Context, srv server, lg *zap.Logger) error {
 	if err := a.notify("STOPPING=1"); err != nil {
-		lg.Warn("failed to tell systemd that the server stops", zap.Error(err))
+		lg.Warn("failed to notify systemd of shutdown", zap.Error(err))
 	}
 	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
@@ -144,7 +144,7 @@ func (a *app) stop(ctx context.Context, srv server, lg *zap.Logger) error {
 			return nil
 		case sig := <-a.signals:
 			if time.Since(begun) >= a.sameSignal {
-				return failf(exitFailed, "received signal %s while stopping: not waited for requests under way", sig)
+				return failf(exitFailed, "second signal (%s) received during shutdown; exiting without waiting for in-flight requests", sig)
 			}
 		}
 	}

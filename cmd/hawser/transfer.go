@@ -14,10 +14,9 @@ import (
 func (a *app) transferLeaderCommand(conn *connection) *cobra.Command {
 	return &cobra.Command{
 		Use:   "transfer-leader ID NODE",
-		Short: "Have a node lead a range",
-		Long: `The node that leads the range hands it over to NODE, by the name or the id that
-node list shows. Clients go on without an error. Any server may be asked. The cluster
-spreads leaders evenly by itself, and may move this one again.`,
+		Short: "Transfer the leadership of a range to a node",
+		Long: `Transfers the leadership of range ID to NODE, a name or ID from "hawser node list".
+Clients see no errors. The cluster balances leaders automatically and may move this one again.`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := parseRangeID(args[0])
@@ -59,7 +58,7 @@ func nodeOf(text string, nodes []*adminpb.NodeInfo) (uint64, error) {
 		}
 	}
 	if len(named) > 1 {
-		return 0, failf(exitUsage, "%d nodes have the name %s: name the id", len(named), text)
+		return 0, failf(exitUsage, "%d nodes have the name %s: use the node ID", len(named), text)
 	}
 	if len(named) == 1 {
 		return named[0], nil
@@ -68,5 +67,5 @@ func nodeOf(text string, nodes []*adminpb.NodeInfo) (uint64, error) {
 	if err == nil && slices.ContainsFunc(nodes, func(n *adminpb.NodeInfo) bool { return n.GetNodeId() == id }) {
 		return id, nil
 	}
-	return 0, failf(exitNotFound, "there is no node %s: node list shows them", text)
+	return 0, failf(exitNotFound, "there is no node %s: see \"hawser node list\"", text)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/cmd/version"
 )
 
@@ -26,6 +27,7 @@ func writeVersion(w io.Writer, format outputFormat) error {
 	if format == outputJSON {
 		return writeJSON(w, v)
 	}
-	_, err := fmt.Fprintf(w, "Hawser Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s\n", v.Version, v.Commit, v.Go, v.Platform)
+	_, err := fmt.Fprintf(w, "Hawser Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s\netcd Version: %s\n",
+		v.Version, v.Commit, v.Go, v.Platform, node.EtcdVersion)
 	return err
 }

@@ -4,13 +4,19 @@
 // because clients choose features by it.
 package version
 
-import "runtime"
+import (
+	"regexp"
+	"runtime"
+	"runtime/debug"
+)
+
+const unknown = "unknown"
 
 // Version and Commit are set by the linker (see the Makefile): the output of
-// `git describe` and the short commit id.
+// `git describe` and the short commit id. Without them Get uses Go's build info.
 var (
-	Version = "unknown"
-	Commit  = "unknown"
+	Version = unknown
+	Commit  = unknown
 )
 
 // Info is a build in words.
@@ -23,10 +29,42 @@ type Info struct {
 
 // Get returns this build.
 func Get() Info {
-	return Info{
+	info := Info{
 		Version:  Version,
 		Commit:   Commit,
 		Go:       runtime.Version(),
 		Platform: runtime.GOOS + "/" + runtime.GOARCH,
+	}
+	if build, ok := debug.ReadBuildInfo(); ok {
+		info.fill(build)
+	}
+	return info
+}
+
+// pseudoVersion matches the timestamp and commit that end the version of an untagged module.
+var pseudoVersion = regexp.MustCompile(`\d{14}-([0-9a-f]{12})`)
+
+// fill replaces unknown fields with what the go command recorded.
+func (i *Info) fill(build *debug.BuildInfo) {
+	commit := unknown
+	if m := pseudoVersion.FindStringSubmatch(build.Main.Version); m != nil {
+		commit = m[1]
+	}
+	for _, s := range build.Settings {
+		if s.Key == "vcs.revision" {
+			commit = s.Value[:min(len(s.Value), 12)]
+		}
+	}
+	if i.Commit == unknown {
+		i.Commit = commit
+	}
+	switch v := build.Main.Version; {
+	case i.Version != unknown:
+	case v != "" && v != "(devel)":
+		i.Version = v
+	case commit != unknown:
+		i.Version = commit
+	default:
+		i.Version = "devel"
 	}
 }

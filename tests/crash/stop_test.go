@@ -159,7 +159,7 @@ func TestSecondSignalEndsTheDrain(t *testing.T) {
 			return false
 		}
 	})
-	if code := p.awaitExit(t); code != 1 || !strings.Contains(p.output(), "not waited for requests under way") {
+	if code := p.awaitExit(t); code != 1 || !strings.Contains(p.output(), "without waiting for in-flight requests") {
 		t.Errorf("exit code %d\n%s", code, p.tail(2<<10))
 	}
 	if err := <-profile; err == nil {

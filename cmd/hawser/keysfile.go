@@ -1,0 +1,128 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"unicode"
+	"unicode/utf8"
+
+	textunicode "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// maxKeyLine bounds a line of a keys file; a key is at most a request long.
+const maxKeyLine = 4 << 20
+
+// readKeys returns the keys in a file, or in standard input for "-". It removes what editors
+// add. White space around a key may be intended, so it is an error unless the keys are in hex.
+func (a *app) readKeys(path string, inHex bool) ([][]byte, error) {
+	r := a.stdin
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		r = f
+	}
+	lines := bufio.NewScanner(decodeUTF16(r))
+	lines.Buffer(nil, maxKeyLine)
+	lines.Split(scanLines)
+	var keys [][]byte
+	number, warned := 1, false
+	for ; lines.Scan(); number++ {
+		key, err := parseKeyLine(lines.Bytes(), inHex)
+		if err != nil {
+			return nil, fmt.Errorf("line %d: %w", number, err)
+		}
+		if len(key) == 0 {
+			continue
+		}
+		if !inHex && !warned && bytes.ContainsAny(key[:1], `#"'`) {
+			warned = true
+			fmt.Fprintf(a.stderr, "Warning: --keys-file: line %d: %s is used as it stands; keys files have no comments or quoting\n",
+				number, adminpb.KeyText(key))
+		}
+		keys = append(keys, key)
+	}
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return nil, fmt.Errorf("line %d: longer than %d bytes; put one key on each line", number, maxKeyLine)
+	}
+	return keys, lines.Err()
+}
+
+// decodeUTF16 converts input that has a UTF-16 byte order mark. Other bytes pass unchanged.
+func decodeUTF16(r io.Reader) io.Reader {
+	buffered := bufio.NewReader(r)
+	mark, err := buffered.Peek(2)
+	if err == nil && (string(mark) == "\xff\xfe" || string(mark) == "\xfe\xff") {
+		return transform.NewReader(buffered, textunicode.BOMOverride(transform.Nop))
+	}
+	return buffered
+}
+
+// scanLines splits at LF, CRLF and CR.
+func scanLines(data []byte, atEOF bool) (advance int, line []byte, err error) {
+	i := bytes.IndexAny(data, "\r\n")
+	switch {
+	case i < 0 && atEOF && len(data) > 0:
+		return len(data), data, nil
+	case i < 0, data[i] == '\r' && i+1 == len(data) && !atEOF:
+		return 0, nil, nil
+	case bytes.HasPrefix(data[i:], []byte("\r\n")):
+		return i + 2, data[:i], nil
+	}
+	return i + 1, data[:i], nil
+}
+
+// parseKeyLine returns the key on a line, nil if the line is blank.
+func parseKeyLine(line []byte, inHex bool) ([]byte, error) {
+	const byteOrderMark, dosEndOfFile = "\ufeff", "\x1a"
+	line = bytes.TrimLeft(line, byteOrderMark)
+	visible := bytes.TrimFunc(line, isInvisible)
+	switch {
+	case len(visible) == 0, string(visible) == dosEndOfFile:
+		return nil, nil
+	case looksLikeUTF16(line):
+		return nil, errors.New("looks like UTF-16 without a byte order mark; save the file as UTF-8, or use --hex for binary keys")
+	case inHex:
+		return decodeHexKey(visible)
+	case len(visible) == len(line):
+		return bytes.Clone(line), nil
+	}
+	where := "begins"
+	r, _ := utf8.DecodeRune(line)
+	if !isInvisible(r) {
+		where = "ends"
+		r, _ = utf8.DecodeLastRune(line)
+	}
+	return nil, fmt.Errorf("%s %s with white space or an invisible character (%U); remove it, or use --hex if it is part of the key",
+		adminpb.KeyText(line), where, r)
+}
+
+func isInvisible(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
+
+// looksLikeUTF16 reports whether printable ASCII and zero bytes alternate in a line.
+func looksLikeUTF16(line []byte) bool {
+	for i, b := range line {
+		if b != 0 && (b < ' ' || b > '~') || i > 0 && (b == 0) == (line[i-1] == 0) {
+			return false
+		}
+	}
+	return len(line) >= 4
+}
+
+func decodeHexKey(text []byte) ([]byte, error) {
+	key, err := hex.DecodeString(string(text))
+	if err != nil {
+		return nil, fmt.Errorf("key %s is not hexadecimal: %w", adminpb.KeyText(text), err)
+	}
+	return key, nil
+}
