@@ -9,8 +9,6 @@ import (
 	"slices"
 	"syscall"
 
-	"go.etcd.io/etcd/client/pkg/v3/transport"
-
 	"github.com/hawser-kv/hawser/cmd/config"
 )
 
@@ -100,15 +98,9 @@ func (n *Node) listenForPeers() error {
 	if n.peerTLS, err = n.certificates("peer", n.cfg.PeerTLS, n.cfg.PeerAutoTLS, n.cfg.ListenPeerURLs); err != nil {
 		return err
 	}
-	n.peerTLS.HandshakeFailure = newRefusals("peer", n.log).tell
+	refused := newRefusals("peer", n.log)
 	for _, u := range n.cfg.ListenPeerURLs {
-		var l net.Listener
-		if config.IsSecure(u) {
-			// It checks beside the certificate that it is for the address of who connects.
-			l, err = transport.NewListenerWithOpts(u.Host, u.Scheme, transport.WithTLSInfo(&n.peerTLS), transport.WithSocketOpts(&n.cfg.SocketOpts))
-		} else {
-			l, err = n.bind(u)
-		}
+		l, err := n.bindForPeers(u, refused)
 		if err != nil {
 			return fmt.Errorf("listen for other nodes on %s: %w", u.String(), err)
 		}

@@ -200,7 +200,7 @@ func (p *peering) begin(ctx context.Context) error {
 	if err := p.transport.SetPeers(peers); err != nil {
 		return err
 	}
-	p.n.serveOn(p.n.peerListeners, p.server.Serve)
+	p.servePeers()
 	if err := p.introduce(ctx); err != nil {
 		return err
 	}

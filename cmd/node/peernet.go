@@ -3,8 +3,15 @@ package node
 import (
 	"crypto/tls"
 	"fmt"
+	"net"
+	"net/url"
 
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/peernet"
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // peerNetwork configures the connections to other nodes. Call it after listenForPeers.
@@ -18,5 +25,61 @@ func (n *Node) peerNetwork() peernet.Config {
 			}
 			return config, nil
 		},
+		// A relayed stream comes from the relay's address, so its certificate is not compared with it.
+		ServerTLS: n.peerServerTLS,
+	}
+}
+
+// peerServerTLS returns the TLS settings of the peer port, without the check of the caller's address.
+func (n *Node) peerServerTLS() (*tls.Config, error) {
+	config, err := n.peerTLS.ServerConfig()
+	if err != nil {
+		return nil, fmt.Errorf("TLS between nodes: %w", err)
+	}
+	n.peerTLS.ConfigureCRLVerification(config)
+	return config, nil
+}
+
+// bindForPeers listens on a peer URL. It does not use etcd's TLS listener, which stops for good at
+// the first failed accept.
+func (n *Node) bindForPeers(u url.URL, refused *refusals) (net.Listener, error) {
+	if !config.IsSecure(u) {
+		return n.bind(u)
+	}
+	secure, err := n.peerServerTLS()
+	if err != nil {
+		return nil, err
+	}
+	if !n.peerTLS.SkipClientSANVerify {
+		secure = peernet.RequireCallerAddress(secure, net.DefaultResolver)
+	}
+	l, err := n.bind(u)
+	if err != nil {
+		return nil, err
+	}
+	return newSecureListener(l, secure, refused.tell), nil
+}
+
+// servePeers serves the gRPC services and the relay on all peer listeners.
+func (p *peering) servePeers() {
+	p.n.metrics.Registry().MustRegister(routeCollector(p.transport.Routes))
+	p.n.serveOn(p.n.peerListeners, func(l net.Listener) error { return p.server.Serve(p.transport.Listen(l)) })
+}
+
+var descRelayed = prometheus.NewDesc("hawser_peer_relayed",
+	"Whether traffic to a peer goes through a third node because the direct link is down. 1 if it does, 0 otherwise.", []string{"peer"}, nil)
+
+// routeCollector exports the routes to peers.
+type routeCollector func() map[uint64]route.Route
+
+func (routeCollector) Describe(descs chan<- *prometheus.Desc) { descs <- descRelayed }
+
+func (routes routeCollector) Collect(metrics chan<- prometheus.Metric) {
+	for node, r := range routes() {
+		relayed := 0.0
+		if r.Kind == route.Relayed {
+			relayed = 1
+		}
+		metrics <- prometheus.MustNewConstMetric(descRelayed, prometheus.GaugeValue, relayed, placementpb.NodeID(node).String())
 	}
 }

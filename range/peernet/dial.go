@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"slices"
 	"time"
 )
 
@@ -37,6 +36,7 @@ func (n *Network) attempts(endpoints []endpoint) ([]attempt, error) {
 
 // dialAny connects to the first endpoint that answers. An attempt starts when the previous one
 // has failed or has had a head start, so an address that drops packets delays the others little.
+// While attempts hang, they are repeated: a name may resolve to a new address by then.
 func (n *Network) dialAny(ctx context.Context, endpoints []endpoint) (net.Conn, endpoint, error) {
 	attempts, err := n.attempts(endpoints)
 	if err != nil {
@@ -45,44 +45,49 @@ func (n *Network) dialAny(ctx context.Context, endpoints []endpoint) (net.Conn, 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
-		conn     net.Conn
-		endpoint endpoint
-		err      error
+		conn    net.Conn
+		attempt int
+		err     error
 	}
 	results, returned := make(chan result), make(chan struct{})
 	defer close(returned)
-	var failures []error
-	for started := 0; len(failures) < len(attempts); {
-		var headStart <-chan time.Time
-		if started < len(attempts) {
-			a := attempts[started]
-			started++
-			headStart = time.After(n.headStart())
+	failures := make([]error, len(attempts))
+	next := time.NewTimer(0)
+	defer next.Stop()
+	for started, pending := 0, 0; started < len(attempts) || pending > 0; {
+		select {
+		case <-next.C:
+			i := started % len(attempts)
+			started, pending = started+1, pending+1
+			if started < len(attempts) {
+				next.Reset(n.tick)
+			} else {
+				next.Reset(n.cfg.ElectionTimeout / 2)
+			}
 			go func() {
-				conn, err := n.dialOne(ctx, a)
+				conn, err := n.dialOne(ctx, attempts[i])
 				select {
-				case results <- result{conn, a.endpoint, err}:
+				case results <- result{conn, i, err}:
 				case <-returned:
 					if err == nil {
 						_ = conn.Close() // another attempt won
 					}
 				}
 			}()
-		}
-		select {
-		case <-headStart:
 		case r := <-results:
+			e := attempts[r.attempt].endpoint
 			if r.err == nil {
-				return r.conn, r.endpoint, nil
+				return r.conn, e, nil
 			}
-			failures = append(failures, fmt.Errorf("%s: %w", r.endpoint.url, r.err))
+			pending--
+			failures[r.attempt] = fmt.Errorf("%s: %w", e.url, r.err)
+			if started < len(attempts) {
+				next.Reset(0)
+			}
 		}
 	}
 	return nil, endpoint{}, errors.Join(failures...)
 }
-
-// headStart is how long an attempt runs alone.
-func (n *Network) headStart() time.Duration { return n.cfg.ElectionTimeout / 5 }
 
 // dialOne resolves the endpoint's host name anew, connects, and completes the TLS handshake.
 func (n *Network) dialOne(ctx context.Context, a attempt) (conn net.Conn, err error) {
@@ -116,14 +121,9 @@ func (n *Network) secure(ctx context.Context, conn net.Conn, e endpoint) (net.Co
 	return secured, nil
 }
 
-// startingAt returns the endpoints rotated so that the one at index i comes first.
-func startingAt(endpoints []endpoint, i int) []endpoint {
-	return slices.Concat(endpoints[i:], endpoints[:i])
-}
-
 // during runs an exchange on conn, and closes conn if the exchange fails or ctx ends first.
 func during(ctx context.Context, conn net.Conn, exchange func() error) error {
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	stop := closeWith(ctx, conn)
 	err := exchange()
 	if !stop() {
 		return context.Cause(ctx)

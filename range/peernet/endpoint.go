@@ -14,7 +14,7 @@ type endpoint struct {
 	secure           bool
 }
 
-// parseEndpoint parses a peer URL. Like etcd, nodes serve unixs sockets without TLS.
+// parseEndpoint parses a peer URL.
 func parseEndpoint(text string) (endpoint, error) {
 	u, err := url.Parse(text)
 	if err != nil {
@@ -26,13 +26,13 @@ func parseEndpoint(text string) (endpoint, error) {
 			return endpoint{}, fmt.Errorf("peer URL %q must have the form %s://host:port", text, u.Scheme)
 		}
 		return endpoint{url: text, network: "tcp", address: u.Host, secure: u.Scheme == "https"}, nil
-	case "unix", "unixs":
+	case "unix":
 		if u.Host+u.Path == "" {
 			return endpoint{}, fmt.Errorf("peer URL %q must name a socket file", text)
 		}
 		return endpoint{url: text, network: "unix", address: u.Host + u.Path}, nil
 	}
-	return endpoint{}, fmt.Errorf("peer URL %q must begin with http://, https://, unix:// or unixs://", text)
+	return endpoint{}, fmt.Errorf("peer URL %q must begin with http://, https:// or unix://", text)
 }
 
 func parseEndpoints(urls []string) ([]endpoint, error) {

@@ -1,66 +1,143 @@
-// Package peernet opens byte streams between the members of a cluster.
+// Package peernet opens byte streams between the members of a cluster, and keeps them flowing when
+// a link between two members fails.
+//
+// Each node probes all peers, and package route chooses between the direct link and a relay. A
+// stream is a session, which moves to the chosen path without losing a byte. So the protocols above
+// need not know about partial partitions.
 package peernet
 
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
 	"slices"
 	"sync"
 	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // Config configures a Network.
 type Config struct {
-	NodeID uint64
+	ClusterID, NodeID uint64
 	// ElectionTimeout scales all timeouts. Default 1 s.
 	ElectionTimeout time.Duration
 	// ClientTLS returns the TLS settings for https peers. It is called at most once. Default:
 	// the system's roots and no client certificate.
 	ClientTLS func() (*tls.Config, error)
+	// ServerTLS returns the TLS settings for streams that a relay brings to a TLS listener. It is
+	// called at most once. Default: such streams are refused.
+	ServerTLS func() (*tls.Config, error)
 	// Dial opens a socket. Default net.Dialer.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Proxy selects the proxy for a peer URL. Default http.ProxyFromEnvironment.
 	Proxy func(*http.Request) (*url.URL, error)
+	// Logger may be nil.
+	Logger *zap.Logger
 }
+
+func (c *Config) ensureDefaults() {
+	if c.ElectionTimeout == 0 {
+		c.ElectionTimeout = time.Second
+	}
+	if c.ClientTLS == nil {
+		c.ClientTLS = func() (*tls.Config, error) { return &tls.Config{}, nil }
+	}
+	if c.ServerTLS == nil {
+		c.ServerTLS = func() (*tls.Config, error) { return nil, errors.New("no TLS settings for relayed streams") }
+	}
+	if c.Dial == nil {
+		c.Dial = new(net.Dialer).DialContext
+	}
+	if c.Proxy == nil {
+		c.Proxy = http.ProxyFromEnvironment
+	}
+	if c.Logger == nil {
+		c.Logger = zap.NewNop()
+	}
+}
+
+// maxTick makes a relay take over before gRPC's keepalive gives a connection up, however long the
+// election timeout is.
+const maxTick = 500 * time.Millisecond
 
 // Network is one node's view of its peers. It is safe for concurrent use.
 type Network struct {
-	cfg       Config
-	clientTLS func() (*tls.Config, error)
+	cfg                  Config
+	tick                 time.Duration
+	clientTLS, serverTLS func() (*tls.Config, error)
 
-	mu    sync.Mutex
-	peers map[uint64]*peer
+	ctx     context.Context
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	mu       sync.Mutex
+	peers    map[uint64]*peer
+	table    route.Table
+	sessions map[sessionID]*inbound
 }
 
+// peer is another member. Network.mu guards its mutable fields.
 type peer struct {
-	endpoints []endpoint
-	preferred int // index of the endpoint that answered last
-	ctx       context.Context
-	cancel    context.CancelFunc
+	id uint64
+	// ctx ends when the peer is removed.
+	ctx    context.Context
+	cancel context.CancelFunc
+	// due asks for the next probe; seen ends the pause before the next attempt to connect.
+	due, seen chan struct{}
+
+	endpoints   []endpoint
+	preferred   int // index of the endpoint to try first
+	path        *path
+	stopProbing context.CancelFunc
 }
 
-// New returns a Network without peers.
+// path is the way that streams to a peer take, until ctx ends.
+type path struct {
+	via    uint64 // the relay, or 0
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+// reroute makes all streams to the peer move to new connections.
+func (p *peer) reroute(via uint64) {
+	if p.path != nil {
+		p.path.cancel()
+	}
+	p.path = &path{via: via}
+	p.path.ctx, p.path.cancel = context.WithCancel(p.ctx)
+}
+
+// New returns a Network without peers. The caller must call Stop.
 func New(cfg Config) *Network {
-	if cfg.ElectionTimeout == 0 {
-		cfg.ElectionTimeout = time.Second
+	cfg.ensureDefaults()
+	n := &Network{
+		cfg: cfg, tick: min(cfg.ElectionTimeout/route.TicksPerElection, maxTick),
+		clientTLS: sync.OnceValues(cfg.ClientTLS), serverTLS: sync.OnceValues(cfg.ServerTLS),
+		peers: make(map[uint64]*peer), sessions: make(map[sessionID]*inbound),
 	}
-	if cfg.ClientTLS == nil {
-		cfg.ClientTLS = func() (*tls.Config, error) { return &tls.Config{}, nil }
-	}
-	if cfg.Dial == nil {
-		cfg.Dial = new(net.Dialer).DialContext
-	}
-	if cfg.Proxy == nil {
-		cfg.Proxy = http.ProxyFromEnvironment
-	}
-	return &Network{cfg: cfg, clientTLS: sync.OnceValues(cfg.ClientTLS)}
+	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.running.Go(n.keepRoutes)
+	return n
 }
 
-// SetPeers replaces the set of peers, given as peer URLs by node ID. After an error nothing has
+// Stop ends probing and relaying, and closes the streams that Dial returned.
+func (n *Network) Stop() {
+	n.mu.Lock()
+	n.cancel()
+	n.mu.Unlock()
+	n.running.Wait()
+}
+
+// SetPeers replaces the set of peers, given as peer URLs by node ID. Streams to and from a removed
+// peer are closed. Streams to a peer whose URLs change move there. After an error nothing has
 // changed.
 func (n *Network) SetPeers(urls map[uint64][]string) error {
 	parsed := make(map[uint64][]endpoint, len(urls))
@@ -76,54 +153,98 @@ func (n *Network) SetPeers(urls map[uint64][]string) error {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	peers := make(map[uint64]*peer, len(parsed))
-	for id, endpoints := range parsed {
-		p := n.peers[id]
-		if p == nil || !slices.Equal(p.endpoints, endpoints) {
-			p = &peer{endpoints: endpoints}
-			p.ctx, p.cancel = context.WithCancel(context.Background())
-		}
-		peers[id] = p
+	if n.ctx.Err() != nil {
+		return nil
 	}
 	for id, p := range n.peers {
-		if peers[id] != p {
+		if parsed[id] == nil {
 			p.cancel()
+			delete(n.peers, id)
+			n.closeSessionsLocked(id)
 		}
 	}
-	n.peers = peers
+	n.table.SetPeers(slices.Collect(maps.Keys(parsed)))
+	for id, endpoints := range parsed {
+		p := n.peers[id]
+		switch {
+		case p == nil:
+			p = &peer{id: id, due: make(chan struct{}, 1), seen: make(chan struct{}, 1)}
+			p.ctx, p.cancel = context.WithCancel(n.ctx)
+			n.peers[id] = p
+		case slices.Equal(p.endpoints, endpoints):
+			continue
+		default:
+			p.stopProbing()
+		}
+		p.endpoints, p.preferred = endpoints, 0
+		p.reroute(n.table.Route(id).Via)
+		var ctx context.Context
+		ctx, p.stopProbing = context.WithCancel(p.ctx)
+		n.running.Go(func() { n.keepProbing(ctx, p) })
+	}
 	return nil
 }
 
-// Dial opens a stream to a peer. It is closed when the peer is removed or its URLs change.
-func (n *Network) Dial(ctx context.Context, node uint64) (net.Conn, error) {
+// Routes returns the route to each peer.
+func (n *Network) Routes() map[uint64]route.Route {
 	n.mu.Lock()
-	p := n.peers[node]
-	if p == nil {
-		n.mu.Unlock()
-		return nil, fmt.Errorf("node %x is not a member", node)
+	defer n.mu.Unlock()
+	routes := make(map[uint64]route.Route, len(n.peers))
+	for id := range n.peers {
+		routes[id] = n.table.Route(id)
 	}
-	endpoints := startingAt(p.endpoints, p.preferred)
-	n.mu.Unlock()
-	conn, e, err := n.dialAny(ctx, endpoints)
-	if err != nil {
-		return nil, err
-	}
-	n.mu.Lock()
-	p.preferred = slices.Index(p.endpoints, e)
-	n.mu.Unlock()
-	return &boundConn{conn, context.AfterFunc(p.ctx, func() { _ = conn.Close() })}, nil
-}
-
-// boundConn is a connection that a context closes.
-type boundConn struct {
-	net.Conn
-	unbind func() bool
-}
-
-func (c *boundConn) Close() error {
-	c.unbind()
-	return c.Conn.Close()
+	return routes
 }
 
 // DialTimeout is how long a caller should allow for Dial.
 func (n *Network) DialTimeout() time.Duration { return max(2*time.Second, 2*n.cfg.ElectionTimeout) }
+
+func (n *Network) peer(id uint64) (*peer, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if p := n.peers[id]; p != nil {
+		return p, nil
+	}
+	return nil, fmt.Errorf("node %x is not a member", id)
+}
+
+func (n *Network) pathTo(p *peer) *path {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return p.path
+}
+
+// endpointsOf returns a peer's endpoints, the preferred one first.
+func (n *Network) endpointsOf(p *peer) []endpoint {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return slices.Concat(p.endpoints[p.preferred:], p.endpoints[:p.preferred])
+}
+
+// prefer makes the endpoint that comes skip places after e the preferred one.
+func (n *Network) prefer(p *peer, e endpoint, skip int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if i := slices.Index(p.endpoints, e); i >= 0 {
+		p.preferred = (i + skip) % len(p.endpoints)
+	}
+}
+
+// either returns a context that ends with the first of two.
+func either(a, b context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(a)
+	stop := context.AfterFunc(b, cancel)
+	return ctx, func() { stop(); cancel() }
+}
+
+// closeWith closes conn when ctx ends, unless the returned function was called before.
+func closeWith(ctx context.Context, conn net.Conn) (stop func() bool) {
+	return context.AfterFunc(ctx, func() { _ = conn.Close() })
+}
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

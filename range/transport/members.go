@@ -12,6 +12,8 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
+
+	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
 // SetPeers replaces the set of peers, given as peer URLs by node ID. An entry for this node is
@@ -75,12 +77,9 @@ func (t *Transport) changePeers(change func(peers map[uint64][]string)) error {
 		return fmt.Errorf("transport: %w", err)
 	}
 	for node, p := range t.mu.peers {
-		if list, ok := urls[node]; !ok {
+		if _, ok := urls[node]; !ok {
 			delete(t.mu.peers, node)
 			p.stop()
-		} else if !slices.Equal(list, t.mu.urls[node]) {
-			p.conn.ResetConnectBackoff()
-			p.snapshots.ResetConnectBackoff()
 		}
 	}
 	t.mu.urls = urls
@@ -123,6 +122,13 @@ func (t *Transport) removed(node uint64) bool {
 	defer t.mu.RUnlock()
 	return !t.mu.stopped && t.mu.peers[node] == nil
 }
+
+// Listen wraps a listener for peers. The gRPC server must serve the result, or this node can neither
+// relay nor be reached through a relay.
+func (t *Transport) Listen(l net.Listener) net.Listener { return t.network.Listen(l) }
+
+// Routes returns the route to each peer.
+func (t *Transport) Routes() map[uint64]route.Route { return t.network.Routes() }
 
 // urlsOf returns a peer's URLs.
 func (t *Transport) urlsOf(node uint64) []string {

@@ -45,7 +45,7 @@ type Config struct {
 	// SnapshotRate bounds the bytes a second of all snapshots that this node sends.
 	// Default DefaultSnapshotRate.
 	SnapshotRate int64
-	// Network configures how peers are dialled. Its IDs and logger are taken from this Config.
+	// Network configures how peers are dialled. The Transport sets its IDs and Logger.
 	Network peernet.Config
 	// DialOptions are added to those of the connections.
 	DialOptions []grpc.DialOption
@@ -56,7 +56,7 @@ type Config struct {
 	// bulk message (bulk.go). Default 1 MiB.
 	TargetFrameBytes int
 	// MinBackoff and MaxBackoff are the pauses between attempts to reach a node.
-	// Defaults 50 ms and 1 s.
+	// Defaults 50 ms and a quarter of Network.ElectionTimeout, between MinBackoff and 1 s.
 	MinBackoff, MaxBackoff time.Duration
 	// Logger may be nil.
 	Logger *zap.Logger
@@ -84,7 +84,7 @@ func (c *Config) ensureDefaults() {
 		c.MinBackoff = 50 * time.Millisecond
 	}
 	if c.MaxBackoff == 0 {
-		c.MaxBackoff = time.Second
+		c.MaxBackoff = min(max(c.Network.ElectionTimeout/4, c.MinBackoff), time.Second)
 	}
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
@@ -123,7 +123,7 @@ func New(cfg Config) *Transport {
 		cfg: cfg, log: cfg.Logger, Addresses: NewAddresses(cfg.Locate), episodes: newEpisodes(),
 		sending: make(chan struct{}, maxSnapshotSends), receiving: make(chan struct{}, maxSnapshotReceives),
 	}
-	cfg.Network.NodeID = cfg.NodeID
+	cfg.Network.ClusterID, cfg.Network.NodeID, cfg.Network.Logger = cfg.ClusterID, cfg.NodeID, cfg.Logger
 	t.network = peernet.New(cfg.Network)
 	t.pace.perSecond = cfg.SnapshotRate
 	t.mu.peers = make(map[uint64]*peer)
@@ -187,6 +187,7 @@ func (t *Transport) Stop() {
 	}
 	t.mu.Unlock()
 	t.running.Wait()
+	t.network.Stop()
 }
 
 // Refusals is how often frames of another process were refused.

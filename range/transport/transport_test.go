@@ -110,7 +110,7 @@ func (h *host) serve(addr string) {
 		}))...)
 	h.Register(h.srv)
 	srv := h.srv
-	go srv.Serve(l)
+	go srv.Serve(h.Listen(l))
 }
 
 func (h *host) awaitPeers() {

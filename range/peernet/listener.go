@@ -1,0 +1,161 @@
+package peernet
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"time"
+
+	"go.uber.org/zap"
+)
+
+const (
+	// helloTimeout is how long a new connection may stay silent.
+	helloTimeout = 10 * time.Second
+	// Pauses after a failed accept, and between two log lines about failures.
+	minAcceptPause, maxAcceptPause = 5 * time.Millisecond, 250 * time.Millisecond
+	acceptLogInterval              = time.Minute
+)
+
+// listener yields the streams that peers open. It serves probes and relaying by itself.
+type listener struct {
+	net.Listener
+	n       *Network
+	streams chan net.Conn
+	ctx     context.Context
+	cancel  context.CancelFunc
+}
+
+// Listen serves peers on inner, whose connections must be of type *tls.Conn if it uses TLS. The
+// returned listener yields their streams, and plain HTTP/2 connections. Errors of inner, such as a
+// lack of file descriptors, are logged and retried until it is closed.
+func (n *Network) Listen(inner net.Listener) net.Listener {
+	l := &listener{Listener: inner, n: n, streams: make(chan net.Conn)}
+	l.ctx, l.cancel = context.WithCancel(context.Background())
+	go l.acceptAll()
+	return l
+}
+
+func (l *listener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.streams:
+		return conn, nil
+	case <-l.ctx.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+func (l *listener) Close() error {
+	l.cancel()
+	return l.Listener.Close()
+}
+
+func (l *listener) acceptAll() {
+	defer l.cancel()
+	var logged time.Time
+	for pause := minAcceptPause; ; {
+		conn, err := l.Listener.Accept()
+		if err == nil {
+			pause = minAcceptPause
+			go l.serve(conn)
+			continue
+		}
+		if errors.Is(err, net.ErrClosed) || l.ctx.Err() != nil {
+			return
+		}
+		if time.Since(logged) >= acceptLogInterval {
+			logged = time.Now()
+			l.n.cfg.Logger.Warn("cannot accept connections from peers, retrying; check the limit on open files",
+				zap.Stringer("address", l.Addr()), zap.Error(err))
+		}
+		select {
+		case <-time.After(pause):
+		case <-l.ctx.Done():
+		}
+		pause = min(2*pause, maxAcceptPause)
+	}
+}
+
+// serve handles one connection. The dialling side reports failures.
+func (l *listener) serve(conn net.Conn) {
+	stop := closeWith(l.ctx, conn)
+	stream, err := l.dispatch(conn, false)
+	stop()
+	if err != nil {
+		_ = conn.Close() // it is of no more use
+		return
+	}
+	if stream == nil {
+		return
+	}
+	select {
+	case l.streams <- stream:
+	case <-l.ctx.Done():
+		_ = stream.Close() // nobody takes it
+	}
+}
+
+// dispatch reads the hello and acts on it. It returns a new stream; or neither a stream nor an
+// error if a session has taken conn.
+func (l *listener) dispatch(conn net.Conn, tunnelled bool) (net.Conn, error) {
+	n := l.n
+	h, plain, err := readHello(conn)
+	switch {
+	case err != nil:
+		return nil, err
+	case plain != nil:
+		return plain, nil
+	// The services on a stream decide whom they serve, and explain their refusals.
+	case h.Purpose == purposeOpen:
+		return n.acceptSession(conn, h)
+	case h.Purpose == purposeResume:
+		return nil, n.resumeSession(conn, h)
+	case tunnelled:
+		return nil, reply(conn, refusedPurpose)
+	}
+	from, err := n.peer(h.From)
+	if err != nil || h.Cluster != n.cfg.ClusterID || h.Purpose != purposeRelay && h.To != n.cfg.NodeID {
+		return nil, reply(conn, refusedStranger)
+	}
+	switch h.Purpose {
+	case purposeProbe:
+		return nil, n.answerProbes(from, conn)
+	case purposeRelay:
+		return nil, errors.Join(n.relay(from, conn, h), io.EOF)
+	case purposeTunnel:
+		if err := reply(conn, accepted); err != nil {
+			return nil, err
+		}
+		if _, secure := conn.(*tls.Conn); secure {
+			config, err := n.serverTLS()
+			if err != nil {
+				return nil, err
+			}
+			conn = tls.Server(conn, config)
+		}
+		return l.dispatch(conn, true)
+	}
+	return nil, reply(conn, refusedPurpose)
+}
+
+// readHello returns the connection's hello. If it begins with anything else, it is returned as plain.
+func readHello(conn net.Conn) (h hello, plain net.Conn, err error) {
+	if err := conn.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
+		return h, nil, err
+	}
+	b := make([]byte, binary.Size(h))
+	if _, err := io.ReadFull(conn, b[:len(magic)]); err != nil {
+		return h, nil, err
+	}
+	if [len(magic)]byte(b) != magic {
+		return h, &prefixedConn{Conn: conn, prefix: b[:len(magic)]}, conn.SetDeadline(time.Time{})
+	}
+	if _, err := io.ReadFull(conn, b[len(magic):]); err != nil {
+		return h, nil, err
+	}
+	_, err = binary.Decode(b, binary.BigEndian, &h)
+	return h, nil, errors.Join(err, conn.SetDeadline(time.Time{}))
+}

@@ -1,0 +1,289 @@
+package peernet
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// sessionID is random, and known only to the two ends of a session.
+type sessionID [16]byte
+
+// A segment is a header and a payload. The header holds the segment's position in the sender's
+// sequence of segments, the position up to which the sender has received, and the payload's length.
+// Positions count bytes, headers included. A segment without payload only acknowledges.
+const (
+	segmentHeader = 8 + 8 + 4
+	maxPayload    = 32 << 10
+	// ackAfter bytes are acknowledged even if there is nothing else to send.
+	ackAfter = 128 << 10
+	// maxUnacked is far above what HTTP/2 flow control lets a working peer leave unacknowledged.
+	maxUnacked = 256 << 20
+	// idleBuffer is the capacity that a send buffer may keep after a burst.
+	idleBuffer = 1 << 20
+)
+
+var errSegment = errors.New("peernet: the peer violated the session protocol")
+
+// session is a byte stream that can move from one connection, its carrier, to another. Each end
+// keeps what it has sent until it is acknowledged, and repeats it on the next carrier, so users see
+// a move only as a delay. A carrier that fails while no move is under way ends the session: a dead
+// process must be noticed at once. An expired deadline ends it, too.
+type session struct {
+	local, remote net.Addr
+	// ctx ends with the session; its cause is the error of all later calls.
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+
+	// received is this end's position in the other's sequence; reported is the last one sent, and
+	// acked the last one that the other end has sent.
+	received, reported, acked atomic.Uint64
+	acking                    atomic.Bool
+
+	mu struct {
+		sync.Mutex
+		carrier                     *carrier
+		moving                      chan struct{} // closed when the move ends; nil if there is none
+		readDeadline, writeDeadline time.Time
+	}
+	in struct {
+		sync.Mutex
+		buffer, unread []byte
+	}
+	out struct {
+		sync.Mutex
+		segments []byte // from position base on
+		base     uint64
+	}
+	end atomic.Uint64 // the position after the last segment
+}
+
+type carrier struct {
+	net.Conn
+	reader *bufio.Reader
+	sent   uint64 // guarded by session.out
+}
+
+func newCarrier(conn net.Conn) *carrier {
+	return &carrier{Conn: conn, reader: bufio.NewReaderSize(conn, maxPayload)}
+}
+
+func newSession(conn net.Conn) *session {
+	s := &session{local: conn.LocalAddr(), remote: conn.RemoteAddr()}
+	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	s.mu.carrier = newCarrier(conn)
+	return s
+}
+
+func (s *session) current() *carrier {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.carrier
+}
+
+// move makes conn the carrier if handshake succeeds, and closes it otherwise. The other end may
+// close the old carrier during the handshake. Calls must not overlap.
+func (s *session) move(conn net.Conn, handshake func() error) error {
+	moving := make(chan struct{})
+	s.mu.Lock()
+	s.mu.moving = moving
+	s.mu.Unlock()
+
+	err := handshake()
+
+	s.mu.Lock()
+	if err == nil {
+		err = errors.Join(context.Cause(s.ctx), conn.SetReadDeadline(s.mu.readDeadline), conn.SetWriteDeadline(s.mu.writeDeadline))
+	}
+	unused := conn
+	if err == nil {
+		unused, s.mu.carrier = s.mu.carrier, newCarrier(conn)
+	}
+	s.mu.moving = nil
+	s.mu.Unlock()
+	close(moving)
+
+	go unused.Close() // closing TLS writes, and may wait for a dead link
+	if err == nil {
+		go s.acknowledge() // repeats what the old carrier may have lost
+	}
+	return err
+}
+
+// failed handles an error of c. It returns nil if another carrier has taken over.
+func (s *session) failed(c *carrier, err error) error {
+	for s.ctx.Err() == nil {
+		s.mu.Lock()
+		current, moving := s.mu.carrier, s.mu.moving
+		s.mu.Unlock()
+		if current != c {
+			return nil
+		}
+		if moving == nil {
+			return s.fail(err)
+		}
+		select {
+		case <-moving:
+		case <-s.ctx.Done():
+		}
+	}
+	return context.Cause(s.ctx)
+}
+
+// fail ends the session and returns the first reason for that.
+func (s *session) fail(err error) error {
+	s.cancel(err)
+	_ = s.current().Close() // it may be closed already
+	return context.Cause(s.ctx)
+}
+
+func (s *session) Close() error {
+	_ = s.fail(net.ErrClosed) // the reason is for readers and writers
+	return nil
+}
+
+func (s *session) Write(b []byte) (int, error) {
+	s.out.Lock()
+	defer s.out.Unlock()
+	written := 0
+	for payload := range slices.Chunk(b, maxPayload) {
+		s.trim()
+		if len(s.out.segments) > maxUnacked {
+			return written, s.fail(errSegment)
+		}
+		s.out.segments = append(s.appendHeader(s.out.segments, len(payload)), payload...)
+		s.end.Add(uint64(segmentHeader + len(payload)))
+		if err := s.flush(); err != nil {
+			return written, err
+		}
+		written += len(payload)
+	}
+	return written, nil
+}
+
+func (s *session) appendHeader(b []byte, length int) []byte {
+	received := s.received.Load()
+	s.reported.Store(received)
+	b = binary.BigEndian.AppendUint64(b, s.end.Load())
+	b = binary.BigEndian.AppendUint64(b, received)
+	return binary.BigEndian.AppendUint32(b, uint32(length))
+}
+
+// trim drops acknowledged segments once they fill half of the buffer.
+func (s *session) trim() {
+	out := &s.out
+	done := int(s.acked.Load() - out.base)
+	rest := out.segments[done:]
+	if done < len(rest) {
+		return
+	}
+	if cap(out.segments) > max(idleBuffer, 8*len(rest)) {
+		out.segments = nil
+	}
+	out.segments = append(out.segments[:0], rest...)
+	out.base += uint64(done)
+}
+
+// flush sends the segments that the current carrier has not carried. The caller holds s.out.
+func (s *session) flush() error {
+	for s.ctx.Err() == nil {
+		c := s.current()
+		pending := s.out.segments[max(c.sent, s.acked.Load())-s.out.base:]
+		if len(pending) == 0 {
+			return nil
+		}
+		_, err := c.Write(pending)
+		if err == nil {
+			c.sent = s.end.Load()
+			return nil
+		}
+		if err := s.failed(c, err); err != nil {
+			return err
+		}
+	}
+	return context.Cause(s.ctx)
+}
+
+// acknowledge sends pending segments and an acknowledgement.
+func (s *session) acknowledge() {
+	s.out.Lock()
+	defer s.out.Unlock()
+	s.acking.Store(false)
+	if s.flush() == nil {
+		_, _ = s.current().Write(s.appendHeader(nil, 0)) // the reader sees a broken carrier, too
+	}
+}
+
+func (s *session) Read(b []byte) (int, error) {
+	s.in.Lock()
+	defer s.in.Unlock()
+	for len(s.in.unread) == 0 {
+		c := s.current()
+		if err := s.readSegment(c); errors.Is(err, errSegment) {
+			return 0, s.fail(err)
+		} else if err != nil {
+			if err := s.failed(c, err); err != nil {
+				return 0, err
+			}
+		}
+	}
+	n := copy(b, s.in.unread)
+	s.in.unread = s.in.unread[n:]
+	return n, nil
+}
+
+// readSegment reads one whole segment, and keeps its payload unless it is a repetition.
+func (s *session) readSegment(c *carrier) error {
+	header, err := c.reader.Peek(segmentHeader)
+	if err != nil {
+		return err
+	}
+	position, ack, length := binary.BigEndian.Uint64(header), binary.BigEndian.Uint64(header[8:]), binary.BigEndian.Uint32(header[16:])
+	received := s.received.Load()
+	if length > maxPayload || ack > s.end.Load() || length > 0 && position > received {
+		return errSegment
+	}
+	size := segmentHeader + int(length)
+	s.in.buffer = slices.Grow(s.in.buffer[:0], size)[:size]
+	if _, err := io.ReadFull(c.reader, s.in.buffer); err != nil {
+		return err
+	}
+	s.acked.Store(max(ack, s.acked.Load()))
+	if length == 0 || position < received {
+		return nil
+	}
+	s.in.unread = s.in.buffer[segmentHeader:]
+	// The reader must not write: two ends that both wait to write would never read again.
+	if s.received.Add(uint64(size))-s.reported.Load() >= ackAfter && !s.acking.Swap(true) {
+		go s.acknowledge()
+	}
+	return nil
+}
+
+func (s *session) LocalAddr() net.Addr  { return s.local }
+func (s *session) RemoteAddr() net.Addr { return s.remote }
+
+func (s *session) SetDeadline(t time.Time) error {
+	return errors.Join(s.SetReadDeadline(t), s.SetWriteDeadline(t))
+}
+
+func (s *session) SetReadDeadline(t time.Time) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.readDeadline = t
+	return s.mu.carrier.SetReadDeadline(t)
+}
+
+func (s *session) SetWriteDeadline(t time.Time) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.writeDeadline = t
+	return s.mu.carrier.SetWriteDeadline(t)
+}
