@@ -24,7 +24,7 @@ import (
 // simulation rests on it.
 var cores = []string{
 	"mvcc", "mvcc/counts",
-	"range/raftlog", "range/raftgroup", "range/replica",
+	"range/raftlog", "range/raftgroup", "range/replica", "range/peernet/route",
 	"placement/meta", "placement/sequencer",
 	"proxy/txn",
 }
