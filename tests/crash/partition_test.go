@@ -2,6 +2,7 @@ package crash
 
 import (
 	"errors"
+	"slices"
 	"testing"
 
 	"github.com/hawser-kv/hawser/tests/compat"
@@ -35,6 +36,28 @@ func partition(name string, hits func(*campaign) []*processes.Member, mute, deaf
 	return fault{name, hits, ways((*processes.Network).Cut), ways((*processes.Network).Heal)}
 }
 
+// cutLink is a fault in which the link from a member to the next one is cut. All members must serve
+// while it lasts.
+func cutLink(name string, hits func(*campaign) []*processes.Member, bothWays bool) fault {
+	change := func(c *campaign, m *processes.Member, do func(from, to int) error) error {
+		from := slices.Index(c.cluster.Members, m)
+		to := (from + 1) % len(c.cluster.Members)
+		if bothWays {
+			return errors.Join(do(from, to), do(to, from))
+		}
+		return do(from, to)
+	}
+	begin := func(c *campaign, m *processes.Member) error {
+		if err := change(c, m, c.network.Cut); err != nil {
+			return err
+		}
+		c.served(name, c.cluster.Members)
+		c.answers(500)
+		return nil
+	}
+	return fault{name, hits, begin, func(c *campaign, m *processes.Member) error { return change(c, m, c.network.Heal) }}
+}
+
 var partitions = []fault{
 	partition("the leader cut off", leader, true, true),
 	partition("a mute leader", leader, true, false),
@@ -42,6 +65,8 @@ var partitions = []fault{
 	partition("a member cut off", anybody, true, true),
 	partition("a mute member", anybody, true, false),
 	partition("a deaf member", anybody, false, true),
+	cutLink("a cut link of the leader", leader, true),
+	cutLink("a link cut one way", anybody, false),
 }
 
 // TestClusterOverPartitions: three or five processes are one etcd while the ways between them are cut,

@@ -24,6 +24,8 @@ type Options struct {
 	Members int
 	// Flags are appended to the command line of each.
 	Flags []string
+	// ConfigFile, if not nil, returns the text of a member's --config-file, which replaces all flags.
+	ConfigFile func(m *Member, all []*Member, dataDir string) string
 	// ClientTLS is what clients of a cluster use whose client port has TLS, for which Flags
 	// name the files. nil: it has none. PeerTLS says the same of the peer port.
 	ClientTLS *tls.Config

@@ -70,12 +70,16 @@ func (m *Member) Start() error {
 	if m.Running() {
 		return fmt.Errorf("%s runs already", m.Name)
 	}
+	args, err := m.commandLine()
+	if err != nil {
+		return err
+	}
 	log, err := os.OpenFile(m.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = log.Close() }() // the process has its own
-	p := &process{cmd: exec.Command(m.cluster.opt.Binary, m.args()...), done: make(chan struct{})}
+	p := &process{cmd: exec.Command(m.cluster.opt.Binary, args...), done: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = log, log
 	for _, v := range os.Environ() {
 		if !strings.HasPrefix(v, "ETCD_") {
