@@ -6,6 +6,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // Group is what the service needs of the Raft group that replicates its state.
@@ -31,6 +32,12 @@ type Group interface {
 	// TransferLeader has another voter campaign when it has the whole log. Proposals are
 	// refused until it leads, or until TransferLeader(0) gives it up.
 	TransferLeader(to uint64) error
+	// Progress returns what the leader knows of each replica of the applied configuration.
+	Progress() []*rangepb.ReplicaProgress
+	// ChangeReplica proposes one change of the configuration. ChangePending reports that one
+	// is proposed and not applied.
+	ChangeReplica(c *rangepb.ReplicaChange, context []byte) error
+	ChangePending() bool
 }
 
 // maxProposedBytes bounds what one Drive proposes, but for the last entry: the group
@@ -74,6 +81,7 @@ func (m *Member) Drive() {
 		s.helloLocked()
 	}
 	seq.SetVoters(m.group.SoleVoter(), m.group.Partners())
+	m.reconcileLocked()
 	m.departLocked()
 	seq.Cut()
 	s.readyLocked()

@@ -314,6 +314,10 @@ func (s *Service) ApplyConfChange(_ *pebble.Batch, index, _ uint64, _ *raftpb.Co
 	if len(context) > 0 {
 		return fmt.Errorf("placement: entry %d: a configuration change with a context of %d bytes, of a newer release", index, len(context))
 	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.seq.MetaReconfigured()
+	s.mu.wanted = true
 	return nil
 }
 

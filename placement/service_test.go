@@ -38,6 +38,11 @@ func (g *soleGroup) Term() uint64       { return g.term }
 func (g *soleGroup) Serving() bool      { return g.serving }
 func (g *soleGroup) SoleVoter() bool    { return true }
 func (g *soleGroup) Partners() []uint64 { return nil }
+
+// The configuration of this group is fixed, and it shows the sequencer no progress.
+func (g *soleGroup) Progress() []*rangepb.ReplicaProgress               { return nil }
+func (g *soleGroup) ChangePending() bool                                { return false }
+func (g *soleGroup) ChangeReplica(*rangepb.ReplicaChange, []byte) error { return errors.ErrUnsupported }
 func (g *soleGroup) Propose(data []byte) error {
 	if g.refuse {
 		return errors.New("leadership is being transferred")

@@ -62,6 +62,8 @@ type Config struct {
 	// Refused says that S knows the node in another incarnation: no session will begin.
 	// May be nil.
 	Refused func()
+	// Removed says that the node was removed from the cluster. May be nil.
+	Removed func()
 	// Range takes what S says of a range of this node: Registered, Grant,
 	// Decided, Unlatch, Deactivated, Wake. Epoch and session are in m.
 	Range func(rangeID uint64, m *placementpb.FromSequencer)
@@ -331,7 +333,13 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 	switch {
 	case m.GetNode() != nil && m.GetNode().Id == 0:
 		c.mu.Unlock()
-		if current && c.cfg.Refused != nil {
+		switch {
+		case !current:
+		case m.GetNode().Reason == placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE:
+			if c.cfg.Removed != nil {
+				c.cfg.Removed()
+			}
+		case c.cfg.Refused != nil:
 			c.cfg.Refused()
 		}
 		return
@@ -371,6 +379,8 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 		id = b.Alarm.Id
 	case *placementpb.FromSequencer_Node:
 		id = b.Node.Id
+	case *placementpb.FromSequencer_Member:
+		id = b.Member.Id
 	case *placementpb.FromSequencer_Lease:
 		id = b.Lease.Id
 	case *placementpb.FromSequencer_Leases:
@@ -397,6 +407,8 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 		c.cfg.Range(b.Unlatch.RangeId, m)
 	case *placementpb.FromSequencer_Deactivated:
 		c.cfg.Range(b.Deactivated.RangeId, m)
+	case *placementpb.FromSequencer_ReplicaPoll:
+		c.cfg.Range(b.ReplicaPoll.RangeId, m)
 	case *placementpb.FromSequencer_Wake:
 		c.cfg.Range(b.Wake.RangeId, m)
 	case *placementpb.FromSequencer_LeaseExpired:

@@ -37,6 +37,8 @@ type Range struct {
 	// Ends are those that the range had before splits gave it others, in the order of
 	// the splits, as far as a pair of a lease may name the epoch.
 	Ends []FormerEnd
+	// Intent is the open change of its replicas, or nil.
+	Intent *placementpb.ReplicaIntent
 }
 
 // FormerEnd says that up to the epoch the range ended at End, empty for the end of the
@@ -91,6 +93,8 @@ func (d *directory) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, er
 		return true, d.split(e, c.Split)
 	case *placementpb.MetaCommand_Reported:
 		return true, d.reported(e, c.Reported)
+	case *placementpb.MetaCommand_ChangeReplicas:
+		return true, d.changeReplicas(e, c.ChangeReplicas)
 	}
 	return false, nil
 }
@@ -144,7 +148,7 @@ func (d *directory) activate(e *entry, a *placementpb.Activate) error {
 
 func (d *directory) deactivate(e *entry, a *placementpb.DeactivateRange) error {
 	r := d.ranges[a.RangeId]
-	if r == nil || !r.Active || len(r.Decided) > 0 || a.Mark > d.header.Bound {
+	if r == nil || !r.Active || len(r.Decided) > 0 || r.Intent != nil || a.Mark > d.header.Bound {
 		return e.invalid("deactivation of r%d at %d", a.RangeId, a.Mark)
 	}
 	r.Active, r.Mark = false, a.Mark
@@ -219,6 +223,8 @@ func (d *directory) split(e *entry, sp *placementpb.Split) error {
 	switch {
 	case r == nil || !r.Active:
 		return e.invalid("split of r%d, which is unknown or inactive", left.RangeId)
+	case r.Intent != nil:
+		return e.invalid("split of r%d, whose replicas are changing", left.RangeId)
 	case left.Epoch != r.Desc.Epoch+1 || right.Epoch == 0:
 		return e.invalid("split of r%d epoch %d into epochs %d and %d", left.RangeId, r.Desc.Epoch, left.Epoch, right.Epoch)
 	case right.RangeId < d.header.NextRangeID:
@@ -252,7 +258,7 @@ func (d *directory) split(e *entry, sp *placementpb.Split) error {
 
 // setRange stages the row of a range as it is now.
 func (e *entry) setRange(r *Range) {
-	e.set(rowKey(rangeRow, r.Desc.RangeId), &placementpb.MetaRange{Desc: r.Desc, Active: r.Active, Mark: r.Mark})
+	e.set(rowKey(rangeRow, r.Desc.RangeId), &placementpb.MetaRange{Desc: r.Desc, Active: r.Active, Mark: r.Mark, Intent: r.Intent})
 }
 
 func (e *entry) setDecided(d *placementpb.Decided) {
@@ -299,7 +305,7 @@ func (d *directory) loadRange(r *row) error {
 		return r.corrupt("descriptor of r%d", m.Desc.GetRangeId())
 	}
 	of := d.loading(m.Desc.RangeId)
-	of.Desc, of.Active, of.Mark = m.Desc, m.Active, m.Mark
+	of.Desc, of.Active, of.Mark, of.Intent = m.Desc, m.Active, m.Mark, m.Intent
 	return nil
 }
 
@@ -325,6 +331,8 @@ func (d *directory) check() error {
 			return corruptState("r%d, but ids end at %d", id, d.header.NextRangeID)
 		case !r.Active && len(r.Decided) > 0:
 			return corruptState("r%d is inactive and has %d decided entries", id, len(r.Decided))
+		case r.Intent != nil && (!r.Active || r.Intent.Version != r.Desc.ReplicaSetVersion || r.Intent.Change == nil):
+			return corruptState("r%d has the intent %v", id, r.Intent)
 		case !r.Active && r.Mark > d.header.Bound:
 			return corruptState("r%d: mark %d over the bound %d", id, r.Mark, d.header.Bound)
 		}

@@ -35,6 +35,12 @@ func (s Nodes) IsOther(id uint64, incarnation []byte) bool {
 	return len(known) > 0 && len(incarnation) > 0 && !bytes.Equal(known, incarnation)
 }
 
+// With returns a copy of the nodes that also has a new one.
+func (s Nodes) With(n *placementpb.Node) Nodes {
+	at, _ := s.find(n.NodeId)
+	return slices.Insert(slices.Clone(s), at, n)
+}
+
 // List returns the nodes as a message.
 func (s Nodes) List() *placementpb.NodeList { return &placementpb.NodeList{Nodes: s} }
 
@@ -59,9 +65,9 @@ func (s Nodes) Register(n *placementpb.Node) (_ Nodes, record *placementpb.Node,
 		return s, nil, placementpb.RefusalReason_REFUSAL_REASON_OTHER_INCARNATION
 	}
 	known := s[at]
-	record = n
+	record = proto.CloneOf(n)
+	record.Role, record.MetaReplica = known.Role, known.MetaReplica
 	if len(known.PeerUrls) > 0 {
-		record = proto.CloneOf(n)
 		record.PeerUrls = known.PeerUrls
 	}
 	if proto.Equal(known, record) {

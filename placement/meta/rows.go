@@ -17,6 +17,7 @@ import (
 // Rows of the meta state in the engine, below keys.Group(MetaGroupID, KindState):
 //
 //	'a'                                  AuthHeader
+//	'c'                                  MembershipHeader
 //	'h'                                  MetaHeader
 //	'r' | range id (8)                   MetaRange
 //	'd' | range id (8) | meta index (8)  Decided

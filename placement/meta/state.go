@@ -32,6 +32,7 @@ type State struct {
 	version        version
 	alarms         alarms
 	nodes          nodes
+	members        members
 
 	parts []part
 	kinds map[byte]rowKind
@@ -66,6 +67,8 @@ func New() *State {
 	s.add(&s.version)
 	s.add(&s.alarms)
 	s.add(&s.nodes)
+	s.members.nodes = &s.nodes
+	s.add(&s.members)
 	return s
 }
 

@@ -264,6 +264,13 @@ func (n *clusterNode) SoleVoter() bool { return n.c.voters == 1 }
 // Seconds returns nobody: here the nodes do not vote, the test says who leads.
 func (n *clusterNode) Partners() []uint64 { return nil }
 
+// The configuration of this group is fixed, and it shows the sequencer no progress.
+func (n *clusterNode) Progress() []*rangepb.ReplicaProgress { return nil }
+func (n *clusterNode) ChangePending() bool                  { return false }
+func (n *clusterNode) ChangeReplica(*rangepb.ReplicaChange, []byte) error {
+	return errors.ErrUnsupported
+}
+
 func (n *clusterNode) Propose(data []byte) error {
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()

@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -68,6 +69,8 @@ type Link struct {
 		followed, epoch uint64
 		// streams that are open, by node.
 		streams map[uint64]*outgoing
+		// kept ends the goroutine that keeps a stream to each other node. It is nil before Begin.
+		kept map[uint64]context.CancelFunc
 	}
 }
 
@@ -105,14 +108,43 @@ func (l *Link) Begin(c Client) {
 	if l.cfg.Local != nil {
 		l.detach = l.cfg.Local.Attach(l.cfg.NodeID, l.inbox.post)
 	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.mu.kept = map[uint64]context.CancelFunc{}
+	l.keepOthersLocked()
+}
+
+// SetOthers replaces LinkConfig.Others. A node that was left out must never come back.
+func (l *Link) SetOthers(nodes []uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.cfg.Others = nodes
+	if l.mu.kept != nil && l.ctx.Err() == nil {
+		l.keepOthersLocked()
+	}
+}
+
+func (l *Link) keepOthersLocked() {
+	for node, stop := range l.mu.kept { // in any order
+		if !slices.Contains(l.cfg.Others, node) {
+			stop()
+			delete(l.mu.kept, node)
+		}
+	}
 	for _, node := range l.cfg.Others {
-		l.running.Go(func() { l.keep(node) })
+		if l.mu.kept[node] == nil {
+			ctx, stop := context.WithCancel(l.ctx)
+			l.mu.kept[node] = stop
+			l.running.Go(func() { l.keep(ctx, node) })
+		}
 	}
 }
 
 // Stop ends all streams and waits for them.
 func (l *Link) Stop() {
+	l.mu.Lock()
 	l.stop()
+	l.mu.Unlock()
 	if l.detach != nil {
 		l.detach()
 	}
@@ -170,12 +202,12 @@ func (l *Link) deliver(from uint64, m *placementpb.FromSequencer) {
 	l.client.Deliver(m)
 }
 
-// keep has a stream to a node for as long as the link runs.
-func (l *Link) keep(node uint64) {
+// keep has a stream to a node until ctx ends.
+func (l *Link) keep(ctx context.Context, node uint64) {
 	pause, told := l.cfg.MinBackoff, ""
 	for {
-		open, err := l.converse(node)
-		if l.ctx.Err() != nil {
+		open, err := l.converse(ctx, node)
+		if ctx.Err() != nil {
 			return
 		}
 		if open {
@@ -188,7 +220,7 @@ func (l *Link) keep(node uint64) {
 			told = why
 		}
 		select {
-		case <-l.ctx.Done():
+		case <-ctx.Done():
 			return
 		case <-time.After(pause):
 		}
@@ -197,12 +229,12 @@ func (l *Link) keep(node uint64) {
 }
 
 // converse opens a stream to a node and returns why it has ended, and whether it was open.
-func (l *Link) converse(node uint64) (open bool, err error) {
+func (l *Link) converse(ctx context.Context, node uint64) (open bool, err error) {
 	conn, err := l.cfg.Conn(node)
 	if err != nil {
 		return false, err
 	}
-	ctx, cancel := context.WithCancel(l.ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	// It waits until the node is there.
 	g, err := placementpb.NewSequencerClient(conn).Converse(ctx, grpc.WaitForReady(true))

@@ -68,6 +68,17 @@ func (a *alarms) asked(n *node, r *placementpb.AlarmRequest, proposals *proposal
 		proposal{node: n, session: n.session, request: r.Id})
 }
 
+// disarmMember proposes to disarm all alarms of a member.
+func (a *alarms) disarmMember(member uint64, proposals *proposals) {
+	for _, alarm := range a.proposed.List().Alarms {
+		if alarm.MemberId == member {
+			a.proposed, _ = a.proposed.Change(meta.AlarmOf(alarm), true)
+			a.barrier = proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Alarm{
+				Alarm: &placementpb.AlarmChange{Alarm: alarm, Disarm: true}}}, proposal{})
+		}
+	}
+}
+
 // applied tells all nodes of a change that is committed, and then who asked.
 func (a *alarms) applied(p *proposal, c *placementpb.AlarmChange, changes *changes, speech *speech) {
 	next, _ := a.committed.Change(meta.AlarmOf(c.Alarm), c.Disarm)
@@ -75,6 +86,9 @@ func (a *alarms) applied(p *proposal, c *placementpb.AlarmChange, changes *chang
 	changes.elsewhere()
 	a.changed = changes.newest
 	changes.now = true
+	if p.node == nil {
+		return // nobody asked: see disarmMember
+	}
 	m := speech.to(p.node)
 	m.Session = p.session
 	m.Body = &placementpb.FromSequencer_Alarm{Alarm: &placementpb.AlarmResult{Id: p.request, Changed: true, Alarms: a.committed.List()}}

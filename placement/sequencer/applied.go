@@ -102,6 +102,13 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 
 	case *placementpb.MetaCommand_RegisterNode:
 		s.membership.applied(&p, c.RegisterNode, &s.changes, &s.speech)
+		s.reconciler.due = true
+
+	case *placementpb.MetaCommand_ChangeMembers:
+		s.membersApplied(c.ChangeMembers)
+
+	case *placementpb.MetaCommand_ChangeReplicas:
+		s.replicasApplied(c.ChangeReplicas)
 	}
 	for _, a := range p.answers {
 		s.speech.emit(s.sessions.get(a.NodeID), a.Message)

@@ -37,6 +37,12 @@ type Config struct {
 	// NewSecret returns a new token secret of placementpb.TokenSecretBytes random
 	// bytes. Required if a node supports cluster version 2.
 	NewSecret func() []byte
+	// Replicas is the most voters that a range gets. The first change of members records it,
+	// and from then on the record counts. Default 5.
+	Replicas int
+	// PromoteTicks is how long after its last request an unfinished promotion is undone.
+	// Default 600.
+	PromoteTicks int
 	// Leases are the limits of client leases.
 	Leases lease.Config
 }
@@ -50,5 +56,7 @@ func (c *Config) EnsureDefaults() {
 	c.WakeTicks = cmp.Or(c.WakeTicks, 10)
 	c.SplitTicks = cmp.Or(c.SplitTicks, 50)
 	c.UpgradeTicks = cmp.Or(c.UpgradeTicks, 30)
+	c.Replicas = cmp.Or(c.Replicas, 5)
+	c.PromoteTicks = cmp.Or(c.PromoteTicks, 600)
 	c.Leases.EnsureDefaults()
 }

@@ -54,7 +54,7 @@ func (s *Sequencer) firstCut(n *node) {
 	s.version.fill(cut, 0)
 	s.upgrade.fill(cut, 0)
 	cut.Alarms = s.alarms.committed.List()
-	cut.Nodes = s.membership.committed.List()
+	cut.Nodes = s.membership.committedList()
 	s.speech.cut(n, cut)
 	n.cut, n.began = s.changes.newest, true
 	s.directory.all(func(x *ledger) {

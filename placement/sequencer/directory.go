@@ -81,14 +81,14 @@ func (d *directory) split(x *ledger, key []byte) (right *ledger) {
 	x.ends = append(x.ends[:len(x.ends):len(x.ends)], meta.FormerEnd{Epoch: old.Epoch, End: old.End})
 	x.desc = &rangepb.RangeDescriptor{
 		RangeId: x.id, Start: old.Start, End: key, Epoch: old.Epoch + 1,
-		Replicas: old.Replicas, ReplicaSetVersion: old.ReplicaSetVersion,
+		Replicas: old.Replicas, ReplicaSetVersion: old.ReplicaSetVersion, NextReplicaId: old.NextReplicaId,
 	}
 	desc := &rangepb.RangeDescriptor{
 		RangeId: d.nextID, Start: key, End: old.End, Epoch: old.Epoch + 1,
 		ReplicaSetVersion: 0,
 	}
 	for i, rep := range old.Replicas {
-		desc.Replicas = append(desc.Replicas, &rangepb.Replica{NodeId: rep.NodeId, ReplicaId: uint64(i + 1)})
+		desc.Replicas = append(desc.Replicas, &rangepb.Replica{NodeId: rep.NodeId, ReplicaId: uint64(i + 1), Learner: rep.Learner})
 	}
 	d.nextID++
 	right = newLedger(desc)

@@ -42,6 +42,8 @@ type ledger struct {
 	// listedSplits: the ledger is in splitting.
 	listedSplits bool
 
+	replicas replicaState
+
 	// change is the place among changes (R6).
 	change change
 }

@@ -11,6 +11,8 @@ import (
 // register at a time one is refused. Nodes and clients are told of the committed ones.
 type membership struct {
 	proposed, committed meta.Nodes
+	// The headers are nil until the members first change.
+	proposedHeader, committedHeader *placementpb.MembershipHeader
 	// barrier is the number of the newest proposal that changes them.
 	barrier uint64
 	// changed numbers the newest committed change among all changes: a node whose
@@ -18,14 +20,22 @@ type membership struct {
 	changed uint64
 }
 
-func newMembership(nodes meta.Nodes) membership {
-	return membership{proposed: nodes, committed: nodes}
+func newMembership(l *placementpb.NodeList) membership {
+	return membership{proposed: l.Nodes, committed: l.Nodes, proposedHeader: l.Header, committedHeader: l.Header}
+}
+
+func (m *membership) proposedList() *placementpb.NodeList {
+	return &placementpb.NodeList{Nodes: m.proposed, Header: m.proposedHeader}
+}
+
+func (m *membership) committedList() *placementpb.NodeList {
+	return &placementpb.NodeList{Nodes: m.committed, Header: m.committedHeader}
 }
 
 // fill puts the nodes into the cut if they changed after the number.
 func (m *membership) fill(cut *placementpb.Cut, after uint64) {
 	if m.changed > after {
-		cut.Nodes = m.committed.List()
+		cut.Nodes = m.committedList()
 	}
 }
 
@@ -34,7 +44,7 @@ func (m *membership) fill(cut *placementpb.Cut, after uint64) {
 func (m *membership) asked(n *node, r *placementpb.NodeRegister, proposals *proposals, speech *speech) {
 	result := &placementpb.NodeResult{Id: r.Id}
 	if r.Node == nil {
-		result.Nodes = m.committed.List()
+		result.Nodes = m.committedList()
 		speech.nodeResult(n, result, speech.rounds.needed(), 0)
 		return
 	}
@@ -65,13 +75,13 @@ func (m *membership) applied(p *proposal, record *placementpb.Node, changes *cha
 	speech.replyInOrder(p.node, answer, speech.rounds.needed())
 }
 
-// refuseNode refuses a session to a node that has another incarnation on record. Nothing
+// refuseNode refuses a session to a node that was removed or has another incarnation. Nothing
 // holds this back: what is committed about it never changes.
-func (p *speech) refuseNode(nodeID, session uint64) {
+func (p *speech) refuseNode(nodeID, session uint64, reason placementpb.RefusalReason) {
 	p.ready = append(p.ready, Envelope{nodeID, &placementpb.FromSequencer{
 		ClusterId: p.clusterID, Epoch: p.epoch, Session: session,
 		Body: &placementpb.FromSequencer_Node{Node: &placementpb.NodeResult{
-			Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_OTHER_INCARNATION}},
+			Refused: true, Reason: reason}},
 	}})
 }
 

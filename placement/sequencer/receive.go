@@ -78,6 +78,10 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 		s.alarms.asked(n, b.Alarm, &s.proposals, &s.speech)
 	case *placementpb.ToSequencer_Node:
 		s.membership.asked(n, b.Node, &s.proposals, &s.speech)
+	case *placementpb.ToSequencer_Member:
+		s.askMembers(n, b.Member)
+	case *placementpb.ToSequencer_ReplicaReport:
+		s.replicasReported(b.ReplicaReport)
 	default:
 		s.leasing.receive(n, m)
 	}
@@ -89,7 +93,7 @@ func (s *Sequencer) hold(n *node, m *placementpb.ToSequencer) {
 		switch m.Body.(type) {
 		case *placementpb.ToSequencer_Query, *placementpb.ToSequencer_TxnCommit, *placementpb.ToSequencer_Split, *placementpb.ToSequencer_Compact, *placementpb.ToSequencer_Auth, *placementpb.ToSequencer_Alarm,
 			*placementpb.ToSequencer_Node, *placementpb.ToSequencer_LeaseGrant, *placementpb.ToSequencer_LeaseKeepAlive, *placementpb.ToSequencer_LeaseQuery,
-			*placementpb.ToSequencer_LeaseList, *placementpb.ToSequencer_LeaseClose:
+			*placementpb.ToSequencer_Member, *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_LeaseList, *placementpb.ToSequencer_LeaseClose:
 			s.refuse(n, m, placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING)
 		default:
 			// Answers about a range keep the order of its requests (R4), so one
@@ -137,6 +141,9 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 		s.speech.alarmResult(n, &placementpb.AlarmResult{Id: b.Alarm.Id, Refused: true, Reason: reason}, 0, 0)
 	case *placementpb.ToSequencer_Node:
 		s.speech.nodeResult(n, &placementpb.NodeResult{Id: b.Node.Id, Refused: true, Reason: reason}, 0, 0)
+	case *placementpb.ToSequencer_Member:
+		s.speech.memberResult(n, &placementpb.MemberResult{Id: b.Member.Id, Refused: true, Reason: reason}, 0, 0)
+	case *placementpb.ToSequencer_ReplicaReport: // the next poll brings another
 	default:
 		s.leasing.refuseUnjudged(n, m, reason)
 	}
@@ -146,12 +153,16 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 	if s.membership.committed.IsOther(m.NodeId, m.GetSubscribe().GetIncarnation()) {
 		// Its sessions may begin anew, too, and be below those that S knows.
-		s.speech.refuseNode(m.NodeId, m.Session)
+		s.speech.refuseNode(m.NodeId, m.Session, placementpb.RefusalReason_REFUSAL_REASON_OTHER_INCARNATION)
+		return
+	}
+	if s.membership.committedList().Removed(m.NodeId) {
+		s.speech.refuseNode(m.NodeId, m.Session, placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE)
 		return
 	}
 	support := supportOf(m.GetSubscribe())
 	if support.max < s.version.committed.Number() {
-		s.speech.refuseOldRelease(m.NodeId, m.Session)
+		s.speech.refuseNode(m.NodeId, m.Session, placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION)
 		return
 	}
 	n, newer := s.sessions.begin(m.NodeId, m.Session)

@@ -76,6 +76,7 @@ func (s *Sequencer) maybeOpen(x *ledger) {
 	for _, r := range s.splitting.take(x) {
 		s.split(x, r)
 	}
+	s.advance(x)
 }
 
 // refuseAsking refuses the registration that waits: a newer one is known.
@@ -131,7 +132,7 @@ func (s *Sequencer) report(r *placementpb.Report) {
 func (s *Sequencer) deactivate(n *node, d *placementpb.Deactivate) {
 	x := s.directory.get(d.RangeId)
 	if x == nil || !x.openFor(n, n.session, d.Term) || x.last != d.Resolved ||
-		x.unreported() || !s.speech.settled(x.outbox.barrier) || x.asking != nil || len(x.splits) > 0 {
+		x.unreported() || !s.speech.settled(x.outbox.barrier) || x.asking != nil || len(x.splits) > 0 || x.replicas.busy() {
 		s.speech.deactivated(x, n, d, true)
 		return
 	}

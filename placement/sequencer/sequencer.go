@@ -37,6 +37,7 @@ type Sequencer struct {
 	upgrade        upgrade
 	alarms         alarms
 	membership     membership
+	reconciler     reconciler
 	directory      directory
 	sessions       sessions
 	proposals      proposals
@@ -95,6 +96,7 @@ func (s *Sequencer) reset() {
 		sessions:       newSessions(s.cfg.MaxAborted),
 		speech:         speech{rounds: newRounds(s.speech.rounds.sole)},
 		owners:         map[ownerID]struct{}{},
+		reconciler:     reconciler{due: true, promotionAge: map[uint64]int{}},
 		wakes:          newWakes(s.cfg.WakeTicks),
 		splitting:      splitting{after: s.cfg.SplitTicks},
 	}
@@ -143,12 +145,12 @@ func (s *Sequencer) load(st *meta.State) {
 	s.authentication = newAuthentication(st.Auth())
 	s.version = clusterVersion{proposed: st.VersionRecord(), committed: st.VersionRecord()}
 	s.alarms = newAlarms(st.Alarms())
-	s.membership = newMembership(st.Nodes())
+	s.membership = newMembership(st.Members())
 	s.directory.nextID = st.NextRangeID
 	for _, r := range st.Ranges() {
 		x := newLedger(r.Desc)
 		x.committed = r.Desc
-		x.active = r.Active
+		x.active, x.replicas.intent = r.Active, r.Intent
 		// R2, section 3: an active range may have been granted anything up to
 		// the old bound.
 		x.last = r.Mark
@@ -249,6 +251,7 @@ func (s *Sequencer) Tick() {
 	}
 	s.upgrade.tick(s.cfg.UpgradeTicks)
 	s.leasing.tick(writes)
+	s.tickReconciler()
 	for _, id := range s.wakes.tick() {
 		s.speech.wakeAll(&s.sessions, s.directory.get(id))
 	}

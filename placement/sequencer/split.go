@@ -44,13 +44,13 @@ func (s *Sequencer) split(x *ledger, r *splitRequest) {
 		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, s.directory.barrier)
 		return
 	}
-	for _, d := range x.decided {
-		if _, ok := d.entry.Entry.(*placementpb.Decided_Split); ok && !d.reporting {
-			s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, s.directory.barrier)
-			return
-		}
+	if x.splitPending() || x.replicas.intent != nil {
+		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, s.directory.barrier)
+		return
 	}
 	y := s.directory.split(x, r.key)
+	y.replicas.caughtUp = x.replicas.caughtUp
+	s.reconciler.splitOff()
 	left, right := x.desc, y.desc
 	entry := &placementpb.Decided{
 		RangeId: x.id, Revision: x.last,

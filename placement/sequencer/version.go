@@ -51,12 +51,3 @@ func (s *Sequencer) rotateTokenSecret() {
 		s.proposeVersion(current)
 	}
 }
-
-// refuseOldRelease refuses a session to a node that does not support the cluster version.
-func (p *speech) refuseOldRelease(nodeID, session uint64) {
-	p.ready = append(p.ready, Envelope{nodeID, &placementpb.FromSequencer{
-		ClusterId: p.clusterID, Epoch: p.epoch, Session: session,
-		Body: &placementpb.FromSequencer_Node{Node: &placementpb.NodeResult{
-			Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION}},
-	}})
-}

@@ -27,9 +27,11 @@ type IntroduceRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// node_id is the caller, in the incarnation, and to the node that it means.
-	NodeId        uint64 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Incarnation   []byte `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	To            uint64 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
+	NodeId      uint64 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Incarnation []byte `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	To          uint64 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
+	// members as the caller knows them, if they have ever changed.
+	Members       *NodeList `protobuf:"bytes,70,opt,name=members,proto3" json:"members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -92,6 +94,13 @@ func (x *IntroduceRequest) GetTo() uint64 {
 	return 0
 }
 
+func (x *IntroduceRequest) GetMembers() *NodeList {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
 type IntroduceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// other: the node that is asked knows the caller in another incarnation.
@@ -102,7 +111,9 @@ type IntroduceResponse struct {
 	TakesPart bool `protobuf:"varint,3,opt,name=takes_part,json=takesPart,proto3" json:"takes_part,omitempty"`
 	// replicas is how many nodes hold the first range, as the data of the node that is asked
 	// says. Releases before it was added leave it out.
-	Replicas      uint32 `protobuf:"varint,4,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	Replicas uint32 `protobuf:"varint,4,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	// members as the node that is asked knows them, if they have ever changed.
+	Members       *NodeList `protobuf:"bytes,70,opt,name=members,proto3" json:"members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -165,6 +176,101 @@ func (x *IntroduceResponse) GetReplicas() uint32 {
 	return 0
 }
 
+func (x *IntroduceResponse) GetMembers() *NodeList {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+type DiscoverRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiscoverRequest) Reset() {
+	*x = DiscoverRequest{}
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiscoverRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiscoverRequest) ProtoMessage() {}
+
+func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
+func (*DiscoverRequest) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{2}
+}
+
+type DiscoverResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Members       *NodeList              `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiscoverResponse) Reset() {
+	*x = DiscoverResponse{}
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiscoverResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiscoverResponse) ProtoMessage() {}
+
+func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
+func (*DiscoverResponse) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *DiscoverResponse) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
+}
+
+func (x *DiscoverResponse) GetMembers() *NodeList {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
 type LoadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -174,7 +280,7 @@ type LoadRequest struct {
 
 func (x *LoadRequest) Reset() {
 	*x = LoadRequest{}
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[2]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -186,7 +292,7 @@ func (x *LoadRequest) String() string {
 func (*LoadRequest) ProtoMessage() {}
 
 func (x *LoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[2]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -199,7 +305,7 @@ func (x *LoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
 func (*LoadRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{2}
+	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LoadRequest) GetClusterId() uint64 {
@@ -228,7 +334,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[3]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -240,7 +346,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[3]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -253,7 +359,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{3}
+	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *NodeLoad) GetLeads() []*LedRange {
@@ -309,7 +415,7 @@ type LedRange struct {
 
 func (x *LedRange) Reset() {
 	*x = LedRange{}
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[4]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -321,7 +427,7 @@ func (x *LedRange) String() string {
 func (*LedRange) ProtoMessage() {}
 
 func (x *LedRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_nodes_proto_msgTypes[4]
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -334,7 +440,7 @@ func (x *LedRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LedRange.ProtoReflect.Descriptor instead.
 func (*LedRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{4}
+	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LedRange) GetRangeId() uint64 {
@@ -355,19 +461,26 @@ var File_proto_placementpb_nodes_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\"|\n" +
+	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a!proto/placementpb/placement.proto\"\xb4\x01\n" +
 	"\x10IntroduceRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x03 \x01(\fR\vincarnation\x12\x0e\n" +
-	"\x02to\x18\x04 \x01(\x04R\x02to\"\x86\x01\n" +
+	"\x02to\x18\x04 \x01(\x04R\x02to\x126\n" +
+	"\amembers\x18F \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\"\xbe\x01\n" +
 	"\x11IntroduceResponse\x12\x14\n" +
 	"\x05other\x18\x01 \x01(\bR\x05other\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\fR\vincarnation\x12\x1d\n" +
 	"\n" +
 	"takes_part\x18\x03 \x01(\bR\ttakesPart\x12\x1a\n" +
-	"\breplicas\x18\x04 \x01(\rR\breplicas\",\n" +
+	"\breplicas\x18\x04 \x01(\rR\breplicas\x126\n" +
+	"\amembers\x18F \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\"\x11\n" +
+	"\x0fDiscoverRequest\"i\n" +
+	"\x10DiscoverResponse\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x126\n" +
+	"\amembers\x18\x02 \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\",\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xda\x01\n" +
@@ -381,10 +494,11 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\"9\n" +
 	"\bLedRange\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term2\xa8\x01\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term2\xff\x01\n" +
 	"\x05Nodes\x12X\n" +
 	"\tIntroduce\x12$.hawser.placementpb.IntroduceRequest\x1a%.hawser.placementpb.IntroduceResponse\x12E\n" +
-	"\x04Load\x12\x1f.hawser.placementpb.LoadRequest\x1a\x1c.hawser.placementpb.NodeLoadB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
+	"\x04Load\x12\x1f.hawser.placementpb.LoadRequest\x1a\x1c.hawser.placementpb.NodeLoad\x12U\n" +
+	"\bDiscover\x12#.hawser.placementpb.DiscoverRequest\x1a$.hawser.placementpb.DiscoverResponseB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
 var (
 	file_proto_placementpb_nodes_proto_rawDescOnce sync.Once
@@ -398,25 +512,33 @@ func file_proto_placementpb_nodes_proto_rawDescGZIP() []byte {
 	return file_proto_placementpb_nodes_proto_rawDescData
 }
 
-var file_proto_placementpb_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_proto_placementpb_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_proto_placementpb_nodes_proto_goTypes = []any{
 	(*IntroduceRequest)(nil),  // 0: hawser.placementpb.IntroduceRequest
 	(*IntroduceResponse)(nil), // 1: hawser.placementpb.IntroduceResponse
-	(*LoadRequest)(nil),       // 2: hawser.placementpb.LoadRequest
-	(*NodeLoad)(nil),          // 3: hawser.placementpb.NodeLoad
-	(*LedRange)(nil),          // 4: hawser.placementpb.LedRange
+	(*DiscoverRequest)(nil),   // 2: hawser.placementpb.DiscoverRequest
+	(*DiscoverResponse)(nil),  // 3: hawser.placementpb.DiscoverResponse
+	(*LoadRequest)(nil),       // 4: hawser.placementpb.LoadRequest
+	(*NodeLoad)(nil),          // 5: hawser.placementpb.NodeLoad
+	(*LedRange)(nil),          // 6: hawser.placementpb.LedRange
+	(*NodeList)(nil),          // 7: hawser.placementpb.NodeList
 }
 var file_proto_placementpb_nodes_proto_depIdxs = []int32{
-	4, // 0: hawser.placementpb.NodeLoad.leads:type_name -> hawser.placementpb.LedRange
-	0, // 1: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
-	2, // 2: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
-	1, // 3: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
-	3, // 4: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
-	3, // [3:5] is the sub-list for method output_type
-	1, // [1:3] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	7, // 0: hawser.placementpb.IntroduceRequest.members:type_name -> hawser.placementpb.NodeList
+	7, // 1: hawser.placementpb.IntroduceResponse.members:type_name -> hawser.placementpb.NodeList
+	7, // 2: hawser.placementpb.DiscoverResponse.members:type_name -> hawser.placementpb.NodeList
+	6, // 3: hawser.placementpb.NodeLoad.leads:type_name -> hawser.placementpb.LedRange
+	0, // 4: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
+	4, // 5: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
+	2, // 6: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
+	1, // 7: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
+	5, // 8: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
+	3, // 9: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
+	7, // [7:10] is the sub-list for method output_type
+	4, // [4:7] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_nodes_proto_init() }
@@ -424,13 +546,14 @@ func file_proto_placementpb_nodes_proto_init() {
 	if File_proto_placementpb_nodes_proto != nil {
 		return
 	}
+	file_proto_placementpb_placement_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_nodes_proto_rawDesc), len(file_proto_placementpb_nodes_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

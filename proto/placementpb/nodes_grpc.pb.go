@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Nodes_Introduce_FullMethodName = "/hawser.placementpb.Nodes/Introduce"
 	Nodes_Load_FullMethodName      = "/hawser.placementpb.Nodes/Load"
+	Nodes_Discover_FullMethodName  = "/hawser.placementpb.Nodes/Discover"
 )
 
 // NodesClient is the client API for Nodes service.
@@ -36,6 +37,8 @@ type NodesClient interface {
 	Introduce(ctx context.Context, in *IntroduceRequest, opts ...grpc.CallOption) (*IntroduceResponse, error)
 	// Load says how busy the node is.
 	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*NodeLoad, error)
+	// Discover tells a node without data which cluster this is and who its members are.
+	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error)
 }
 
 type nodesClient struct {
@@ -66,6 +69,16 @@ func (c *nodesClient) Load(ctx context.Context, in *LoadRequest, opts ...grpc.Ca
 	return out, nil
 }
 
+func (c *nodesClient) Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DiscoverResponse)
+	err := c.cc.Invoke(ctx, Nodes_Discover_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // NodesServer is the server API for Nodes service.
 // All implementations must embed UnimplementedNodesServer
 // for forward compatibility.
@@ -77,6 +90,8 @@ type NodesServer interface {
 	Introduce(context.Context, *IntroduceRequest) (*IntroduceResponse, error)
 	// Load says how busy the node is.
 	Load(context.Context, *LoadRequest) (*NodeLoad, error)
+	// Discover tells a node without data which cluster this is and who its members are.
+	Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error)
 	mustEmbedUnimplementedNodesServer()
 }
 
@@ -92,6 +107,9 @@ func (UnimplementedNodesServer) Introduce(context.Context, *IntroduceRequest) (*
 }
 func (UnimplementedNodesServer) Load(context.Context, *LoadRequest) (*NodeLoad, error) {
 	return nil, status.Error(codes.Unimplemented, "method Load not implemented")
+}
+func (UnimplementedNodesServer) Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Discover not implemented")
 }
 func (UnimplementedNodesServer) mustEmbedUnimplementedNodesServer() {}
 func (UnimplementedNodesServer) testEmbeddedByValue()               {}
@@ -150,6 +168,24 @@ func _Nodes_Load_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Nodes_Discover_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DiscoverRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodesServer).Discover(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Nodes_Discover_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodesServer).Discover(ctx, req.(*DiscoverRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Nodes_ServiceDesc is the grpc.ServiceDesc for Nodes service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -164,6 +200,10 @@ var Nodes_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Load",
 			Handler:    _Nodes_Load_Handler,
+		},
+		{
+			MethodName: "Discover",
+			Handler:    _Nodes_Discover_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

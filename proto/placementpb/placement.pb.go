@@ -71,6 +71,19 @@ const (
 	RefusalReason_REFUSAL_REASON_OTHER_INCARNATION RefusalReason = 50
 	// The node is no member of the cluster.
 	RefusalReason_REFUSAL_REASON_UNKNOWN_NODE RefusalReason = 51
+	// The node was removed from the cluster. Its id never returns.
+	RefusalReason_REFUSAL_REASON_REMOVED_NODE RefusalReason = 70
+	// Another member has the id, or one of the peer URLs.
+	RefusalReason_REFUSAL_REASON_MEMBER_EXISTS     RefusalReason = 71
+	RefusalReason_REFUSAL_REASON_PEER_URL_EXISTS   RefusalReason = 72
+	RefusalReason_REFUSAL_REASON_TOO_MANY_LEARNERS RefusalReason = 73
+	RefusalReason_REFUSAL_REASON_NOT_LEARNER       RefusalReason = 74
+	// The learner has not caught up.
+	RefusalReason_REFUSAL_REASON_LEARNER_NOT_READY RefusalReason = 75
+	// After the change, fewer than a quorum of the voting members would have started.
+	RefusalReason_REFUSAL_REASON_NOT_ENOUGH_STARTED RefusalReason = 76
+	// After the change, some Raft group would have no live quorum.
+	RefusalReason_REFUSAL_REASON_UNHEALTHY RefusalReason = 77
 )
 
 // Enum value maps for RefusalReason.
@@ -95,27 +108,43 @@ var (
 		31: "REFUSAL_REASON_LEASE_CLOSED",
 		50: "REFUSAL_REASON_OTHER_INCARNATION",
 		51: "REFUSAL_REASON_UNKNOWN_NODE",
+		70: "REFUSAL_REASON_REMOVED_NODE",
+		71: "REFUSAL_REASON_MEMBER_EXISTS",
+		72: "REFUSAL_REASON_PEER_URL_EXISTS",
+		73: "REFUSAL_REASON_TOO_MANY_LEARNERS",
+		74: "REFUSAL_REASON_NOT_LEARNER",
+		75: "REFUSAL_REASON_LEARNER_NOT_READY",
+		76: "REFUSAL_REASON_NOT_ENOUGH_STARTED",
+		77: "REFUSAL_REASON_UNHEALTHY",
 	}
 	RefusalReason_value = map[string]int32{
-		"REFUSAL_REASON_UNSPECIFIED":       0,
-		"REFUSAL_REASON_NOT_REGISTERED":    1,
-		"REFUSAL_REASON_STALE_EPOCH":       2,
-		"REFUSAL_REASON_LEASE_NOT_FOUND":   3,
-		"REFUSAL_REASON_NO_SPACE":          4,
-		"REFUSAL_REASON_NOT_SERVING":       5,
-		"REFUSAL_REASON_ABORTED":           6,
-		"REFUSAL_REASON_COMPACTED":         7,
-		"REFUSAL_REASON_FUTURE_REVISION":   8,
-		"REFUSAL_REASON_BOUNDARY_EXISTS":   9,
-		"REFUSAL_REASON_UNKNOWN_RANGE":     10,
-		"REFUSAL_REASON_BUSY":              11,
-		"REFUSAL_REASON_INVALID":           12,
-		"REFUSAL_REASON_STALE_PERMIT":      20,
-		"REFUSAL_REASON_CLUSTER_VERSION":   21,
-		"REFUSAL_REASON_LEASE_EXISTS":      30,
-		"REFUSAL_REASON_LEASE_CLOSED":      31,
-		"REFUSAL_REASON_OTHER_INCARNATION": 50,
-		"REFUSAL_REASON_UNKNOWN_NODE":      51,
+		"REFUSAL_REASON_UNSPECIFIED":        0,
+		"REFUSAL_REASON_NOT_REGISTERED":     1,
+		"REFUSAL_REASON_STALE_EPOCH":        2,
+		"REFUSAL_REASON_LEASE_NOT_FOUND":    3,
+		"REFUSAL_REASON_NO_SPACE":           4,
+		"REFUSAL_REASON_NOT_SERVING":        5,
+		"REFUSAL_REASON_ABORTED":            6,
+		"REFUSAL_REASON_COMPACTED":          7,
+		"REFUSAL_REASON_FUTURE_REVISION":    8,
+		"REFUSAL_REASON_BOUNDARY_EXISTS":    9,
+		"REFUSAL_REASON_UNKNOWN_RANGE":      10,
+		"REFUSAL_REASON_BUSY":               11,
+		"REFUSAL_REASON_INVALID":            12,
+		"REFUSAL_REASON_STALE_PERMIT":       20,
+		"REFUSAL_REASON_CLUSTER_VERSION":    21,
+		"REFUSAL_REASON_LEASE_EXISTS":       30,
+		"REFUSAL_REASON_LEASE_CLOSED":       31,
+		"REFUSAL_REASON_OTHER_INCARNATION":  50,
+		"REFUSAL_REASON_UNKNOWN_NODE":       51,
+		"REFUSAL_REASON_REMOVED_NODE":       70,
+		"REFUSAL_REASON_MEMBER_EXISTS":      71,
+		"REFUSAL_REASON_PEER_URL_EXISTS":    72,
+		"REFUSAL_REASON_TOO_MANY_LEARNERS":  73,
+		"REFUSAL_REASON_NOT_LEARNER":        74,
+		"REFUSAL_REASON_LEARNER_NOT_READY":  75,
+		"REFUSAL_REASON_NOT_ENOUGH_STARTED": 76,
+		"REFUSAL_REASON_UNHEALTHY":          77,
 	}
 )
 
@@ -400,6 +429,175 @@ func (AlarmAction) EnumDescriptor() ([]byte, []int) {
 	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{4}
 }
 
+// MemberRole says which replicas a member should have.
+type MemberRole int32
+
+const (
+	MemberRole_MEMBER_ROLE_VOTER   MemberRole = 0
+	MemberRole_MEMBER_ROLE_LEARNER MemberRole = 1
+	// A learner whose replicas are being given votes. Clients still see a learner.
+	MemberRole_MEMBER_ROLE_PROMOTING MemberRole = 2
+	// A voter or a learner that is losing its replicas. It is removed when it has none.
+	MemberRole_MEMBER_ROLE_LEAVING         MemberRole = 3
+	MemberRole_MEMBER_ROLE_LEAVING_LEARNER MemberRole = 4
+)
+
+// Enum value maps for MemberRole.
+var (
+	MemberRole_name = map[int32]string{
+		0: "MEMBER_ROLE_VOTER",
+		1: "MEMBER_ROLE_LEARNER",
+		2: "MEMBER_ROLE_PROMOTING",
+		3: "MEMBER_ROLE_LEAVING",
+		4: "MEMBER_ROLE_LEAVING_LEARNER",
+	}
+	MemberRole_value = map[string]int32{
+		"MEMBER_ROLE_VOTER":           0,
+		"MEMBER_ROLE_LEARNER":         1,
+		"MEMBER_ROLE_PROMOTING":       2,
+		"MEMBER_ROLE_LEAVING":         3,
+		"MEMBER_ROLE_LEAVING_LEARNER": 4,
+	}
+)
+
+func (x MemberRole) Enum() *MemberRole {
+	p := new(MemberRole)
+	*p = x
+	return p
+}
+
+func (x MemberRole) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MemberRole) Descriptor() protoreflect.EnumDescriptor {
+	return file_proto_placementpb_placement_proto_enumTypes[5].Descriptor()
+}
+
+func (MemberRole) Type() protoreflect.EnumType {
+	return &file_proto_placementpb_placement_proto_enumTypes[5]
+}
+
+func (x MemberRole) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MemberRole.Descriptor instead.
+func (MemberRole) EnumDescriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{5}
+}
+
+type MemberRequest_Action int32
+
+const (
+	MemberRequest_ACTION_LIST_JOBS   MemberRequest_Action = 0
+	MemberRequest_ACTION_ADD         MemberRequest_Action = 1
+	MemberRequest_ACTION_ADD_LEARNER MemberRequest_Action = 2
+	MemberRequest_ACTION_UPDATE      MemberRequest_Action = 3
+	MemberRequest_ACTION_PROMOTE     MemberRequest_Action = 4
+	MemberRequest_ACTION_REMOVE      MemberRequest_Action = 5
+)
+
+// Enum value maps for MemberRequest_Action.
+var (
+	MemberRequest_Action_name = map[int32]string{
+		0: "ACTION_LIST_JOBS",
+		1: "ACTION_ADD",
+		2: "ACTION_ADD_LEARNER",
+		3: "ACTION_UPDATE",
+		4: "ACTION_PROMOTE",
+		5: "ACTION_REMOVE",
+	}
+	MemberRequest_Action_value = map[string]int32{
+		"ACTION_LIST_JOBS":   0,
+		"ACTION_ADD":         1,
+		"ACTION_ADD_LEARNER": 2,
+		"ACTION_UPDATE":      3,
+		"ACTION_PROMOTE":     4,
+		"ACTION_REMOVE":      5,
+	}
+)
+
+func (x MemberRequest_Action) Enum() *MemberRequest_Action {
+	p := new(MemberRequest_Action)
+	*p = x
+	return p
+}
+
+func (x MemberRequest_Action) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MemberRequest_Action) Descriptor() protoreflect.EnumDescriptor {
+	return file_proto_placementpb_placement_proto_enumTypes[6].Descriptor()
+}
+
+func (MemberRequest_Action) Type() protoreflect.EnumType {
+	return &file_proto_placementpb_placement_proto_enumTypes[6]
+}
+
+func (x MemberRequest_Action) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MemberRequest_Action.Descriptor instead.
+func (MemberRequest_Action) EnumDescriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62, 0}
+}
+
+type Job_Kind int32
+
+const (
+	Job_KIND_UNSPECIFIED Job_Kind = 0
+	// The member receives replicas, or votes for those that it has.
+	Job_KIND_REPLICATE Job_Kind = 1
+	Job_KIND_PROMOTE   Job_Kind = 2
+	Job_KIND_REMOVE    Job_Kind = 3
+)
+
+// Enum value maps for Job_Kind.
+var (
+	Job_Kind_name = map[int32]string{
+		0: "KIND_UNSPECIFIED",
+		1: "KIND_REPLICATE",
+		2: "KIND_PROMOTE",
+		3: "KIND_REMOVE",
+	}
+	Job_Kind_value = map[string]int32{
+		"KIND_UNSPECIFIED": 0,
+		"KIND_REPLICATE":   1,
+		"KIND_PROMOTE":     2,
+		"KIND_REMOVE":      3,
+	}
+)
+
+func (x Job_Kind) Enum() *Job_Kind {
+	p := new(Job_Kind)
+	*p = x
+	return p
+}
+
+func (x Job_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Job_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_proto_placementpb_placement_proto_enumTypes[7].Descriptor()
+}
+
+func (Job_Kind) Type() protoreflect.EnumType {
+	return &file_proto_placementpb_placement_proto_enumTypes[7]
+}
+
+func (x Job_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Job_Kind.Descriptor instead.
+func (Job_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64, 0}
+}
+
 // ToSequencer is one message of a node to S.
 type ToSequencer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -431,6 +629,8 @@ type ToSequencer struct {
 	//	*ToSequencer_LeaseClose
 	//	*ToSequencer_LeaseOpen
 	//	*ToSequencer_Node
+	//	*ToSequencer_Member
+	//	*ToSequencer_ReplicaReport
 	Body          isToSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -683,6 +883,24 @@ func (x *ToSequencer) GetNode() *NodeRegister {
 	return nil
 }
 
+func (x *ToSequencer) GetMember() *MemberRequest {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_Member); ok {
+			return x.Member
+		}
+	}
+	return nil
+}
+
+func (x *ToSequencer) GetReplicaReport() *ReplicaReport {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_ReplicaReport); ok {
+			return x.ReplicaReport
+		}
+	}
+	return nil
+}
+
 type isToSequencer_Body interface {
 	isToSequencer_Body()
 }
@@ -771,6 +989,14 @@ type ToSequencer_Node struct {
 	Node *NodeRegister `protobuf:"bytes,50,opt,name=node,proto3,oneof"`
 }
 
+type ToSequencer_Member struct {
+	Member *MemberRequest `protobuf:"bytes,70,opt,name=member,proto3,oneof"`
+}
+
+type ToSequencer_ReplicaReport struct {
+	ReplicaReport *ReplicaReport `protobuf:"bytes,71,opt,name=replica_report,json=replicaReport,proto3,oneof"`
+}
+
 func (*ToSequencer_Subscribe) isToSequencer_Body() {}
 
 func (*ToSequencer_Register) isToSequencer_Body() {}
@@ -813,6 +1039,10 @@ func (*ToSequencer_LeaseOpen) isToSequencer_Body() {}
 
 func (*ToSequencer_Node) isToSequencer_Body() {}
 
+func (*ToSequencer_Member) isToSequencer_Body() {}
+
+func (*ToSequencer_ReplicaReport) isToSequencer_Body() {}
+
 // FromSequencer is one message of S to a node. Without a body it says that S of
 // this epoch does not know the node's session: the node subscribes with a new
 // one.
@@ -851,6 +1081,8 @@ type FromSequencer struct {
 	//	*FromSequencer_Leases
 	//	*FromSequencer_LeaseExpired
 	//	*FromSequencer_Node
+	//	*FromSequencer_Member
+	//	*FromSequencer_ReplicaPoll
 	Body          isFromSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1090,6 +1322,24 @@ func (x *FromSequencer) GetNode() *NodeResult {
 	return nil
 }
 
+func (x *FromSequencer) GetMember() *MemberResult {
+	if x != nil {
+		if x, ok := x.Body.(*FromSequencer_Member); ok {
+			return x.Member
+		}
+	}
+	return nil
+}
+
+func (x *FromSequencer) GetReplicaPoll() *ReplicaPoll {
+	if x != nil {
+		if x, ok := x.Body.(*FromSequencer_ReplicaPoll); ok {
+			return x.ReplicaPoll
+		}
+	}
+	return nil
+}
+
 type isFromSequencer_Body interface {
 	isFromSequencer_Body()
 }
@@ -1166,6 +1416,14 @@ type FromSequencer_Node struct {
 	Node *NodeResult `protobuf:"bytes,50,opt,name=node,proto3,oneof"`
 }
 
+type FromSequencer_Member struct {
+	Member *MemberResult `protobuf:"bytes,70,opt,name=member,proto3,oneof"`
+}
+
+type FromSequencer_ReplicaPoll struct {
+	ReplicaPoll *ReplicaPoll `protobuf:"bytes,71,opt,name=replica_poll,json=replicaPoll,proto3,oneof"`
+}
+
 func (*FromSequencer_Cut) isFromSequencer_Body() {}
 
 func (*FromSequencer_Registered) isFromSequencer_Body() {}
@@ -1201,6 +1459,10 @@ func (*FromSequencer_Leases) isFromSequencer_Body() {}
 func (*FromSequencer_LeaseExpired) isFromSequencer_Body() {}
 
 func (*FromSequencer_Node) isFromSequencer_Body() {}
+
+func (*FromSequencer_Member) isFromSequencer_Body() {}
+
+func (*FromSequencer_ReplicaPoll) isFromSequencer_Body() {}
 
 // Subscribe opens a session: S answers with a Cut that has the whole directory
 // and every m, then sends changes (R6).
@@ -5159,7 +5421,7 @@ type Node struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Name   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// peer_urls are where other nodes reach it. They are set once, as in etcd.
+	// peer_urls are where other nodes reach it. Only a member update changes them.
 	PeerUrls []string `protobuf:"bytes,3,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
 	// client_urls are where clients reach it; none before it has started.
 	ClientUrls []string `protobuf:"bytes,4,rep,name=client_urls,json=clientUrls,proto3" json:"client_urls,omitempty"`
@@ -5167,7 +5429,12 @@ type Node struct {
 	Version string `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	// incarnation names its data directory: 16 random bytes, made with it. Empty before
 	// the node has started.
-	Incarnation   []byte `protobuf:"bytes,6,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation []byte `protobuf:"bytes,6,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// role is a voter's until the members first change.
+	Role MemberRole `protobuf:"varint,70,opt,name=role,proto3,enum=hawser.placementpb.MemberRole" json:"role,omitempty"`
+	// meta_replica is the id of its replica of the meta group. It is 0 until the members
+	// first change; the id is then its position among the nodes, from 1.
+	MetaReplica   uint64 `protobuf:"varint,71,opt,name=meta_replica,json=metaReplica,proto3" json:"meta_replica,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5244,10 +5511,26 @@ func (x *Node) GetIncarnation() []byte {
 	return nil
 }
 
+func (x *Node) GetRole() MemberRole {
+	if x != nil {
+		return x.Role
+	}
+	return MemberRole_MEMBER_ROLE_VOTER
+}
+
+func (x *Node) GetMetaReplica() uint64 {
+	if x != nil {
+		return x.MetaReplica
+	}
+	return 0
+}
+
 // NodeList is all nodes of the cluster, by id.
 type NodeList struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Nodes         []*Node                `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Nodes []*Node                `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// header is absent until the members first change.
+	Header        *MembershipHeader `protobuf:"bytes,70,opt,name=header,proto3" json:"header,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5289,6 +5572,588 @@ func (x *NodeList) GetNodes() []*Node {
 	return nil
 }
 
+func (x *NodeList) GetHeader() *MembershipHeader {
+	if x != nil {
+		return x.Header
+	}
+	return nil
+}
+
+// MembershipHeader is the durable row of what the members have in common.
+type MembershipHeader struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// generation counts the changes of members. Of two lists, the higher one is newer.
+	Generation uint64 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	// replicas is the most voters that a range gets.
+	Replicas        uint32 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	NextMetaReplica uint64 `protobuf:"varint,3,opt,name=next_meta_replica,json=nextMetaReplica,proto3" json:"next_meta_replica,omitempty"`
+	// removed are the ids of former members, in the order of their removal.
+	Removed       []uint64 `protobuf:"varint,4,rep,packed,name=removed,proto3" json:"removed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MembershipHeader) Reset() {
+	*x = MembershipHeader{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MembershipHeader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MembershipHeader) ProtoMessage() {}
+
+func (x *MembershipHeader) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MembershipHeader.ProtoReflect.Descriptor instead.
+func (*MembershipHeader) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *MembershipHeader) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *MembershipHeader) GetReplicas() uint32 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
+}
+
+func (x *MembershipHeader) GetNextMetaReplica() uint64 {
+	if x != nil {
+		return x.NextMetaReplica
+	}
+	return 0
+}
+
+func (x *MembershipHeader) GetRemoved() []uint64 {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+// MemberRequest asks to change the members, or to list the jobs. Repeating a request
+// continues the change that the first one began.
+type MemberRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Id     uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Action MemberRequest_Action   `protobuf:"varint,2,opt,name=action,proto3,enum=hawser.placementpb.MemberRequest_Action" json:"action,omitempty"`
+	// node_id is the member. For an add, the caller draws it at random.
+	NodeId   uint64   `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	PeerUrls []string `protobuf:"bytes,4,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	// strict and max_learners are the caller's --strict-reconfig-check and --max-learners.
+	Strict      bool   `protobuf:"varint,5,opt,name=strict,proto3" json:"strict,omitempty"`
+	MaxLearners uint32 `protobuf:"varint,6,opt,name=max_learners,json=maxLearners,proto3" json:"max_learners,omitempty"`
+	// permit under which the request was checked (R9).
+	Permit        uint64 `protobuf:"varint,15,opt,name=permit,proto3" json:"permit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberRequest) Reset() {
+	*x = MemberRequest{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberRequest) ProtoMessage() {}
+
+func (x *MemberRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
+func (*MemberRequest) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *MemberRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *MemberRequest) GetAction() MemberRequest_Action {
+	if x != nil {
+		return x.Action
+	}
+	return MemberRequest_ACTION_LIST_JOBS
+}
+
+func (x *MemberRequest) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *MemberRequest) GetPeerUrls() []string {
+	if x != nil {
+		return x.PeerUrls
+	}
+	return nil
+}
+
+func (x *MemberRequest) GetStrict() bool {
+	if x != nil {
+		return x.Strict
+	}
+	return false
+}
+
+func (x *MemberRequest) GetMaxLearners() uint32 {
+	if x != nil {
+		return x.MaxLearners
+	}
+	return 0
+}
+
+func (x *MemberRequest) GetPermit() uint64 {
+	if x != nil {
+		return x.Permit
+	}
+	return 0
+}
+
+// MemberResult answers MemberRequest when what it proposed is committed.
+type MemberResult struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Refused bool                   `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"`
+	Reason  RefusalReason          `protobuf:"varint,3,opt,name=reason,proto3,enum=hawser.placementpb.RefusalReason" json:"reason,omitempty"`
+	// pending: replicas still have to change. The caller repeats the request.
+	Pending bool      `protobuf:"varint,4,opt,name=pending,proto3" json:"pending,omitempty"`
+	Nodes   *NodeList `protobuf:"bytes,5,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	Jobs    []*Job    `protobuf:"bytes,6,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// blockers come with REFUSAL_REASON_CLUSTER_VERSION.
+	Blockers      []*UpgradeBlocker `protobuf:"bytes,7,rep,name=blockers,proto3" json:"blockers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberResult) Reset() {
+	*x = MemberResult{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberResult) ProtoMessage() {}
+
+func (x *MemberResult) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberResult.ProtoReflect.Descriptor instead.
+func (*MemberResult) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *MemberResult) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *MemberResult) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
+}
+
+func (x *MemberResult) GetReason() RefusalReason {
+	if x != nil {
+		return x.Reason
+	}
+	return RefusalReason_REFUSAL_REASON_UNSPECIFIED
+}
+
+func (x *MemberResult) GetPending() bool {
+	if x != nil {
+		return x.Pending
+	}
+	return false
+}
+
+func (x *MemberResult) GetNodes() *NodeList {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *MemberResult) GetJobs() []*Job {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+func (x *MemberResult) GetBlockers() []*UpgradeBlocker {
+	if x != nil {
+		return x.Blockers
+	}
+	return nil
+}
+
+// Job is the replica changes that one member still needs.
+type Job struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Kind   Job_Kind               `protobuf:"varint,1,opt,name=kind,proto3,enum=hawser.placementpb.Job_Kind" json:"kind,omitempty"`
+	NodeId uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// remaining of the total Raft groups, the meta group included, still need a change.
+	Remaining uint64 `protobuf:"varint,3,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	Total     uint64 `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
+	// started and down describe the member. Only a removal proceeds without it.
+	Started       bool `protobuf:"varint,5,opt,name=started,proto3" json:"started,omitempty"`
+	Down          bool `protobuf:"varint,6,opt,name=down,proto3" json:"down,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Job) Reset() {
+	*x = Job{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Job) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Job) ProtoMessage() {}
+
+func (x *Job) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Job.ProtoReflect.Descriptor instead.
+func (*Job) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
+}
+
+func (x *Job) GetKind() Job_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return Job_KIND_UNSPECIFIED
+}
+
+func (x *Job) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *Job) GetRemaining() uint64 {
+	if x != nil {
+		return x.Remaining
+	}
+	return 0
+}
+
+func (x *Job) GetTotal() uint64 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
+func (x *Job) GetStarted() bool {
+	if x != nil {
+		return x.Started
+	}
+	return false
+}
+
+func (x *Job) GetDown() bool {
+	if x != nil {
+		return x.Down
+	}
+	return false
+}
+
+// ReplicaIntent is a change of a range's replica set that the sequencer has committed to.
+// It ends only when the range's log has the next replica set version, with or without
+// the change.
+type ReplicaIntent struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	RangeId uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	// version is the replica set version that the change applies to.
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Change        *rangepb.ReplicaChange `protobuf:"bytes,3,opt,name=change,proto3" json:"change,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaIntent) Reset() {
+	*x = ReplicaIntent{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaIntent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaIntent) ProtoMessage() {}
+
+func (x *ReplicaIntent) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaIntent.ProtoReflect.Descriptor instead.
+func (*ReplicaIntent) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
+}
+
+func (x *ReplicaIntent) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *ReplicaIntent) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ReplicaIntent) GetChange() *rangepb.ReplicaChange {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+// ReplicaPoll asks a range's leader for a ReplicaReport, and to carry out the intent.
+type ReplicaPoll struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	Intent        *ReplicaIntent         `protobuf:"bytes,2,opt,name=intent,proto3" json:"intent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaPoll) Reset() {
+	*x = ReplicaPoll{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaPoll) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaPoll) ProtoMessage() {}
+
+func (x *ReplicaPoll) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaPoll.ProtoReflect.Descriptor instead.
+func (*ReplicaPoll) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
+}
+
+func (x *ReplicaPoll) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *ReplicaPoll) GetIntent() *ReplicaIntent {
+	if x != nil {
+		return x.Intent
+	}
+	return nil
+}
+
+// ReplicaReport is a leader's applied descriptor and the progress of its replicas.
+type ReplicaReport struct {
+	state         protoimpl.MessageState     `protogen:"open.v1"`
+	Desc          *rangepb.RangeDescriptor   `protobuf:"bytes,1,opt,name=desc,proto3" json:"desc,omitempty"`
+	Progress      []*rangepb.ReplicaProgress `protobuf:"bytes,2,rep,name=progress,proto3" json:"progress,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaReport) Reset() {
+	*x = ReplicaReport{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaReport) ProtoMessage() {}
+
+func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
+func (*ReplicaReport) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
+}
+
+func (x *ReplicaReport) GetDesc() *rangepb.RangeDescriptor {
+	if x != nil {
+		return x.Desc
+	}
+	return nil
+}
+
+func (x *ReplicaReport) GetProgress() []*rangepb.ReplicaProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
+}
+
+// ChangeReplicas ends intents and then begins others.
+type ChangeReplicas struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ended are the descriptors that the ranges' logs have after their intents.
+	Ended         []*rangepb.RangeDescriptor `protobuf:"bytes,1,rep,name=ended,proto3" json:"ended,omitempty"`
+	Begun         []*ReplicaIntent           `protobuf:"bytes,2,rep,name=begun,proto3" json:"begun,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeReplicas) Reset() {
+	*x = ChangeReplicas{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeReplicas) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeReplicas) ProtoMessage() {}
+
+func (x *ChangeReplicas) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeReplicas.ProtoReflect.Descriptor instead.
+func (*ChangeReplicas) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
+}
+
+func (x *ChangeReplicas) GetEnded() []*rangepb.RangeDescriptor {
+	if x != nil {
+		return x.Ended
+	}
+	return nil
+}
+
+func (x *ChangeReplicas) GetBegun() []*ReplicaIntent {
+	if x != nil {
+		return x.Begun
+	}
+	return nil
+}
+
 // NodeRegister says what the node is that sends it. Without a node it asks who the nodes
 // are.
 type NodeRegister struct {
@@ -5301,7 +6166,7 @@ type NodeRegister struct {
 
 func (x *NodeRegister) Reset() {
 	*x = NodeRegister{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5313,7 +6178,7 @@ func (x *NodeRegister) String() string {
 func (*NodeRegister) ProtoMessage() {}
 
 func (x *NodeRegister) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5326,7 +6191,7 @@ func (x *NodeRegister) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRegister.ProtoReflect.Descriptor instead.
 func (*NodeRegister) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{61}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *NodeRegister) GetId() uint64 {
@@ -5358,7 +6223,7 @@ type NodeResult struct {
 
 func (x *NodeResult) Reset() {
 	*x = NodeResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5370,7 +6235,7 @@ func (x *NodeResult) String() string {
 func (*NodeResult) ProtoMessage() {}
 
 func (x *NodeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5383,7 +6248,7 @@ func (x *NodeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResult.ProtoReflect.Descriptor instead.
 func (*NodeResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *NodeResult) GetId() uint64 {
@@ -5427,7 +6292,7 @@ type LeaseGrant struct {
 
 func (x *LeaseGrant) Reset() {
 	*x = LeaseGrant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5439,7 +6304,7 @@ func (x *LeaseGrant) String() string {
 func (*LeaseGrant) ProtoMessage() {}
 
 func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5452,7 +6317,7 @@ func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseGrant.ProtoReflect.Descriptor instead.
 func (*LeaseGrant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *LeaseGrant) GetId() uint64 {
@@ -5487,7 +6352,7 @@ type LeaseKeepAlive struct {
 
 func (x *LeaseKeepAlive) Reset() {
 	*x = LeaseKeepAlive{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5499,7 +6364,7 @@ func (x *LeaseKeepAlive) String() string {
 func (*LeaseKeepAlive) ProtoMessage() {}
 
 func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5512,7 +6377,7 @@ func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeepAlive.ProtoReflect.Descriptor instead.
 func (*LeaseKeepAlive) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *LeaseKeepAlive) GetId() uint64 {
@@ -5540,7 +6405,7 @@ type LeaseQuery struct {
 
 func (x *LeaseQuery) Reset() {
 	*x = LeaseQuery{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5552,7 +6417,7 @@ func (x *LeaseQuery) String() string {
 func (*LeaseQuery) ProtoMessage() {}
 
 func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5565,7 +6430,7 @@ func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseQuery.ProtoReflect.Descriptor instead.
 func (*LeaseQuery) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *LeaseQuery) GetId() uint64 {
@@ -5592,7 +6457,7 @@ type LeaseList struct {
 
 func (x *LeaseList) Reset() {
 	*x = LeaseList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5604,7 +6469,7 @@ func (x *LeaseList) String() string {
 func (*LeaseList) ProtoMessage() {}
 
 func (x *LeaseList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5617,7 +6482,7 @@ func (x *LeaseList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseList.ProtoReflect.Descriptor instead.
 func (*LeaseList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *LeaseList) GetId() uint64 {
@@ -5644,7 +6509,7 @@ type LeaseClose struct {
 
 func (x *LeaseClose) Reset() {
 	*x = LeaseClose{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5656,7 +6521,7 @@ func (x *LeaseClose) String() string {
 func (*LeaseClose) ProtoMessage() {}
 
 func (x *LeaseClose) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5669,7 +6534,7 @@ func (x *LeaseClose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseClose.ProtoReflect.Descriptor instead.
 func (*LeaseClose) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *LeaseClose) GetId() uint64 {
@@ -5711,7 +6576,7 @@ type LeaseOpen struct {
 
 func (x *LeaseOpen) Reset() {
 	*x = LeaseOpen{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5723,7 +6588,7 @@ func (x *LeaseOpen) String() string {
 func (*LeaseOpen) ProtoMessage() {}
 
 func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5736,7 +6601,7 @@ func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseOpen.ProtoReflect.Descriptor instead.
 func (*LeaseOpen) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LeaseOpen) GetLeases() []int64 {
@@ -5774,7 +6639,7 @@ type LeaseAnswer struct {
 
 func (x *LeaseAnswer) Reset() {
 	*x = LeaseAnswer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5786,7 +6651,7 @@ func (x *LeaseAnswer) String() string {
 func (*LeaseAnswer) ProtoMessage() {}
 
 func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5799,7 +6664,7 @@ func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseAnswer.ProtoReflect.Descriptor instead.
 func (*LeaseAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *LeaseAnswer) GetId() uint64 {
@@ -5862,7 +6727,7 @@ type LeaseSpan struct {
 
 func (x *LeaseSpan) Reset() {
 	*x = LeaseSpan{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5874,7 +6739,7 @@ func (x *LeaseSpan) String() string {
 func (*LeaseSpan) ProtoMessage() {}
 
 func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5887,7 +6752,7 @@ func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseSpan.ProtoReflect.Descriptor instead.
 func (*LeaseSpan) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LeaseSpan) GetStart() []byte {
@@ -5917,7 +6782,7 @@ type LeaseListed struct {
 
 func (x *LeaseListed) Reset() {
 	*x = LeaseListed{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5929,7 +6794,7 @@ func (x *LeaseListed) String() string {
 func (*LeaseListed) ProtoMessage() {}
 
 func (x *LeaseListed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5942,7 +6807,7 @@ func (x *LeaseListed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseListed.ProtoReflect.Descriptor instead.
 func (*LeaseListed) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LeaseListed) GetId() uint64 {
@@ -5983,7 +6848,7 @@ type LeaseExpired struct {
 
 func (x *LeaseExpired) Reset() {
 	*x = LeaseExpired{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5995,7 +6860,7 @@ func (x *LeaseExpired) String() string {
 func (*LeaseExpired) ProtoMessage() {}
 
 func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6008,7 +6873,7 @@ func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseExpired.ProtoReflect.Descriptor instead.
 func (*LeaseExpired) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LeaseExpired) GetLeases() []int64 {
@@ -6044,6 +6909,8 @@ type MetaCommand struct {
 	//	*MetaCommand_RecordLeases
 	//	*MetaCommand_CheckpointLeases
 	//	*MetaCommand_RegisterNode
+	//	*MetaCommand_ChangeMembers
+	//	*MetaCommand_ChangeReplicas
 	Command       isMetaCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6051,7 +6918,7 @@ type MetaCommand struct {
 
 func (x *MetaCommand) Reset() {
 	*x = MetaCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6063,7 +6930,7 @@ func (x *MetaCommand) String() string {
 func (*MetaCommand) ProtoMessage() {}
 
 func (x *MetaCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6076,7 +6943,7 @@ func (x *MetaCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaCommand.ProtoReflect.Descriptor instead.
 func (*MetaCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *MetaCommand) GetFormat() uint32 {
@@ -6244,6 +7111,24 @@ func (x *MetaCommand) GetRegisterNode() *Node {
 	return nil
 }
 
+func (x *MetaCommand) GetChangeMembers() *NodeList {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_ChangeMembers); ok {
+			return x.ChangeMembers
+		}
+	}
+	return nil
+}
+
+func (x *MetaCommand) GetChangeReplicas() *ChangeReplicas {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_ChangeReplicas); ok {
+			return x.ChangeReplicas
+		}
+	}
+	return nil
+}
+
 type isMetaCommand_Command interface {
 	isMetaCommand_Command()
 }
@@ -6312,6 +7197,15 @@ type MetaCommand_RegisterNode struct {
 	RegisterNode *Node `protobuf:"bytes,50,opt,name=register_node,json=registerNode,proto3,oneof"`
 }
 
+type MetaCommand_ChangeMembers struct {
+	// change_members is the next generation of the members.
+	ChangeMembers *NodeList `protobuf:"bytes,70,opt,name=change_members,json=changeMembers,proto3,oneof"`
+}
+
+type MetaCommand_ChangeReplicas struct {
+	ChangeReplicas *ChangeReplicas `protobuf:"bytes,71,opt,name=change_replicas,json=changeReplicas,proto3,oneof"`
+}
+
 func (*MetaCommand_Bootstrap) isMetaCommand_Command() {}
 
 func (*MetaCommand_RaiseBound) isMetaCommand_Command() {}
@@ -6344,6 +7238,10 @@ func (*MetaCommand_CheckpointLeases) isMetaCommand_Command() {}
 
 func (*MetaCommand_RegisterNode) isMetaCommand_Command() {}
 
+func (*MetaCommand_ChangeMembers) isMetaCommand_Command() {}
+
+func (*MetaCommand_ChangeReplicas) isMetaCommand_Command() {}
+
 // Bootstrap makes the first state of a cluster.
 type Bootstrap struct {
 	state     protoimpl.MessageState     `protogen:"open.v1"`
@@ -6357,7 +7255,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6369,7 +7267,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6382,7 +7280,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Bootstrap) GetClusterId() uint64 {
@@ -6416,7 +7314,7 @@ type RaiseBound struct {
 
 func (x *RaiseBound) Reset() {
 	*x = RaiseBound{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6428,7 +7326,7 @@ func (x *RaiseBound) String() string {
 func (*RaiseBound) ProtoMessage() {}
 
 func (x *RaiseBound) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6441,7 +7339,7 @@ func (x *RaiseBound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseBound.ProtoReflect.Descriptor instead.
 func (*RaiseBound) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *RaiseBound) GetBound() int64 {
@@ -6461,7 +7359,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6473,7 +7371,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6486,7 +7384,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *HandOver) GetLast() int64 {
@@ -6506,7 +7404,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6518,7 +7416,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6531,7 +7429,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Activate) GetRangeIds() []uint64 {
@@ -6552,7 +7450,7 @@ type DeactivateRange struct {
 
 func (x *DeactivateRange) Reset() {
 	*x = DeactivateRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6564,7 +7462,7 @@ func (x *DeactivateRange) String() string {
 func (*DeactivateRange) ProtoMessage() {}
 
 func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6577,7 +7475,7 @@ func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeactivateRange.ProtoReflect.Descriptor instead.
 func (*DeactivateRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *DeactivateRange) GetRangeId() uint64 {
@@ -6611,7 +7509,7 @@ type Transaction struct {
 
 func (x *Transaction) Reset() {
 	*x = Transaction{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6623,7 +7521,7 @@ func (x *Transaction) String() string {
 func (*Transaction) ProtoMessage() {}
 
 func (x *Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6636,7 +7534,7 @@ func (x *Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transaction.ProtoReflect.Descriptor instead.
 func (*Transaction) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Transaction) GetOwner() *TxnID {
@@ -6680,7 +7578,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6692,7 +7590,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6705,7 +7603,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Split) GetLeft() *rangepb.RangeDescriptor {
@@ -6740,7 +7638,7 @@ type Reported struct {
 
 func (x *Reported) Reset() {
 	*x = Reported{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6752,7 +7650,7 @@ func (x *Reported) String() string {
 func (*Reported) ProtoMessage() {}
 
 func (x *Reported) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6765,7 +7663,7 @@ func (x *Reported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reported.ProtoReflect.Descriptor instead.
 func (*Reported) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Reported) GetRangeId() uint64 {
@@ -6792,7 +7690,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6804,7 +7702,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6817,7 +7715,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Compact) GetRevision() int64 {
@@ -6837,7 +7735,7 @@ type GrantLeases struct {
 
 func (x *GrantLeases) Reset() {
 	*x = GrantLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6849,7 +7747,7 @@ func (x *GrantLeases) String() string {
 func (*GrantLeases) ProtoMessage() {}
 
 func (x *GrantLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6862,7 +7760,7 @@ func (x *GrantLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeases.ProtoReflect.Descriptor instead.
 func (*GrantLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *GrantLeases) GetLeases() []*MetaLease {
@@ -6882,7 +7780,7 @@ type RecordLeases struct {
 
 func (x *RecordLeases) Reset() {
 	*x = RecordLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6894,7 +7792,7 @@ func (x *RecordLeases) String() string {
 func (*RecordLeases) ProtoMessage() {}
 
 func (x *RecordLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6907,7 +7805,7 @@ func (x *RecordLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLeases.ProtoReflect.Descriptor instead.
 func (*RecordLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RecordLeases) GetPairs() []*MetaLeasePair {
@@ -6927,7 +7825,7 @@ type CheckpointLeases struct {
 
 func (x *CheckpointLeases) Reset() {
 	*x = CheckpointLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6939,7 +7837,7 @@ func (x *CheckpointLeases) String() string {
 func (*CheckpointLeases) ProtoMessage() {}
 
 func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6952,7 +7850,7 @@ func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeases.ProtoReflect.Descriptor instead.
 func (*CheckpointLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *CheckpointLeases) GetLeases() []*LeaseCheckpoint {
@@ -6973,7 +7871,7 @@ type LeaseCheckpoint struct {
 
 func (x *LeaseCheckpoint) Reset() {
 	*x = LeaseCheckpoint{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6985,7 +7883,7 @@ func (x *LeaseCheckpoint) String() string {
 func (*LeaseCheckpoint) ProtoMessage() {}
 
 func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6998,7 +7896,7 @@ func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseCheckpoint.ProtoReflect.Descriptor instead.
 func (*LeaseCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *LeaseCheckpoint) GetLease() int64 {
@@ -7028,7 +7926,7 @@ type MetaLease struct {
 
 func (x *MetaLease) Reset() {
 	*x = MetaLease{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7040,7 +7938,7 @@ func (x *MetaLease) String() string {
 func (*MetaLease) ProtoMessage() {}
 
 func (x *MetaLease) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7053,7 +7951,7 @@ func (x *MetaLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLease.ProtoReflect.Descriptor instead.
 func (*MetaLease) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *MetaLease) GetLease() int64 {
@@ -7090,7 +7988,7 @@ type MetaLeasePair struct {
 
 func (x *MetaLeasePair) Reset() {
 	*x = MetaLeasePair{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7102,7 +8000,7 @@ func (x *MetaLeasePair) String() string {
 func (*MetaLeasePair) ProtoMessage() {}
 
 func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7115,7 +8013,7 @@ func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLeasePair.ProtoReflect.Descriptor instead.
 func (*MetaLeasePair) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *MetaLeasePair) GetLease() int64 {
@@ -7152,7 +8050,7 @@ type MetaFormerEnd struct {
 
 func (x *MetaFormerEnd) Reset() {
 	*x = MetaFormerEnd{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7164,7 +8062,7 @@ func (x *MetaFormerEnd) String() string {
 func (*MetaFormerEnd) ProtoMessage() {}
 
 func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7177,7 +8075,7 @@ func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaFormerEnd.ProtoReflect.Descriptor instead.
 func (*MetaFormerEnd) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *MetaFormerEnd) GetRangeId() uint64 {
@@ -7207,14 +8105,15 @@ type MetaRange struct {
 	Desc   *rangepb.RangeDescriptor `protobuf:"bytes,1,opt,name=desc,proto3" json:"desc,omitempty"`
 	Active bool                     `protobuf:"varint,2,opt,name=active,proto3" json:"active,omitempty"`
 	// mark is m while the range is inactive.
-	Mark          int64 `protobuf:"varint,3,opt,name=mark,proto3" json:"mark,omitempty"`
+	Mark          int64          `protobuf:"varint,3,opt,name=mark,proto3" json:"mark,omitempty"`
+	Intent        *ReplicaIntent `protobuf:"bytes,4,opt,name=intent,proto3" json:"intent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MetaRange) Reset() {
 	*x = MetaRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7226,7 +8125,7 @@ func (x *MetaRange) String() string {
 func (*MetaRange) ProtoMessage() {}
 
 func (x *MetaRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7239,7 +8138,7 @@ func (x *MetaRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaRange.ProtoReflect.Descriptor instead.
 func (*MetaRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *MetaRange) GetDesc() *rangepb.RangeDescriptor {
@@ -7263,6 +8162,13 @@ func (x *MetaRange) GetMark() int64 {
 	return 0
 }
 
+func (x *MetaRange) GetIntent() *ReplicaIntent {
+	if x != nil {
+		return x.Intent
+	}
+	return nil
+}
+
 // MetaHeader is the durable row of what is one for the cluster.
 type MetaHeader struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7277,7 +8183,7 @@ type MetaHeader struct {
 
 func (x *MetaHeader) Reset() {
 	*x = MetaHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7289,7 +8195,7 @@ func (x *MetaHeader) String() string {
 func (*MetaHeader) ProtoMessage() {}
 
 func (x *MetaHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7302,7 +8208,7 @@ func (x *MetaHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaHeader.ProtoReflect.Descriptor instead.
 func (*MetaHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *MetaHeader) GetFormat() uint32 {
@@ -7347,14 +8253,17 @@ type Founding struct {
 	// members by ascending node_id. The first five carry the meta group.
 	Members []*FoundingMember `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
 	// replicas is how many of them, from the first on, have a replica of the first range.
-	Replicas      uint32 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	Replicas uint32 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	// joined is set instead of the other fields on a node that joined a running cluster:
+	// the members at that time.
+	Joined        *NodeList `protobuf:"bytes,3,opt,name=joined,proto3" json:"joined,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Founding) Reset() {
 	*x = Founding{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7366,7 +8275,7 @@ func (x *Founding) String() string {
 func (*Founding) ProtoMessage() {}
 
 func (x *Founding) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7379,7 +8288,7 @@ func (x *Founding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founding.ProtoReflect.Descriptor instead.
 func (*Founding) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Founding) GetMembers() []*FoundingMember {
@@ -7396,6 +8305,13 @@ func (x *Founding) GetReplicas() uint32 {
 	return 0
 }
 
+func (x *Founding) GetJoined() *NodeList {
+	if x != nil {
+		return x.Joined
+	}
+	return nil
+}
+
 // FoundingMember is a node of a new cluster.
 type FoundingMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -7408,7 +8324,7 @@ type FoundingMember struct {
 
 func (x *FoundingMember) Reset() {
 	*x = FoundingMember{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7420,7 +8336,7 @@ func (x *FoundingMember) String() string {
 func (*FoundingMember) ProtoMessage() {}
 
 func (x *FoundingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7433,7 +8349,7 @@ func (x *FoundingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingMember.ProtoReflect.Descriptor instead.
 func (*FoundingMember) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *FoundingMember) GetNodeId() uint64 {
@@ -7461,7 +8377,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\x8c\v\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\x95\f\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -7496,8 +8412,11 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"leaseClose\x12>\n" +
 	"\n" +
 	"lease_open\x18# \x01(\v2\x1d.hawser.placementpb.LeaseOpenH\x00R\tleaseOpen\x126\n" +
-	"\x04node\x182 \x01(\v2 .hawser.placementpb.NodeRegisterH\x00R\x04nodeB\x06\n" +
-	"\x04body\"\xb1\t\n" +
+	"\x04node\x182 \x01(\v2 .hawser.placementpb.NodeRegisterH\x00R\x04node\x12;\n" +
+	"\x06member\x18F \x01(\v2!.hawser.placementpb.MemberRequestH\x00R\x06member\x12J\n" +
+	"\x0ereplica_report\x18G \x01(\v2!.hawser.placementpb.ReplicaReportH\x00R\rreplicaReportB\x06\n" +
+	"\x04body\"\xb3\n" +
+	"\n" +
 	"\rFromSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -7526,7 +8445,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05lease\x18\x1e \x01(\v2\x1f.hawser.placementpb.LeaseAnswerH\x00R\x05lease\x129\n" +
 	"\x06leases\x18\x1f \x01(\v2\x1f.hawser.placementpb.LeaseListedH\x00R\x06leases\x12G\n" +
 	"\rlease_expired\x18  \x01(\v2 .hawser.placementpb.LeaseExpiredH\x00R\fleaseExpired\x124\n" +
-	"\x04node\x182 \x01(\v2\x1e.hawser.placementpb.NodeResultH\x00R\x04nodeB\x06\n" +
+	"\x04node\x182 \x01(\v2\x1e.hawser.placementpb.NodeResultH\x00R\x04node\x12:\n" +
+	"\x06member\x18F \x01(\v2 .hawser.placementpb.MemberResultH\x00R\x06member\x12D\n" +
+	"\freplica_poll\x18G \x01(\v2\x1f.hawser.placementpb.ReplicaPollH\x00R\vreplicaPollB\x06\n" +
 	"\x04body\"\xbf\x01\n" +
 	"\tSubscribe\x12%\n" +
 	"\x0erevokes_leases\x18\x01 \x01(\bR\rrevokesLeases\x12 \n" +
@@ -7808,7 +8729,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06alarms\x18\x05 \x01(\v2\x1d.hawser.placementpb.AlarmListR\x06alarms\"V\n" +
 	"\vAlarmChange\x12/\n" +
 	"\x05alarm\x18\x01 \x01(\v2\x19.hawser.placementpb.AlarmR\x05alarm\x12\x16\n" +
-	"\x06disarm\x18\x02 \x01(\bR\x06disarm\"\xad\x01\n" +
+	"\x06disarm\x18\x02 \x01(\bR\x06disarm\"\x84\x02\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -7816,9 +8737,68 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vclient_urls\x18\x04 \x03(\tR\n" +
 	"clientUrls\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\tR\aversion\x12 \n" +
-	"\vincarnation\x18\x06 \x01(\fR\vincarnation\":\n" +
+	"\vincarnation\x18\x06 \x01(\fR\vincarnation\x122\n" +
+	"\x04role\x18F \x01(\x0e2\x1e.hawser.placementpb.MemberRoleR\x04role\x12!\n" +
+	"\fmeta_replica\x18G \x01(\x04R\vmetaReplica\"x\n" +
 	"\bNodeList\x12.\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x18.hawser.placementpb.NodeR\x05nodes\"L\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x18.hawser.placementpb.NodeR\x05nodes\x12<\n" +
+	"\x06header\x18F \x01(\v2$.hawser.placementpb.MembershipHeaderR\x06header\"\x94\x01\n" +
+	"\x10MembershipHeader\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x01 \x01(\x04R\n" +
+	"generation\x12\x1a\n" +
+	"\breplicas\x18\x02 \x01(\rR\breplicas\x12*\n" +
+	"\x11next_meta_replica\x18\x03 \x01(\x04R\x0fnextMetaReplica\x12\x18\n" +
+	"\aremoved\x18\x04 \x03(\x04R\aremoved\"\xed\x02\n" +
+	"\rMemberRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12@\n" +
+	"\x06action\x18\x02 \x01(\x0e2(.hawser.placementpb.MemberRequest.ActionR\x06action\x12\x17\n" +
+	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x1b\n" +
+	"\tpeer_urls\x18\x04 \x03(\tR\bpeerUrls\x12\x16\n" +
+	"\x06strict\x18\x05 \x01(\bR\x06strict\x12!\n" +
+	"\fmax_learners\x18\x06 \x01(\rR\vmaxLearners\x12\x16\n" +
+	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\x80\x01\n" +
+	"\x06Action\x12\x14\n" +
+	"\x10ACTION_LIST_JOBS\x10\x00\x12\x0e\n" +
+	"\n" +
+	"ACTION_ADD\x10\x01\x12\x16\n" +
+	"\x12ACTION_ADD_LEARNER\x10\x02\x12\x11\n" +
+	"\rACTION_UPDATE\x10\x03\x12\x12\n" +
+	"\x0eACTION_PROMOTE\x10\x04\x12\x11\n" +
+	"\rACTION_REMOVE\x10\x05\"\xae\x02\n" +
+	"\fMemberResult\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
+	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
+	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x12\x18\n" +
+	"\apending\x18\x04 \x01(\bR\apending\x122\n" +
+	"\x05nodes\x18\x05 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\x12+\n" +
+	"\x04jobs\x18\x06 \x03(\v2\x17.hawser.placementpb.JobR\x04jobs\x12>\n" +
+	"\bblockers\x18\a \x03(\v2\".hawser.placementpb.UpgradeBlockerR\bblockers\"\x87\x02\n" +
+	"\x03Job\x120\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1c.hawser.placementpb.Job.KindR\x04kind\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x1c\n" +
+	"\tremaining\x18\x03 \x01(\x04R\tremaining\x12\x14\n" +
+	"\x05total\x18\x04 \x01(\x04R\x05total\x12\x18\n" +
+	"\astarted\x18\x05 \x01(\bR\astarted\x12\x12\n" +
+	"\x04down\x18\x06 \x01(\bR\x04down\"S\n" +
+	"\x04Kind\x12\x14\n" +
+	"\x10KIND_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eKIND_REPLICATE\x10\x01\x12\x10\n" +
+	"\fKIND_PROMOTE\x10\x02\x12\x0f\n" +
+	"\vKIND_REMOVE\x10\x03\"{\n" +
+	"\rReplicaIntent\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x125\n" +
+	"\x06change\x18\x03 \x01(\v2\x1d.hawser.rangepb.ReplicaChangeR\x06change\"c\n" +
+	"\vReplicaPoll\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\x129\n" +
+	"\x06intent\x18\x02 \x01(\v2!.hawser.placementpb.ReplicaIntentR\x06intent\"\x81\x01\n" +
+	"\rReplicaReport\x123\n" +
+	"\x04desc\x18\x01 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x04desc\x12;\n" +
+	"\bprogress\x18\x02 \x03(\v2\x1f.hawser.rangepb.ReplicaProgressR\bprogress\"\x80\x01\n" +
+	"\x0eChangeReplicas\x125\n" +
+	"\x05ended\x18\x01 \x03(\v2\x1f.hawser.rangepb.RangeDescriptorR\x05ended\x127\n" +
+	"\x05begun\x18\x02 \x03(\v2!.hawser.placementpb.ReplicaIntentR\x05begun\"L\n" +
 	"\fNodeRegister\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12,\n" +
 	"\x04node\x18\x02 \x01(\v2\x18.hawser.placementpb.NodeR\x04node\"\xa5\x01\n" +
@@ -7868,7 +8848,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\arefused\x18\x03 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x04 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\"*\n" +
 	"\fLeaseExpired\x12\x1a\n" +
-	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xd8\b\n" +
+	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xee\t\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -7891,7 +8871,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\fgrant_leases\x18\x1e \x01(\v2\x1f.hawser.placementpb.GrantLeasesH\x00R\vgrantLeases\x12G\n" +
 	"\rrecord_leases\x18\x1f \x01(\v2 .hawser.placementpb.RecordLeasesH\x00R\frecordLeases\x12S\n" +
 	"\x11checkpoint_leases\x18  \x01(\v2$.hawser.placementpb.CheckpointLeasesH\x00R\x10checkpointLeases\x12?\n" +
-	"\rregister_node\x182 \x01(\v2\x18.hawser.placementpb.NodeH\x00R\fregisterNodeB\t\n" +
+	"\rregister_node\x182 \x01(\v2\x18.hawser.placementpb.NodeH\x00R\fregisterNode\x12E\n" +
+	"\x0echange_members\x18F \x01(\v2\x1c.hawser.placementpb.NodeListH\x00R\rchangeMembers\x12M\n" +
+	"\x0fchange_replicas\x18G \x01(\v2\".hawser.placementpb.ChangeReplicasH\x00R\x0echangeReplicasB\t\n" +
 	"\acommand\"\x93\x01\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -7943,11 +8925,12 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\rMetaFormerEnd\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\fR\x03end\"l\n" +
+	"\x03end\x18\x03 \x01(\fR\x03end\"\xa7\x01\n" +
 	"\tMetaRange\x123\n" +
 	"\x04desc\x18\x01 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x04desc\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\bR\x06active\x12\x12\n" +
-	"\x04mark\x18\x03 \x01(\x03R\x04mark\"\x9b\x01\n" +
+	"\x04mark\x18\x03 \x01(\x03R\x04mark\x129\n" +
+	"\x06intent\x18\x04 \x01(\v2!.hawser.placementpb.ReplicaIntentR\x06intent\"\x9b\x01\n" +
 	"\n" +
 	"MetaHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1d\n" +
@@ -7955,14 +8938,15 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12\x14\n" +
 	"\x05bound\x18\x03 \x01(\x03R\x05bound\x12\x1c\n" +
 	"\tcompacted\x18\x04 \x01(\x03R\tcompacted\x12\"\n" +
-	"\rnext_range_id\x18\x05 \x01(\x04R\vnextRangeId\"d\n" +
+	"\rnext_range_id\x18\x05 \x01(\x04R\vnextRangeId\"\x9a\x01\n" +
 	"\bFounding\x12<\n" +
 	"\amembers\x18\x01 \x03(\v2\".hawser.placementpb.FoundingMemberR\amembers\x12\x1a\n" +
-	"\breplicas\x18\x02 \x01(\rR\breplicas\"Z\n" +
+	"\breplicas\x18\x02 \x01(\rR\breplicas\x124\n" +
+	"\x06joined\x18\x03 \x01(\v2\x1c.hawser.placementpb.NodeListR\x06joined\"Z\n" +
 	"\x0eFoundingMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
-	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\xfa\x04\n" +
+	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\x92\a\n" +
 	"\rRefusalReason\x12\x1e\n" +
 	"\x1aREFUSAL_REASON_UNSPECIFIED\x10\x00\x12!\n" +
 	"\x1dREFUSAL_REASON_NOT_REGISTERED\x10\x01\x12\x1e\n" +
@@ -7983,7 +8967,15 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x1bREFUSAL_REASON_LEASE_EXISTS\x10\x1e\x12\x1f\n" +
 	"\x1bREFUSAL_REASON_LEASE_CLOSED\x10\x1f\x12$\n" +
 	" REFUSAL_REASON_OTHER_INCARNATION\x102\x12\x1f\n" +
-	"\x1bREFUSAL_REASON_UNKNOWN_NODE\x103*\xfb\x04\n" +
+	"\x1bREFUSAL_REASON_UNKNOWN_NODE\x103\x12\x1f\n" +
+	"\x1bREFUSAL_REASON_REMOVED_NODE\x10F\x12 \n" +
+	"\x1cREFUSAL_REASON_MEMBER_EXISTS\x10G\x12\"\n" +
+	"\x1eREFUSAL_REASON_PEER_URL_EXISTS\x10H\x12$\n" +
+	" REFUSAL_REASON_TOO_MANY_LEARNERS\x10I\x12\x1e\n" +
+	"\x1aREFUSAL_REASON_NOT_LEARNER\x10J\x12$\n" +
+	" REFUSAL_REASON_LEARNER_NOT_READY\x10K\x12%\n" +
+	"!REFUSAL_REASON_NOT_ENOUGH_STARTED\x10L\x12\x1c\n" +
+	"\x18REFUSAL_REASON_UNHEALTHY\x10M*\xfb\x04\n" +
 	"\vAuthRefusal\x12\x1c\n" +
 	"\x18AUTH_REFUSAL_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eAUTH_REFUSAL_ROOT_USER_MISSING\x10\x01\x12\"\n" +
@@ -8017,7 +9009,14 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vAlarmAction\x12\x15\n" +
 	"\x11ALARM_ACTION_LIST\x10\x00\x12\x16\n" +
 	"\x12ALARM_ACTION_RAISE\x10\x01\x12\x17\n" +
-	"\x13ALARM_ACTION_DISARM\x10\x02B/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
+	"\x13ALARM_ACTION_DISARM\x10\x02*\x91\x01\n" +
+	"\n" +
+	"MemberRole\x12\x15\n" +
+	"\x11MEMBER_ROLE_VOTER\x10\x00\x12\x17\n" +
+	"\x13MEMBER_ROLE_LEARNER\x10\x01\x12\x19\n" +
+	"\x15MEMBER_ROLE_PROMOTING\x10\x02\x12\x17\n" +
+	"\x13MEMBER_ROLE_LEAVING\x10\x03\x12\x1f\n" +
+	"\x1bMEMBER_ROLE_LEAVING_LEARNER\x10\x04B/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
 var (
 	file_proto_placementpb_placement_proto_rawDescOnce sync.Once
@@ -8031,259 +9030,294 @@ func file_proto_placementpb_placement_proto_rawDescGZIP() []byte {
 	return file_proto_placementpb_placement_proto_rawDescData
 }
 
-var file_proto_placementpb_placement_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 94)
+var file_proto_placementpb_placement_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
+var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 102)
 var file_proto_placementpb_placement_proto_goTypes = []any{
 	(RefusalReason)(0),              // 0: hawser.placementpb.RefusalReason
 	(AuthRefusal)(0),                // 1: hawser.placementpb.AuthRefusal
 	(AuthAccess)(0),                 // 2: hawser.placementpb.AuthAccess
 	(AlarmKind)(0),                  // 3: hawser.placementpb.AlarmKind
 	(AlarmAction)(0),                // 4: hawser.placementpb.AlarmAction
-	(*ToSequencer)(nil),             // 5: hawser.placementpb.ToSequencer
-	(*FromSequencer)(nil),           // 6: hawser.placementpb.FromSequencer
-	(*Subscribe)(nil),               // 7: hawser.placementpb.Subscribe
-	(*Cut)(nil),                     // 8: hawser.placementpb.Cut
-	(*Mark)(nil),                    // 9: hawser.placementpb.Mark
-	(*RangeEpoch)(nil),              // 10: hawser.placementpb.RangeEpoch
-	(*Register)(nil),                // 11: hawser.placementpb.Register
-	(*Registered)(nil),              // 12: hawser.placementpb.Registered
-	(*GrantRequest)(nil),            // 13: hawser.placementpb.GrantRequest
-	(*Grant)(nil),                   // 14: hawser.placementpb.Grant
-	(*WriteRefusal)(nil),            // 15: hawser.placementpb.WriteRefusal
-	(*Query)(nil),                   // 16: hawser.placementpb.Query
-	(*QueryAnswer)(nil),             // 17: hawser.placementpb.QueryAnswer
-	(*Participant)(nil),             // 18: hawser.placementpb.Participant
-	(*Step)(nil),                    // 19: hawser.placementpb.Step
-	(*TxnID)(nil),                   // 20: hawser.placementpb.TxnID
-	(*TxnCommit)(nil),               // 21: hawser.placementpb.TxnCommit
-	(*TxnAbort)(nil),                // 22: hawser.placementpb.TxnAbort
-	(*TxnResult)(nil),               // 23: hawser.placementpb.TxnResult
-	(*Decided)(nil),                 // 24: hawser.placementpb.Decided
-	(*DecidedTxn)(nil),              // 25: hawser.placementpb.DecidedTxn
-	(*DecidedSplit)(nil),            // 26: hawser.placementpb.DecidedSplit
-	(*Unlatch)(nil),                 // 27: hawser.placementpb.Unlatch
-	(*Report)(nil),                  // 28: hawser.placementpb.Report
-	(*Deactivate)(nil),              // 29: hawser.placementpb.Deactivate
-	(*Deactivated)(nil),             // 30: hawser.placementpb.Deactivated
-	(*Wake)(nil),                    // 31: hawser.placementpb.Wake
-	(*SplitRequest)(nil),            // 32: hawser.placementpb.SplitRequest
-	(*SplitResult)(nil),             // 33: hawser.placementpb.SplitResult
-	(*CompactRequest)(nil),          // 34: hawser.placementpb.CompactRequest
-	(*CompactResult)(nil),           // 35: hawser.placementpb.CompactResult
-	(*UpgradeRequest)(nil),          // 36: hawser.placementpb.UpgradeRequest
-	(*UpgradeResult)(nil),           // 37: hawser.placementpb.UpgradeResult
-	(*AuthRequest)(nil),             // 38: hawser.placementpb.AuthRequest
-	(*AuthResult)(nil),              // 39: hawser.placementpb.AuthResult
-	(*AuthChange)(nil),              // 40: hawser.placementpb.AuthChange
-	(*AuthEnable)(nil),              // 41: hawser.placementpb.AuthEnable
-	(*AuthDisable)(nil),             // 42: hawser.placementpb.AuthDisable
-	(*AuthAddUser)(nil),             // 43: hawser.placementpb.AuthAddUser
-	(*AuthDeleteUser)(nil),          // 44: hawser.placementpb.AuthDeleteUser
-	(*AuthSetPassword)(nil),         // 45: hawser.placementpb.AuthSetPassword
-	(*AuthGrantRole)(nil),           // 46: hawser.placementpb.AuthGrantRole
-	(*AuthRevokeRole)(nil),          // 47: hawser.placementpb.AuthRevokeRole
-	(*AuthAddRole)(nil),             // 48: hawser.placementpb.AuthAddRole
-	(*AuthDeleteRole)(nil),          // 49: hawser.placementpb.AuthDeleteRole
-	(*AuthGrantPermission)(nil),     // 50: hawser.placementpb.AuthGrantPermission
-	(*AuthRevokePermission)(nil),    // 51: hawser.placementpb.AuthRevokePermission
-	(*AuthInterval)(nil),            // 52: hawser.placementpb.AuthInterval
-	(*AuthSnapshot)(nil),            // 53: hawser.placementpb.AuthSnapshot
-	(*AuthHeader)(nil),              // 54: hawser.placementpb.AuthHeader
-	(*AuthUser)(nil),                // 55: hawser.placementpb.AuthUser
-	(*AuthHeldRole)(nil),            // 56: hawser.placementpb.AuthHeldRole
-	(*AuthRole)(nil),                // 57: hawser.placementpb.AuthRole
-	(*AuthPermission)(nil),          // 58: hawser.placementpb.AuthPermission
-	(*Alarm)(nil),                   // 59: hawser.placementpb.Alarm
-	(*AlarmList)(nil),               // 60: hawser.placementpb.AlarmList
-	(*AlarmRequest)(nil),            // 61: hawser.placementpb.AlarmRequest
-	(*AlarmResult)(nil),             // 62: hawser.placementpb.AlarmResult
-	(*AlarmChange)(nil),             // 63: hawser.placementpb.AlarmChange
-	(*Node)(nil),                    // 64: hawser.placementpb.Node
-	(*NodeList)(nil),                // 65: hawser.placementpb.NodeList
-	(*NodeRegister)(nil),            // 66: hawser.placementpb.NodeRegister
-	(*NodeResult)(nil),              // 67: hawser.placementpb.NodeResult
-	(*LeaseGrant)(nil),              // 68: hawser.placementpb.LeaseGrant
-	(*LeaseKeepAlive)(nil),          // 69: hawser.placementpb.LeaseKeepAlive
-	(*LeaseQuery)(nil),              // 70: hawser.placementpb.LeaseQuery
-	(*LeaseList)(nil),               // 71: hawser.placementpb.LeaseList
-	(*LeaseClose)(nil),              // 72: hawser.placementpb.LeaseClose
-	(*LeaseOpen)(nil),               // 73: hawser.placementpb.LeaseOpen
-	(*LeaseAnswer)(nil),             // 74: hawser.placementpb.LeaseAnswer
-	(*LeaseSpan)(nil),               // 75: hawser.placementpb.LeaseSpan
-	(*LeaseListed)(nil),             // 76: hawser.placementpb.LeaseListed
-	(*LeaseExpired)(nil),            // 77: hawser.placementpb.LeaseExpired
-	(*MetaCommand)(nil),             // 78: hawser.placementpb.MetaCommand
-	(*Bootstrap)(nil),               // 79: hawser.placementpb.Bootstrap
-	(*RaiseBound)(nil),              // 80: hawser.placementpb.RaiseBound
-	(*HandOver)(nil),                // 81: hawser.placementpb.HandOver
-	(*Activate)(nil),                // 82: hawser.placementpb.Activate
-	(*DeactivateRange)(nil),         // 83: hawser.placementpb.DeactivateRange
-	(*Transaction)(nil),             // 84: hawser.placementpb.Transaction
-	(*Split)(nil),                   // 85: hawser.placementpb.Split
-	(*Reported)(nil),                // 86: hawser.placementpb.Reported
-	(*Compact)(nil),                 // 87: hawser.placementpb.Compact
-	(*GrantLeases)(nil),             // 88: hawser.placementpb.GrantLeases
-	(*RecordLeases)(nil),            // 89: hawser.placementpb.RecordLeases
-	(*CheckpointLeases)(nil),        // 90: hawser.placementpb.CheckpointLeases
-	(*LeaseCheckpoint)(nil),         // 91: hawser.placementpb.LeaseCheckpoint
-	(*MetaLease)(nil),               // 92: hawser.placementpb.MetaLease
-	(*MetaLeasePair)(nil),           // 93: hawser.placementpb.MetaLeasePair
-	(*MetaFormerEnd)(nil),           // 94: hawser.placementpb.MetaFormerEnd
-	(*MetaRange)(nil),               // 95: hawser.placementpb.MetaRange
-	(*MetaHeader)(nil),              // 96: hawser.placementpb.MetaHeader
-	(*Founding)(nil),                // 97: hawser.placementpb.Founding
-	(*FoundingMember)(nil),          // 98: hawser.placementpb.FoundingMember
-	(*VersionReport)(nil),           // 99: hawser.placementpb.VersionReport
-	(*rangepb.RangeDescriptor)(nil), // 100: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 101: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 102: hawser.placementpb.UpgradeStep
-	(*UpgradeBlocker)(nil),          // 103: hawser.placementpb.UpgradeBlocker
+	(MemberRole)(0),                 // 5: hawser.placementpb.MemberRole
+	(MemberRequest_Action)(0),       // 6: hawser.placementpb.MemberRequest.Action
+	(Job_Kind)(0),                   // 7: hawser.placementpb.Job.Kind
+	(*ToSequencer)(nil),             // 8: hawser.placementpb.ToSequencer
+	(*FromSequencer)(nil),           // 9: hawser.placementpb.FromSequencer
+	(*Subscribe)(nil),               // 10: hawser.placementpb.Subscribe
+	(*Cut)(nil),                     // 11: hawser.placementpb.Cut
+	(*Mark)(nil),                    // 12: hawser.placementpb.Mark
+	(*RangeEpoch)(nil),              // 13: hawser.placementpb.RangeEpoch
+	(*Register)(nil),                // 14: hawser.placementpb.Register
+	(*Registered)(nil),              // 15: hawser.placementpb.Registered
+	(*GrantRequest)(nil),            // 16: hawser.placementpb.GrantRequest
+	(*Grant)(nil),                   // 17: hawser.placementpb.Grant
+	(*WriteRefusal)(nil),            // 18: hawser.placementpb.WriteRefusal
+	(*Query)(nil),                   // 19: hawser.placementpb.Query
+	(*QueryAnswer)(nil),             // 20: hawser.placementpb.QueryAnswer
+	(*Participant)(nil),             // 21: hawser.placementpb.Participant
+	(*Step)(nil),                    // 22: hawser.placementpb.Step
+	(*TxnID)(nil),                   // 23: hawser.placementpb.TxnID
+	(*TxnCommit)(nil),               // 24: hawser.placementpb.TxnCommit
+	(*TxnAbort)(nil),                // 25: hawser.placementpb.TxnAbort
+	(*TxnResult)(nil),               // 26: hawser.placementpb.TxnResult
+	(*Decided)(nil),                 // 27: hawser.placementpb.Decided
+	(*DecidedTxn)(nil),              // 28: hawser.placementpb.DecidedTxn
+	(*DecidedSplit)(nil),            // 29: hawser.placementpb.DecidedSplit
+	(*Unlatch)(nil),                 // 30: hawser.placementpb.Unlatch
+	(*Report)(nil),                  // 31: hawser.placementpb.Report
+	(*Deactivate)(nil),              // 32: hawser.placementpb.Deactivate
+	(*Deactivated)(nil),             // 33: hawser.placementpb.Deactivated
+	(*Wake)(nil),                    // 34: hawser.placementpb.Wake
+	(*SplitRequest)(nil),            // 35: hawser.placementpb.SplitRequest
+	(*SplitResult)(nil),             // 36: hawser.placementpb.SplitResult
+	(*CompactRequest)(nil),          // 37: hawser.placementpb.CompactRequest
+	(*CompactResult)(nil),           // 38: hawser.placementpb.CompactResult
+	(*UpgradeRequest)(nil),          // 39: hawser.placementpb.UpgradeRequest
+	(*UpgradeResult)(nil),           // 40: hawser.placementpb.UpgradeResult
+	(*AuthRequest)(nil),             // 41: hawser.placementpb.AuthRequest
+	(*AuthResult)(nil),              // 42: hawser.placementpb.AuthResult
+	(*AuthChange)(nil),              // 43: hawser.placementpb.AuthChange
+	(*AuthEnable)(nil),              // 44: hawser.placementpb.AuthEnable
+	(*AuthDisable)(nil),             // 45: hawser.placementpb.AuthDisable
+	(*AuthAddUser)(nil),             // 46: hawser.placementpb.AuthAddUser
+	(*AuthDeleteUser)(nil),          // 47: hawser.placementpb.AuthDeleteUser
+	(*AuthSetPassword)(nil),         // 48: hawser.placementpb.AuthSetPassword
+	(*AuthGrantRole)(nil),           // 49: hawser.placementpb.AuthGrantRole
+	(*AuthRevokeRole)(nil),          // 50: hawser.placementpb.AuthRevokeRole
+	(*AuthAddRole)(nil),             // 51: hawser.placementpb.AuthAddRole
+	(*AuthDeleteRole)(nil),          // 52: hawser.placementpb.AuthDeleteRole
+	(*AuthGrantPermission)(nil),     // 53: hawser.placementpb.AuthGrantPermission
+	(*AuthRevokePermission)(nil),    // 54: hawser.placementpb.AuthRevokePermission
+	(*AuthInterval)(nil),            // 55: hawser.placementpb.AuthInterval
+	(*AuthSnapshot)(nil),            // 56: hawser.placementpb.AuthSnapshot
+	(*AuthHeader)(nil),              // 57: hawser.placementpb.AuthHeader
+	(*AuthUser)(nil),                // 58: hawser.placementpb.AuthUser
+	(*AuthHeldRole)(nil),            // 59: hawser.placementpb.AuthHeldRole
+	(*AuthRole)(nil),                // 60: hawser.placementpb.AuthRole
+	(*AuthPermission)(nil),          // 61: hawser.placementpb.AuthPermission
+	(*Alarm)(nil),                   // 62: hawser.placementpb.Alarm
+	(*AlarmList)(nil),               // 63: hawser.placementpb.AlarmList
+	(*AlarmRequest)(nil),            // 64: hawser.placementpb.AlarmRequest
+	(*AlarmResult)(nil),             // 65: hawser.placementpb.AlarmResult
+	(*AlarmChange)(nil),             // 66: hawser.placementpb.AlarmChange
+	(*Node)(nil),                    // 67: hawser.placementpb.Node
+	(*NodeList)(nil),                // 68: hawser.placementpb.NodeList
+	(*MembershipHeader)(nil),        // 69: hawser.placementpb.MembershipHeader
+	(*MemberRequest)(nil),           // 70: hawser.placementpb.MemberRequest
+	(*MemberResult)(nil),            // 71: hawser.placementpb.MemberResult
+	(*Job)(nil),                     // 72: hawser.placementpb.Job
+	(*ReplicaIntent)(nil),           // 73: hawser.placementpb.ReplicaIntent
+	(*ReplicaPoll)(nil),             // 74: hawser.placementpb.ReplicaPoll
+	(*ReplicaReport)(nil),           // 75: hawser.placementpb.ReplicaReport
+	(*ChangeReplicas)(nil),          // 76: hawser.placementpb.ChangeReplicas
+	(*NodeRegister)(nil),            // 77: hawser.placementpb.NodeRegister
+	(*NodeResult)(nil),              // 78: hawser.placementpb.NodeResult
+	(*LeaseGrant)(nil),              // 79: hawser.placementpb.LeaseGrant
+	(*LeaseKeepAlive)(nil),          // 80: hawser.placementpb.LeaseKeepAlive
+	(*LeaseQuery)(nil),              // 81: hawser.placementpb.LeaseQuery
+	(*LeaseList)(nil),               // 82: hawser.placementpb.LeaseList
+	(*LeaseClose)(nil),              // 83: hawser.placementpb.LeaseClose
+	(*LeaseOpen)(nil),               // 84: hawser.placementpb.LeaseOpen
+	(*LeaseAnswer)(nil),             // 85: hawser.placementpb.LeaseAnswer
+	(*LeaseSpan)(nil),               // 86: hawser.placementpb.LeaseSpan
+	(*LeaseListed)(nil),             // 87: hawser.placementpb.LeaseListed
+	(*LeaseExpired)(nil),            // 88: hawser.placementpb.LeaseExpired
+	(*MetaCommand)(nil),             // 89: hawser.placementpb.MetaCommand
+	(*Bootstrap)(nil),               // 90: hawser.placementpb.Bootstrap
+	(*RaiseBound)(nil),              // 91: hawser.placementpb.RaiseBound
+	(*HandOver)(nil),                // 92: hawser.placementpb.HandOver
+	(*Activate)(nil),                // 93: hawser.placementpb.Activate
+	(*DeactivateRange)(nil),         // 94: hawser.placementpb.DeactivateRange
+	(*Transaction)(nil),             // 95: hawser.placementpb.Transaction
+	(*Split)(nil),                   // 96: hawser.placementpb.Split
+	(*Reported)(nil),                // 97: hawser.placementpb.Reported
+	(*Compact)(nil),                 // 98: hawser.placementpb.Compact
+	(*GrantLeases)(nil),             // 99: hawser.placementpb.GrantLeases
+	(*RecordLeases)(nil),            // 100: hawser.placementpb.RecordLeases
+	(*CheckpointLeases)(nil),        // 101: hawser.placementpb.CheckpointLeases
+	(*LeaseCheckpoint)(nil),         // 102: hawser.placementpb.LeaseCheckpoint
+	(*MetaLease)(nil),               // 103: hawser.placementpb.MetaLease
+	(*MetaLeasePair)(nil),           // 104: hawser.placementpb.MetaLeasePair
+	(*MetaFormerEnd)(nil),           // 105: hawser.placementpb.MetaFormerEnd
+	(*MetaRange)(nil),               // 106: hawser.placementpb.MetaRange
+	(*MetaHeader)(nil),              // 107: hawser.placementpb.MetaHeader
+	(*Founding)(nil),                // 108: hawser.placementpb.Founding
+	(*FoundingMember)(nil),          // 109: hawser.placementpb.FoundingMember
+	(*VersionReport)(nil),           // 110: hawser.placementpb.VersionReport
+	(*rangepb.RangeDescriptor)(nil), // 111: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 112: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 113: hawser.placementpb.UpgradeStep
+	(*UpgradeBlocker)(nil),          // 114: hawser.placementpb.UpgradeBlocker
+	(*rangepb.ReplicaChange)(nil),   // 115: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 116: hawser.rangepb.ReplicaProgress
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
-	7,   // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
-	11,  // 1: hawser.placementpb.ToSequencer.register:type_name -> hawser.placementpb.Register
-	13,  // 2: hawser.placementpb.ToSequencer.grant:type_name -> hawser.placementpb.GrantRequest
-	16,  // 3: hawser.placementpb.ToSequencer.query:type_name -> hawser.placementpb.Query
-	21,  // 4: hawser.placementpb.ToSequencer.txn_commit:type_name -> hawser.placementpb.TxnCommit
-	22,  // 5: hawser.placementpb.ToSequencer.txn_abort:type_name -> hawser.placementpb.TxnAbort
-	28,  // 6: hawser.placementpb.ToSequencer.report:type_name -> hawser.placementpb.Report
-	29,  // 7: hawser.placementpb.ToSequencer.deactivate:type_name -> hawser.placementpb.Deactivate
-	32,  // 8: hawser.placementpb.ToSequencer.split:type_name -> hawser.placementpb.SplitRequest
-	34,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
-	38,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
-	36,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
-	99,  // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
-	61,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
-	68,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
-	69,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
-	70,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
-	71,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
-	72,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
-	73,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
-	66,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
-	8,   // 21: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	12,  // 22: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	14,  // 23: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	17,  // 24: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	23,  // 25: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	24,  // 26: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	27,  // 27: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	30,  // 28: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	31,  // 29: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	33,  // 30: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	35,  // 31: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	39,  // 32: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	37,  // 33: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	62,  // 34: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	74,  // 35: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	76,  // 36: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	77,  // 37: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	67,  // 38: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	9,   // 39: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	100, // 40: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	53,  // 41: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	40,  // 42: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	101, // 43: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	102, // 44: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	60,  // 45: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	65,  // 46: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	24,  // 47: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 48: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	15,  // 49: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 50: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	10,  // 51: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 52: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	100, // 53: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	19,  // 54: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	20,  // 55: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	18,  // 56: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	20,  // 57: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	20,  // 58: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 59: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	25,  // 60: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	26,  // 61: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	20,  // 62: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	19,  // 63: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	100, // 64: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	100, // 65: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	20,  // 66: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 67: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	100, // 68: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	100, // 69: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	0,   // 70: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 71: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	103, // 72: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	40,  // 73: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 74: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 75: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	41,  // 76: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	42,  // 77: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	43,  // 78: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	44,  // 79: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	45,  // 80: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	46,  // 81: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	47,  // 82: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	48,  // 83: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	49,  // 84: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	50,  // 85: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	51,  // 86: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	52,  // 87: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 88: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	52,  // 89: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	54,  // 90: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	57,  // 91: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	58,  // 92: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	55,  // 93: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	56,  // 94: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	52,  // 95: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 96: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	59,  // 97: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 98: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	59,  // 99: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 100: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	60,  // 101: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	59,  // 102: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	64,  // 103: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	64,  // 104: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 105: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	65,  // 106: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	20,  // 107: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	20,  // 108: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 109: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	75,  // 110: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 111: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	79,  // 112: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	80,  // 113: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	81,  // 114: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	82,  // 115: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	83,  // 116: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	84,  // 117: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	85,  // 118: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	86,  // 119: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	87,  // 120: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	40,  // 121: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	101, // 122: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	63,  // 123: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	88,  // 124: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	89,  // 125: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	90,  // 126: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	64,  // 127: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	100, // 128: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	64,  // 129: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	20,  // 130: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	18,  // 131: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	100, // 132: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	100, // 133: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	92,  // 134: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	93,  // 135: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	91,  // 136: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	100, // 137: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	98,  // 138: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	139, // [139:139] is the sub-list for method output_type
-	139, // [139:139] is the sub-list for method input_type
-	139, // [139:139] is the sub-list for extension type_name
-	139, // [139:139] is the sub-list for extension extendee
-	0,   // [0:139] is the sub-list for field type_name
+	10,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
+	14,  // 1: hawser.placementpb.ToSequencer.register:type_name -> hawser.placementpb.Register
+	16,  // 2: hawser.placementpb.ToSequencer.grant:type_name -> hawser.placementpb.GrantRequest
+	19,  // 3: hawser.placementpb.ToSequencer.query:type_name -> hawser.placementpb.Query
+	24,  // 4: hawser.placementpb.ToSequencer.txn_commit:type_name -> hawser.placementpb.TxnCommit
+	25,  // 5: hawser.placementpb.ToSequencer.txn_abort:type_name -> hawser.placementpb.TxnAbort
+	31,  // 6: hawser.placementpb.ToSequencer.report:type_name -> hawser.placementpb.Report
+	32,  // 7: hawser.placementpb.ToSequencer.deactivate:type_name -> hawser.placementpb.Deactivate
+	35,  // 8: hawser.placementpb.ToSequencer.split:type_name -> hawser.placementpb.SplitRequest
+	37,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
+	41,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
+	39,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
+	110, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
+	64,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
+	79,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
+	80,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
+	81,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
+	82,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
+	83,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
+	84,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
+	77,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
+	70,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
+	75,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
+	11,  // 23: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	15,  // 24: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	17,  // 25: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	20,  // 26: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	26,  // 27: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	27,  // 28: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	30,  // 29: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	33,  // 30: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	34,  // 31: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	36,  // 32: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	38,  // 33: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	42,  // 34: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	40,  // 35: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	65,  // 36: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	85,  // 37: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	87,  // 38: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	88,  // 39: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	78,  // 40: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	71,  // 41: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	74,  // 42: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	12,  // 43: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	111, // 44: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	56,  // 45: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	43,  // 46: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	112, // 47: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	113, // 48: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	63,  // 49: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	68,  // 50: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	27,  // 51: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 52: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	18,  // 53: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 54: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	13,  // 55: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 56: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	111, // 57: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	22,  // 58: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	23,  // 59: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	21,  // 60: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	23,  // 61: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 62: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 63: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	28,  // 64: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	29,  // 65: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	23,  // 66: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 67: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	111, // 68: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	111, // 69: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	23,  // 70: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 71: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	111, // 72: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	111, // 73: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	0,   // 74: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 75: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	114, // 76: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	43,  // 77: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 78: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 79: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	44,  // 80: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	45,  // 81: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	46,  // 82: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	47,  // 83: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	48,  // 84: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	49,  // 85: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	50,  // 86: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	51,  // 87: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	52,  // 88: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	53,  // 89: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	54,  // 90: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	55,  // 91: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 92: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	55,  // 93: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	57,  // 94: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	60,  // 95: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	61,  // 96: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	58,  // 97: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	59,  // 98: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	55,  // 99: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 100: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	62,  // 101: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 102: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	62,  // 103: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 104: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	63,  // 105: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	62,  // 106: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 107: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	67,  // 108: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	69,  // 109: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	6,   // 110: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 111: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	68,  // 112: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	72,  // 113: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	114, // 114: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 115: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	115, // 116: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	73,  // 117: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	111, // 118: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	116, // 119: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	111, // 120: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	73,  // 121: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	67,  // 122: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 123: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	68,  // 124: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	23,  // 125: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 126: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 127: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	86,  // 128: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 129: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	90,  // 130: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	91,  // 131: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	92,  // 132: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	93,  // 133: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	94,  // 134: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	95,  // 135: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	96,  // 136: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	97,  // 137: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	98,  // 138: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	43,  // 139: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	112, // 140: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	66,  // 141: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	99,  // 142: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	100, // 143: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	101, // 144: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	67,  // 145: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	68,  // 146: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	76,  // 147: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	111, // 148: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	67,  // 149: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	23,  // 150: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	21,  // 151: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	111, // 152: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	111, // 153: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	103, // 154: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	104, // 155: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	102, // 156: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	111, // 157: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	73,  // 158: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	109, // 159: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	68,  // 160: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	161, // [161:161] is the sub-list for method output_type
+	161, // [161:161] is the sub-list for method input_type
+	161, // [161:161] is the sub-list for extension type_name
+	161, // [161:161] is the sub-list for extension extendee
+	0,   // [0:161] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -8314,6 +9348,8 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_LeaseClose)(nil),
 		(*ToSequencer_LeaseOpen)(nil),
 		(*ToSequencer_Node)(nil),
+		(*ToSequencer_Member)(nil),
+		(*ToSequencer_ReplicaReport)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[1].OneofWrappers = []any{
 		(*FromSequencer_Cut)(nil),
@@ -8334,6 +9370,8 @@ func file_proto_placementpb_placement_proto_init() {
 		(*FromSequencer_Leases)(nil),
 		(*FromSequencer_LeaseExpired)(nil),
 		(*FromSequencer_Node)(nil),
+		(*FromSequencer_Member)(nil),
+		(*FromSequencer_ReplicaPoll)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[19].OneofWrappers = []any{
 		(*Decided_Txn)(nil),
@@ -8352,7 +9390,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*AuthChange_GrantPermission)(nil),
 		(*AuthChange_RevokePermission)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[73].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[81].OneofWrappers = []any{
 		(*MetaCommand_Bootstrap)(nil),
 		(*MetaCommand_RaiseBound)(nil),
 		(*MetaCommand_HandOver)(nil),
@@ -8369,14 +9407,16 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_RecordLeases)(nil),
 		(*MetaCommand_CheckpointLeases)(nil),
 		(*MetaCommand_RegisterNode)(nil),
+		(*MetaCommand_ChangeMembers)(nil),
+		(*MetaCommand_ChangeReplicas)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_placement_proto_rawDesc), len(file_proto_placementpb_placement_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   94,
+			NumEnums:      8,
+			NumMessages:   102,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

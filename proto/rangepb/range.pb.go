@@ -23,6 +23,62 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type ReplicaChange_Kind int32
+
+const (
+	// No replica changes. In a range's log it declines an intent.
+	ReplicaChange_KIND_NONE           ReplicaChange_Kind = 0
+	ReplicaChange_KIND_ADD_LEARNER    ReplicaChange_Kind = 1
+	ReplicaChange_KIND_PROMOTE        ReplicaChange_Kind = 2
+	ReplicaChange_KIND_DEMOTE         ReplicaChange_Kind = 3
+	ReplicaChange_KIND_REMOVE_LEARNER ReplicaChange_Kind = 4
+)
+
+// Enum value maps for ReplicaChange_Kind.
+var (
+	ReplicaChange_Kind_name = map[int32]string{
+		0: "KIND_NONE",
+		1: "KIND_ADD_LEARNER",
+		2: "KIND_PROMOTE",
+		3: "KIND_DEMOTE",
+		4: "KIND_REMOVE_LEARNER",
+	}
+	ReplicaChange_Kind_value = map[string]int32{
+		"KIND_NONE":           0,
+		"KIND_ADD_LEARNER":    1,
+		"KIND_PROMOTE":        2,
+		"KIND_DEMOTE":         3,
+		"KIND_REMOVE_LEARNER": 4,
+	}
+)
+
+func (x ReplicaChange_Kind) Enum() *ReplicaChange_Kind {
+	p := new(ReplicaChange_Kind)
+	*p = x
+	return p
+}
+
+func (x ReplicaChange_Kind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ReplicaChange_Kind) Descriptor() protoreflect.EnumDescriptor {
+	return file_proto_rangepb_range_proto_enumTypes[0].Descriptor()
+}
+
+func (ReplicaChange_Kind) Type() protoreflect.EnumType {
+	return &file_proto_rangepb_range_proto_enumTypes[0]
+}
+
+func (x ReplicaChange_Kind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ReplicaChange_Kind.Descriptor instead.
+func (ReplicaChange_Kind) EnumDescriptor() ([]byte, []int) {
+	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{2, 0}
+}
+
 // RangeDescriptor says which span of user keys a range covers and where its
 // replicas are.
 type RangeDescriptor struct {
@@ -39,8 +95,11 @@ type RangeDescriptor struct {
 	Replicas []*Replica `protobuf:"bytes,5,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// replica_set_version grows on membership change and refuses no traffic.
 	ReplicaSetVersion uint64 `protobuf:"varint,6,opt,name=replica_set_version,json=replicaSetVersion,proto3" json:"replica_set_version,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// next_replica_id is the lowest id that no replica of the range ever had. It is 0
+	// until the replica set first changes; the ids in use are then the only ones.
+	NextReplicaId uint64 `protobuf:"varint,7,opt,name=next_replica_id,json=nextReplicaId,proto3" json:"next_replica_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RangeDescriptor) Reset() {
@@ -115,12 +174,21 @@ func (x *RangeDescriptor) GetReplicaSetVersion() uint64 {
 	return 0
 }
 
+func (x *RangeDescriptor) GetNextReplicaId() uint64 {
+	if x != nil {
+		return x.NextReplicaId
+	}
+	return 0
+}
+
 // Replica is one copy of a range on one node.
 type Replica struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// replica_id is unique within the range; an id never returns.
-	ReplicaId     uint64 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	ReplicaId uint64 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	// learner is set for a replica that receives the log but does not vote.
+	Learner       bool `protobuf:"varint,3,opt,name=learner,proto3" json:"learner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -169,6 +237,164 @@ func (x *Replica) GetReplicaId() uint64 {
 	return 0
 }
 
+func (x *Replica) GetLearner() bool {
+	if x != nil {
+		return x.Learner
+	}
+	return false
+}
+
+// ReplicaChange is one step in the reconfiguration of a Raft group. Each step changes
+// at most one vote, so the quorums before and after it intersect.
+type ReplicaChange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Kind          ReplicaChange_Kind     `protobuf:"varint,1,opt,name=kind,proto3,enum=hawser.rangepb.ReplicaChange_Kind" json:"kind,omitempty"`
+	NodeId        uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	ReplicaId     uint64                 `protobuf:"varint,3,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaChange) Reset() {
+	*x = ReplicaChange{}
+	mi := &file_proto_rangepb_range_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaChange) ProtoMessage() {}
+
+func (x *ReplicaChange) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_rangepb_range_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaChange.ProtoReflect.Descriptor instead.
+func (*ReplicaChange) Descriptor() ([]byte, []int) {
+	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ReplicaChange) GetKind() ReplicaChange_Kind {
+	if x != nil {
+		return x.Kind
+	}
+	return ReplicaChange_KIND_NONE
+}
+
+func (x *ReplicaChange) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *ReplicaChange) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+// ReplicaProgress is what a Raft leader knows of one replica of its group.
+type ReplicaProgress struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ReplicaId uint64                 `protobuf:"varint,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	Learner   bool                   `protobuf:"varint,2,opt,name=learner,proto3" json:"learner,omitempty"`
+	Leader    bool                   `protobuf:"varint,3,opt,name=leader,proto3" json:"leader,omitempty"`
+	// heard: it sent a message within the last election timeout. down: it was silent for
+	// that long, or its connection is broken. Neither is set while a new leader waits for
+	// the first message.
+	Heard bool `protobuf:"varint,4,opt,name=heard,proto3" json:"heard,omitempty"`
+	Down  bool `protobuf:"varint,5,opt,name=down,proto3" json:"down,omitempty"`
+	// caught_up: it has the group's data and receives entries as they are appended.
+	CaughtUp      bool `protobuf:"varint,6,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplicaProgress) Reset() {
+	*x = ReplicaProgress{}
+	mi := &file_proto_rangepb_range_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplicaProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplicaProgress) ProtoMessage() {}
+
+func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_rangepb_range_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
+func (*ReplicaProgress) Descriptor() ([]byte, []int) {
+	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ReplicaProgress) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *ReplicaProgress) GetLearner() bool {
+	if x != nil {
+		return x.Learner
+	}
+	return false
+}
+
+func (x *ReplicaProgress) GetLeader() bool {
+	if x != nil {
+		return x.Leader
+	}
+	return false
+}
+
+func (x *ReplicaProgress) GetHeard() bool {
+	if x != nil {
+		return x.Heard
+	}
+	return false
+}
+
+func (x *ReplicaProgress) GetDown() bool {
+	if x != nil {
+		return x.Down
+	}
+	return false
+}
+
+func (x *ReplicaProgress) GetCaughtUp() bool {
+	if x != nil {
+		return x.CaughtUp
+	}
+	return false
+}
+
 // AppliedState is the part of a replica's state that commits in the same
 // engine batch as the effects it covers.
 type AppliedState struct {
@@ -185,7 +411,7 @@ type AppliedState struct {
 
 func (x *AppliedState) Reset() {
 	*x = AppliedState{}
-	mi := &file_proto_rangepb_range_proto_msgTypes[2]
+	mi := &file_proto_rangepb_range_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -197,7 +423,7 @@ func (x *AppliedState) String() string {
 func (*AppliedState) ProtoMessage() {}
 
 func (x *AppliedState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_range_proto_msgTypes[2]
+	mi := &file_proto_rangepb_range_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -210,7 +436,7 @@ func (x *AppliedState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppliedState.ProtoReflect.Descriptor instead.
 func (*AppliedState) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{2}
+	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *AppliedState) GetIndex() uint64 {
@@ -248,7 +474,7 @@ type RangeState struct {
 
 func (x *RangeState) Reset() {
 	*x = RangeState{}
-	mi := &file_proto_rangepb_range_proto_msgTypes[3]
+	mi := &file_proto_rangepb_range_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -260,7 +486,7 @@ func (x *RangeState) String() string {
 func (*RangeState) ProtoMessage() {}
 
 func (x *RangeState) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_rangepb_range_proto_msgTypes[3]
+	mi := &file_proto_rangepb_range_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -273,7 +499,7 @@ func (x *RangeState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeState.ProtoReflect.Descriptor instead.
 func (*RangeState) Descriptor() ([]byte, []int) {
-	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{3}
+	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RangeState) GetFormat() uint32 {
@@ -294,18 +520,39 @@ var File_proto_rangepb_range_proto protoreflect.FileDescriptor
 
 const file_proto_rangepb_range_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/rangepb/range.proto\x12\x0ehawser.rangepb\"\xcf\x01\n" +
+	"\x19proto/rangepb/range.proto\x12\x0ehawser.rangepb\"\xf7\x01\n" +
 	"\x0fRangeDescriptor\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\fR\x03end\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x123\n" +
 	"\breplicas\x18\x05 \x03(\v2\x17.hawser.rangepb.ReplicaR\breplicas\x12.\n" +
-	"\x13replica_set_version\x18\x06 \x01(\x04R\x11replicaSetVersion\"A\n" +
+	"\x13replica_set_version\x18\x06 \x01(\x04R\x11replicaSetVersion\x12&\n" +
+	"\x0fnext_replica_id\x18\a \x01(\x04R\rnextReplicaId\"[\n" +
 	"\aReplica\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"R\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x18\n" +
+	"\alearner\x18\x03 \x01(\bR\alearner\"\xe8\x01\n" +
+	"\rReplicaChange\x126\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\".hawser.rangepb.ReplicaChange.KindR\x04kind\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x03 \x01(\x04R\treplicaId\"g\n" +
+	"\x04Kind\x12\r\n" +
+	"\tKIND_NONE\x10\x00\x12\x14\n" +
+	"\x10KIND_ADD_LEARNER\x10\x01\x12\x10\n" +
+	"\fKIND_PROMOTE\x10\x02\x12\x0f\n" +
+	"\vKIND_DEMOTE\x10\x03\x12\x17\n" +
+	"\x13KIND_REMOVE_LEARNER\x10\x04\"\xa9\x01\n" +
+	"\x0fReplicaProgress\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x18\n" +
+	"\alearner\x18\x02 \x01(\bR\alearner\x12\x16\n" +
+	"\x06leader\x18\x03 \x01(\bR\x06leader\x12\x14\n" +
+	"\x05heard\x18\x04 \x01(\bR\x05heard\x12\x12\n" +
+	"\x04down\x18\x05 \x01(\bR\x04down\x12\x1b\n" +
+	"\tcaught_up\x18\x06 \x01(\bR\bcaughtUp\"R\n" +
 	"\fAppliedState\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x18\n" +
@@ -327,20 +574,25 @@ func file_proto_rangepb_range_proto_rawDescGZIP() []byte {
 	return file_proto_rangepb_range_proto_rawDescData
 }
 
-var file_proto_rangepb_range_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_proto_rangepb_range_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_proto_rangepb_range_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_proto_rangepb_range_proto_goTypes = []any{
-	(*RangeDescriptor)(nil), // 0: hawser.rangepb.RangeDescriptor
-	(*Replica)(nil),         // 1: hawser.rangepb.Replica
-	(*AppliedState)(nil),    // 2: hawser.rangepb.AppliedState
-	(*RangeState)(nil),      // 3: hawser.rangepb.RangeState
+	(ReplicaChange_Kind)(0), // 0: hawser.rangepb.ReplicaChange.Kind
+	(*RangeDescriptor)(nil), // 1: hawser.rangepb.RangeDescriptor
+	(*Replica)(nil),         // 2: hawser.rangepb.Replica
+	(*ReplicaChange)(nil),   // 3: hawser.rangepb.ReplicaChange
+	(*ReplicaProgress)(nil), // 4: hawser.rangepb.ReplicaProgress
+	(*AppliedState)(nil),    // 5: hawser.rangepb.AppliedState
+	(*RangeState)(nil),      // 6: hawser.rangepb.RangeState
 }
 var file_proto_rangepb_range_proto_depIdxs = []int32{
-	1, // 0: hawser.rangepb.RangeDescriptor.replicas:type_name -> hawser.rangepb.Replica
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	2, // 0: hawser.rangepb.RangeDescriptor.replicas:type_name -> hawser.rangepb.Replica
+	0, // 1: hawser.rangepb.ReplicaChange.kind:type_name -> hawser.rangepb.ReplicaChange.Kind
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_proto_rangepb_range_proto_init() }
@@ -353,13 +605,14 @@ func file_proto_rangepb_range_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_rangepb_range_proto_rawDesc), len(file_proto_rangepb_range_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   4,
+			NumEnums:      1,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_proto_rangepb_range_proto_goTypes,
 		DependencyIndexes: file_proto_rangepb_range_proto_depIdxs,
+		EnumInfos:         file_proto_rangepb_range_proto_enumTypes,
 		MessageInfos:      file_proto_rangepb_range_proto_msgTypes,
 	}.Build()
 	File_proto_rangepb_range_proto = out.File

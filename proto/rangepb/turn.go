@@ -2,8 +2,19 @@ package rangepb
 
 // Turn says when the replica at a place of the descriptor stands for election if all are
 // woken at once: 0 is first. It differs from range to range, so that the leaders of many
-// ranges are spread over the nodes.
+// ranges are spread over the nodes. Learners never stand, and come after all voters.
 func (d *RangeDescriptor) Turn(place int) int {
-	n := len(d.Replicas)
-	return (place + n - int(d.RangeId%uint64(n))) % n
+	voters, rank := 0, 0
+	for i, r := range d.Replicas {
+		if !r.GetLearner() {
+			voters++
+		}
+		if i < place && r.GetLearner() == d.Replicas[place].GetLearner() {
+			rank++
+		}
+	}
+	if d.Replicas[place].GetLearner() {
+		return voters + rank
+	}
+	return (rank + voters - int(d.RangeId%uint64(voters))) % voters
 }

@@ -11,6 +11,12 @@ type configuration struct {
 	// soleVoter: the configuration is this replica alone. onlyVoter: others only
 	// learn. autoLeave: it is a joint one that the leader leaves by itself.
 	soleVoter, onlyVoter, autoLeave bool
+	// nonVoter is set for a learner, and for a replica that is not in the configuration.
+	nonVoter bool
+	// changePending is set from the proposal of a change until the next configuration is
+	// applied or leadership changes.
+	changePending bool
+	voters        []uint64
 	// partners are what Partners returns.
 	partners []uint64
 }
@@ -18,8 +24,9 @@ type configuration struct {
 func configurationOf(replica uint64, cs *raftpb.ConfState) configuration {
 	v := cs.GetVoters()
 	joint := len(cs.GetVotersOutgoing()) > 0
-	c := configuration{autoLeave: cs.GetAutoLeave(), onlyVoter: len(v) == 1 && v[0] == replica && !joint}
+	c := configuration{voters: v, autoLeave: cs.GetAutoLeave(), onlyVoter: len(v) == 1 && v[0] == replica && !joint}
 	c.soleVoter = c.onlyVoter && len(cs.GetLearners()) == 0 && len(cs.GetLearnersNext()) == 0
+	c.nonVoter = !slices.Contains(v, replica) && !slices.Contains(cs.GetVotersOutgoing(), replica)
 	if (len(v) == 2 || len(v) == 3) && !joint && slices.Contains(v, replica) {
 		c.partners = slices.DeleteFunc(slices.Clone(v), func(id uint64) bool { return id == replica })
 	}
@@ -34,3 +41,6 @@ func (c *configuration) SoleVoter() bool { return c.soleVoter }
 // others of a group of two or three, nobody while the voters change. The caller must not
 // change what is returned.
 func (c *configuration) Partners() []uint64 { return c.partners }
+
+// Voters returns the replicas that vote. The caller must not change the result.
+func (c *configuration) Voters() []uint64 { return c.voters }

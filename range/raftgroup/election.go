@@ -190,9 +190,9 @@ func (o *others) counter(g *Group, m *raftpb.Message) bool {
 
 // CannotStand reports whether this replica does not lead and has waited for its disk for so long
 // that it is no use to elect it: its vote for itself would not leave. The only voter is waited
-// for, for there is nobody else.
+// for, for there is nobody else. A replica without a vote can never stand.
 func (g *Group) CannotStand() bool {
-	return g.state != raft.StateLeader && !g.onlyVoter && g.stalledTicks >= standTicks
+	return g.state != raft.StateLeader && (g.nonVoter || !g.onlyVoter && g.stalledTicks >= standTicks)
 }
 
 // standTicks is half of the shortest election timeout by default.

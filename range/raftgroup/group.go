@@ -8,6 +8,7 @@ package raftgroup
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -177,7 +178,7 @@ func New(cfg Config) (g *Group, err error) {
 }
 
 func (g *Group) configure(cs *raftpb.ConfState) {
-	g.Sleep.others = nil // some may have gone
+	g.Sleep.keepOnly(slices.Concat(cs.GetVoters(), cs.GetVotersOutgoing(), cs.GetLearners()))
 	g.configuration = configurationOf(g.replica, cs)
 }
 

@@ -151,6 +151,7 @@ func (g *Group) follow(soft *raft.SoftState, hard *raftpb.HardState) {
 		}
 		if leads := soft.RaftState == raft.StateLeader; leads != g.IsLeader() {
 			g.Sleep.restart()
+			g.changePending = false
 		}
 		g.lead, g.state = soft.Lead, soft.RaftState
 		if g.lead != raft.None {

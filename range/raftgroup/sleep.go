@@ -46,6 +46,7 @@ type Sleep struct {
 type sleeper struct {
 	id     uint64
 	silent int    // ticks since it was heard
+	heard  bool   // at all, by this leader
 	has    uint64 // is applied there, durably
 	asked  bool   // in this tick
 	asleep bool
@@ -166,6 +167,11 @@ func (s *Sleep) other(id uint64) *sleeper {
 	return &s.others[i]
 }
 
+// keepOnly forgets the replicas that have left the configuration.
+func (s *Sleep) keepOnly(ids []uint64) {
+	s.others = slices.DeleteFunc(s.others, func(o sleeper) bool { return !slices.Contains(ids, o.id) })
+}
+
 func (s *Sleep) goodNight() {
 	last, _ := s.g.log.LastIndex()
 	term, err := s.g.log.Term(last)
@@ -227,7 +233,7 @@ func (s *Sleep) heard(m *raftpb.Message) (ours bool) {
 		return false
 	}
 	o := s.other(m.GetFrom())
-	o.silent = 0
+	o.silent, o.heard = 0, true
 	if m.GetType() != raftpb.MsgHeartbeatResp || m.GetTerm() != s.g.term {
 		return false
 	}

@@ -92,7 +92,12 @@ var _ raft.Storage = (*Log)(nil)
 // The batch must be committed with a sync before anything leaves the node that
 // rests on the group's existence.
 func Bootstrap(r pebble.Reader, b *pebble.Batch, id uint64, voters []uint64, machine []byte) error {
-	if len(voters) == 0 || slices.Contains(voters, raft.None) {
+	return BootstrapWithLearners(r, b, id, voters, nil, machine)
+}
+
+// BootstrapWithLearners is Bootstrap for a group that also has learners.
+func BootstrapWithLearners(r pebble.Reader, b *pebble.Batch, id uint64, voters, learners []uint64, machine []byte) error {
+	if len(voters) == 0 || slices.Contains(voters, raft.None) || slices.Contains(learners, raft.None) {
 		return fmt.Errorf("raftlog: group %d: voters %v", id, voters)
 	}
 	for _, kind := range []byte{keys.KindApplied, keys.KindConfState, keys.KindTruncated} {
@@ -105,7 +110,7 @@ func Bootstrap(r pebble.Reader, b *pebble.Batch, id uint64, voters []uint64, mac
 	}
 	start := position{InitialIndex, InitialTerm}
 	csKey := keys.Group(id, keys.KindConfState)
-	csRow, err := appendConfState(nil, csKey, &raftpb.ConfState{Voters: voters})
+	csRow, err := appendConfState(nil, csKey, &raftpb.ConfState{Voters: voters, Learners: learners})
 	if err != nil {
 		return err
 	}

@@ -5,10 +5,8 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
-	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/durable"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/shortage"
@@ -118,17 +116,6 @@ func (a *applier) applyEntry(b *pebble.Batch, index, term uint64, data []byte) e
 	}
 	clear(commands)
 	a.outcome.entries = append(a.outcome.entries, done)
-	return nil
-}
-
-// ApplyConfChange implements raftgroup.Machine. No release so far adds a context.
-func (a *applier) ApplyConfChange(_ *pebble.Batch, index, term uint64, _ *raftpb.ConfState, context []byte) error {
-	if len(context) > 0 {
-		return fmt.Errorf("entry %d: %w", index, &durable.NewerFormatError{
-			What: "context of a configuration change", Format: uint32(context[0]), Known: 0})
-	}
-	a.staged.term = term
-	a.outcome.state = a.staged
 	return nil
 }
 

@@ -91,20 +91,21 @@ func (e *election) level() zapcore.Level {
 	return zap.InfoLevel
 }
 
-func (e *election) replicas() []*rangepb.Replica { return e.state.visibleState().desc.Replicas }
+// replicas are those that can lead.
+func (e *election) replicas() []*rangepb.Replica { return e.state.visibleState().desc.Voters() }
 
-// position is the place of this replica in the descriptor, -1 if it has none.
+// position is the place of this replica among the voters, -1 if it has none.
 func (e *election) position() int {
 	return slices.IndexFunc(e.replicas(), func(rep *rangepb.Replica) bool { return rep.NodeId == e.nodeID })
 }
 
 // turn is the place of this replica when all campaign whose nodes are not gone.
 func (e *election) turn() (turn int) {
-	at := e.position()
+	desc := e.state.visibleState().desc
+	at := slices.Index(desc.Replicas, desc.ReplicaOn(e.nodeID))
 	if at < 0 {
 		return 0
 	}
-	desc := e.state.visibleState().desc
 	for i, rep := range desc.Replicas {
 		if desc.Turn(i) < desc.Turn(at) && !slices.Contains(e.gone, rep.NodeId) {
 			turn++

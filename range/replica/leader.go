@@ -84,6 +84,7 @@ type leadership struct {
 	held []*placementpb.FromSequencer
 
 	nextNudge uint64 // tick before which no nudge makes it register
+	intent    intentState
 }
 
 // newLeader returns the leader's part of a replica.
@@ -127,6 +128,7 @@ func (l *leader) beforeRaft(round Round) {
 func (l *leader) afterRaft() {
 	l.lookAtLeadership()
 	l.giveLatches()
+	l.maybeReportReplicas()
 	l.maybeSleep()
 }
 

@@ -52,6 +52,9 @@ func New(cfg Config) (*Replica, error) {
 		return nil, err
 	}
 	id, ok := replicaOn(saved.Descriptor, cfg.NodeID)
+	if !ok && saved.Descriptor.NextReplicaId != 0 {
+		return nil, fmt.Errorf("range %d: %w", cfg.RangeID, ErrRemoved) // it applied its own removal
+	}
 	if !ok {
 		return nil, fmt.Errorf("%w: range %d: descriptor %v has no replica on node %x", ErrCorrupt, cfg.RangeID, saved.Descriptor, cfg.NodeID)
 	}

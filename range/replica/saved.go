@@ -38,11 +38,8 @@ func Stage(r pebble.Reader, b *pebble.Batch, nodeID uint64, desc *rangepb.RangeD
 	if _, ok := replicaOn(desc, nodeID); !ok {
 		return false, nil
 	}
-	voters := make([]uint64, len(desc.Replicas))
-	for i, rep := range desc.Replicas {
-		voters[i] = rep.ReplicaId
-	}
-	if err := raftlog.Bootstrap(r, b, desc.RangeId, voters, appendRangeState(nil, resolved)); err != nil {
+	voters, learners := desc.ReplicaIDs()
+	if err := raftlog.BootstrapWithLearners(r, b, desc.RangeId, voters, learners, appendRangeState(nil, resolved)); err != nil {
 		return false, fmt.Errorf("replica: begin range %d: %w", desc.RangeId, err)
 	}
 	return true, stageDescriptor(b, desc)

@@ -94,6 +94,8 @@ func (l *leader) handleSequencer(m *placementpb.FromSequencer) {
 		l.handleSequencerUnlatch(m.Epoch, b.Unlatch)
 	case *placementpb.FromSequencer_Deactivated:
 		l.handleDeactivated(b.Deactivated)
+	case *placementpb.FromSequencer_ReplicaPoll:
+		l.handleReplicaPoll(b.ReplicaPoll)
 	default:
 		l.log.Warn("unexpected message of the sequencer", zap.String("body", fmt.Sprintf("%T", m.Body)))
 	}

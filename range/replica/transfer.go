@@ -94,7 +94,7 @@ func (t *transfer) ask(a *Transfer, tick uint64) {
 		a.Refuse(nil)
 	case t.under() && a.Node != 0 && a.Node != t.to:
 		a.Refuse(fmt.Errorf("%w: it is on its way to another node", ErrKept))
-	case e.group.SoleVoter() || a.Node != 0 && e.replicaOn(a.Node) == 0:
+	case e.group.SoleVoter() || a.Node != 0 && !e.state.visibleState().desc.HasVoterOn(a.Node):
 		a.Refuse(fmt.Errorf("%w: node %x", ErrNoHeir, a.Node))
 	default:
 		if !t.under() {

@@ -48,7 +48,7 @@ proto/rangewire        mvcc proto/rangepb proto/placementpb                !time
 # ranges
 range/shortage                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/raftlog          durable range/keys range/shortage                   !time !net !google.golang.org/grpc
-range/raftgroup        range/raftlog range/shortage                        !time !net !google.golang.org/grpc
+range/raftgroup        range/raftlog range/shortage proto/rangepb          !time !net !google.golang.org/grpc
 range/replica          durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
 range/engine           durable range/raftlog range/keys range/shortage mvcc             !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/store            range/engine range/keys range/shortage              !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
@@ -66,7 +66,7 @@ placement/auth         proto/placementpb                                   !time
 placement/auth/authtext placement/auth proto/placementpb                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/lease        -                                                       !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/meta         durable placement/auth range/keys proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-placement/sequencer    placement/auth placement/lease placement/meta proto/rangepb proto/placementpb      !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/sequencer    placement/auth placement/lease placement/meta placement/planner proto/rangepb proto/placementpb      !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/autocompact                                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/planner      proto/rangepb proto/placementpb                     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/client       proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2

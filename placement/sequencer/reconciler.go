@@ -1,0 +1,248 @@
+package sequencer
+
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// reconciler changes replicas until they match the roles of the members.
+//
+// It keeps nothing durable. Roles, descriptors and intents are in the meta state, and the
+// meta group's own configuration is in its log, so any later sequencer derives the same jobs
+// and finishes them.
+type reconciler struct {
+	// due asks the driver to call Reconcile.
+	due bool
+
+	// members are the committed members and their liveness, as of the last Reconcile.
+	// Liveness is what the meta group's leader hears, since every member has a meta replica.
+	members []planner.Member
+	ranges  planner.Layout
+	// metaGroup describes the meta group like a range. It is nil before the first Reconcile.
+	metaGroup    *rangepb.RangeDescriptor
+	metaCaughtUp []uint64 // nodes
+	metaBusy     bool
+
+	// unsettled counts, for each of members, the ranges that did not match its role at the
+	// last scan. A count of 0 stays true until the members change. stale asks for a new scan.
+	unsettled []int
+	stale     bool
+	// queue waits for a place among active, the ranges that are being reconfigured.
+	queue, active []*ledger
+
+	// promotionAge is the ticks since the last request for each promotion.
+	promotionAge map[uint64]int
+}
+
+// MetaStep is what the driver must do to the meta group.
+type MetaStep struct {
+	// Change is to be proposed now, if not nil. If that fails, a later step repeats it.
+	Change *rangepb.ReplicaChange
+	// TransferTo, if not 0, is the replica that should take over, because this one is to lose
+	// its vote.
+	TransferTo uint64
+}
+
+// ReconcileDue reports whether the driver should call Reconcile.
+func (s *Sequencer) ReconcileDue() bool { return s.reconciler.due && s.phase == serving }
+
+// MetaReconfigured says that a change of the meta group's configuration was applied.
+func (s *Sequencer) MetaReconfigured() { s.reconciler.due = true }
+
+// Reconcile takes the meta group's progress, works on the ranges, and returns the next step
+// for the meta group. busy says that an earlier step is not applied yet.
+func (s *Sequencer) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) MetaStep {
+	r := &s.reconciler
+	r.due = false
+	list := s.membership.committedList()
+	if len(list.Nodes) == 0 || len(progress) == 0 {
+		return MetaStep{}
+	}
+	replicas := int(list.GetHeader().GetReplicas())
+	if replicas == 0 {
+		replicas = s.cfg.Replicas
+	}
+	r.observe(list, replicas, progress, busy)
+	if s.version.committed.Number() < placementpb.Version2 {
+		return MetaStep{}
+	}
+	if r.stale && len(r.queue) == 0 {
+		r.unsettled, r.stale = s.countUnsettled(), false
+		s.queueRanges()
+	}
+	s.startRanges()
+	for _, m := range s.membership.proposed {
+		if m.Role.Leaving() && r.settled(m) {
+			s.proposeRemoval(m.NodeId)
+		}
+	}
+	return r.nextMetaStep(list, progress)
+}
+
+// observe updates the view of the members and of the meta group.
+func (r *reconciler) observe(list *placementpb.NodeList, replicas int, progress []*rangepb.ReplicaProgress, busy bool) {
+	r.metaGroup, r.metaCaughtUp, r.metaBusy = &rangepb.RangeDescriptor{}, nil, busy
+	members := make([]planner.Member, len(list.Nodes))
+	for i, n := range list.Nodes {
+		m := &members[i]
+		*m = planner.Member{NodeID: n.NodeId, Role: n.Role, Down: !n.Started()}
+		id := list.MetaReplica(n.NodeId)
+		at := slices.IndexFunc(progress, func(p *rangepb.ReplicaProgress) bool { return p.ReplicaId == id })
+		if at < 0 {
+			continue
+		}
+		p := progress[at]
+		m.Heard, m.Down = p.Heard, p.Down
+		r.metaGroup.Replicas = append(r.metaGroup.Replicas, &rangepb.Replica{NodeId: n.NodeId, ReplicaId: id, Learner: p.Learner})
+		if p.CaughtUp {
+			r.metaCaughtUp = append(r.metaCaughtUp, n.NodeId)
+		}
+	}
+	if slices.EqualFunc(members, r.members, func(a, b planner.Member) bool { b.Replicas = 0; return a == b }) {
+		return
+	}
+	r.members, r.ranges = members, planner.RangeLayout(members, replicas)
+	r.unsettled, r.stale, r.queue = nil, true, nil
+}
+
+// splitOff notes a new range. It has the replicas of its left half, so it needs work only if
+// some range did.
+func (r *reconciler) splitOff() {
+	r.stale = r.stale || slices.ContainsFunc(r.unsettled, func(n int) bool { return n > 0 })
+}
+
+func (r *reconciler) index(nodeID uint64) int {
+	return slices.IndexFunc(r.members, func(m planner.Member) bool { return m.NodeID == nodeID })
+}
+
+func (r *reconciler) member(nodeID uint64) (planner.Member, bool) {
+	if i := r.index(nodeID); i >= 0 {
+		return r.members[i], true
+	}
+	return planner.Member{}, false
+}
+
+func (r *reconciler) meta() planner.Group {
+	return planner.Group{Desc: r.metaGroup, CaughtUp: func(node uint64) bool { return slices.Contains(r.metaCaughtUp, node) }}
+}
+
+// rangesSettled reports whether all ranges are known to match a member's role.
+func (r *reconciler) rangesSettled(m *placementpb.Node) bool {
+	i := r.index(m.NodeId)
+	return i >= 0 && r.members[i].Role == m.Role && r.unsettled != nil && r.unsettled[i] == 0
+}
+
+// settled reports whether all Raft groups are known to match a member's role.
+func (r *reconciler) settled(m *placementpb.Node) bool {
+	settled := r.rangesSettled(m) && !r.metaBusy
+	planner.MetaLayout(r.members).Unsettled(r.meta(), func(i int) { settled = settled && r.members[i].NodeID != m.NodeId })
+	return settled
+}
+
+// nextMetaStep plans the meta group like a range, with two exceptions. A member gets its
+// replica as soon as it has started, because only then can it be heard. A leaving member
+// keeps its replica until it has no other, so that its liveness stays known.
+func (r *reconciler) nextMetaStep(list *placementpb.NodeList, progress []*rangepb.ReplicaProgress) MetaStep {
+	if r.metaBusy {
+		return MetaStep{}
+	}
+	var members []planner.Member
+	for i, m := range r.members {
+		switch replica := r.metaGroup.ReplicaOn(m.NodeID); {
+		case replica == nil:
+			m.Heard = !m.Down
+		case replica.Learner && m.Role.Leaving() && !r.rangesSettled(list.Nodes[i]):
+			continue
+		}
+		members = append(members, m)
+	}
+	change, _ := planner.MetaLayout(members).Next(r.meta())
+	if change == nil {
+		return MetaStep{}
+	}
+	change.ReplicaId = list.MetaReplica(change.NodeId)
+	// A new learner changes no quorum, and its entry commits whenever any other does.
+	if change.Kind != rangepb.ReplicaChange_KIND_ADD_LEARNER && !change.KeepsQuorum(progress) {
+		return MetaStep{}
+	}
+	if !slices.ContainsFunc(progress, func(p *rangepb.ReplicaProgress) bool { return p.Leader && p.ReplicaId == change.ReplicaId }) {
+		return MetaStep{Change: change}
+	}
+	for _, p := range progress {
+		if m := list.Get(list.MetaNode(p.ReplicaId)); m != nil && m.Role == roleVoter && !p.Learner && p.Heard && p.CaughtUp {
+			return MetaStep{TransferTo: p.ReplicaId}
+		}
+	}
+	return MetaStep{}
+}
+
+// countUnsettled counts, for each member, the ranges that do not match its role yet.
+func (s *Sequencer) countUnsettled() []int {
+	r := &s.reconciler
+	counts := make([]int, len(r.members))
+	s.directory.all(func(x *ledger) {
+		changing := -1
+		if in := x.replicas.intent; in != nil {
+			if changing = r.index(in.Change.NodeId); changing >= 0 {
+				counts[changing]++
+			}
+		}
+		r.ranges.Unsettled(x.group(), func(i int) {
+			if i != changing {
+				counts[i]++
+			}
+		})
+	})
+	return counts
+}
+
+// survivesWithout reports whether every Raft group keeps a live quorum without a member.
+func (s *Sequencer) survivesWithout(nodeID uint64) bool {
+	r := &s.reconciler
+	survives := planner.MetaLayout(r.members).SurvivesWithout(r.metaGroup, nodeID)
+	s.directory.all(func(x *ledger) { survives = survives && r.ranges.SurvivesWithout(x.desc, nodeID) })
+	return survives
+}
+
+// jobs lists the members whose replicas still have to change.
+func (s *Sequencer) jobs() (jobs []*placementpb.Job) {
+	r := &s.reconciler
+	if s.version.committed.Number() < placementpb.Version2 {
+		return nil
+	}
+	counts := s.countUnsettled()
+	planner.MetaLayout(r.members).Unsettled(r.meta(), func(i int) { counts[i]++ })
+	for i, m := range r.members {
+		kind := placementpb.Job_KIND_REPLICATE
+		switch {
+		case m.Role.Leaving():
+			kind = placementpb.Job_KIND_REMOVE
+		case m.Role == rolePromoting:
+			kind = placementpb.Job_KIND_PROMOTE
+		case counts[i] == 0:
+			continue
+		}
+		jobs = append(jobs, &placementpb.Job{
+			Kind: kind, NodeId: m.NodeID, Remaining: uint64(counts[i]), Total: uint64(s.directory.len() + 1),
+			Started: s.membership.committed.Get(m.NodeID).Started(), Down: m.Down,
+		})
+	}
+	return jobs
+}
+
+// tickReconciler polls the active ranges, and undoes promotions that nobody asks for any more.
+func (s *Sequencer) tickReconciler() {
+	r := &s.reconciler
+	r.due = true
+	s.tickRanges()
+	for _, m := range s.membership.proposed {
+		if m.Role != rolePromoting {
+			delete(r.promotionAge, m.NodeId)
+		} else if r.promotionAge[m.NodeId]++; r.promotionAge[m.NodeId] >= s.cfg.PromoteTicks {
+			s.proposeMember(withRole(m, roleLearner))
+		}
+	}
+}

@@ -1,0 +1,68 @@
+package raftgroup
+
+import (
+	"errors"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// ErrChangePending says that an earlier change of the configuration is not applied yet.
+var ErrChangePending = errors.New("raftgroup: a configuration change is pending")
+
+// Progress returns what the leader knows of each replica of the applied configuration, in
+// the order of their ids. It returns nil on a replica that does not lead.
+func (g *Group) Progress() []*rangepb.ReplicaProgress {
+	if g.failed != nil || g.state != raft.StateLeader {
+		return nil
+	}
+	var all []*rangepb.ReplicaProgress
+	g.rn.WithProgress(func(id uint64, typ raft.ProgressType, p tracker.Progress) {
+		r := &rangepb.ReplicaProgress{ReplicaId: id, Learner: typ == raft.ProgressTypeLearner}
+		if id == g.replica {
+			r.Leader, r.Heard, r.CaughtUp = true, true, true
+		} else {
+			other := g.Sleep.other(id)
+			r.Down = !g.Sleep.up(other)
+			r.Heard = other.heard && !r.Down
+			r.CaughtUp = p.State == tracker.StateReplicate && p.Match+nearEntries >= g.committed
+		}
+		all = append(all, r)
+	})
+	return all
+}
+
+// ChangePending reports whether a change that this leader proposed is not applied yet.
+func (g *Group) ChangePending() bool { return g.changePending }
+
+// ChangeReplica proposes one step of a reconfiguration; context goes to
+// Machine.ApplyConfChange. It proposes only when the log holds no other unapplied change, so
+// the step is applied to the configuration that the caller sees now. Errors: ErrNotLeader,
+// ErrNotServing, ErrChangePending.
+func (g *Group) ChangeReplica(c *rangepb.ReplicaChange, context []byte) error {
+	switch {
+	case g.state != raft.StateLeader:
+		return ErrNotLeader
+	case !g.Serving():
+		return ErrNotServing
+	case g.changePending:
+		return ErrChangePending
+	}
+	kind, id := raftpb.ConfChangeUpdateNode, g.replica // changes nothing
+	switch c.GetKind() {
+	case rangepb.ReplicaChange_KIND_ADD_LEARNER, rangepb.ReplicaChange_KIND_DEMOTE:
+		kind, id = raftpb.ConfChangeAddLearnerNode, c.ReplicaId
+	case rangepb.ReplicaChange_KIND_PROMOTE:
+		kind, id = raftpb.ConfChangeAddNode, c.ReplicaId
+	case rangepb.ReplicaChange_KIND_REMOVE_LEARNER:
+		kind, id = raftpb.ConfChangeRemoveNode, c.ReplicaId
+	}
+	err := g.ProposeConfChange(&raftpb.ConfChangeV2{
+		Changes: []*raftpb.ConfChangeSingle{{Type: kind.Enum(), NodeId: &id}}, Context: context,
+	})
+	g.changePending = err == nil
+	return err
+}

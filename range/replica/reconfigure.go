@@ -1,0 +1,128 @@
+package replica
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// changeFormat is the first byte of the context of a configuration change. The
+// ReplicaIntent that the entry ends follows it.
+const changeFormat = 1
+
+// intentState is the leader's work on the sequencer's intent. The sequencer repeats its
+// poll on every tick, so nothing here has to survive a lost message or a lost leadership.
+type intentState struct {
+	// awaited is the replica set version that ends the intent, 0 if there is none.
+	awaited uint64
+	// since is the tick of the first poll with the intent.
+	since uint64
+}
+
+// handleReplicaPoll carries out the intent of a poll, if it has one, and reports.
+func (l *leader) handleReplicaPoll(m *placementpb.ReplicaPoll) {
+	l.sleep.idleTicks = 0
+	if in := m.Intent; in != nil && in.Version == l.state.stagedState().desc.ReplicaSetVersion {
+		if l.intent.awaited != in.Version+1 {
+			l.intent = intentState{awaited: in.Version + 1, since: l.tick}
+		}
+		l.proposeIntent(in)
+	}
+	l.reportReplicas()
+}
+
+// proposeIntent proposes the change if it is safe now. After an election timeout it
+// declines the change instead, so that an intent never blocks splits for long.
+func (l *leader) proposeIntent(in *placementpb.ReplicaIntent) {
+	if l.group.ChangePending() || l.transfer.under() {
+		return
+	}
+	desc := l.state.stagedState().desc
+	_, misfit := desc.After(in.Change)
+	demotesLeader := in.Change.GetKind() == rangepb.ReplicaChange_KIND_DEMOTE && in.Change.NodeId == l.election.nodeID
+	switch safe := misfit == nil && in.Change.KeepsQuorum(l.group.Progress()); {
+	case safe && !demotesLeader:
+	case l.tick >= l.intent.since+uint64(l.limits.AbdicateTicks):
+		in = &placementpb.ReplicaIntent{RangeId: in.RangeId, Version: in.Version}
+	case safe:
+		// The next leader demotes this replica, so no write has an ambiguous result.
+		l.transfer.ask(&Transfer{}, l.tick)
+		return
+	default:
+		return
+	}
+	context, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend([]byte{changeFormat}, in)
+	if err == nil {
+		err = l.group.ChangeReplica(in.Change, context)
+	}
+	if err != nil {
+		l.log.Debug("replica change not proposed", zap.Error(err)) // the next poll retries
+	}
+}
+
+// maybeReportReplicas reports the end of an intent without waiting for the next poll.
+func (l *leader) maybeReportReplicas() {
+	if v := l.intent.awaited; v != 0 && l.state.visibleState().desc.ReplicaSetVersion >= v {
+		l.intent = intentState{}
+		l.reportReplicas()
+	}
+}
+
+func (l *leader) reportReplicas() {
+	l.reg.send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_ReplicaReport{ReplicaReport: &placementpb.ReplicaReport{
+		Desc: l.state.visibleState().desc, Progress: l.group.Progress(),
+	}}})
+}
+
+// ApplyConfChange implements raftgroup.Machine. The descriptor changes in the same batch as
+// the Raft configuration.
+func (a *applier) ApplyConfChange(b *pebble.Batch, index, term uint64, conf *raftpb.ConfState, context []byte) error {
+	if len(context) > 0 {
+		next, err := descriptorAfter(a.staged.desc, conf, context)
+		if err != nil {
+			return fmt.Errorf("entry %d: %w", index, err)
+		}
+		if err := stageDescriptor(b, next); err != nil {
+			return err
+		}
+		a.staged.desc = next
+	}
+	a.staged.term = term
+	a.outcome.state = a.staged
+	return nil
+}
+
+// descriptorAfter returns the descriptor that a configuration change leads to, and checks
+// it against the configuration that Raft has computed.
+func descriptorAfter(desc *rangepb.RangeDescriptor, conf *raftpb.ConfState, context []byte) (*rangepb.RangeDescriptor, error) {
+	if context[0] > changeFormat {
+		return nil, &durable.NewerFormatError{What: "context of a configuration change", Format: uint32(context[0]), Known: changeFormat}
+	}
+	in := &placementpb.ReplicaIntent{}
+	if err := proto.Unmarshal(context[1:], in); err != nil || context[0] != changeFormat {
+		return nil, fmt.Errorf("%w: unreadable context of a configuration change", ErrCorrupt)
+	}
+	if in.RangeId != desc.RangeId || in.Version != desc.ReplicaSetVersion {
+		return nil, fmt.Errorf("%w: change of range %d at replica set version %d, applied to %v", ErrCorrupt, in.RangeId, in.Version, desc)
+	}
+	next, err := desc.After(in.Change)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	if voters, learners := next.ReplicaIDs(); !sameIDs(voters, conf.GetVoters()) || !sameIDs(learners, conf.GetLearners()) {
+		return nil, fmt.Errorf("%w: descriptor %v differs from Raft configuration %v", ErrCorrupt, next, conf)
+	}
+	return next, nil
+}
+
+func sameIDs(a, b []uint64) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+}
