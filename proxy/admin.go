@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -20,6 +21,7 @@ const maxBoundaryBytes = 4 << 10
 
 // adminServer is the operators' service. With authentication on it is for root alone.
 type adminServer struct {
+	requestTimeout time.Duration
 	adminpb.UnimplementedAdminServer
 	router              *router.Router
 	guard               *Guard

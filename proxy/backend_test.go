@@ -363,3 +363,10 @@ func (b *backend) ChangeAuth(_ string, _ *placementpb.AuthChange, done func(*pla
 	b.mu.Unlock()
 	done(res, nil)
 }
+
+// Change refuses every request: these members are fixed.
+func (f *fakeMembers) Change(context.Context, *placementpb.MemberRequest) (*placementpb.MemberResult, error) {
+	return &placementpb.MemberResult{Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_NODE}, nil
+}
+
+func (f *fakeMembers) IsLearner() bool { return false }

@@ -100,7 +100,7 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	committed, applied := c.cfg.Meta.Indexes()
 	gauge(descHasLeader, bit(leader != 0))
 	gauge(descIsLeader, bit(leader == c.cfg.MemberID))
-	gauge(descIsLearner, 0)
+	gauge(descIsLearner, bit(c.cfg.Members.IsLearner()))
 	gauge(descCommitted, float64(committed))
 	gauge(descApplied, float64(applied))
 	pending := float64(c.cfg.Router.Pending())

@@ -116,6 +116,10 @@ type Members interface {
 	// Members returns them by id: as the sequencer knows them at this moment, or, if it
 	// need not be linearizable, as this node does (etcd/M4). Errors are those of the router.
 	Members(ctx context.Context, linearizable bool) ([]Member, error)
+	// Change sends one request to the sequencer. A refusal is a result, not an error.
+	Change(ctx context.Context, r *placementpb.MemberRequest) (*placementpb.MemberResult, error)
+	// IsLearner reports whether this node is a learner.
+	IsLearner() bool
 }
 
 // Member is one line of MemberList.
@@ -124,6 +128,7 @@ type Member struct {
 	Name       string
 	PeerURLs   []string
 	ClientURLs []string
+	IsLearner  bool
 	// Version is the release that it runs, which MemberList does not have.
 	Version string
 }

@@ -50,7 +50,6 @@ func TestErrorsAreEtcdsOnTheWire(t *testing.T) {
 		{context.Canceled, codes.Canceled, "context canceled"},                          // etcd/E2
 		{context.DeadlineExceeded, codes.DeadlineExceeded, "context deadline exceeded"}, // etcd/E2
 		{errors.New("a bug"), codes.Unknown, "a bug"},                                   // etcd/E4
-		{errMembership, codes.Unimplemented, "hawser: changing the members of the cluster is not supported by this version"},
 	} {
 		for _, err := range []error{c.err, fmt.Errorf("wrapped: %w", c.err)} {
 			got := status.Convert(toGRPC(err))

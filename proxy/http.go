@@ -55,9 +55,14 @@ func (s *Server) addHealth(mux *http.ServeMux) {
 		}
 		return nil
 	}
-	passes := func(context.Context) error { return nil } // a node of this version is never a learner
+	voting := func(context.Context) error {
+		if s.cfg.Members.IsLearner() {
+			return errors.New("not supported for learner")
+		}
+		return nil
+	}
 	s.addChecks(mux, "livez", serializable)
-	s.addChecks(mux, "readyz", healthCheck{"data_corruption", intact}, serializable, linearizable, healthCheck{"non_learner", passes})
+	s.addChecks(mux, "readyz", healthCheck{"data_corruption", intact}, serializable, linearizable, healthCheck{"non_learner", voting})
 }
 
 func getOnly(f http.HandlerFunc) http.HandlerFunc {

@@ -24,6 +24,7 @@ import (
 // one for streams, each with counters bound beforehand.
 type calls struct {
 	meta        Meta
+	members     Members
 	slowRequest time.Duration
 	logger      *zap.Logger
 
@@ -138,8 +139,8 @@ func (v *versions) count(version string) {
 	c.Inc()
 }
 
-func newCalls(m *Metrics, meta Meta, slow time.Duration, logger *zap.Logger) *calls {
-	c := &calls{meta: meta, slowRequest: slow, logger: logger, methods: make(map[string]*methodMetrics), failures: m.streamFailures, changes: m.leaderChanges}
+func newCalls(m *Metrics, meta Meta, members Members, slow time.Duration, logger *zap.Logger) *calls {
+	c := &calls{meta: meta, members: members, slowRequest: slow, logger: logger, methods: make(map[string]*methodMetrics), failures: m.streamFailures, changes: m.leaderChanges}
 	c.unary = versions{vec: m.clientRequests, kind: "unary", bound: make(map[string]prometheus.Counter)}
 	c.stream = versions{vec: m.clientRequests, kind: "stream", bound: make(map[string]prometheus.Counter)}
 	c.leaderStreams.cancels = make(map[*leaderStream]struct{})
@@ -172,6 +173,9 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 	m.received.Inc()
 	start := time.Now()
 	_, err := c.admit(ctx, &c.unary)
+	if c.members.IsLearner() && !learnerServes(info.FullMethod, req) {
+		err = rpctypes.ErrGRPCNotSupportedForLearner
+	}
 	var resp any
 	if err == nil {
 		resp, err = handler(ctx, req)
@@ -219,6 +223,9 @@ func (c *calls) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.Stre
 	m.started.Inc()
 	start := time.Now()
 	needsLeader, err := c.admit(ss.Context(), &c.stream)
+	if c.members.IsLearner() && !learnerServes(info.FullMethod, nil) {
+		err = rpctypes.ErrGRPCNotSupportedForLearner
+	}
 	if err != nil {
 		m.done(start, err)
 		return err

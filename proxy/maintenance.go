@@ -18,6 +18,7 @@ import (
 // values are those of a real group and only grow.
 type maintenanceServer struct {
 	pb.UnsafeMaintenanceServer
+	isLearner  func() bool
 	hdr        *header
 	router     *router.Router
 	guard      *Guard
@@ -50,6 +51,7 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 		RaftIndex:        committed,
 		RaftAppliedIndex: applied,
 		RaftTerm:         s.meta.Term(),
+		IsLearner:        s.isLearner(),
 		DowngradeInfo:    &pb.DowngradeInfo{Enabled: false},
 	}
 	s.hdr.fill(resp.Header)

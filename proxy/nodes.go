@@ -84,6 +84,9 @@ func (s *adminServer) TransferLeader(ctx context.Context, r *adminpb.TransferLea
 	if !slices.ContainsFunc(desc.Replicas, func(x *rangepb.Replica) bool { return x.GetNodeId() == r.NodeId }) {
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: node %x has no replica of range %d", r.NodeId, r.RangeId)
 	}
+	if !desc.HasVoterOn(r.NodeId) {
+		return nil, status.Errorf(codes.FailedPrecondition, "hawser: the replica of range %d on node %x is a learner and cannot lead", r.RangeId, r.NodeId)
+	}
 	if s.loads(ctx)[r.NodeId] == nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "hawser: node %x does not answer", r.NodeId)
 	}

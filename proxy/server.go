@@ -97,7 +97,7 @@ func NewServer(cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("proxy: metrics are in use by another server: %w", err)
 	}
 
-	around := newCalls(s.metrics, cfg.Meta, cfg.SlowRequest, cfg.Logger)
+	around := newCalls(s.metrics, cfg.Meta, cfg.Members, cfg.SlowRequest, cfg.Logger)
 	calls := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(newCountingCodec(s.metrics, cfg.Router.Responses())),
 		grpc.UnaryInterceptor(around.unaryInterceptor),
@@ -153,7 +153,7 @@ func (s *Server) register() (*etcdServices, error) {
 	lease := &leaseServer{leases: c.Router.Leasing(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
 	adminpb.RegisterAdminServer(s.grpc, &adminServer{
 		router: c.Router, guard: c.Guard, replicas: c.Replicas, members: c.Members, nodeLoads: c.NodeLoads, transferLeader: c.TransferLeader,
-		clusterID: c.ClusterID, memberID: c.MemberID, version: c.Version, clusterVersion: c.ClusterVersion,
+		clusterID: c.ClusterID, memberID: c.MemberID, version: c.Version, clusterVersion: c.ClusterVersion, requestTimeout: c.RequestTimeout,
 	})
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(s.grpc, s.health)
@@ -169,7 +169,7 @@ func (s *Server) register() (*etcdServices, error) {
 		cluster: &clusterServer{hdr: hdr, guard: c.Guard, members: c.Members, requestTimeout: c.RequestTimeout},
 		maintenance: &maintenanceServer{
 			hdr: hdr, router: c.Router, guard: c.Guard, meta: c.Meta, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
-			quotaBytes: c.QuotaBytes, requestTimeout: c.RequestTimeout, logger: c.Logger, clusterVersion: c.ClusterVersion,
+			quotaBytes: c.QuotaBytes, requestTimeout: c.RequestTimeout, logger: c.Logger, clusterVersion: c.ClusterVersion, isLearner: c.Members.IsLearner,
 		},
 		lock: &lockServer{sessions: own}, election: &electionServer{sessions: own},
 	}

@@ -130,9 +130,8 @@ func TestWhatIsMissingSaysSo(t *testing.T) {
 	_, addr := startServer(t, b)
 	conn := dial(t, addr)
 	ctx := t.Context()
-	auth, cluster, maint := pb.NewAuthClient(conn), pb.NewClusterClient(conn), pb.NewMaintenanceClient(conn)
+	auth, maint := pb.NewAuthClient(conn), pb.NewMaintenanceClient(conn)
 	for name, call := range map[string]func() error{
-		"MemberAdd": func() error { _, err := cluster.MemberAdd(ctx, &pb.MemberAddRequest{}); return err },
 		"Downgrade": func() error { _, err := maint.Downgrade(ctx, &pb.DowngradeRequest{}); return err },
 		"Snapshot": func() error {
 			s, err := maint.Snapshot(ctx, &pb.SnapshotRequest{})

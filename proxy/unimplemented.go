@@ -13,6 +13,5 @@ func unimplemented(what string) error {
 }
 
 var (
-	errMembership = unimplemented("changing the members of the cluster is")
-	errSnapshot   = unimplemented("the Snapshot RPC is")
+	errSnapshot = unimplemented("the Snapshot RPC is")
 )

@@ -91,12 +91,12 @@ func (c *Config) checkPeerURLs() error {
 		if u.Scheme == "unixs" {
 			return fmt.Errorf("%s: there is no TLS between nodes on Unix sockets, in etcd either; use unix", u.String())
 		}
-		if IsSecure(u) != IsSecure(urls[0]) {
-			return fmt.Errorf("%s and %s: either all nodes have TLS between them or none", urls[0].String(), u.String())
-		}
 	}
-	if IsSecure(urls[0]) && c.PeerTLS.Empty() && !c.PeerAutoTLS {
-		return fmt.Errorf("TLS key/cert (--peer-cert-file, --peer-key-file) must be provided for peer url %s with HTTPS scheme", urls[0].String())
+	// Peers may differ, so that a cluster can change to TLS one member at a time.
+	for _, u := range c.ListenPeerURLs {
+		if IsSecure(u) && c.PeerTLS.Empty() && !c.PeerAutoTLS {
+			return fmt.Errorf("TLS key/cert (--peer-cert-file, --peer-key-file) must be provided for peer url %s with HTTPS scheme", u.String())
+		}
 	}
 	return nil
 }

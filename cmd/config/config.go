@@ -134,9 +134,8 @@ type Config struct {
 	// InitialCluster is "name=peer-url[,...]": all nodes of a new cluster, this one
 	// among them. A data directory with data knows its cluster itself.
 	InitialCluster string
-	// InitialClusterState is ClusterNew, or ClusterExisting: the data directory
-	// must have data then. What an empty one would do, join a cluster of others,
-	// is not built. A directory with data makes no difference of it, as in etcd.
+	// InitialClusterState is ClusterNew, or ClusterExisting: a node without data then joins
+	// the others of InitialCluster. A directory with data ignores it, as in etcd.
 	InitialClusterState string
 	// InitialClusterToken keeps apart clusters that are made from the same
 	// settings, if they have several nodes: the id of one that is alone is random.

@@ -52,6 +52,7 @@ type (
 	replicaJSON struct {
 		NodeID    uint64 `json:"node_id"`
 		ReplicaID uint64 `json:"replica_id"`
+		Learner   bool   `json:"learner,omitempty"`
 	}
 	rangeInfoJSON struct {
 		rangeJSON
@@ -99,7 +100,7 @@ func rangeOf(d *rangepb.RangeDescriptor) rangeJSON {
 		ReplicaSetVersion: d.GetReplicaSetVersion(), Replicas: []replicaJSON{},
 	}
 	for _, replica := range d.GetReplicas() {
-		r.Replicas = append(r.Replicas, replicaJSON{NodeID: replica.GetNodeId(), ReplicaID: replica.GetReplicaId()})
+		r.Replicas = append(r.Replicas, replicaJSON{NodeID: replica.GetNodeId(), ReplicaID: replica.GetReplicaId(), Learner: replica.GetLearner()})
 	}
 	return r
 }
@@ -129,6 +130,13 @@ func writeJSON(w io.Writer, v any) error {
 func writeTable(w io.Writer, header []string, rows [][]string) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, row := range append([][]string{header}, rows...) {
+		row = slices.Clone(row)
+		for i, cell := range row {
+			// Members choose their own names and URLs, which must not control the terminal.
+			if strings.ContainsFunc(cell, func(r rune) bool { return !strconv.IsPrint(r) }) {
+				row[i] = strconv.Quote(cell)
+			}
+		}
 		if _, err := fmt.Fprintln(t, strings.Join(row, "\t")); err != nil {
 			return err
 		}
@@ -149,6 +157,9 @@ func replicaList(replicas []replicaJSON) string {
 	texts := make([]string, len(replicas))
 	for i, r := range replicas {
 		texts[i] = fmt.Sprintf("%d@%x", r.ReplicaID, r.NodeID)
+		if r.Learner {
+			texts[i] += "(learner)"
+		}
 	}
 	return strings.Join(texts, ",")
 }

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/cmd/version"
 )
 
@@ -114,6 +115,11 @@ func (a *app) serveUntilEnd(ctx context.Context, srv server, lg *zap.Logger) err
 		if fault == nil {
 			fault = errors.New("the node stopped unexpectedly")
 		}
+		if errors.As(fault, new(node.RemovedError)) {
+			// Exit 0, as etcd does, so that a service manager does not restart the node.
+			lg.Warn(fault.Error())
+			return a.stop(ctx, srv, lg)
+		}
 		lg.Error("the node failed", zap.Error(fault))
 		err := a.stop(ctx, srv, lg)
 		if !errors.Is(err, fault) { // else it tells of the fault already
@@ -136,7 +142,7 @@ func (a *app) stop(ctx context.Context, srv server, lg *zap.Logger) error {
 	for {
 		select {
 		case err := <-done:
-			if err != nil {
+			if err != nil && !errors.As(err, new(node.RemovedError)) {
 				lg.Error("failed to stop cleanly", zap.Error(err))
 				return failf(exitFailed, "stop: %w", err)
 			}

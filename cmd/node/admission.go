@@ -36,15 +36,20 @@ import (
 // a node that is on record does not end because one other differs: that one may be the odd one.
 
 // gate keeps other nodes from all services of this one but Nodes until it is opened.
-type gate chan struct{}
+type gate struct {
+	opened chan struct{}
+	once   sync.Once
+}
 
-// open lets everybody in. Called once.
-func (g gate) open() { close(g) }
+func newGate() *gate { return &gate{opened: make(chan struct{})} }
+
+// open lets everybody in.
+func (g *gate) open() { g.once.Do(func() { close(g.opened) }) }
 
 // isOpen says whether this node was let in itself.
-func (g gate) isOpen() bool {
+func (g *gate) isOpen() bool {
 	select {
-	case <-g:
+	case <-g.opened:
 		return true
 	default:
 		return false
@@ -52,19 +57,19 @@ func (g gate) isOpen() bool {
 }
 
 // wait waits until a method may be called.
-func (g gate) wait(ctx context.Context, method string) error {
+func (g *gate) wait(ctx context.Context, method string) error {
 	if strings.HasPrefix(method, "/"+placementpb.Nodes_ServiceDesc.ServiceName+"/") {
 		return nil
 	}
 	select {
-	case <-g:
+	case <-g.opened:
 		return nil
 	case <-ctx.Done():
 		return status.FromContextError(ctx.Err()).Err()
 	}
 }
 
-func (g gate) serverOptions() []grpc.ServerOption {
+func (g *gate) serverOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 			if err := g.wait(ctx, info.FullMethod); err != nil {
@@ -85,7 +90,7 @@ func (g gate) serverOptions() []grpc.ServerOption {
 type nodesServer struct {
 	placementpb.UnimplementedNodesServer
 	core     *Core
-	admitted gate
+	admitted *gate
 }
 
 // Introduce implements placementpb.NodesServer.
@@ -99,7 +104,9 @@ func (s nodesServer) Introduce(_ context.Context, r *placementpb.IntroduceReques
 	if r.To != c.NodeID {
 		return nil, status.Errorf(codes.FailedPrecondition, "node %x means node %x, this is node %x", r.NodeId, r.To, c.NodeID)
 	}
+	c.Members.Learn(r.Members)
 	return &placementpb.IntroduceResponse{
+		Members:     c.Members.ifChanged(),
 		Other:       c.KnowsOther(r.NodeId, r.Incarnation),
 		Incarnation: c.incarnation, TakesPart: s.admitted.isOpen(), Replicas: uint32(c.founding.replicas()),
 	}, nil
@@ -119,7 +126,7 @@ func (p *peering) onRecord() bool {
 
 // checkReplicas returns a ReplicasError if a node says that it has another --replicas.
 func (p *peering) checkReplicas(node uint64, resp *placementpb.IntroduceResponse) error {
-	if here, there := p.core.founding.replicas(), int(resp.Replicas); there != 0 && there != here {
+	if here, there := p.core.founding.replicas(), int(resp.Replicas); here != 0 && there != 0 && there != here {
 		return ReplicasError{NodeID: node, Here: here, There: there}
 	}
 	return nil
@@ -136,21 +143,18 @@ const (
 func (p *peering) greet(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	c := p.core
 	wait := slices.Contains(opts, grpc.WaitForReady(true))
-	for _, m := range c.founding.Members {
-		if p.transport.Conn(m.NodeId) != conn {
-			continue
-		}
-		resp, err := p.ask(ctx, m.NodeId, wait)
+	if node, ok := p.transport.NodeOf(conn); ok {
+		resp, err := p.ask(ctx, node, wait)
 		if err != nil {
 			return nil, err
 		}
-		if p.isOther(m.NodeId, resp.Incarnation) {
+		if p.isOther(node, resp.Incarnation) {
 			if resp.TakesPart {
-				p.n.fail(MadeAnewError{m.NodeId})
+				p.n.fail(MadeAnewError{node})
 			}
-			return nil, errOtherDirectory(m.NodeId)
+			return nil, errOtherDirectory(node)
 		}
-		if err := p.checkReplicas(m.NodeId, resp); err != nil {
+		if err := p.checkReplicas(node, resp); err != nil {
 			return nil, status.Error(codes.FailedPrecondition, err.Error())
 		}
 	}
@@ -158,11 +162,15 @@ func (p *peering) greet(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.C
 		desc, conn, method, opts...)
 }
 
-// greeted refuses the streams of a node that has another data directory than before.
+// greeted refuses the streams of a node that was removed, or has another data directory than before.
 func (p *peering) greeted(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	md, _ := metadata.FromIncomingContext(s.Context())
 	if names, incarnations := md.Get(callerNode), md.Get(callerIncarnation); len(names) == 1 && len(incarnations) == 1 {
-		if node, err := strconv.ParseUint(names[0], 16, 64); err == nil && p.isOther(node, []byte(incarnations[0])) {
+		switch node, err := strconv.ParseUint(names[0], 16, 64); {
+		case err != nil:
+		case p.core.Members.List().Removed(node):
+			return status.Error(codes.FailedPrecondition, RemovedError{node}.Error())
+		case p.isOther(node, []byte(incarnations[0])):
 			return errOtherDirectory(node)
 		}
 	}
@@ -176,9 +184,38 @@ func errOtherDirectory(node uint64) error {
 // ask asks a node who it is, and whether it knows this one.
 func (p *peering) ask(ctx context.Context, node uint64, wait bool) (*placementpb.IntroduceResponse, error) {
 	c := p.core
-	return placementpb.NewNodesClient(p.transport.Conn(node)).Introduce(ctx, &placementpb.IntroduceRequest{
-		ClusterId: c.ClusterID, NodeId: c.NodeID, Incarnation: c.incarnation, To: node,
+	conn, err := p.conn(node)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := placementpb.NewNodesClient(conn).Introduce(ctx, &placementpb.IntroduceRequest{
+		ClusterId: c.ClusterID, NodeId: c.NodeID, Incarnation: c.incarnation, To: node, Members: c.Members.ifChanged(),
 	}, grpc.WaitForReady(wait))
+	c.Members.Learn(resp.GetMembers())
+	return resp, err
+}
+
+// admit opens the gate if this node may take part, and returns when it may talk to the
+// sequencer.
+//
+// Once the members have changed, the founders may be gone, so there is no fixed quorum to ask.
+// A node whose data directory is on record then takes part at once, and each peer checks it on
+// connection. Any other node waits for its registration (Node.join), so that two empty disks
+// never vote under one id.
+func (p *peering) admit(ctx context.Context) error {
+	c := p.core
+	if c.Members.List().Generation() == 0 {
+		if err := p.introduce(ctx); err != nil {
+			return err
+		}
+	}
+	if err := c.Members.Excluded(); err != nil {
+		return err
+	}
+	if list := c.Members.List(); list.Generation() == 0 || bytes.Equal(list.Get(c.NodeID).GetIncarnation(), c.incarnation) {
+		p.admitted.open()
+	}
+	return nil
 }
 
 // introduce returns when this node may take part. Errors are BootstrappedError, MadeAnewError,
@@ -203,6 +240,9 @@ func (p *peering) introduce(ctx context.Context) error {
 	if p.onRecord() {
 		untried = 0
 	}
+	if len(others) == 0 {
+		return nil
+	}
 	c.log.Info("asking other nodes whether they know this one", zap.Int("needed", needed))
 	ctx, cancel := context.WithCancel(ctx)
 	var asking sync.WaitGroup
@@ -226,6 +266,8 @@ func (p *peering) introduce(ctx context.Context) error {
 			needed--
 		case <-tried:
 			untried--
+		case <-c.Members.changed:
+			return nil
 		case <-patience: // some node neither answers nor refuses a connection
 			untried = 0
 		case <-ctx.Done():

@@ -27,13 +27,13 @@ func (c *Core) bootstrap() error {
 	if err != nil && !errors.Is(err, raftlog.ErrNotFound) {
 		return c.explain(metaPart, err)
 	}
-	if c.cfg.ForceNewCluster && known.several() {
-		return errForceNewCluster
-	}
 	c.founding = known
-	switch carries := known.metaReplica(c.NodeID) != 0; {
+	switch carries := known.bootstrapsMeta(c.NodeID); {
 	case applied, found && !carries:
 		f := c.cfg.Founding
+		if known.Joined != nil {
+			f = nil // the flags name the members at the time of the join
+		}
 		if f != nil {
 			if _, meant := c.cfg.Engine.NewIDs(); meant != c.NodeID && known.member(meant) != nil {
 				return fmt.Errorf("%s: %w", c.engine.Dir(), known.otherFlags(c.NodeID, meant))
@@ -61,7 +61,7 @@ func (c *Core) bootstrap() error {
 func (c *Core) begin() error {
 	b := c.DB.NewBatch()
 	defer func() { _ = b.Close() }() // committed or given up
-	if c.founding.metaReplica(c.NodeID) != 0 {
+	if c.founding.bootstrapsMeta(c.NodeID) {
 		if err := raftlog.Bootstrap(c.DB, b, keys.MetaGroupID, c.founding.metaReplicas(), nil); err != nil {
 			if errors.Is(err, raftlog.ErrExists) {
 				err = fmt.Errorf("%w: no applied state: %w", raftlog.ErrCorrupt, err)
@@ -74,6 +74,7 @@ func (c *Core) begin() error {
 			return err
 		}
 	}
+	// A node that joins is in none of these ranges. It gets all its replicas as snapshots.
 	for _, d := range c.founding.firstRanges(c.ClusterID, c.cfg.Boundaries).Ranges {
 		if _, err := replica.Stage(c.DB, b, c.NodeID, d, meta.FirstRevision); err != nil {
 			return err

@@ -61,10 +61,13 @@ type CoreConfig struct {
 	Founding *placementpb.Founding
 	// ForceNewCluster makes OpenCore fail if the data is that of a cluster of several nodes.
 	ForceNewCluster bool
+	// Replicas is --replicas, 0 for auto. See founding.replicaTarget for when it counts.
+	Replicas     int
+	MemberPolicy MemberPolicy
 	// Boundaries are the keys at which a new cluster begins with further ranges, in order and
 	// the same on each node.
 	Boundaries [][]byte
-	// Connect makes the way to the other nodes, if there are any. What the core is asked
+	// Connect makes the way to the other nodes. It may be nil for a node that stays alone. What the core is asked
 	// for is there when it returns from OpenCore, ids and members already in Connect.
 	Connect func(*Core) (*Peers, error)
 	// QuotaBytes bounds what is in use of the engine: above it puts are refused, and
@@ -124,9 +127,8 @@ type Core struct {
 	founding founding
 	// incarnation names the data directory.
 	incarnation []byte
-	peers       *Peers // nil: the node is alone
-	// metaMember is this node's member of the meta group, which the store loads; nil if
-	// other nodes carry it.
+	peers       *Peers // nil: the node is alone and cannot grow
+	// metaMember is this node's member of the meta group, which the store loads.
 	metaMember *metaMember
 	measures   *measures // nil: nothing is measured
 	// damagedElsewhere: there is damage that belongs to no single range.
@@ -188,13 +190,16 @@ func (c *Core) open() (err error) {
 	if c.incarnation, err = openIncarnation(c.DB, c.cfg.Random); err != nil {
 		return c.explain("incarnation", err)
 	}
-	if c.founding.several() {
-		if c.cfg.Connect == nil {
-			return fmt.Errorf("%s: the data is of a cluster of %d nodes, and there is no way to the others", c.engine.Dir(), len(c.founding.Members))
-		}
+	c.Members = newMembers(c.NodeID, c.incarnation, c.founding.list())
+	c.Members.policy = c.cfg.MemberPolicy
+	switch {
+	case c.cfg.Connect != nil:
 		if c.peers, err = c.cfg.Connect(c); err != nil {
 			return err
 		}
+		c.Members.listen = c.peers.Listen
+	case c.founding.several():
+		return fmt.Errorf("%s: the data is of a cluster of %d nodes, and there is no way to the others", c.engine.Dir(), len(c.Members.Known()))
 	}
 	return c.wire()
 }
@@ -206,9 +211,7 @@ func (c *Core) Begin() {
 	if c.peers == nil {
 		c.detach = c.Placement.Attach(c.NodeID, c.Client.Deliver)
 	}
-	if c.metaMember != nil {
-		c.Store.Load(keys.MetaGroupID)
-	}
+	c.Store.Load(keys.MetaGroupID)
 	c.Client.Start()
 }
 

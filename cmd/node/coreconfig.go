@@ -51,7 +51,7 @@ func foundingOf(cluster config.Cluster, replicas int) *placementpb.Founding {
 		return nil
 	}
 	if replicas == config.ReplicasAuto {
-		replicas = 3
+		replicas = autoReplicas
 	}
 	f := &placementpb.Founding{Replicas: uint32(min(replicas, len(cluster.Members)))}
 	for _, m := range cluster.Members {
@@ -74,9 +74,11 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,
 			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.openFiles, NoSync: c.UnsafeNoFsync,
 		},
-		Logger:   n.log,
-		Founding: foundingOf(cluster, c.Replicas),
-		Connect:  n.connect,
+		Logger:       n.log,
+		Founding:     foundingOf(cluster, c.Replicas),
+		Replicas:     c.Replicas,
+		MemberPolicy: MemberPolicy{Lax: c.NoStrictReconfigCheck, MaxLearners: c.LearnerLimit()},
+		Connect:      n.connect,
 		Store: store.Config{
 			Shards: c.Shards, MetaShard: true,
 			TickInterval: c.HeartbeatInterval, ReserveBytes: reserveBytes,
@@ -91,7 +93,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		ForceNewCluster: c.ForceNewCluster,
 		QuotaBytes:      c.QuotaBackendBytes,
 		Sequencer: sequencer.Config{
-			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: ticks(5 * time.Second),
+			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: ticks(5 * time.Second), PromoteTicks: ticks(time.Minute),
 			Leases: lease.Config{
 				TickMillis: c.HeartbeatInterval.Milliseconds(), ExtensionMillis: c.ElectionTimeout.Milliseconds(),
 				// One and a half election timeouts, in whole seconds (etcd/L2).

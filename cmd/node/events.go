@@ -41,6 +41,7 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Cluster.woke.Store(false)
 	c.Ranges.Readers.Tick(awaitTicks)
 	c.quota.poll()
+	c.Members.Learn(c.Placement.Members())
 	// Feeds of other nodes move the frontier, too, and do not tell the compactor.
 	c.Compactor.Tick()
 	nudged, first := 0, uint64(0)

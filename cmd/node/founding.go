@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,15 +11,20 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
-// maxMetaVoters is how many nodes carry the meta group at most: more would only make
-// each decision wait for more disks.
-const maxMetaVoters = 5
+const (
+	maxMetaVoters = planner.MaxMetaVoters
+	// autoReplicas is the most voters that --replicas auto gives a range, so that five members
+	// survive any two failures.
+	autoReplicas = 5
+)
 
 // foundingFormat is the version of the row with the Founding.
 const foundingFormat = 1
@@ -29,8 +35,8 @@ var foundingRows = durable.Rows{Format: foundingFormat, BigEndian: true}
 // foundingKey is where it is.
 var foundingKey = keys.Node("founding")
 
-// founding is who the nodes of the cluster were when it was made. Members cannot be
-// changed yet, so they still are.
+// founding is who the nodes of the cluster were when it was made or, on a node that
+// joined later, at that time. The current members are Core.Members.
 type founding struct{ *placementpb.Founding }
 
 // alone is the founding of a node without peers, with which a directory has no row.
@@ -39,7 +45,29 @@ func alone(nodeID uint64) founding {
 }
 
 // several says that the node has peers.
-func (f founding) several() bool { return len(f.Members) > 1 }
+func (f founding) several() bool { return len(f.Members) > 1 || f.Joined != nil }
+
+// list returns the members that the node starts from.
+func (f founding) list() *placementpb.NodeList {
+	if f.Joined != nil {
+		return f.Joined
+	}
+	l := &placementpb.NodeList{}
+	for _, m := range f.Members {
+		l.Nodes = append(l.Nodes, &placementpb.Node{NodeId: m.NodeId, Name: m.Name, PeerUrls: m.PeerUrls})
+	}
+	return l
+}
+
+// replicaTarget returns the most voters that a range gets once the members change. A cluster
+// that began with fewer replicas than nodes keeps that number. In any other, the flag decides,
+// but it never takes replicas away.
+func (f founding) replicaTarget(flag int) int {
+	if f.replicas() < len(f.Members) {
+		return f.replicas()
+	}
+	return max(f.replicas(), cmp.Or(flag, autoReplicas))
+}
 
 func (f founding) ids() []uint64 {
 	ids := make([]uint64, len(f.Members))
@@ -70,18 +98,12 @@ func (f founding) otherFlags(ofData, ofFlags uint64) error {
 // among them, from 1.
 func (f founding) metaVoters() []uint64 { return f.ids()[:min(len(f.Members), maxMetaVoters)] }
 
-// metaReplica is the replica id of a node in the meta group, 0 if it has none.
-func (f founding) metaReplica(nodeID uint64) uint64 {
-	return uint64(slices.Index(f.metaVoters(), nodeID) + 1)
-}
+// bootstrapsMeta reports whether a node is among the first voters of the meta group. Any other
+// starts with an uninitialized replica.
+func (f founding) bootstrapsMeta(nodeID uint64) bool { return slices.Contains(f.metaVoters(), nodeID) }
 
-// metaNode is the node with a replica id of the meta group, 0 if there is none.
-func (f founding) metaNode(replica uint64) uint64 {
-	if voters := f.metaVoters(); replica != 0 && replica <= uint64(len(voters)) {
-		return voters[replica-1]
-	}
-	return 0
-}
+// metaReplica is the replica id of a node in the meta group, which never changes.
+func (f founding) metaReplica(nodeID uint64) uint64 { return f.list().MetaReplica(nodeID) }
 
 // metaReplicas are the replica ids of the meta group.
 func (f founding) metaReplicas() []uint64 {
@@ -106,6 +128,12 @@ func (f founding) firstReplicas() []*rangepb.Replica {
 
 // check refuses what cannot be a cluster of which a node is a member.
 func (f founding) check(nodeID uint64) error {
+	if l := f.Joined; l != nil {
+		if wrong := meta.CheckMembers(l); wrong != "" || l.Get(nodeID) == nil {
+			return fmt.Errorf("node %x joined members that are invalid or lack it: %s", nodeID, wrong)
+		}
+		return nil
+	}
 	ids := f.ids()
 	if !slices.IsSorted(ids) || len(slices.Compact(slices.Clone(ids))) != len(ids) || f.Replicas == 0 {
 		return fmt.Errorf("members %x with %d replicas", ids, f.Replicas)

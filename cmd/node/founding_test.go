@@ -21,7 +21,7 @@ func clusterOf(replicas uint32, ids ...uint64) founding {
 
 func TestFirstNodesCarryTheMetaGroupAndTheFirstRange(t *testing.T) {
 	f := clusterOf(3, 10, 20, 30, 40, 50, 60, 70)
-	if got := fmt.Sprint(f.metaReplicas(), f.metaReplica(10), f.metaReplica(50), f.metaReplica(60), f.metaNode(1), f.metaNode(5), f.metaNode(0), f.metaNode(6)); got != "[1 2 3 4 5] 1 5 0 10 50 0 0" {
+	if got := fmt.Sprint(f.metaReplicas(), f.metaReplica(10), f.metaReplica(50), f.metaReplica(60), f.list().MetaNode(1), f.list().MetaNode(5), f.list().MetaNode(0), f.list().MetaNode(6)); got != "[1 2 3 4 5] 1 5 6 10 50 0 60" {
 		t.Error(got)
 	}
 	if got := fmt.Sprint(f.firstReplicas()); len(f.firstReplicas()) != 3 || f.firstReplicas()[2].NodeId != 30 {
@@ -29,6 +29,26 @@ func TestFirstNodesCarryTheMetaGroupAndTheFirstRange(t *testing.T) {
 	}
 	if n := len(clusterOf(3, 1, 2).firstReplicas()); n != 2 {
 		t.Errorf("%d replicas on two nodes", n)
+	}
+}
+
+func TestReplicaTargetKeepsTheLayoutOfExistingClusters(t *testing.T) {
+	for _, tt := range []struct {
+		founding   founding
+		flag, want int
+	}{
+		{alone(1), 0, 5},
+		{alone(1), 3, 3},
+		{clusterOf(3, 1, 2, 3), 0, 5},
+		{clusterOf(3, 1, 2, 3), 3, 3},
+		{clusterOf(3, 1, 2, 3), 1, 3},
+		{clusterOf(3, 1, 2, 3, 4, 5), 0, 3},
+		{clusterOf(3, 1, 2, 3, 4, 5), 5, 3},
+		{clusterOf(7, 1, 2, 3, 4, 5, 6, 7), 0, 7},
+	} {
+		if got := tt.founding.replicaTarget(tt.flag); got != tt.want {
+			t.Errorf("%v with --replicas %d: %d, want %d", tt.founding, tt.flag, got, tt.want)
+		}
 	}
 }
 

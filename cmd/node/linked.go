@@ -1,42 +1,40 @@
 package node
 
 import (
-	"slices"
 	"sync"
 )
 
 // linkedNodes are the other nodes that Raft messages reach. Safe for concurrent use.
 type linkedNodes struct {
-	// voters are the other nodes that carry the meta group, needed how many of them make a
-	// majority with this one.
-	voters []uint64
-	needed int
+	self uint64
 
-	mu  sync.Mutex
-	ids map[uint64]struct{}
-	// enough is closed when they become fewer than needed; nil while they are.
+	mu sync.Mutex
+	// voters are the nodes that vote in the meta group.
+	voters []uint64
+	ids    map[uint64]struct{}
+	// enough is closed when the linked voters cease to be a majority with this node; nil while
+	// they are none.
 	enough chan struct{}
 }
 
 // newLinkedNodes returns those of a node in a cluster whose meta group is on voters. None is
 // linked.
 func newLinkedNodes(self uint64, voters []uint64) *linkedNodes {
-	l := &linkedNodes{needed: len(voters)/2 + 1, ids: make(map[uint64]struct{})}
-	for _, id := range voters {
-		if id == self {
-			l.needed--
-		} else {
-			l.voters = append(l.voters, id)
-		}
-	}
+	l := &linkedNodes{self: self, ids: make(map[uint64]struct{})}
+	l.setVoters(voters)
 	return l
+}
+
+// setVoters replaces the voters.
+func (l *linkedNodes) setVoters(voters []uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.voters = voters
+	l.countLocked()
 }
 
 // set notes that Raft messages reach a node, or do not any more.
 func (l *linkedNodes) set(node uint64, up bool) {
-	if !slices.Contains(l.voters, node) {
-		return
-	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if up {
@@ -44,7 +42,17 @@ func (l *linkedNodes) set(node uint64, up bool) {
 	} else {
 		delete(l.ids, node)
 	}
-	switch few := len(l.ids) < l.needed; {
+	l.countLocked()
+}
+
+func (l *linkedNodes) countLocked() {
+	linked := 0
+	for _, id := range l.voters {
+		if _, ok := l.ids[id]; ok || id == l.self {
+			linked++
+		}
+	}
+	switch few := linked <= len(l.voters)/2; {
 	case few && l.enough != nil:
 		close(l.enough)
 		l.enough = nil

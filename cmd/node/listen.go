@@ -102,6 +102,10 @@ func (n *Node) listenForPeers() error {
 	for _, u := range n.cfg.ListenPeerURLs {
 		l, err := n.bindForPeers(u, refused)
 		if err != nil {
+			for _, opened := range n.peerListeners {
+				_ = opened.Close() // given up
+			}
+			n.peerListeners = nil
 			return fmt.Errorf("listen for other nodes on %s: %w", u.String(), err)
 		}
 		n.peerListeners = append(n.peerListeners, l)

@@ -4,12 +4,9 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"unicode/utf8"
 
 	"github.com/hawser-kv/hawser/cmd/version"
-	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -22,7 +19,7 @@ type BootstrappedError struct{ NodeID uint64 }
 // The text begins as etcd's.
 func (e BootstrappedError) Error() string {
 	return fmt.Sprintf("member %x has already been bootstrapped: the cluster knows it with another data directory, "+
-		"and it can only come back with that one; without it, leave this node off: the others go on as long as they are most of the cluster", e.NodeID)
+		"and it can only come back with that one; without it, remove the member with `etcdctl member remove`, add a new one, and start this node with an empty --data-dir", e.NodeID)
 }
 
 // MadeAnewError says that the other nodes have lost their data and made a new cluster while
@@ -48,35 +45,11 @@ func (e ReplicasError) Error() string {
 		"--replicas must be the same on all nodes at their first start", e.NodeID, e.There, e.Here)
 }
 
-// members are this node's copy of who the nodes of the cluster are, and the way to be on
-// record there. It follows the cuts: it has what was acknowledged to this node. Safe for
-// concurrent use.
-type members struct {
-	nodeID uint64
-	client *client.Client
-
-	known atomic.Pointer[placementpb.NodeList]
-	// refused is closed when the sequencer refuses this node for its incarnation.
-	refused    chan struct{}
-	refuseOnce sync.Once
-}
-
-func newMembers(nodeID uint64) *members {
-	return &members{nodeID: nodeID, refused: make(chan struct{})}
-}
-
-// cut takes the nodes of a cut, if it has them.
-func (m *members) cut(c *placementpb.Cut) {
-	if c.Nodes != nil {
-		m.known.Store(c.Nodes)
-	}
-}
-
 // refuse takes the sequencer's word that this node is known in another incarnation.
-func (m *members) refuse() { m.refuseOnce.Do(func() { close(m.refused) }) }
+func (m *members) refuse() { m.exclude(BootstrappedError{m.nodeID}) }
 
-// Known returns the nodes as this one knows them, by id. Nobody may change them.
-func (m *members) Known() []*placementpb.Node { return m.known.Load().GetNodes() }
+// removed takes the sequencer's word that this node was removed.
+func (m *members) removed() { m.exclude(RemovedError{m.nodeID}) }
 
 // Register puts a node, which is this one, on record, and returns when all nodes have been
 // told. While the sequencer does not serve it is asked again, until ctx ends. Errors are
@@ -99,19 +72,15 @@ func (m *members) Register(ctx context.Context, n *placementpb.Node) error {
 
 // Members implements proxy.Members.
 func (m *members) Members(ctx context.Context, linearizable bool) ([]proxy.Member, error) {
-	nodes := m.Known()
+	list := m.List()
 	if linearizable {
 		res, err := ask(ctx, func(done func(*placementpb.NodeResult, error)) { m.client.Register(nil, done) })
 		if err != nil {
 			return nil, err
 		}
-		nodes = res.Nodes.GetNodes()
+		list = res.Nodes
 	}
-	list := make([]proxy.Member, len(nodes))
-	for i, n := range nodes {
-		list[i] = proxy.Member{ID: n.NodeId, Name: n.Name, PeerURLs: n.PeerUrls, ClientURLs: n.ClientUrls, Version: n.Version}
-	}
-	return list, nil
+	return proxy.MembersOf(list), nil
 }
 
 // self is this node as others are to know it.
@@ -132,18 +101,21 @@ func validText(s string) string { return strings.ToValidUTF8(s, string(utf8.Rune
 // ends, now or later.
 func (n *Node) join(ctx context.Context) error {
 	c := n.core
-	n.background(func() {
-		select {
-		case <-c.Members.refused:
-			n.fail(BootstrappedError{c.NodeID})
-		case <-n.stopping:
-		}
-	})
 	if _, _, err := c.current(ctx, placementpb.Unchecked); err != nil {
 		return fmt.Errorf("waiting for the sequencer: %w", err)
 	}
 	if err := c.Members.Register(ctx, n.self()); err != nil {
 		return err
 	}
+	n.peering.admitted.open()
 	return c.Meta.awaitLeader(ctx, func(node uint64) bool { return node != 0 })
+}
+
+// watchMembership ends the node when it may no longer take part in the cluster.
+func (n *Node) watchMembership() {
+	select {
+	case <-n.core.Members.excluded.Done():
+		n.fail(n.core.Members.Excluded())
+	case <-n.stopping:
+	}
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -41,7 +42,11 @@ const metaPart = "meta group"
 // openMeta opens the meta group before the store does: without it nothing can
 // be ordered, and the node does not start.
 func (c *Core) openMeta() (*metaMember, error) {
-	log, err := raftlog.Load(c.DB, keys.MetaGroupID)
+	load := raftlog.LoadBlank
+	if c.founding.bootstrapsMeta(c.NodeID) {
+		load = raftlog.Load
+	}
+	log, err := load(c.DB, keys.MetaGroupID)
 	if err != nil {
 		return nil, err
 	}
@@ -54,18 +59,10 @@ func (c *Core) openMeta() (*metaMember, error) {
 	return &metaMember{core: c, group: g, member: placement.NewMember(c.Placement, g)}, nil
 }
 
-// service is the placement service whose state the member has, nil if there is no member.
-func (m *metaMember) service() *placement.Service {
-	if m == nil {
-		return nil
-	}
-	return m.core.Placement
-}
-
 func (c *Core) metaConfig(log *raftlog.Log) raftgroup.Config {
 	return raftgroup.Config{
 		ID: keys.MetaGroupID, ReplicaID: c.founding.metaReplica(c.NodeID), Log: log, Machine: c.Placement, Logger: c.log,
-		ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Snapshots: c.founding.several(),
+		ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Snapshots: c.peers != nil,
 		KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes,
 	}
 }
@@ -95,7 +92,7 @@ func (m *metaMember) Handle(ev any) {
 			m.failed = err
 		}
 	case replica.NodeGone:
-		if id := m.core.founding.metaReplica(ev.NodeID); id != 0 {
+		if id := m.core.Members.List().MetaReplica(ev.NodeID); id != 0 {
 			if err := m.group.ReplicaGone(id, !ev.Back); err != nil {
 				m.failed = err
 			}
@@ -175,18 +172,19 @@ func (m *metaMember) WantsTicks() bool { return true }
 // Close has nothing to answer: requests to the sequencer wait in placement/client.
 func (m *metaMember) Close(error) {}
 
-// metaStatus is the meta group as others see it (proxy.Meta). Where other nodes carry the
-// group it is what those say.
+// metaStatus is the meta group as others see it (proxy.Meta). While this node's replica is
+// uninitialized, it is what the other nodes say.
 type metaStatus struct {
-	nodeID   uint64
-	founding founding
+	nodeID  uint64
+	members *members
 	// service is this node's placement service.
 	service *placement.Service
-	// followed returns the node that the sequencer is on, and its epoch; nil where the group
-	// has a member.
+	// followed returns the node that the sequencer is on, and its epoch. May be nil.
 	followed func() (nodeID, epoch uint64)
 
 	term, leader, committed, applied atomic.Uint64
+	// voters are the replicas that vote in the applied configuration.
+	voters atomic.Pointer[[]uint64]
 }
 
 func (s *metaStatus) set(g *raftgroup.Group) {
@@ -195,27 +193,35 @@ func (s *metaStatus) set(g *raftgroup.Group) {
 	s.leader.Store(g.Leader())
 	s.committed.Store(g.Committed())
 	s.applied.Store(applied)
+	if voters, known := g.Voters(), s.voters.Load(); known == nil || !slices.Equal(*known, voters) {
+		s.voters.Store(new(voters))
+	}
 }
+
+func (s *metaStatus) isVoter(replica uint64) bool { return slices.Contains(*s.voters.Load(), replica) }
+
+// secondHand reports whether the local replica has nothing to tell yet.
+func (s *metaStatus) secondHand() bool { return s.followed != nil && s.applied.Load() == 0 }
 
 // Leader returns the node that leads the group, 0 if none does.
 func (s *metaStatus) Leader() uint64 {
-	if s.followed != nil {
+	if s.secondHand() {
 		node, _ := s.followed()
 		return node
 	}
-	return s.founding.metaNode(s.leader.Load())
+	return s.members.List().MetaNode(s.leader.Load())
 }
 
 // Term returns the group's Raft term.
 func (s *metaStatus) Term() uint64 {
-	if s.followed != nil {
+	if s.secondHand() {
 		_, epoch := s.followed()
-		return epoch
+		return max(epoch, s.term.Load())
 	}
 	return s.term.Load()
 }
 
-// Indexes returns the committed and applied index, 0 where other nodes carry the group.
+// Indexes returns the committed and applied index, 0 while the replica is uninitialized.
 func (s *metaStatus) Indexes() (committed, applied uint64) {
 	return s.committed.Load(), s.applied.Load()
 }
@@ -229,8 +235,8 @@ func (s *metaStatus) MoveLeader(ctx context.Context, to uint64) error {
 	if s.Leader() != s.nodeID {
 		return proxy.ErrNotLeader
 	}
-	replica := s.founding.metaReplica(to)
-	if replica == 0 {
+	replica := s.members.List().MetaReplica(to)
+	if !s.isVoter(replica) {
 		return proxy.ErrBadTransferee
 	}
 	if to == s.nodeID {

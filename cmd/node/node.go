@@ -5,6 +5,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -55,7 +56,7 @@ type Node struct {
 	listeners, webListeners, metricsListeners, peerListeners []net.Listener
 	// peerTLS protects the connections between them, if their URLs are https.
 	peerTLS transport.TLSInfo
-	// peering is the way to the other nodes, nil if there are none.
+	// peering is the way to the other nodes.
 	peering *peering
 	// openFiles is how many file descriptors the engine may use for its tables.
 	openFiles int
@@ -107,6 +108,9 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 		}
 	}()
 	cc := n.coreConfig(cluster)
+	if err := n.configureJoin(ctx, cluster, &cc); err != nil {
+		return nil, err
+	}
 	cc.Registry = n.metrics.Registry()
 	if cfg.Tune != nil {
 		cfg.Tune(&cc)
@@ -166,15 +170,14 @@ func (n *Node) begin(ctx context.Context) error {
 	n.background(n.giveMemoryBack)
 	n.background(n.reclaim)
 	n.background(n.tellDamage)
+	n.background(n.watchMembership)
 	// Probes are answered before anything that waits for other nodes.
 	ready := make(chan struct{})
 	if err := n.serve(ready); err != nil {
 		return err
 	}
-	if n.peering != nil {
-		if err := n.peering.begin(ctx); err != nil {
-			return err
-		}
+	if err := n.peering.begin(ctx); err != nil {
+		return err
 	}
 	c.Begin()
 	if err := n.join(ctx); err != nil {
@@ -183,10 +186,8 @@ func (n *Node) begin(ctx context.Context) error {
 	if c.AutoCompaction(n.cfg.Config) != nil {
 		n.background(n.autoCompact)
 	}
-	if n.peering != nil {
-		n.background(n.spreadLeaders)
-		n.background(n.giveLeaders)
-	}
+	n.background(n.spreadLeaders)
+	n.background(n.giveLeaders)
 	close(ready)
 	return nil
 }
@@ -279,7 +280,9 @@ func (n *Node) watchStore() {
 // fail reports the fault that ends the node, or its start.
 func (n *Node) fail(err error) {
 	n.failOnce.Do(func() {
-		n.log.Error("fault", zap.Error(err))
+		if !errors.As(err, new(RemovedError)) {
+			n.log.Error("fault", zap.Error(err))
+		}
 		n.fault.Store(&err)
 		n.failed <- err
 		n.giveUp()

@@ -30,6 +30,13 @@ type peering struct {
 	link      *placementremote.Link
 	server    *grpc.Server
 	others    *linkedNodes
+	admitted  *gate
+	listening struct {
+		sync.Mutex
+		done bool
+	}
+	// generation is that of the members that were last logged.
+	generation uint64
 	// snapshots are being sent or installed; ctx ends the sending.
 	snapshots sync.WaitGroup
 	repeats   repeats
@@ -37,13 +44,10 @@ type peering struct {
 	cancel    context.CancelFunc
 }
 
-// connect makes the peering of a node of several (CoreConfig.Connect). Nothing is sent
+// connect makes the peering of a node (CoreConfig.Connect). Nothing is sent
 // or taken before begin.
 func (n *Node) connect(c *Core) (*Peers, error) {
-	if err := n.listenForPeers(); err != nil {
-		return nil, err
-	}
-	p := &peering{n: n, core: c, others: newLinkedNodes(c.NodeID, c.founding.metaVoters())}
+	p := &peering{n: n, core: c, others: newLinkedNodes(c.NodeID, c.founding.metaVoters()), admitted: newGate()}
 	n.peering = p
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.transport = transport.New(transport.Config{
@@ -62,7 +66,7 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 		Logger: n.log,
 	})
 	return &Peers{
-		Transport: p.transport, SendSnapshot: p.sendSnapshot, Background: p.snapshots.Go, Conn: p.conn, Sequencer: p.sequencer,
+		Transport: p.transport, SendSnapshot: p.sendSnapshot, Background: p.snapshots.Go, Conn: p.conn, Sequencer: p.sequencer, Listen: p.listen,
 		Followed: func() (uint64, uint64) { return p.link.Followed() },
 	}, nil
 }
@@ -139,16 +143,7 @@ func (p *peering) linked(node uint64, up bool, _ error) {
 // sequencer makes the way to the sequencer, whichever node has it.
 func (p *peering) sequencer(local *placement.Service) client.Link {
 	c := p.core
-	lc := placementremote.LinkConfig{ClusterID: c.ClusterID, NodeID: c.NodeID, Conn: p.conn, Logger: p.n.log}
-	if local != nil {
-		lc.Local = local
-	}
-	for _, id := range c.founding.metaVoters() {
-		if id != c.NodeID {
-			lc.Others = append(lc.Others, id)
-		}
-	}
-	p.link = placementremote.NewLink(lc)
+	p.link = placementremote.NewLink(placementremote.LinkConfig{ClusterID: c.ClusterID, NodeID: c.NodeID, Local: local, Conn: p.conn, Logger: p.n.log})
 	return p.link
 }
 
@@ -164,7 +159,11 @@ func (p *peering) conn(node uint64) (grpc.ClientConnInterface, error) {
 func (p *peering) locate(group uint64) (replicas, nodes []uint64) {
 	c := p.core
 	if group == keys.MetaGroupID {
-		return c.founding.metaReplicas(), c.founding.metaVoters()
+		list := c.Members.List()
+		for _, m := range list.Nodes {
+			replicas, nodes = append(replicas, list.MetaReplica(m.NodeId)), append(nodes, m.NodeId)
+		}
+		return replicas, nodes
 	}
 	d := c.Ranges.Readers.Descriptor(group)
 	if d == nil {
@@ -180,38 +179,29 @@ func (p *peering) locate(group uint64) (replicas, nodes []uint64) {
 // part.
 func (p *peering) begin(ctx context.Context) error {
 	c := p.core
-	admitted := make(gate)
-	p.server = grpc.NewServer(append(append(transport.ServerOptions(), admitted.serverOptions()...),
+	p.server = grpc.NewServer(append(append(transport.ServerOptions(), p.admitted.serverOptions()...),
 		grpc.ChainStreamInterceptor(p.greeted),
 		grpc.MaxRecvMsgSize(max(rangewire.MaxMessageBytes, transport.MaxFrameBytes)), grpc.MaxSendMsgSize(math.MaxInt32))...)
 	p.transport.Register(p.server)
 	c.Remote.Register(p.server)
-	placementpb.RegisterNodesServer(p.server, nodesServer{core: c, admitted: admitted})
-	if local := c.metaMember.service(); local != nil {
-		placementremote.NewServer(placementremote.ServerConfig{
-			ClusterID: c.ClusterID, NodeID: c.NodeID, Service: local, Logger: p.n.log,
-			Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
-		}).Register(p.server)
-	}
-	peers := make(map[uint64][]string)
-	for _, m := range c.founding.Members {
-		peers[m.NodeId] = m.PeerUrls
-	}
-	if err := p.transport.SetPeers(peers); err != nil {
+	placementpb.RegisterNodesServer(p.server, nodesServer{core: c, admitted: p.admitted})
+	placementremote.NewServer(placementremote.ServerConfig{
+		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Logger: p.n.log,
+		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
+	}).Register(p.server)
+	c.Members.Observe(p.followMembers)
+	if err := p.admit(ctx); err != nil {
 		return err
 	}
-	p.servePeers()
-	if err := p.introduce(ctx); err != nil {
-		return err
-	}
-	admitted.open()
 	p.link.Begin(c.Client)
 	return nil
 }
 
 // stop ends what goes to the others and comes from them. The store has stopped.
 func (p *peering) stop() {
+	p.listening.Lock()
 	p.cancel()
+	p.listening.Unlock()
 	p.link.Stop()
 	if p.server != nil {
 		p.server.Stop()

@@ -55,7 +55,7 @@ func (n *Node) spreadLeaders() {
 // replicasOf returns the replicas of a range, none if it is not known here.
 func (c *Core) replicasOf(rangeID uint64) []*rangepb.Replica {
 	if d := c.Router.Directory(); d != nil {
-		return d.ByID(rangeID).GetReplicas()
+		return d.ByID(rangeID).Voters()
 	}
 	return nil
 }

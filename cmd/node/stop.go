@@ -86,11 +86,8 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	if handOver && c.Err() == nil {
 		n.leave(ctx) // something may have come back meanwhile
 	}
-	if handOver && c.Err() == nil && (n.peering == nil || !n.peering.others.few()) {
-		var few <-chan struct{} // never, for a node that is alone
-		if n.peering != nil {
-			few = n.peering.others.becomeFew()
-		}
+	if handOver && c.Err() == nil && !n.peering.others.few() {
+		few := n.peering.others.becomeFew()
 		done := make(chan struct{})
 		c.Placement.HandOver(func() { close(done) })
 		select {
@@ -109,9 +106,7 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	c.Store.Stop()
 	c.Cluster.Ranges.Close()
 	c.Client.Stop()
-	if n.peering != nil {
-		n.peering.stop()
-	}
+	n.peering.stop()
 	c.Watch.Stop()
 	n.running.Wait()
 	if handOver && c.Err() == nil {

@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"slices"
 
 	"go.uber.org/zap"
 
@@ -36,9 +35,7 @@ func (c *Core) wire() error {
 		return err
 	}
 	c.Ranges = host.New(c.hostConfig())
-	if c.metaMember != nil {
-		c.metaMember.raft = raftgroup.NewDriver(c.metaMember.group, c.Ranges.Snapshots.Carrier())
-	}
+	c.metaMember.raft = raftgroup.NewDriver(c.metaMember.group, c.Ranges.Snapshots.Carrier())
 	if err := c.Ranges.Snapshots.Recover(ids); err != nil {
 		return c.explain("replicas of this node", err)
 	}
@@ -62,18 +59,16 @@ func (c *Core) wirePlacement() (err error) {
 	c.Auth = auth.NewCopy()
 	c.quota = newQuota(c.cfg.QuotaBytes, func() int64 { return c.engine.Size().InUse }, c.engine.Flush)
 	c.Alarms = &alarms{nodeID: c.NodeID, quota: c.quota, log: c.log}
-	c.Members = newMembers(c.NodeID)
 	c.Version.core = c
 	sc := c.cfg.Sequencer
 	sc.NewSecret = secretsFrom(c.cfg.Random)
-	sc.Bootstrap = c.founding.firstRanges(c.ClusterID, c.cfg.Boundaries)
+	sc.Replicas = c.founding.replicaTarget(c.cfg.Replicas)
+	if c.founding.Joined == nil {
+		sc.Bootstrap = c.founding.firstRanges(c.ClusterID, c.cfg.Boundaries)
+	}
 	c.Placement, err = placement.Open(c.DB, placement.Config{
 		Sequencer: sc, ElectionTicks: c.cfg.ElectionTicks, Logger: c.log,
-		Wake: func() {
-			if c.metaMember != nil {
-				c.Store.Load(keys.MetaGroupID)
-			}
-		},
+		Wake: func() { c.Store.Load(keys.MetaGroupID) },
 	})
 	if err != nil {
 		return c.explain(metaPart, err)
@@ -81,10 +76,15 @@ func (c *Core) wirePlacement() (err error) {
 	if id := c.Placement.ClusterID(); id != 0 && id != c.ClusterID {
 		return fmt.Errorf("the meta group is of cluster %x, the directory of %x: %w", id, c.ClusterID, engine.ErrOtherCluster)
 	}
-	c.Meta.nodeID, c.Meta.founding, c.Meta.service = c.NodeID, c.founding, c.Placement
-	if c.founding.metaReplica(c.NodeID) == 0 {
+	c.Members.take(c.Placement.Members(), true)
+	if c.cfg.ForceNewCluster && len(c.Members.Known()) > 1 {
+		return errForceNewCluster
+	}
+	c.Meta.nodeID, c.Meta.members, c.Meta.service = c.NodeID, c.Members, c.Placement
+	if c.peers != nil {
 		c.Meta.followed = c.peers.Followed
-	} else if c.metaMember, err = c.openMeta(); err != nil {
+	}
+	if c.metaMember, err = c.openMeta(); err != nil {
 		return c.explain(metaPart, err)
 	}
 	first, err := c.nextSession()
@@ -93,12 +93,12 @@ func (c *Core) wirePlacement() (err error) {
 	}
 	link := client.Link(c.Placement)
 	if c.peers != nil {
-		link = c.peers.Sequencer(c.metaMember.service())
+		link = c.peers.Sequencer(c.Placement)
 	}
 	c.Client, err = client.New(client.Config{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, FirstSession: first, Link: link,
 		MaxVersion: c.cfg.MaxVersion, StoredVersion: c.engine.ClusterVersion,
-		Incarnation: c.incarnation, Refused: c.Members.refuse,
+		Incarnation: c.incarnation, Refused: c.Members.refuse, Removed: c.Members.removed,
 		MetaReplica: c.founding.metaReplica(c.NodeID), MetaTerm: c.Meta.Term,
 		Range:      func(id uint64, m *placementpb.FromSequencer) { c.Store.Post(id, m) },
 		NewSession: func(_, _ uint64) { c.Ranges.SessionBegan() },
@@ -115,14 +115,16 @@ func (c *Core) hostConfig() host.Config {
 		NodeID: c.NodeID, DB: c.DB, MVCC: c.MVCC, Link: c.Client, Events: c, Failed: c.tellWatchers,
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
 	}
-	if c.metaMember != nil {
-		hc.Meta = c.metaMember
-	}
+	hc.Meta = c.metaMember
 	if c.measures != nil {
 		hc.Measures = c.measures
 	}
 	if c.peers != nil {
-		hc.Others = slices.DeleteFunc(c.founding.ids(), func(id uint64) bool { return id == c.NodeID })
+		for _, m := range c.Members.Known() {
+			if m.NodeId != c.NodeID {
+				hc.Others = append(hc.Others, m.NodeId)
+			}
+		}
 		hc.Elsewhere = func(id uint64) bool { return c.Cluster != nil && c.Cluster.hasOthers(id) }
 		hc.Silent = func(node uint64) bool { return c.Cluster.Ranges.Silent(node) }
 		hc.Snapshots = &host.SnapshotConfig{

@@ -1125,6 +1125,175 @@ func (x *FinishUpgradeResponse) GetClusterVersion() uint32 {
 	return 0
 }
 
+type ListJobsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListJobsRequest) Reset() {
+	*x = ListJobsRequest{}
+	mi := &file_proto_adminpb_admin_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListJobsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListJobsRequest) ProtoMessage() {}
+
+func (x *ListJobsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_admin_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListJobsRequest.ProtoReflect.Descriptor instead.
+func (*ListJobsRequest) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{18}
+}
+
+type ListJobsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// jobs by node id. A finished job is not listed.
+	Jobs          []*JobInfo `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListJobsResponse) Reset() {
+	*x = ListJobsResponse{}
+	mi := &file_proto_adminpb_admin_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListJobsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListJobsResponse) ProtoMessage() {}
+
+func (x *ListJobsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_admin_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListJobsResponse.ProtoReflect.Descriptor instead.
+func (*ListJobsResponse) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ListJobsResponse) GetJobs() []*JobInfo {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
+// JobInfo is the replica changes that one member still needs.
+type JobInfo struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// kind is "replicate", "promote" or "remove".
+	Kind     string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	NodeId   uint64 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	NodeName string `protobuf:"bytes,3,opt,name=node_name,json=nodeName,proto3" json:"node_name,omitempty"`
+	// state is "running", "node-not-started", "node-down" or "awaiting-promote-call".
+	State string `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
+	// groups_done of groups_total Raft groups, the meta group included, need no more change.
+	GroupsDone    uint64 `protobuf:"varint,5,opt,name=groups_done,json=groupsDone,proto3" json:"groups_done,omitempty"`
+	GroupsTotal   uint64 `protobuf:"varint,6,opt,name=groups_total,json=groupsTotal,proto3" json:"groups_total,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobInfo) Reset() {
+	*x = JobInfo{}
+	mi := &file_proto_adminpb_admin_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobInfo) ProtoMessage() {}
+
+func (x *JobInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_admin_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobInfo.ProtoReflect.Descriptor instead.
+func (*JobInfo) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *JobInfo) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *JobInfo) GetNodeId() uint64 {
+	if x != nil {
+		return x.NodeId
+	}
+	return 0
+}
+
+func (x *JobInfo) GetNodeName() string {
+	if x != nil {
+		return x.NodeName
+	}
+	return ""
+}
+
+func (x *JobInfo) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *JobInfo) GetGroupsDone() uint64 {
+	if x != nil {
+		return x.GroupsDone
+	}
+	return 0
+}
+
+func (x *JobInfo) GetGroupsTotal() uint64 {
+	if x != nil {
+		return x.GroupsTotal
+	}
+	return 0
+}
+
 type ServerInfoRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1133,7 +1302,7 @@ type ServerInfoRequest struct {
 
 func (x *ServerInfoRequest) Reset() {
 	*x = ServerInfoRequest{}
-	mi := &file_proto_adminpb_admin_proto_msgTypes[18]
+	mi := &file_proto_adminpb_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1145,7 +1314,7 @@ func (x *ServerInfoRequest) String() string {
 func (*ServerInfoRequest) ProtoMessage() {}
 
 func (x *ServerInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_admin_proto_msgTypes[18]
+	mi := &file_proto_adminpb_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1158,7 +1327,7 @@ func (x *ServerInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfoRequest.ProtoReflect.Descriptor instead.
 func (*ServerInfoRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{18}
+	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{21}
 }
 
 type ServerInfoResponse struct {
@@ -1175,7 +1344,7 @@ type ServerInfoResponse struct {
 
 func (x *ServerInfoResponse) Reset() {
 	*x = ServerInfoResponse{}
-	mi := &file_proto_adminpb_admin_proto_msgTypes[19]
+	mi := &file_proto_adminpb_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1187,7 +1356,7 @@ func (x *ServerInfoResponse) String() string {
 func (*ServerInfoResponse) ProtoMessage() {}
 
 func (x *ServerInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_admin_proto_msgTypes[19]
+	mi := &file_proto_adminpb_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1200,7 +1369,7 @@ func (x *ServerInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerInfoResponse.ProtoReflect.Descriptor instead.
 func (*ServerInfoResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{19}
+	return file_proto_adminpb_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ServerInfoResponse) GetVersion() string {
@@ -1319,7 +1488,18 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\x14FinishUpgradeRequest\"k\n" +
 	"\x15FinishUpgradeResponse\x12)\n" +
 	"\x10previous_version\x18\x01 \x01(\rR\x0fpreviousVersion\x12'\n" +
-	"\x0fcluster_version\x18\x02 \x01(\rR\x0eclusterVersion\"\x13\n" +
+	"\x0fcluster_version\x18\x02 \x01(\rR\x0eclusterVersion\"\x11\n" +
+	"\x0fListJobsRequest\"?\n" +
+	"\x10ListJobsResponse\x12+\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x17.hawser.adminpb.JobInfoR\x04jobs\"\xad\x01\n" +
+	"\aJobInfo\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x17\n" +
+	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x1b\n" +
+	"\tnode_name\x18\x03 \x01(\tR\bnodeName\x12\x14\n" +
+	"\x05state\x18\x04 \x01(\tR\x05state\x12\x1f\n" +
+	"\vgroups_done\x18\x05 \x01(\x04R\n" +
+	"groupsDone\x12!\n" +
+	"\fgroups_total\x18\x06 \x01(\x04R\vgroupsTotal\"\x13\n" +
 	"\x11ServerInfoRequest\"\xa7\x01\n" +
 	"\x12ServerInfoResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x1d\n" +
@@ -1327,7 +1507,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x16\n" +
 	"\x06ranges\x18\x04 \x01(\x04R\x06ranges\x12'\n" +
-	"\x0floaded_replicas\x18\x05 \x01(\x04R\x0eloadedReplicas2\xd3\x05\n" +
+	"\x0floaded_replicas\x18\x05 \x01(\x04R\x0eloadedReplicas2\xa2\x06\n" +
 	"\x05Admin\x12S\n" +
 	"\n" +
 	"ListRanges\x12!.hawser.adminpb.ListRangesRequest\x1a\".hawser.adminpb.ListRangesResponse\x12\\\n" +
@@ -1337,7 +1517,8 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\x0eTransferLeader\x12%.hawser.adminpb.TransferLeaderRequest\x1a&.hawser.adminpb.TransferLeaderResponse\x12P\n" +
 	"\tListNodes\x12 .hawser.adminpb.ListNodesRequest\x1a!.hawser.adminpb.ListNodesResponse\x12\\\n" +
 	"\rUpgradeStatus\x12$.hawser.adminpb.UpgradeStatusRequest\x1a%.hawser.adminpb.UpgradeStatusResponse\x12\\\n" +
-	"\rFinishUpgrade\x12$.hawser.adminpb.FinishUpgradeRequest\x1a%.hawser.adminpb.FinishUpgradeResponse\x12S\n" +
+	"\rFinishUpgrade\x12$.hawser.adminpb.FinishUpgradeRequest\x1a%.hawser.adminpb.FinishUpgradeResponse\x12M\n" +
+	"\bListJobs\x12\x1f.hawser.adminpb.ListJobsRequest\x1a .hawser.adminpb.ListJobsResponse\x12S\n" +
 	"\n" +
 	"ServerInfo\x12!.hawser.adminpb.ServerInfoRequest\x1a\".hawser.adminpb.ServerInfoResponseB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
 
@@ -1353,7 +1534,7 @@ func file_proto_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_proto_adminpb_admin_proto_rawDescData
 }
 
-var file_proto_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_proto_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_proto_adminpb_admin_proto_goTypes = []any{
 	(*ListRangesRequest)(nil),       // 0: hawser.adminpb.ListRangesRequest
 	(*ListRangesResponse)(nil),      // 1: hawser.adminpb.ListRangesResponse
@@ -1373,42 +1554,48 @@ var file_proto_adminpb_admin_proto_goTypes = []any{
 	(*MemberVersion)(nil),           // 15: hawser.adminpb.MemberVersion
 	(*FinishUpgradeRequest)(nil),    // 16: hawser.adminpb.FinishUpgradeRequest
 	(*FinishUpgradeResponse)(nil),   // 17: hawser.adminpb.FinishUpgradeResponse
-	(*ServerInfoRequest)(nil),       // 18: hawser.adminpb.ServerInfoRequest
-	(*ServerInfoResponse)(nil),      // 19: hawser.adminpb.ServerInfoResponse
-	nil,                             // 20: hawser.adminpb.ListRangesResponse.NodesEntry
-	(*rangepb.RangeDescriptor)(nil), // 21: hawser.rangepb.RangeDescriptor
+	(*ListJobsRequest)(nil),         // 18: hawser.adminpb.ListJobsRequest
+	(*ListJobsResponse)(nil),        // 19: hawser.adminpb.ListJobsResponse
+	(*JobInfo)(nil),                 // 20: hawser.adminpb.JobInfo
+	(*ServerInfoRequest)(nil),       // 21: hawser.adminpb.ServerInfoRequest
+	(*ServerInfoResponse)(nil),      // 22: hawser.adminpb.ServerInfoResponse
+	nil,                             // 23: hawser.adminpb.ListRangesResponse.NodesEntry
+	(*rangepb.RangeDescriptor)(nil), // 24: hawser.rangepb.RangeDescriptor
 }
 var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ListRangesResponse.ranges:type_name -> hawser.adminpb.RangeInfo
-	20, // 1: hawser.adminpb.ListRangesResponse.nodes:type_name -> hawser.adminpb.ListRangesResponse.NodesEntry
-	21, // 2: hawser.adminpb.RangeInfo.desc:type_name -> hawser.rangepb.RangeDescriptor
+	23, // 1: hawser.adminpb.ListRangesResponse.nodes:type_name -> hawser.adminpb.ListRangesResponse.NodesEntry
+	24, // 2: hawser.adminpb.RangeInfo.desc:type_name -> hawser.rangepb.RangeDescriptor
 	2,  // 3: hawser.adminpb.DescribeRangeResponse.range:type_name -> hawser.adminpb.RangeInfo
 	5,  // 4: hawser.adminpb.DescribeRangeResponse.raft:type_name -> hawser.adminpb.RaftInfo
-	21, // 5: hawser.adminpb.SplitRangeResponse.left:type_name -> hawser.rangepb.RangeDescriptor
-	21, // 6: hawser.adminpb.SplitRangeResponse.right:type_name -> hawser.rangepb.RangeDescriptor
+	24, // 5: hawser.adminpb.SplitRangeResponse.left:type_name -> hawser.rangepb.RangeDescriptor
+	24, // 6: hawser.adminpb.SplitRangeResponse.right:type_name -> hawser.rangepb.RangeDescriptor
 	12, // 7: hawser.adminpb.ListNodesResponse.nodes:type_name -> hawser.adminpb.NodeInfo
 	15, // 8: hawser.adminpb.UpgradeStatusResponse.members:type_name -> hawser.adminpb.MemberVersion
-	0,  // 9: hawser.adminpb.Admin.ListRanges:input_type -> hawser.adminpb.ListRangesRequest
-	3,  // 10: hawser.adminpb.Admin.DescribeRange:input_type -> hawser.adminpb.DescribeRangeRequest
-	6,  // 11: hawser.adminpb.Admin.SplitRange:input_type -> hawser.adminpb.SplitRangeRequest
-	8,  // 12: hawser.adminpb.Admin.TransferLeader:input_type -> hawser.adminpb.TransferLeaderRequest
-	10, // 13: hawser.adminpb.Admin.ListNodes:input_type -> hawser.adminpb.ListNodesRequest
-	13, // 14: hawser.adminpb.Admin.UpgradeStatus:input_type -> hawser.adminpb.UpgradeStatusRequest
-	16, // 15: hawser.adminpb.Admin.FinishUpgrade:input_type -> hawser.adminpb.FinishUpgradeRequest
-	18, // 16: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
-	1,  // 17: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
-	4,  // 18: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
-	7,  // 19: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
-	9,  // 20: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
-	11, // 21: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
-	14, // 22: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
-	17, // 23: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
-	19, // 24: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
-	17, // [17:25] is the sub-list for method output_type
-	9,  // [9:17] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	20, // 9: hawser.adminpb.ListJobsResponse.jobs:type_name -> hawser.adminpb.JobInfo
+	0,  // 10: hawser.adminpb.Admin.ListRanges:input_type -> hawser.adminpb.ListRangesRequest
+	3,  // 11: hawser.adminpb.Admin.DescribeRange:input_type -> hawser.adminpb.DescribeRangeRequest
+	6,  // 12: hawser.adminpb.Admin.SplitRange:input_type -> hawser.adminpb.SplitRangeRequest
+	8,  // 13: hawser.adminpb.Admin.TransferLeader:input_type -> hawser.adminpb.TransferLeaderRequest
+	10, // 14: hawser.adminpb.Admin.ListNodes:input_type -> hawser.adminpb.ListNodesRequest
+	13, // 15: hawser.adminpb.Admin.UpgradeStatus:input_type -> hawser.adminpb.UpgradeStatusRequest
+	16, // 16: hawser.adminpb.Admin.FinishUpgrade:input_type -> hawser.adminpb.FinishUpgradeRequest
+	18, // 17: hawser.adminpb.Admin.ListJobs:input_type -> hawser.adminpb.ListJobsRequest
+	21, // 18: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
+	1,  // 19: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
+	4,  // 20: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
+	7,  // 21: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
+	9,  // 22: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
+	11, // 23: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
+	14, // 24: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
+	17, // 25: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
+	19, // 26: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
+	22, // 27: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
+	19, // [19:28] is the sub-list for method output_type
+	10, // [10:19] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_admin_proto_init() }
@@ -1426,7 +1613,7 @@ func file_proto_adminpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_admin_proto_rawDesc), len(file_proto_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   21,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -29,6 +29,7 @@ const (
 	Admin_ListNodes_FullMethodName      = "/hawser.adminpb.Admin/ListNodes"
 	Admin_UpgradeStatus_FullMethodName  = "/hawser.adminpb.Admin/UpgradeStatus"
 	Admin_FinishUpgrade_FullMethodName  = "/hawser.adminpb.Admin/FinishUpgrade"
+	Admin_ListJobs_FullMethodName       = "/hawser.adminpb.Admin/ListJobs"
 	Admin_ServerInfo_FullMethodName     = "/hawser.adminpb.Admin/ServerInfo"
 )
 
@@ -61,6 +62,8 @@ type AdminClient interface {
 	// FinishUpgrade raises the cluster version to the highest that the server supports; this
 	// cannot be undone. FailedPrecondition: a member is older, or does not answer.
 	FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*FinishUpgradeResponse, error)
+	// ListJobs returns the replica changes that are in progress. It needs a quorum.
+	ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error)
 	// ServerInfo says what the server is.
 	ServerInfo(ctx context.Context, in *ServerInfoRequest, opts ...grpc.CallOption) (*ServerInfoResponse, error)
 }
@@ -143,6 +146,16 @@ func (c *adminClient) FinishUpgrade(ctx context.Context, in *FinishUpgradeReques
 	return out, nil
 }
 
+func (c *adminClient) ListJobs(ctx context.Context, in *ListJobsRequest, opts ...grpc.CallOption) (*ListJobsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListJobsResponse)
+	err := c.cc.Invoke(ctx, Admin_ListJobs_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) ServerInfo(ctx context.Context, in *ServerInfoRequest, opts ...grpc.CallOption) (*ServerInfoResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ServerInfoResponse)
@@ -182,6 +195,8 @@ type AdminServer interface {
 	// FinishUpgrade raises the cluster version to the highest that the server supports; this
 	// cannot be undone. FailedPrecondition: a member is older, or does not answer.
 	FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error)
+	// ListJobs returns the replica changes that are in progress. It needs a quorum.
+	ListJobs(context.Context, *ListJobsRequest) (*ListJobsResponse, error)
 	// ServerInfo says what the server is.
 	ServerInfo(context.Context, *ServerInfoRequest) (*ServerInfoResponse, error)
 	mustEmbedUnimplementedAdminServer()
@@ -214,6 +229,9 @@ func (UnimplementedAdminServer) UpgradeStatus(context.Context, *UpgradeStatusReq
 }
 func (UnimplementedAdminServer) FinishUpgrade(context.Context, *FinishUpgradeRequest) (*FinishUpgradeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FinishUpgrade not implemented")
+}
+func (UnimplementedAdminServer) ListJobs(context.Context, *ListJobsRequest) (*ListJobsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListJobs not implemented")
 }
 func (UnimplementedAdminServer) ServerInfo(context.Context, *ServerInfoRequest) (*ServerInfoResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ServerInfo not implemented")
@@ -365,6 +383,24 @@ func _Admin_FinishUpgrade_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_ListJobs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListJobsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListJobs(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListJobs_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListJobs(ctx, req.(*ListJobsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_ServerInfo_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ServerInfoRequest)
 	if err := dec(in); err != nil {
@@ -417,6 +453,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FinishUpgrade",
 			Handler:    _Admin_FinishUpgrade_Handler,
+		},
+		{
+			MethodName: "ListJobs",
+			Handler:    _Admin_ListJobs_Handler,
 		},
 		{
 			MethodName: "ServerInfo",

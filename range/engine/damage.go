@@ -24,10 +24,10 @@ var (
 	// ErrOtherCluster: its parts come from different clusters.
 	ErrOtherCluster = errors.New("the data directory holds parts of different clusters or nodes: restore all of it from one copy")
 	// ErrDamaged: it cannot be read.
-	ErrDamaged = errors.New("the data directory is damaged: restore it from a copy, or start with an empty --data-dir; but leave a member of a cluster off: the others go on without it")
+	ErrDamaged = errors.New("the data directory is damaged: restore it from a copy, or start with an empty --data-dir; a member of a cluster must be removed and added again instead")
 	// ErrNoData: it is empty, and was said to have data.
-	ErrNoData = errors.New("the data directory is empty, and --initial-cluster-state=existing asks for one with data: " +
-		"joining a cluster is not supported yet; give the right --data-dir, or --initial-cluster-state=new for a new one")
+	ErrNoData = errors.New("the data directory is empty, and --initial-cluster-state=existing names no other member to join: " +
+		"give the right --data-dir, list the members in --initial-cluster, or use --initial-cluster-state=new for a new cluster")
 )
 
 // IsDamage reports whether err says that what is on the disk is not what was

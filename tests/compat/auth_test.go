@@ -455,9 +455,7 @@ func (p *authPair) use(who string) {
 		case 1:
 			p.snapshot(who)
 		case 2:
-			if who != "root" {
-				p.ask(who, "Cluster/MemberRemove", &pb.MemberRemoveRequest{ID: 1}, &pb.MemberRemoveResponse{})
-			}
+			p.ask(who, "Cluster/MemberRemove", &pb.MemberRemoveRequest{ID: 1}, &pb.MemberRemoveResponse{})
 		case 3:
 			p.ask(who, "Maintenance/MoveLeader", &pb.MoveLeaderRequest{TargetID: 1}, &pb.MoveLeaderResponse{})
 		case 4:

@@ -183,10 +183,13 @@ func TestGatewayAnswersAsEtcds(t *testing.T) {
 	} {
 		p.same(step.path, step.body, step.local...)
 	}
+	p.same("/v3/cluster/member/add", `{"peerURLs":["nonsense"]}`)
+	p.same("/v3/cluster/member/remove", `{"ID":"1"}`)
+	p.same("/v3/cluster/member/update", `{"ID":"1","peerURLs":["unix:///nowhere"]}`)
+	p.same("/v3/cluster/member/promote", `{"ID":"1"}`)
 	// What Hawser does not have (README).
 	for path, body := range map[string]string{
-		"/v3/cluster/member/add": `{"peerURLs":["nonsense"]}`, "/v3/cluster/member/remove": `{"ID":"1"}`, "/v3/cluster/member/update": `{"ID":"1","peerURLs":["nonsense"]}`,
-		"/v3/cluster/member/promote": `{"ID":"1"}`, "/v3/maintenance/downgrade": `{"action":"CANCEL"}`, "/v3/maintenance/snapshot": `{}`,
+		"/v3/maintenance/downgrade": `{"action":"CANCEL"}`, "/v3/maintenance/snapshot": `{}`,
 	} {
 		p.asked[path] = true
 		if r := p.post(t.Context(), 1, path, body, nil); !strings.HasPrefix(r.text, "501 Not Implemented, application/json") || !strings.Contains(r.text, `"code":12`) {

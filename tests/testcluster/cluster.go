@@ -17,6 +17,10 @@ import (
 type Cluster struct {
 	// Nodes in the order of their names: n1, n2 and so on.
 	Nodes []*Node
+
+	tb           testing.TB
+	opt          Options
+	sockets, dir string
 }
 
 // patience is the election timeout of nodes that share a process. A busy machine may stand still
@@ -50,30 +54,40 @@ func NewCluster(tb testing.TB, nodes int, opt Options) *Cluster {
 		tb.Fatal(err)
 	}
 	tb.Cleanup(func() { _ = os.RemoveAll(sockets) })
-	members := make([]string, nodes)
-	peer := func(i int) url.URL { return url.URL{Scheme: "unix", Path: filepath.Join(sockets, fmt.Sprint(i+1))} }
-	for i := range members {
-		u := peer(i)
-		members[i] = fmt.Sprintf("n%d=%s", i+1, u.String())
-	}
-	c := &Cluster{}
-	dir := Dir(tb)
-	for i := range nodes {
-		own := opt
-		own.Splits = nil
-		own.Configure = func(cfg *config.Config) {
-			cfg.Name = fmt.Sprintf("n%d", i+1)
-			cfg.InitialCluster = strings.Join(members, ",")
-			cfg.ListenPeerURLs = []url.URL{peer(i)}
-			cfg.InitialAdvertisePeerURLs = cfg.ListenPeerURLs
-			cfg.ElectionTimeout = patience
-			if opt.Configure != nil {
-				opt.Configure(cfg)
-			}
-		}
-		c.Nodes = append(c.Nodes, newNode(tb, own, filepath.Join(dir, fmt.Sprintf("n%d", i+1))))
+	c := &Cluster{tb: tb, opt: opt, sockets: sockets, dir: Dir(tb)}
+	for range nodes {
+		c.addNode(nodes, config.ClusterNew)
 	}
 	return c
+}
+
+// PeerURL returns the peer URL of the node that has, or will have, index i in Nodes.
+func (c *Cluster) PeerURL(i int) string { return "unix://" + filepath.Join(c.sockets, fmt.Sprint(i+1)) }
+
+// NewJoiner appends a node that does not run yet, with the flags to join the others.
+func (c *Cluster) NewJoiner() *Node { return c.addNode(len(c.Nodes)+1, config.ClusterExisting) }
+
+// addNode appends a node whose --initial-cluster names the first members nodes.
+func (c *Cluster) addNode(members int, state string) *Node {
+	i := len(c.Nodes)
+	initial := make([]string, members)
+	for m := range initial {
+		initial[m] = fmt.Sprintf("n%d=%s", m+1, c.PeerURL(m))
+	}
+	own := c.opt
+	own.Splits = nil
+	own.Configure = func(cfg *config.Config) {
+		cfg.Name = fmt.Sprintf("n%d", i+1)
+		cfg.InitialCluster, cfg.InitialClusterState = strings.Join(initial, ","), state
+		cfg.ListenPeerURLs = []url.URL{{Scheme: "unix", Path: strings.TrimPrefix(c.PeerURL(i), "unix://")}}
+		cfg.InitialAdvertisePeerURLs = cfg.ListenPeerURLs
+		cfg.ElectionTimeout = patience
+		if c.opt.Configure != nil {
+			c.opt.Configure(cfg)
+		}
+	}
+	c.Nodes = append(c.Nodes, newNode(c.tb, own, filepath.Join(c.dir, fmt.Sprintf("n%d", i+1))))
+	return c.Nodes[i]
 }
 
 // Each does something with all nodes, side by side.

@@ -262,3 +262,19 @@ func Wait(tb testing.TB, what func() string, cond func() bool) {
 		}
 	}
 }
+
+// Reconfigure changes the flags of a node that does not run, after all earlier changes.
+func (n *Node) Reconfigure(change func(*config.Config)) {
+	before := n.opt.Configure
+	n.opt.Configure = func(c *config.Config) {
+		if before != nil {
+			before(c)
+		}
+		change(c)
+	}
+}
+
+// Abandon stops a node that has reported its end on Err.
+func (n *Node) Abandon() {
+	_ = n.take().Close(context.Background()) // repeats the reported error
+}

@@ -1,0 +1,72 @@
+package node
+
+import (
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// listen opens the peer port, if that is not done yet. A node that has always been alone keeps
+// it closed until a member is added, because the port gives access to all data.
+func (p *peering) listen() error {
+	p.listening.Lock()
+	defer p.listening.Unlock()
+	if p.listening.done || p.ctx.Err() != nil {
+		return nil
+	}
+	if err := p.n.listenForPeers(); err != nil {
+		return err
+	}
+	p.listening.done = true
+	p.servePeers()
+	return nil
+}
+
+// followMembers connects to the members of a list, and to no other node.
+func (p *peering) followMembers(l *placementpb.NodeList) {
+	self := p.core.NodeID
+	if l.Generation() > p.generation {
+		p.generation = l.Generation()
+		p.n.log.Info("cluster members", zap.Uint64("generation", p.generation), zap.Strings("members", describeMembers(l)))
+	}
+	peers := make(map[uint64][]string)
+	var voters, sequencers []uint64
+	for i, m := range l.Nodes {
+		// Founders beyond the first five never lead, and older releases do not serve them.
+		founderWithoutVote := l.Generation() == 0 && i >= maxMetaVoters
+		if !m.Role.IsLearner() && !founderWithoutVote && (m.Started() || l.Generation() == 0) {
+			voters = append(voters, m.NodeId)
+		}
+		if m.NodeId == self {
+			continue
+		}
+		peers[m.NodeId] = m.PeerUrls
+		if !founderWithoutVote {
+			sequencers = append(sequencers, m.NodeId)
+		}
+	}
+	var err error
+	if len(peers) > 0 || p.n.cfg.Several() {
+		err = p.listen()
+	}
+	if err == nil {
+		err = p.transport.SetPeers(peers)
+	}
+	if err != nil {
+		p.n.fail(err)
+		return
+	}
+	p.others.setVoters(voters)
+	p.link.SetOthers(sequencers)
+}
+
+func describeMembers(l *placementpb.NodeList) []string {
+	out := make([]string, len(l.Nodes))
+	for i, m := range l.Nodes {
+		out[i] = placementpb.NodeID(m.NodeId).String() + " " + m.Role.Name()
+	}
+	return out
+}
+
+// alone reports whether this node is the only member.
+func (n *Node) alone() bool { return len(n.core.Members.Known()) == 1 }

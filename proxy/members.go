@@ -1,0 +1,201 @@
+package proxy
+
+import (
+	"context"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.etcd.io/etcd/client/pkg/v3/types"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+// memberErrors are etcd's errors for the sequencer's refusals. etcd sends "not enough started
+// members" without a code (etcd/E3).
+var memberErrors = map[placementpb.RefusalReason]error{
+	placementpb.RefusalReason_REFUSAL_REASON_INVALID:            rpctypes.ErrGRPCMemberBadURLs,
+	placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_NODE:       rpctypes.ErrGRPCMemberNotFound,
+	placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE:       rpctypes.ErrGRPCMemberNotFound,
+	placementpb.RefusalReason_REFUSAL_REASON_MEMBER_EXISTS:      rpctypes.ErrGRPCMemberExist,
+	placementpb.RefusalReason_REFUSAL_REASON_PEER_URL_EXISTS:    rpctypes.ErrGRPCPeerURLExist,
+	placementpb.RefusalReason_REFUSAL_REASON_TOO_MANY_LEARNERS:  rpctypes.ErrGRPCTooManyLearners,
+	placementpb.RefusalReason_REFUSAL_REASON_NOT_LEARNER:        rpctypes.ErrGRPCMemberNotLearner,
+	placementpb.RefusalReason_REFUSAL_REASON_LEARNER_NOT_READY:  rpctypes.ErrGRPCLearnerNotReady,
+	placementpb.RefusalReason_REFUSAL_REASON_UNHEALTHY:          rpctypes.ErrGRPCUnhealthy,
+	placementpb.RefusalReason_REFUSAL_REASON_NOT_ENOUGH_STARTED: status.Error(codes.Unknown, rpctypes.ErrorDesc(rpctypes.ErrGRPCMemberNotEnoughStarted)),
+	placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT:       router.ErrStalePermit,
+}
+
+const (
+	// memberPoll is the pause before a request whose change is pending is repeated.
+	memberPoll = 25 * time.Millisecond
+	// maxPeerURLBytes bounds the peer URLs of one member, which every node stores and dials.
+	maxPeerURLBytes = 4 << 10
+)
+
+// MemberAdd adds a member with a random id (etcd/M1).
+func (s *clusterServer) MemberAdd(ctx context.Context, r *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
+	urls, err := peerURLs(r.PeerURLs)
+	if err != nil {
+		return nil, err
+	}
+	// The id fits a positive int64, which some clients parse.
+	request := &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_ADD, NodeId: 1 + rand.Uint64N(1<<63-1), PeerUrls: urls}
+	if r.IsLearner {
+		request.Action = placementpb.MemberRequest_ACTION_ADD_LEARNER
+	}
+	members, err := s.change(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.MemberAddResponse{
+		Header: s.header(), Member: &pb.Member{ID: request.NodeId, PeerURLs: urls, IsLearner: r.IsLearner}, Members: members,
+	}, nil
+}
+
+// MemberRemove returns when the member has no replica left, so that its disk may be wiped
+// (etcd/M2). The removal continues if the caller leaves.
+func (s *clusterServer) MemberRemove(ctx context.Context, r *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
+	members, err := s.change(ctx, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_REMOVE, NodeId: r.ID})
+	if err != nil {
+		return nil, err
+	}
+	return &pb.MemberRemoveResponse{Header: s.header(), Members: members}, nil
+}
+
+// MemberUpdate replaces the peer URLs of a member (etcd/M2).
+func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
+	urls, err := peerURLs(r.PeerURLs)
+	if err != nil {
+		return nil, err
+	}
+	members, err := s.change(ctx, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_UPDATE, NodeId: r.ID, PeerUrls: urls})
+	if err != nil {
+		return nil, err
+	}
+	return &pb.MemberUpdateResponse{Header: s.header(), Members: members}, nil
+}
+
+// MemberPromote returns when the learner votes in all of its Raft groups (etcd/M3).
+func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
+	members, err := s.change(ctx, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_PROMOTE, NodeId: r.ID})
+	if err != nil {
+		return nil, err
+	}
+	return &pb.MemberPromoteResponse{Header: s.header(), Members: members}, nil
+}
+
+// peerURLs validates and sorts URLs as etcd does.
+func peerURLs(texts []string) ([]string, error) {
+	size := 0
+	for _, text := range texts {
+		size += len(text) + 1
+	}
+	if size > maxPeerURLBytes {
+		return nil, rpctypes.ErrGRPCMemberBadURLs
+	}
+	urls, err := types.NewURLs(texts)
+	if err != nil {
+		return nil, rpctypes.ErrGRPCMemberBadURLs
+	}
+	return urls.StringSlice(), nil
+}
+
+// change repeats a request until its change is complete, and returns the members after it.
+func (s *clusterServer) change(ctx context.Context, r *placementpb.MemberRequest) ([]*pb.Member, error) {
+	began := time.Now()
+	for pending := false; ; pending = true {
+		result, err := askMembers(ctx, s.guard, s.members, s.requestTimeout, r)
+		if err != nil {
+			return nil, err
+		}
+		// These refusals say that the change which this call has waited for is complete.
+		complete := pending && (r.Action == placementpb.MemberRequest_ACTION_REMOVE && result.Reason == placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE ||
+			r.Action == placementpb.MemberRequest_ACTION_PROMOTE && result.Reason == placementpb.RefusalReason_REFUSAL_REASON_NOT_LEARNER)
+		switch {
+		case result.Refused && !complete:
+			return nil, memberError(result)
+		case !result.Pending:
+			return etcdMembers(MembersOf(result.Nodes)), nil
+		case r.Action == placementpb.MemberRequest_ACTION_PROMOTE && time.Since(began) > s.requestTimeout:
+			return nil, rpctypes.ErrGRPCLearnerNotReady
+		}
+		select {
+		case <-time.After(memberPoll):
+		case <-ctx.Done():
+			return nil, toGRPC(ctx.Err())
+		}
+	}
+}
+
+// askMembers sends one request for root (etcd/M6). Its error is a gRPC status.
+func askMembers(ctx context.Context, guard *Guard, members Members, timeout time.Duration, r *placementpb.MemberRequest) (*placementpb.MemberResult, error) {
+	for {
+		c, err := guard.admin(ctx)
+		if err != nil {
+			return nil, toGRPC(err)
+		}
+		r.Permit = c.view.Permit()
+		asking, cancel := context.WithTimeout(ctx, timeout)
+		result, err := members.Change(asking, r)
+		cancel()
+		if err != nil || !guard.again(ctx, &c, memberErrors[result.Reason]) {
+			return result, toGRPC(err)
+		}
+	}
+}
+
+func memberError(result *placementpb.MemberResult) error {
+	if result.Reason == placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION {
+		return toGRPC(&placementpb.UpgradeError{Version: placementpb.Version2, Blockers: result.Blockers})
+	}
+	if err := memberErrors[result.Reason]; err != nil {
+		return toGRPC(err)
+	}
+	return errTooManyRequests
+}
+
+// MembersOf returns the members of a list.
+func MembersOf(l *placementpb.NodeList) []Member {
+	members := make([]Member, len(l.GetNodes()))
+	for i, n := range l.GetNodes() {
+		members[i] = Member{
+			ID: n.NodeId, Name: n.Name, PeerURLs: n.PeerUrls, ClientURLs: n.ClientUrls, Version: n.Version, IsLearner: n.Role.IsLearner(),
+		}
+	}
+	return members
+}
+
+func etcdMembers(members []Member) []*pb.Member {
+	out := make([]*pb.Member, len(members))
+	for i, m := range members {
+		out[i] = &pb.Member{ID: m.ID, Name: m.Name, PeerURLs: m.PeerURLs, ClientURLs: m.ClientURLs, IsLearner: m.IsLearner}
+	}
+	return out
+}
+
+// header has no revision (etcd/X5).
+func (s *clusterServer) header() *pb.ResponseHeader {
+	h := &pb.ResponseHeader{}
+	s.hdr.fillWithoutRevision(h)
+	return h
+}
+
+// learnerServes reports whether a learner answers a call (etcd/X4). request is nil for a stream.
+func learnerServes(method string, request any) bool {
+	switch r := request.(type) {
+	case *pb.StatusRequest:
+		return true
+	case *pb.RangeRequest:
+		return r.Serializable
+	}
+	// The admin service is not etcd's, and shows how far the learner has come.
+	return method == pb.Maintenance_Snapshot_FullMethodName || strings.HasPrefix(method, "/"+adminpb.Admin_ServiceDesc.ServiceName+"/")
+}
