@@ -1,0 +1,148 @@
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/testcluster"
+)
+
+// previousRelease is the one from which clusters upgrade node by node.
+const previousRelease = "23f513a"
+
+// rolling is a cluster under load whose members start whichever binary is installed.
+type rolling struct {
+	*processes.Cluster
+	t         *testing.T
+	link      string
+	endpoints []string
+	load      *load
+}
+
+func startRolling(t *testing.T, binary string, members int) *rolling {
+	dir := testcluster.Dir(t)
+	r := &rolling{t: t, link: filepath.Join(dir, "hawser")}
+	r.install(binary)
+	r.Cluster = processes.Run(t, processes.Options{Binary: r.link, Dir: dir, Members: members, Flags: []string{"--bcrypt-cost", "4"}})
+	for _, m := range r.Members {
+		r.endpoints = append(r.endpoints, m.ClientURL())
+	}
+	enableAuth(t, connect(t, "", "", r.endpoints[0]))
+	r.expect(0, "", "range", "split", "/app/data/1", "/app/data/2", "/app/data/3")
+	r.load = startLoad(t, r.endpoints)
+	r.load.progress()
+	return r
+}
+
+func (r *rolling) install(binary string) {
+	if err := os.Remove(r.link); !errors.Is(err, fs.ErrNotExist) {
+		check(r.t, err)
+	}
+	check(r.t, os.Symlink(binary, r.link))
+}
+
+// replace restarts a member with the binary, as docs/upgrade.md says.
+func (r *rolling) replace(m *processes.Member, binary string) {
+	r.t.Helper()
+	ctx, cancel := context.WithTimeout(r.t.Context(), patience)
+	defer cancel()
+	if m.Running() {
+		check(r.t, m.Terminate(ctx))
+	}
+	r.install(binary)
+	check(r.t, m.Start())
+	must(r.t)(connect(r.t, "root", rootPassword, m.ClientURL()).Get(ctx, "/app/", clientv3.WithPrefix(), clientv3.WithCountOnly()))
+	r.load.progress()
+}
+
+// lead moves the sequencer to the member.
+func (r *rolling) lead(m *processes.Member) {
+	r.t.Helper()
+	ctx := r.t.Context()
+	c := connect(r.t, "root", rootPassword, m.ClientURL())
+	testcluster.Wait(r.t, func() string { return m.Name + " to run the sequencer" }, func() bool {
+		st, err := pb.NewMaintenanceClient(c.ActiveConnection()).Status(ctx, &pb.StatusRequest{})
+		check(r.t, err)
+		if st.Leader == st.Header.MemberId {
+			return true
+		}
+		for _, endpoint := range r.endpoints {
+			_, _ = connect(r.t, "root", rootPassword, endpoint).MoveLeader(ctx, st.Header.MemberId) // only the leader can
+		}
+		return false
+	})
+	r.load.progress()
+}
+
+// expect runs a command against the first member.
+func (r *rolling) expect(code int, text string, args ...string) {
+	r.t.Helper()
+	if out, got := hawser(r.t, r.endpoints[0], args...); got != code || !strings.Contains(out, text) {
+		r.t.Fatalf("hawser %s: exit code %d, want %d and %q:\n%s", strings.Join(args, " "), got, code, text, out)
+	}
+}
+
+func TestRollingUpgrade(t *testing.T) {
+	for _, members := range []int{3, 5} { // of five, two hold no ranges
+		t.Run(strconv.Itoa(members), func(t *testing.T) {
+			old, current := releasedBinary(t, previousRelease), compat.HawserBinary(t)
+			r := startRolling(t, old, members)
+			first, last := r.Members[0], r.Members[members-1]
+			r.replace(first, current)
+			for _, sequencer := range []*processes.Member{last, first} {
+				r.lead(sequencer)
+				r.expect(7, `("`+last.Name+`") runs an older release`, "upgrade", "finish")
+			}
+			for _, m := range r.Members[1:] {
+				r.replace(m, current)
+			}
+			r.expect(0, "The cluster version is 1. Run", "upgrade", "status")
+			r.expect(0, "from 1 to 2", "upgrade", "finish")
+			r.load.progress()
+
+			check(t, last.Terminate(t.Context()))
+			r.install(old)
+			check(t, last.Start())
+			testcluster.Wait(t, func() string { return "the earlier release to exit" }, func() bool { return !last.Running() })
+			if log := last.Log(1000); !strings.Contains(log, "newer release") {
+				t.Errorf("the earlier release does not say why it exits:\n%s", log)
+			}
+			r.replace(last, current)
+			r.load.verify(r.endpoints)
+		})
+	}
+}
+
+// Every member runs this release and leads for a while, so each has written what it writes.
+func TestRollbackBeforeTheVersionIsRaised(t *testing.T) {
+	old, current := releasedBinary(t, previousRelease), compat.HawserBinary(t)
+	r := startRolling(t, old, 3)
+	for _, m := range r.Members {
+		r.replace(m, current)
+		r.lead(m)
+	}
+	r.expect(0, "", "range", "split", "/app/data/2/2")
+	must(t)(connect(t, "root", rootPassword, r.endpoints...).UserAdd(t.Context(), "added", "while upgraded"))
+
+	// A refused finish must leave every member able to roll back.
+	r.lead(r.Members[0])
+	r.Members[2].Kill()
+	r.expect(7, `("n3") does not answer`, "upgrade", "finish")
+	for _, m := range slices.Backward(r.Members) {
+		r.replace(m, old)
+	}
+	connect(t, "added", "while upgraded", r.endpoints...)
+	r.load.verify(r.endpoints)
+}
