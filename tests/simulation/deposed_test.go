@@ -18,6 +18,7 @@ func readsStale(t *testing.T, opt Options) bool {
 	opt.Nodes, opt.Shards = 3, 1
 	w := quiet(t, opt)
 	w.put(t, w.nodes[0], "before")
+	w.pass(t, 10*time.Millisecond) // every replica applies it, so the first read waits for the round alone
 	old := w.sequencer()
 	voter, other := w.nodes[(old.index+1)%3], w.nodes[(old.index+2)%3]
 
