@@ -73,6 +73,18 @@ crash: build ## bin/hawser killed CRASH_KILLS times under load, and CRASH_FAULTS
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_CRASH_KILLS=$(CRASH_KILLS) HAWSER_CRASH_FAULTS=$(CRASH_FAULTS) \
 		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/crash/...
 
+# The commits that count as released.
+RELEASES := 904331f 23f513a
+
+.PHONY: upgrade
+upgrade: build $(RELEASES:%=bin/releases/%/hawser) ## rolling upgrade from the previous release, and rollback, under load
+	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
+		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/upgrade/...
+
+bin/releases/%/hawser:
+	set -eo pipefail; src=$$(mktemp -d); trap 'rm -rf "$$src"' EXIT; git archive $* | tar -x -C "$$src"; \
+		go build -C "$$src" -ldflags '-X $(VERSIONPKG).Version=$*' -o $(CURDIR)/$@ ./cmd/hawser
+
 .PHONY: failover
 failover: build ## how long clients wait when a member of a cluster fails: etcd and bin/hawser in turn
 	go run ./tests/failover
