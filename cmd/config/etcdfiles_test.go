@@ -85,6 +85,12 @@ func TestFilesThatEtcdStartsWith(t *testing.T) {
 		{input: "tls-min-verison: TLS1.3", err: "less protected"},
 		{input: "name: a\n---\nclient-transport-security: {client-cert-auth: true}", err: "less protected"},
 
+		{input: "client-transport-security:\n\u00a0\u00a0\u00a0\u00a0client-cert-auth: true", err: "less protected"},
+
+		{input: "# nothing\n", warning: "is empty"},
+		{input: "socket-options:\n\treuse-port: true", err: "line 2 is indented with a tab"},
+		{input: "name:\u00a0a\ndata-dir: d", err: "line 1 has a non-breaking space"},
+		{input: "```yaml\nname: a\n```", err: "line 1 is a Markdown code fence"},
 		{input: "&a {<<: *a}", err: "too large"},
 	} {
 		c, warnings, err := loadFile(t, tc.input)

@@ -44,8 +44,11 @@ func readBounded(path string) ([]byte, error) {
 func parseFile(l *loader, path string, content []byte) {
 	f := &fileReader{budget: maxExpandedBytes, values: map[string]fileValue{}}
 	if err := f.read(content); err != nil {
-		l.problems = append(l.problems, fmt.Errorf("config file %s: %w", path, err))
+		l.problems = append(l.problems, fmt.Errorf("config file %s: %w%s", path, err, syntaxHint(content)))
 		return
+	}
+	if len(f.values) == 0 && len(f.ignored) == 0 {
+		l.warnf("%s is empty; using the defaults", path)
 	}
 	for _, w := range f.warnings {
 		l.warnings = append(l.warnings, path+": "+w)
@@ -62,6 +65,28 @@ func parseFile(l *loader, path string, content []byte) {
 		}
 	}
 	l.advertiseLocalhost()
+}
+
+// syntaxHint names the first trace of copying and pasting that YAML rejects, or returns "".
+func syntaxHint(content []byte) string {
+	for i, line := range strings.Split(string(content), "\n") {
+		var cause string
+		switch line = strings.TrimLeft(line, " "); {
+		case strings.HasPrefix(line, "#"):
+		case strings.HasPrefix(line, "\t") && !bytes.HasPrefix(content, []byte("{")):
+			cause = "is indented with a tab; use spaces"
+		case strings.Contains(line, "\u00a0"):
+			cause = "has a non-breaking space; use a plain one"
+		case strings.HasPrefix(line, "```"):
+			cause = "is a Markdown code fence; remove it"
+		case strings.HasPrefix(line, "//"):
+			cause = "is a // comment; use #"
+		}
+		if cause != "" {
+			return fmt.Sprintf(" (line %d %s)", i+1, cause)
+		}
+	}
+	return ""
 }
 
 // flagText converts a YAML 1.1 scalar to the syntax of a flag. A duration without a unit

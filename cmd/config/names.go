@@ -109,7 +109,7 @@ func NearestFlag(name string) string {
 	return near
 }
 
-var separators = strings.NewReplacer("-", "", "_", "", " ", "")
+var separators = strings.NewReplacer("-", "", "_", "", " ", "", "\u00a0", "")
 
 // nearest compares names without case and separators.
 func nearest(name string, candidates []string) (near string, isTypo bool) {

@@ -24,6 +24,7 @@ func TestKeysFilesAsPeopleSaveThem(t *testing.T) {
 		{content: "\ufeff/a\xff\n/b\x00", keys: []string{"/a\xff", "/b\x00"}},
 		{content: "/a\r\n\r\n/b \r\n", stderr: `line 3: "/b " ends with`},
 		{content: "/a\r\t/b", stderr: `line 2: "\t/b" begins with`},
+		{content: "\r\n", stderr: "has no keys"},
 		{content: "/a\u200b", stderr: "line 1"},
 		{content: "/\x00a\x00\n\x00", stderr: "line 1: looks like UTF-16"},
 		{content: "2f61\nxyz", hex: true, stderr: "line 2"},

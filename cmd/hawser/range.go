@@ -252,6 +252,9 @@ func (a *app) splitRequests(args []string, o splitOptions) ([]*adminpb.SplitRang
 		}
 		return []*adminpb.SplitRangeRequest{{At: &adminpb.SplitRangeRequest_RangeId{RangeId: id}}}, nil
 	}
+	if len(keys) == 0 && o.keysFile != "" {
+		return nil, failf(exitUsage, "--keys-file: %s has no keys", o.keysFile)
+	}
 	if len(keys) == 0 {
 		return nil, failf(exitUsage, "name at least one key, or --keys-file, or --id")
 	}
