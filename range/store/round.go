@@ -25,13 +25,18 @@ func (s *Store) RunRound(shard int) (worked bool, err error) {
 // Tick delivers one tick to all loaded members that want it, in the next round
 // of each shard.
 func (s *Store) Tick() {
+	repeat := s.ticks.Add(1) <= s.repeatUntil.Load() && s.cfg.Transport != nil && s.Err() == nil
 	for _, sh := range s.shards {
 		sh.mu.Lock()
+		late := sh.mu.ticks > 0
 		// A worker that is late gets the ticks it missed, but not an age's worth:
 		// they would all come at once and start elections for nothing.
 		sh.mu.ticks = min(sh.mu.ticks+1, maxLateTicks)
 		sh.mu.Unlock()
 		sh.wakeUp()
+		if repeat && late {
+			sh.heartbeats.repeat(s.cfg.Transport)
+		}
 	}
 }
 
@@ -162,7 +167,11 @@ func (s *shard) commit(r *Round) error {
 // followers write the entries of a leader while it does itself.
 func (s *shard) send(r *Round) {
 	if t := s.store.cfg.Transport; t != nil && len(r.sends) > 0 {
+		s.heartbeats.record(r.sends)
 		for _, o := range r.sends {
+			for _, m := range o.msgs {
+				s.store.noteLargeEntries(m)
+			}
 			t.Send(o.group, o.msgs)
 		}
 		t.Flush()
@@ -290,6 +299,9 @@ func (s *shard) deliverTicks() (worked bool) {
 	ticks := s.mu.ticks
 	s.mu.ticks = 0
 	s.mu.Unlock()
+	if ticks > 0 {
+		s.heartbeats.age()
+	}
 	for range ticks {
 		for _, sl := range s.loaded {
 			if sl.member.WantsTicks() {

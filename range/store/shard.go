@@ -37,6 +37,8 @@ type shard struct {
 		refusing  error // what post answers; nil while the shard works
 	}
 
+	heartbeats heartbeats
+
 	// loaded holds the slots with a member, by id, so that ticks come in an
 	// order that does not depend on a map.
 	loaded []*slot

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/range/engine"
@@ -146,6 +147,8 @@ type Store struct {
 
 	// low: see LowSpace. Only PollSpace changes it.
 	low atomic.Bool
+	// ticks counts calls of Tick. Up to tick repeatUntil, the heartbeats of late workers are repeated.
+	ticks, repeatUntil atomic.Int64
 
 	stop     context.CancelFunc
 	workers  sync.WaitGroup
@@ -191,6 +194,9 @@ func (s *Store) shardOf(id uint64) *shard {
 // not in memory, and wakes the worker. Safe for concurrent use, also from
 // members and callbacks; it never calls the member.
 func (s *Store) Post(id uint64, ev any) {
+	if m, ok := ev.(*raftpb.Message); ok {
+		s.noteLargeEntries(m)
+	}
 	if err := s.shardOf(id).post(id, ev); err != nil {
 		refuse(ev, err)
 	}

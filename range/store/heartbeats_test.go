@@ -1,0 +1,98 @@
+package store
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// beating is a member that sends one message of its type for each tick.
+type beating struct {
+	kind raftpb.MessageType
+	out  []*raftpb.Message
+}
+
+// Handle forwards a slice of messages and ignores a received message.
+func (m *beating) Handle(ev any) {
+	if msgs, ok := ev.([]*raftpb.Message); ok {
+		m.out = append(m.out, msgs...)
+	}
+}
+
+func (m *beating) Tick() {
+	from, to, term := uint64(1), uint64(2), uint64(7)
+	m.out = append(m.out, &raftpb.Message{Type: &m.kind, From: &from, To: &to, Term: &term, Context: []byte("read")})
+}
+
+func (m *beating) Flush(r *Round) {
+	r.Send(m.out)
+	m.out = nil
+}
+
+func (m *beating) WantsTicks() bool { return m.kind != raftpb.MsgHup }
+func (m *beating) Close(error)      {}
+
+type sentMessages []string
+
+func (s *sentMessages) Flush() {}
+
+func (s *sentMessages) Send(group uint64, msgs []*raftpb.Message) {
+	for _, m := range msgs {
+		*s = append(*s, fmt.Sprintf("%d: %s %d>%d term %d %q", group, m.GetType(), m.GetFrom(), m.GetTo(), m.GetTerm(), m.GetContext()))
+	}
+}
+
+func TestHeartbeatsContinueWhileALargeEntryOccupiesTheWorkers(t *testing.T) {
+	large := &raftpb.Message{Type: raftpb.MsgApp.Enum(), Entries: []*raftpb.Entry{{Data: make([]byte, largeEntryBytes)}}}
+	for name, item := range map[string]any{"received": large, "sent": []*raftpb.Message{large}} {
+		t.Run(name, func(t *testing.T) {
+			db := openDB(t, vfs.NewMem())
+			defer func() { must(t, db.Close()) }()
+			members := []*beating{{kind: raftpb.MsgHeartbeat}, {kind: raftpb.MsgHeartbeatResp}, {kind: raftpb.MsgHeartbeat}}
+			var sent sentMessages
+			s, err := Open(Config{DB: db, Shards: 1, Transport: &sent, Loader: func(id uint64) (Member, error) { return members[id], nil }})
+			must(t, err)
+			work := func() {
+				for worked := true; worked; {
+					worked, err = s.RunRound(0)
+					must(t, err)
+				}
+			}
+			// stall passes ticks without a round and returns what is sent in the last one.
+			stall := func(ticks int) []string {
+				for range ticks {
+					sent = nil
+					s.Tick()
+				}
+				return sent
+			}
+			for id := range members {
+				s.Load(uint64(id))
+			}
+			work()
+			for range 3 {
+				s.Tick()
+				work()
+				members[2].kind = raftpb.MsgHup // it has gone to sleep
+			}
+			if got := stall(20); got != nil {
+				t.Errorf("a worker that hangs without a large entry must fall silent, but %v was sent", got)
+			}
+			s.Post(1, item)
+			work()
+			if got := stall(1); got != nil {
+				t.Errorf("the worker is not late, but %v was sent", got)
+			}
+			want := []string{`0: MsgHeartbeat 1>2 term 7 ""`, `1: MsgHeartbeatResp 1>2 term 7 ""`}
+			if got := stall(15); !slices.Equal(got, want) {
+				t.Errorf("got %v, want %v", got, want)
+			}
+			if got := stall(10); got != nil {
+				t.Errorf("a worker that hangs must fall silent in the end, but %v was sent", got)
+			}
+		})
+	}
+}
