@@ -80,6 +80,8 @@ type Table struct {
 	expiring expiring
 	// notes wait to be written.
 	notes []*Lease
+	// slow has the leases whose revoke a range has wanted aborted.
+	slow map[int64]slowRevoke
 }
 
 // Lease is one lease. Its fields are the Table's to change, but for Pending.
@@ -115,7 +117,7 @@ const (
 // NewTable returns a table without leases.
 func NewTable(cfg Config) *Table {
 	cfg.EnsureDefaults()
-	return &Table{cfg: cfg, all: map[int64]*Lease{}, expiring: newExpiring()}
+	return &Table{cfg: cfg, all: map[int64]*Lease{}, expiring: newExpiring(), slow: map[int64]slowRevoke{}}
 }
 
 // ID of the lease.
@@ -244,6 +246,7 @@ func (t *Table) late() int64 { return max(t.cfg.LateTicks, 0) * t.cfg.TickMillis
 // Remove forgets a lease: its revoke is proposed.
 func (t *Table) Remove(l *Lease) {
 	delete(t.all, l.id)
+	delete(t.slow, l.id)
 	t.timers.remove(l)
 	if l.state == expired {
 		t.expiring.remove(l)

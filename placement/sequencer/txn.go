@@ -110,6 +110,9 @@ func (d *directory) checkCommit(t *placementpb.TxnCommit) placementpb.RefusalRea
 func (s *Sequencer) abort(n *node, a *placementpb.TxnAbort) {
 	id := owner(a.Owner)
 	if _, proposed := s.owners[id]; !proposed {
+		if a.RangeId != 0 && s.leasing.spares(id) {
+			return
+		}
 		if n := s.sessions.forbid(id); n != nil {
 			s.endSession(n, id.session)
 		}
