@@ -43,6 +43,8 @@ type ProcessOptions struct {
 type processOptions struct {
 	ProcessOptions
 	Dir string
+	// Member is set if the node belongs to a cluster.
+	Member *membership
 }
 
 // Main runs a package's tests. TestMain of a package that starts processes calls
@@ -100,7 +102,12 @@ func (r Report) String() string {
 // each line of in with a report.
 func serve(opt processOptions, in io.Reader, out io.Writer) error {
 	o := Options{
-		Configure:  func(c *config.Config) { c.MaxRequestBytes, c.EnablePprof = opt.MaxRequestBytes, true },
+		Configure: func(c *config.Config) {
+			c.MaxRequestBytes, c.EnablePprof = opt.MaxRequestBytes, true
+			if opt.Member != nil {
+				opt.Member.configure(c)
+			}
+		},
 		TuneServer: func(c *proxy.Config) { c.HeaderTimeout = opt.HeaderTimeout },
 	}
 	ctx := context.Background()
@@ -192,7 +199,9 @@ type Process struct {
 // StartProcess starts a node on a directory of the test. It ends with the test.
 func StartProcess(tb testing.TB, opt ProcessOptions) *Process {
 	tb.Helper()
-	text, err := json.Marshal(processOptions{opt, filepath.Join(Dir(tb), "node")})
+	member, started := startPeers(tb, opt)
+	defer started()
+	text, err := json.Marshal(processOptions{opt, filepath.Join(Dir(tb), "node"), member})
 	if err != nil {
 		tb.Fatal(err)
 	}
