@@ -49,11 +49,10 @@ func (s *Sequencer) askMembers(n *node, r *placementpb.MemberRequest) {
 		}
 	}
 	result.Refused, result.Reason, result.Pending = v.refusal != 0, v.refusal, v.pending
-	if !result.Refused {
-		result.Nodes = s.membership.proposedList()
-		if r.Action == placementpb.MemberRequest_ACTION_LIST_JOBS {
-			result.Jobs = s.jobs()
-		}
+	// A refusal has the members too: it may tell a caller that its change is complete.
+	result.Nodes = s.membership.proposedList()
+	if !result.Refused && r.Action == placementpb.MemberRequest_ACTION_LIST_JOBS {
+		result.Jobs = s.jobs()
 	}
 	s.speech.memberResult(n, result, s.speech.rounds.needed(), s.membership.barrier)
 }

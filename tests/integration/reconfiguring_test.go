@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -71,7 +72,14 @@ func (e *elastic) grow() *testcluster.Node {
 
 func (e *elastic) remove(id uint64) {
 	e.t.Helper()
-	e.retry("remove", rpctypes.ErrUnhealthy, func() error { return second(e.via.MemberRemove(e.t.Context(), id)) })
+	var resp *clientv3.MemberRemoveResponse
+	e.retry("remove", rpctypes.ErrUnhealthy, func() (err error) {
+		resp, err = e.via.MemberRemove(e.t.Context(), id)
+		return err
+	})
+	if len(resp.Members) == 0 || slices.ContainsFunc(resp.Members, func(m *pb.Member) bool { return m.ID == id }) {
+		e.t.Fatalf("members after the removal of %x: %v", id, resp.Members)
+	}
 }
 
 // retire removes a running member, waits until it has noticed, and wipes its disk.
