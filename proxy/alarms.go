@@ -18,9 +18,11 @@ type Alarms interface {
 	Raised() []*pb.AlarmMember
 	// NoSpace reports that NOSPACE is raised for some member; cheap.
 	NoSpace() bool
-	// OverQuota reports that this node's quota is used up, after it has raised NOSPACE
-	// for it. It is cheap while it is not.
-	OverQuota(ctx context.Context) bool
+	// OverQuota reports that so many more bytes exceed this node's quota, after it has raised
+	// NOSPACE for it. It is cheap while they do not. They then count as used, and the caller
+	// calls Written when its request has ended.
+	OverQuota(ctx context.Context, bytes int64) bool
+	Written(bytes int64)
 	// Change raises or disarms an alarm, or does nothing (GET), and returns those that
 	// are raised then, and whether it changed something. Errors are those of the router.
 	Change(ctx context.Context, action pb.AlarmRequest_AlarmAction, alarm *pb.AlarmMember) (raised []*pb.AlarmMember, changed bool, err error)
@@ -66,8 +68,29 @@ func (w *warnings) with(raised []*pb.AlarmMember) []*pb.AlarmMember {
 }
 
 // full reports that what takes room is refused (etcd/X12).
-func (w *warnings) full(ctx context.Context) bool {
-	return w.storage.LowSpace() || w.alarms.NoSpace() || w.alarms.OverQuota(ctx)
+func (w *warnings) full(ctx context.Context) bool { return w.rejects(ctx, 0) }
+
+// rejects is full for a request of so many bytes; see Alarms.OverQuota.
+func (w *warnings) rejects(ctx context.Context, bytes int64) bool {
+	return w.storage.LowSpace() || w.alarms.NoSpace() || w.alarms.OverQuota(ctx, bytes)
+}
+
+// putBytes returns the size of the keys and values that a request may put.
+func putBytes(req *mvcc.Request) int64 {
+	return int64(len(req.Put.GetKey())+len(req.Put.GetValue())) + txnPutBytes(req.Txn)
+}
+
+// txnPutBytes counts the larger branch.
+func txnPutBytes(t *pb.TxnRequest) (most int64) {
+	for _, ops := range [2][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
+		var bytes int64
+		for _, op := range ops {
+			put := op.GetRequestPut()
+			bytes += int64(len(put.GetKey())+len(put.GetValue())) + txnPutBytes(op.GetRequestTxn())
+		}
+		most = max(most, bytes)
+	}
+	return most
 }
 
 // putsSomething reports whether the request has a put in any branch: that is

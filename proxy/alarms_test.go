@@ -40,7 +40,9 @@ func (f *fakeAlarms) set(full bool, err error) {
 	f.full, f.err = full, err
 }
 
-func (f *fakeAlarms) OverQuota(ctx context.Context) bool {
+func (f *fakeAlarms) Written(int64) {}
+
+func (f *fakeAlarms) OverQuota(ctx context.Context, _ int64) bool {
 	f.mu.Lock()
 	full := f.full
 	f.mu.Unlock()

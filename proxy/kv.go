@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -204,8 +205,12 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 			return nil, nil, toGRPC(errRequestTooLarge)
 		}
 	}
-	if putsSomething(req) && s.warnings.full(ctx) {
-		return nil, nil, toGRPC(router.ErrNoSpace)
+	if putsSomething(req) {
+		bytes := putBytes(req)
+		if s.warnings.rejects(ctx, bytes) {
+			return nil, nil, toGRPC(cmp.Or(ctx.Err(), router.ErrNoSpace))
+		}
+		defer s.warnings.alarms.Written(bytes)
 	}
 	res, share, err := s.run(ctx, c, req)
 	if err != nil {

@@ -66,11 +66,14 @@ func (a *alarms) Raised() []*pb.AlarmMember {
 // NoSpace says whether NOSPACE is raised for some member.
 func (a *alarms) NoSpace() bool { return a.noSpace.Load() }
 
-// OverQuota says whether the quota of this node is used up. Then NOSPACE is raised for
-// it, as by etcd when it refuses a put.
-func (a *alarms) OverQuota(ctx context.Context) bool {
-	if !a.quota.usedUp(ctx) {
-		return false
+// Written implements proxy.Alarms.
+func (a *alarms) Written(bytes int64) { a.quota.release(bytes) }
+
+// OverQuota says whether so many more bytes exceed the quota of this node. Then NOSPACE is
+// raised for it, as by etcd when it refuses a put.
+func (a *alarms) OverQuota(ctx context.Context, bytes int64) bool {
+	if fits, err := a.quota.admit(ctx, bytes); fits || err != nil {
+		return !fits
 	}
 	alarm := &pb.AlarmMember{MemberID: a.nodeID, Alarm: pb.AlarmType_NOSPACE}
 	_, changed, err := a.Change(ctx, pb.AlarmRequest_ACTIVATE, alarm)

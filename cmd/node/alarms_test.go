@@ -83,8 +83,8 @@ func TestQuotaIsUsedUpByTables(t *testing.T) {
 	})
 	used := func(want bool, wantFlushes int) {
 		t.Helper()
-		if got := q.usedUp(t.Context()); got != want || flushes != wantFlushes {
-			t.Errorf("%d in use: used up is %v after %d flushes, want %v after %d", inTables+inLogs, got, flushes, want, wantFlushes)
+		if fits, _ := q.admit(t.Context(), 0); fits == want || flushes != wantFlushes {
+			t.Errorf("%d in use: used up is %v after %d flushes, want %v after %d", inTables+inLogs, !fits, flushes, want, wantFlushes)
 		}
 	}
 	used(false, 0) // not looked yet
@@ -100,7 +100,8 @@ func TestQuotaIsUsedUpByTables(t *testing.T) {
 	q.poll()
 	used(true, 4)
 	none := newQuota(0, func() int64 { return 1 << 60 }, nil)
-	if none.poll(); none.usedUp(t.Context()) {
+	none.poll()
+	if fits, _ := none.admit(t.Context(), 1<<40); !fits {
 		t.Error("no quota is used up")
 	}
 }

@@ -115,7 +115,7 @@ func (e engineCollector) Collect(ch chan<- prometheus.Metric) {
 	send(gauge, descPendingKeys, float64(pending.Keys))
 	send(gauge, descPendingFrom, float64(pending.Oldest))
 	send(gauge, descBlocked, float64(pending.Blocked))
-	if usage, err := e.c.cfg.Engine.FS.GetDiskUsage(e.c.engine.Dir()); err == nil {
+	if usage, err := e.c.cfg.Engine.FS.GetDiskUsage(e.c.engine.Dir()); err == nil && usage.TotalBytes > 0 {
 		send(gauge, descDiskFree, float64(usage.AvailBytes))
 		send(gauge, descDiskTotal, float64(usage.TotalBytes))
 	}

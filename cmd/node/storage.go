@@ -2,13 +2,21 @@ package node
 
 import (
 	"context"
+	"math"
 
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/range/engine"
 )
 
-// Size returns the bytes of the engine on disk, and those of them that are needed.
+// Size returns the bytes of the engine on disk, and those of them that are needed. With a
+// quota, inUse is what counts against it.
 func (c *Core) Size() (total, inUse int64) {
-	s := c.engine.Size()
+	size := c.engine.Size
+	if c.cfg.QuotaBytes > 0 {
+		size = c.engine.Uncompressed
+	}
+	s := size()
 	return s.Total, s.InUse
 }
 
@@ -34,5 +42,8 @@ func (c *Core) Defragment(ctx context.Context) error { return asCorrupt(c.engine
 // freeBytes is the room left on the disk.
 func (c *Core) freeBytes() (uint64, error) {
 	usage, err := c.cfg.Engine.FS.GetDiskUsage(c.engine.Dir())
+	if err == nil && engine.ReportsNoSize(usage) {
+		return math.MaxInt64, nil
+	}
 	return usage.AvailBytes, err
 }

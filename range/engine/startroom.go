@@ -34,7 +34,7 @@ func (d *dataDir) checkRoom(firstLog uint64) error {
 	}
 	usage, err := d.fs.GetDiskUsage(d.enginePath())
 	switch {
-	case errors.Is(err, vfs.ErrUnsupported):
+	case errors.Is(err, vfs.ErrUnsupported), err == nil && ReportsNoSize(usage):
 		return nil // a file system that cannot tell
 	case err != nil:
 		return fmt.Errorf("%s: free bytes: %w", d.path, err)
@@ -44,3 +44,6 @@ func (d *dataDir) checkRoom(firstLog uint64) error {
 	}
 	return nil
 }
+
+// ReportsNoSize tells a file system without a size, such as ramfs, from a full one.
+func ReportsNoSize(usage vfs.DiskUsage) bool { return usage.TotalBytes == 0 && usage.AvailBytes == 0 }
