@@ -161,6 +161,11 @@ type Config struct {
 	// LocalRead reads from this node's own storage, for the liveness checks. It must not
 	// depend on another node. nil: a serializable read through Router.
 	LocalRead func() error
+	// Stalled returns why this node cannot advance its watches, nil if it can. The function
+	// may be nil.
+	Stalled func() error
+	// Fallback answers some requests without a quorum.
+	Fallback Fallback
 	// Awaited says what reads on this node wait for at this moment, "" if for nothing
 	// that lasts; for who asks for its health. nil: it is not said.
 	Awaited func() string

@@ -74,6 +74,7 @@ var errorTable = []struct{ ours, etcd error }{
 	{auth.ErrTooManyWaiting, errTooManyRequests},
 
 	{watch.ErrDamaged, rpctypes.ErrGRPCCorrupt},
+	{watch.ErrStalled, rpctypes.ErrGRPCNoLeader},
 	{watch.ErrShortage, errShortage},
 }
 

@@ -46,7 +46,15 @@ func (s *Server) addHealth(mux *http.ServeMux) {
 		ErrorHandling: promhttp.ContinueOnError,
 	})))
 	serializable := healthCheck{"serializable_read", func(ctx context.Context) error { return s.readSomething(ctx, true) }}
-	linearizable := healthCheck{"linearizable_read", func(ctx context.Context) error { return s.readSomething(ctx, false) }}
+	linearizable := healthCheck{"linearizable_read", func(ctx context.Context) error {
+		// The read alone would miss a stall in another range than the first.
+		if s.cfg.Stalled != nil && s.isReady() {
+			if err := s.cfg.Stalled(); err != nil {
+				return err
+			}
+		}
+		return s.readSomething(ctx, false)
+	}}
 	intact := func(context.Context) error {
 		for _, a := range s.cfg.warnings().on() {
 			if a.Alarm == pb.AlarmType_CORRUPT {

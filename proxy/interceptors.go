@@ -158,13 +158,19 @@ func (c *calls) admit(ctx context.Context, v *versions) (needsLeader bool, err e
 		}
 	}
 	v.count(version)
-	if vs := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey); len(vs) > 0 && vs[0] == rpctypes.MetadataHasLeader {
+	if requiresLeader(ctx) {
 		if c.meta.Leader() == 0 {
 			return false, toGRPC(errNoLeader)
 		}
 		return true, nil
 	}
 	return false, nil
+}
+
+// requiresLeader reports whether the client wants an error while there is no leader.
+func requiresLeader(ctx context.Context) bool {
+	vs := metadata.ValueFromIncomingContext(ctx, rpctypes.MetadataRequireLeaderKey)
+	return len(vs) > 0 && vs[0] == rpctypes.MetadataHasLeader
 }
 
 func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {

@@ -25,6 +25,7 @@ type leaseServer struct {
 	pb.UnsafeLeaseServer
 	leases   router.Leasing
 	guard    *Guard
+	fallback Fallback
 	hdr      *header
 	warnings *warnings
 	metrics  *Metrics
@@ -147,7 +148,12 @@ func (s *leaseServer) mayKeepAlive(ctx context.Context, id int64) error {
 
 // LeaseLeases lists all leases (etcd/L7).
 func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	ids, err := s.leases.List(ctx)
+	ids, err := askOrLocal(ctx, s.fallback, s.leases.List, func(ctx context.Context) ([]int64, error) {
+		if ids, ok := s.fallback.Leases(); ok {
+			return ids, nil
+		}
+		return s.leases.List(ctx)
+	})
 	if err != nil {
 		return nil, toGRPC(err)
 	}
@@ -195,11 +201,11 @@ func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAl
 		resp := &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{}, ID: req.ID}
 		s.hdr.fill(resp.Header)
 		if err := s.mayKeepAlive(ctx, req.ID); err != nil {
-			return toGRPC(err)
+			return toResumable(ctx, err)
 		}
 		resp.TTL, err = s.leases.KeepAlive(ctx, req.ID)
 		if err != nil && !errors.Is(err, mvcc.ErrLeaseNotFound) {
-			return toGRPC(err)
+			return toResumable(ctx, err)
 		}
 		if err := stream.Send(resp); err != nil {
 			return err

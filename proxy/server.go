@@ -150,7 +150,7 @@ func (s *Server) register() (*etcdServices, error) {
 		limits: mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
 		logID: c.MemberID<<48 | 1,
 	}
-	lease := &leaseServer{leases: c.Router.Leasing(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
+	lease := &leaseServer{fallback: c.Fallback, leases: c.Router.Leasing(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
 	adminpb.RegisterAdminServer(s.grpc, &adminServer{
 		router: c.Router, guard: c.Guard, replicas: c.Replicas, members: c.Members, nodeLoads: c.NodeLoads, transferLeader: c.TransferLeader,
 		clusterID: c.ClusterID, memberID: c.MemberID, version: c.Version, clusterVersion: c.ClusterVersion, requestTimeout: c.RequestTimeout,

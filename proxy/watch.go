@@ -21,7 +21,8 @@ import (
 type WatchConfig struct {
 	Service *watch.Service
 	// Current returns a linearizable current revision and the compacted one, under a
-	// permit (R9); router.ErrStalePermit.
+	// permit (R9); router.ErrStalePermit. Without contact with the sequencer it returns
+	// what this node knows.
 	Current func(ctx context.Context, permit uint64) (revision, compacted int64, err error)
 	// Guard says who may watch what. nil: everybody everything.
 	Guard *Guard
@@ -68,6 +69,9 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 	defer cancel(nil)
 	client := s.cfg.Service.Open()
 	defer client.Close()
+	if requiresLeader(ctx) {
+		client.RequireLeader()
+	}
 
 	go func() {
 		// A client that has nothing more to ask is still sent its events.
@@ -90,9 +94,9 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 		}
 		return stream.Context().Err()
 	case cause != nil:
-		return toGRPC(cause)
+		return toResumable(stream.Context(), cause)
 	}
-	return toGRPC(err)
+	return toResumable(stream.Context(), err)
 }
 
 // receive takes the client's requests until the stream ends.

@@ -182,6 +182,9 @@ type metaStatus struct {
 	// followed returns the node that the sequencer is on, and its epoch. May be nil.
 	followed func() (nodeID, epoch uint64)
 
+	// contact tells whether the sequencer answers.
+	contact contact
+
 	term, leader, committed, applied atomic.Uint64
 	// voters are the replicas that vote in the applied configuration.
 	voters atomic.Pointer[[]uint64]
@@ -205,6 +208,10 @@ func (s *metaStatus) secondHand() bool { return s.followed != nil && s.applied.L
 
 // Leader returns the node that leads the group, 0 if none does.
 func (s *metaStatus) Leader() uint64 {
+	// A replica without a vote has no election timeout, and would remember its leader for ever.
+	if s.contact.whenLost().Err() != nil && !s.isVoter(s.members.List().MetaReplica(s.nodeID)) {
+		return 0
+	}
 	if s.secondHand() {
 		node, _ := s.followed()
 		return node

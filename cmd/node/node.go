@@ -186,6 +186,8 @@ func (n *Node) begin(ctx context.Context) error {
 	if c.AutoCompaction(n.cfg.Config) != nil {
 		n.background(n.autoCompact)
 	}
+	n.background(n.watchProgress)
+	n.background(n.enforceQuota)
 	n.background(n.spreadLeaders)
 	n.background(n.giveLeaders)
 	close(ready)
@@ -296,11 +298,21 @@ const askAgainAfter = 20 * time.Millisecond
 // while S does not serve (no leader, a hand-over) it is asked again.
 // router.ErrStalePermit.
 func (c *Core) current(ctx context.Context, permit uint64) (revision, compacted int64, err error) {
+	return c.currentUnless(ctx, permit, nil)
+}
+
+// currentUnless is current, but returns errContactLost when lost is closed.
+func (c *Core) currentUnless(ctx context.Context, permit uint64, lost <-chan struct{}) (revision, compacted int64, err error) {
 	type answer struct {
 		a   *placementpb.QueryAnswer
 		err error
 	}
 	for {
+		select {
+		case <-lost:
+			return 0, 0, errContactLost
+		default:
+		}
 		got := make(chan answer, 1)
 		c.Client.Query(permit, nil, func(a *placementpb.QueryAnswer, err error) { got <- answer{a, err} })
 		select {
@@ -315,6 +327,8 @@ func (c *Core) current(ctx context.Context, permit uint64) (revision, compacted 
 			if a.a.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT {
 				return 0, 0, router.ErrStalePermit
 			}
+		case <-lost:
+			return 0, 0, errContactLost
 		case <-ctx.Done():
 			return 0, 0, ctx.Err()
 		case <-c.Store.Failed():

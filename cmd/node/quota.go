@@ -121,7 +121,7 @@ func (n *Node) enforceQuota() {
 		switch {
 		case c.Alarms.NoSpace():
 			alarmedAt = revision
-		case revision > alarmedAt && c.quota.over.Load():
+		case revision > alarmedAt && c.quota.over.Load() && !n.alone():
 			attempt, cancel := context.WithTimeout(ctx, n.server.RequestTimeout())
 			c.Alarms.OverQuota(attempt, 0)
 			cancel()

@@ -27,7 +27,7 @@ func (n *Node) serve(ready <-chan struct{}) error {
 		Version: version.Get().Version, ClusterVersion: &c.Version,
 		Router: c.Router,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
-			Service: c.Watch, Current: c.current, Guard: n.guard,
+			Service: c.Watch, Current: c.currentOrLocal, Guard: n.guard,
 			Previous:      c.Cluster.history.Previous,
 			PreviousBatch: c.Cluster.history.PreviousBatch,
 			FillHeader:    proxy.FillHeader(c.ClusterID, c.NodeID, &c.Meta),
@@ -46,7 +46,12 @@ func (n *Node) serve(ready <-chan struct{}) error {
 		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), ExtensiveMetrics: n.cfg.Metrics == "extensive", SlowRequest: n.cfg.WarningUnaryRequestDuration,
 		NoGateway: n.cfg.NoGRPCGateway, Origins: n.cfg.CORS, Hosts: n.cfg.HostWhitelist, Debug: debug,
 		Ready: ready, LocalRead: c.readLocally,
-		Logger: n.log,
+		Stalled: func() error {
+			_, err := c.stalled()
+			return err
+		},
+		Fallback: proxy.Fallback{Lost: c.Meta.contact.whenLost, Leases: c.localLeases},
+		Logger:   n.log,
 	}
 	if n.cfg.TuneServer != nil {
 		n.cfg.TuneServer(&sc)

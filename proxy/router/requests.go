@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -171,9 +172,18 @@ type Hash struct {
 // HashKV hashes the whole keyspace at rev, 0: the current revision
 // (etcd/MA4). mvcc.ErrFutureRev, mvcc.ErrCompacted.
 func (r *Router) HashKV(ctx context.Context, permit uint64, rev int64) (Hash, error) {
+	return r.hashKV(ctx, permit, rev, false)
+}
+
+// LocalHashKV is HashKV as a serializable read: it does not need the sequencer.
+func (r *Router) LocalHashKV(ctx context.Context, rev int64) (Hash, error) {
+	return r.hashKV(ctx, placementpb.Unchecked, rev, true)
+}
+
+func (r *Router) hashKV(ctx context.Context, permit uint64, rev int64, serializable bool) (Hash, error) {
 	var h Hash
 	err := r.readAt(ctx, readPlan{
-		spans: []mvcc.Access{{Start: []byte{}}}, rev: rev, permit: permit, noView: true,
+		spans: []mvcc.Access{{Start: []byte{}}}, rev: rev, permit: permit, serializable: serializable, noView: true,
 		eval: func(p Point, _ mvcc.OpenView, pieces []rangepb.Piece) error {
 			h = Hash{Revision: p.Revision, HashRevision: p.At, Compacted: p.Compacted}
 			if rev < 0 { // etcd hashes what is at or below it: nothing

@@ -65,6 +65,8 @@ type mark struct {
 	// (oldestR, oldestM) is the oldest unsatisfied cut.
 	oldestR, oldestM int64
 	patience         patience // with it
+	// stalled counts the ticks for which that cut has been the oldest.
+	stalled int
 }
 
 // NewFrontier returns a frontier that has seen no cut.
@@ -220,7 +222,7 @@ func (f *Frontier) settleLocked(x *mark, before int64) {
 // unsatisfied one.
 func (f *Frontier) waitLocked(x *mark) {
 	x.oldestR, x.oldestM = f.mu.revision, x.m
-	x.patience = patience{}
+	x.patience, x.stalled = patience{}, 0
 	f.mu.pending[x.id] = x
 	f.setLocked(x, x.complete)
 }

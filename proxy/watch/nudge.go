@@ -38,6 +38,7 @@ func (f *Frontier) Tick(after int) []uint64 {
 	defer f.mu.Unlock()
 	var due []*mark
 	for _, x := range f.mu.pending {
+		x.stalled++
 		if x.patience.waited++; x.patience.overdue(after) >= 0 {
 			due = append(due, x)
 		}

@@ -51,6 +51,8 @@ type Stream struct {
 	slowest *watcher
 	closed  bool
 	err     error
+	// requiresLeader: see Service.EndStalled.
+	requiresLeader bool
 }
 
 // NewStream opens a stream. wake is called, under the driver's lock, when
