@@ -26,6 +26,8 @@ type Cluster struct {
 	history remote.History
 
 	core *Core
+	// newReplicas holds the compactor back.
+	newReplicas *newReplicas
 	// woke: missed has woken ranges since the last tick.
 	woke atomic.Bool
 }
@@ -36,7 +38,7 @@ var errNoConn = errors.New("node: no connection to other nodes")
 // newCluster returns the ranges of all nodes, over those of this one. Feeds is to be set
 // when there is something that takes them.
 func newCluster(c *Core) *Cluster {
-	x := &Cluster{core: c}
+	x := &Cluster{core: c, newReplicas: newReplicasOf(c)}
 	x.Ranges = remote.New(remote.Config{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Conn: x.conn,
 		SilentAfter: c.cfg.electionTimeout(), ReplacedAfter: c.cfg.electionTimeout(),
@@ -115,7 +117,7 @@ func (x *Cluster) damagedBehind() (id uint64, applied int64) {
 // loseHistory has watchers that are behind served by other nodes, if there are any: the
 // revision index of this one is damaged.
 func (x *Cluster) loseHistory(err error) bool {
-	if p := x.core.peers; p == nil || p.Ranges != nil || x.core.founding.Replicas < 2 {
+	if p := x.core.peers; p != nil && p.Ranges != nil || !x.Ranges.Replicated() {
 		return false
 	}
 	if x.history.Lose() {
@@ -125,6 +127,13 @@ func (x *Cluster) loseHistory(err error) bool {
 }
 
 func (x *Cluster) directory() *router.Directory { return x.core.Router.Directory() }
+
+// installing holds the compactor back for a snapshot: see host.SnapshotConfig.Installing.
+func (x *Cluster) installing(rangeID uint64) (done func()) {
+	done = x.newReplicas.install(rangeID)
+	x.core.Compactor.AwaitStep()
+	return done
+}
 
 // follow has watch take the feeds of ranges without a replica here.
 func (x *Cluster) follow(watch remote.Watch) {

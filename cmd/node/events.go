@@ -44,6 +44,7 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Members.Learn(c.Placement.Members())
 	// Feeds of other nodes move the frontier, too, and do not tell the compactor.
 	c.Compactor.Tick()
+	c.Cluster.Feeds.Tick(c.cfg.ElectionTicks)
 	nudged, first := 0, uint64(0)
 	for _, id := range c.Frontier.Tick(c.cfg.ElectionTicks) {
 		if c.Ranges.Damaged.Has(id) {

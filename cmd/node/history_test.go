@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
@@ -43,6 +44,11 @@ func TestDamageOfTheRevisionIndexIsToldFromThatOfARange(t *testing.T) {
 	}
 }
 
+// wholeNode is a node that holds every key.
+type wholeNode struct{ remote.Local }
+
+func (wholeNode) Have(rangepb.Span) bool { return true }
+
 // The damage is told once, however many watchers are behind; and where no range has a second
 // replica there is nobody to ask, so that watchers end.
 func TestDamagedRevisionIndexIsLeftForOthers(t *testing.T) {
@@ -52,7 +58,9 @@ func TestDamagedRevisionIndexIsLeftForOthers(t *testing.T) {
 		lines    int
 	}{{1, false, 0}, {2, true, 1}} {
 		core, log := observer.New(zap.ErrorLevel)
-		x := &Cluster{core: &Core{peers: &Peers{}, log: zap.New(core), founding: founding{&placementpb.Founding{Replicas: tt.replicas}}}}
+		x := &Cluster{core: &Core{log: zap.New(core)}, Ranges: remote.New(remote.Config{NodeID: 1, Local: wholeNode{}})}
+		replicas := []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}, {NodeId: 2, ReplicaId: 2}}[:tt.replicas]
+		x.Ranges.Cut(&placementpb.Cut{First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1, Replicas: replicas}}})
 		for range 3 {
 			if left := x.loseHistory(pebble.ErrCorruption); left != tt.left {
 				t.Errorf("%d replicas: others are asked: %v", tt.replicas, left)

@@ -129,7 +129,8 @@ func (c *Core) hostConfig() host.Config {
 		hc.Silent = func(node uint64) bool { return c.Cluster.Ranges.Silent(node) }
 		hc.Snapshots = &host.SnapshotConfig{
 			Engine: c.engine, Send: c.peers.SendSnapshot, Background: c.peers.Background,
-			Installed: func() { c.Compactor.Again() },
+			Installing: func(id uint64) func() { return c.Cluster.installing(id) },
+			Installed:  func() { c.Compactor.Again() },
 		}
 	}
 	return hc
@@ -148,6 +149,9 @@ func (c *Core) wireWatch(ids []uint64) error {
 	for _, id := range ids {
 		if resolved, ok := c.Ranges.Readers.Resolved(id); ok {
 			c.Watch.Loaded(c.Ranges.Readers.Descriptor(id).Span(), resolved)
+			if c.Cluster.Ranges.HasOthers(c.Ranges.Readers.Descriptor(id)) {
+				c.Cluster.newReplicas.add(id) // it may have been catching up when the node stopped
+			}
 			served++
 			continue
 		}
@@ -171,7 +175,7 @@ func (c *Core) wireCompaction() {
 		_, applied := c.Cluster.damagedBehind()
 		return min(c.Frontier.Complete(nil, nil), c.MVCC.PendingFrom()-1, applied)
 	}
-	cc.Hurry = c.wantsRoom
+	cc.Hurry, cc.Hold = c.wantsRoom, c.Cluster.newReplicas.hold
 	if c.measures != nil {
 		cc.Stepped, cc.Finished = c.measures.stepped, c.measures.compacted
 	}

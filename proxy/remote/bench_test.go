@@ -14,6 +14,7 @@ type idle struct{ Local }
 func (idle) Write(_, _ uint64, _ *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
 	done(nil, rangepb.WriteAnswer{Revision: 1})
 }
+func (idle) Have(rangepb.Span) bool                             { return true }
 func (idle) Leader(uint64) uint64                               { return 10 }
 func (idle) Await(_, _ uint64, _ int64, done func(error))       { done(nil) }
 func (idle) View(int64, []rangepb.Piece) (mvcc.OpenView, error) { return nil, nil }

@@ -70,6 +70,11 @@ func (r *Ranges) atLeader(rangeID uint64, ask func(node uint64) error) error {
 			last = failed(rangepb.NotLeader, rangeID, err)
 			r.learnLeader(rangeID, 0)
 			continue
+		case hasNoData(err):
+			if last == nil {
+				last = err
+			}
+			continue
 		case errors.As(err, &re) && re.Kind == rangepb.NotLeader:
 			last = err
 			r.learnLeader(rangeID, 0)
@@ -89,7 +94,7 @@ func (r *Ranges) atLeader(rangeID uint64, ask func(node uint64) error) error {
 // does, or will.
 func notLeader(err error) bool {
 	var re *rangepb.Error
-	return errors.As(err, &re) && re.Kind == rangepb.NotLeader || isDamaged(err)
+	return errors.As(err, &re) && re.Kind == rangepb.NotLeader || isDamaged(err) || hasNoData(err)
 }
 
 // latchID names a latch that is asked for.
@@ -218,7 +223,7 @@ func (r *Ranges) unlatchAt(node, rangeID uint64, owner *rangepb.Owner) {
 // from its leader, so each has LostAfter; when none has resolved the revision by then the error
 // is Unresolved, and the router asks again.
 func (r *Ranges) Await(rangeID, epoch uint64, rev int64, done func(error)) {
-	if r.isLocal(rangeID) {
+	if r.IsHere(rangeID) {
 		r.cfg.Local.Await(rangeID, epoch, rev, done)
 		return
 	}
@@ -259,7 +264,7 @@ func (r *Ranges) Wake(rangeID uint64) {
 		return
 	}
 	nodes := r.nodes(rangeID, true)
-	if r.isLost(r.cfg.Descriptor(rangeID)) { // the damaged replica here would wake nobody
+	if !r.IsHere(rangeID) { // a damaged or empty replica would wake nobody
 		nodes = slices.DeleteFunc(nodes, func(id uint64) bool { return id == r.cfg.NodeID })
 	}
 	if len(nodes) > 0 && nodes[0] == r.cfg.NodeID && r.cfg.Local != nil {

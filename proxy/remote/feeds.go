@@ -96,8 +96,27 @@ func (f *Feeds) Lost(d *rangepb.RangeDescriptor) {
 	f.followLocked(d)
 }
 
+// Tick switches the ranges whose replica here has caught up to their local feeds. Those that
+// have not after patience ticks are nudged.
+func (f *Feeds) Tick(patience int) {
+	switched, overdue := f.r.places.tick(patience)
+	f.mu.Lock()
+	for _, d := range switched {
+		if !f.r.needsFeed(d.RangeId) {
+			f.dropLocked(d.RangeId)
+		}
+	}
+	f.mu.Unlock()
+	if len(switched) > 0 {
+		f.watch.HistoryGrew() // the pending deletions of those feeds no longer count
+	}
+	for _, id := range overdue {
+		f.r.Nudge(id)
+	}
+}
+
 func (f *Feeds) followLocked(d *rangepb.RangeDescriptor) {
-	if f.r.isHere(d) {
+	if !f.r.needsFeed(d.RangeId) {
 		f.dropLocked(d.RangeId)
 		return
 	}
@@ -110,7 +129,7 @@ func (f *Feeds) followLocked(d *rangepb.RangeDescriptor) {
 	if !x.widest.Covers(d.Span()) { // merged
 		x.widest = d.Span()
 	}
-	if x.node == 0 || !f.r.hasReplica(d, x.node) {
+	if x.node == 0 || !hasReplica(d, x.node) {
 		f.askLocked(d.RangeId, x)
 	}
 }
@@ -178,6 +197,9 @@ func (f *Feeds) Move(rangeID uint64) {
 	if x := f.mu.feeds[rangeID]; x != nil {
 		x.attempt++
 		f.askLocked(rangeID, x)
+	}
+	if d := f.r.stalled(rangeID); d != nil {
+		f.followLocked(d)
 	}
 }
 
@@ -368,6 +390,9 @@ func (f *Feeds) takeChunk(id uint64, widest rangepb.Span, m *rangepb.Chunk) erro
 			e.Span && !span.Covers(rangepb.Span{Start: e.Kv.Key, End: e.SpanEnd}) {
 			return fmt.Errorf("%w: event of %q at %d in a chunk of %v from %d to %d", rangewire.ErrMalformed, e.Kv.Key, e.Revision, span, c.After, c.UpTo)
 		}
+	}
+	if !f.r.admitChunk(id, c.UpTo) {
+		return nil
 	}
 	if m.GetSkipped() {
 		f.watch.Loaded(span, c.UpTo)

@@ -121,7 +121,7 @@ func (h *History) sourcesOf(pieces []rangepb.Piece, after int64) (sources []*sou
 			return nil, gone(p.RangeID)
 		}
 		node := nodes[0]
-		if r.isLocal(p.RangeID) {
+		if r.IsHere(p.RangeID) {
 			node = r.cfg.NodeID
 			if i := slices.IndexFunc(nodes, func(id uint64) bool { return id != node }); i >= 0 && h.lost.Load() {
 				node = nodes[i]
@@ -315,7 +315,7 @@ func (h *History) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 		var kv *mvccpb.KeyValue
 		var err error
 		switch {
-		case r.elsewhere.Load() == 0 || h.HerePrevious != nil && d != nil && r.isLocal(d.RangeId):
+		case r.elsewhere.Load() == 0 || h.HerePrevious != nil && d != nil && r.IsHere(d.RangeId):
 			kv, err = h.HerePrevious(key, rev)
 		case d == nil:
 			err = &rangepb.Error{Kind: rangepb.Stale}
@@ -382,7 +382,7 @@ func (h *History) firstPoints(keys iter.Seq[[]byte]) (d *rangepb.RangeDescriptor
 	r, size := h.Feeds.r, 0
 	for key := range keys {
 		if d == nil {
-			if d = r.cfg.Lookup(key); d == nil || r.isLocal(d.RangeId) {
+			if d = r.cfg.Lookup(key); d == nil || r.IsHere(d.RangeId) {
 				break
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -26,6 +27,8 @@ type liveness struct {
 	mu struct {
 		sync.Mutex
 		contacts map[uint64]contact // by node
+		// members are the nodes of the newest list: true, and those that have left it: false.
+		members map[uint64]bool
 	}
 }
 
@@ -56,11 +59,41 @@ func (r *Ranges) Silent(nodeID uint64) bool {
 func newLiveness(r *Ranges) *liveness {
 	l := &liveness{r: r, connect: r.cfg.Conn, silentAfter: r.cfg.SilentAfter}
 	l.mu.contacts = make(map[uint64]contact)
+	l.mu.members = make(map[uint64]bool)
 	return l
+}
+
+var errRemoved = errors.New("remote: the node is no longer a member")
+
+// setMembers ends the calls to the nodes that have left the member list.
+func (l *liveness) setMembers(nodes []*placementpb.Node) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id := range l.mu.members { // in any order
+		l.mu.members[id] = false
+	}
+	for _, n := range nodes {
+		l.mu.members[n.NodeId] = true
+	}
+	for id, c := range l.mu.contacts { // in any order
+		if member, known := l.mu.members[id]; known && !member {
+			c.end()
+		}
+	}
+}
+
+func (l *liveness) removed(node uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	member, known := l.mu.members[node]
+	return known && !member
 }
 
 // conn is Config.Conn, but fails for a node that is silent.
 func (l *liveness) conn(node uint64) (grpc.ClientConnInterface, error) {
+	if l.removed(node) {
+		return nil, errRemoved
+	}
 	conn, err := l.connect(node)
 	if err != nil {
 		return nil, err
@@ -98,7 +131,7 @@ func (l *liveness) watch(node uint64) {
 	defer tick.Stop()
 	ended := make(chan bool, 1)
 	underWay, waited := false, 0
-	for {
+	for !l.removed(node) {
 		select {
 		case <-l.r.ctx.Done():
 			return

@@ -37,6 +37,10 @@ type Local interface {
 	// Leader returns the replica that leads the range as far as the replica here knows, 0
 	// if it knows of none.
 	Leader(rangeID uint64) (replicaID uint64)
+	// Have reports whether the installed replicas hold all keys of a span. It does no I/O.
+	Have(rangepb.Span) bool
+	// Check makes the checks of View without opening one.
+	Check(pieces []rangepb.Piece) error
 }
 
 // Config says what Ranges is made of. All fields without a default are required.
@@ -80,6 +84,8 @@ type Config struct {
 type Ranges struct {
 	cfg Config
 	places
+	// live is nil if nodes are not pinged.
+	live *liveness
 	// watch has what the feeds have brought; nil without feeds.
 	watch Watch
 	// ctx ends with Close.
@@ -128,13 +134,22 @@ func New(cfg Config) *Ranges {
 	r := &Ranges{cfg: cfg}
 	r.ctx, r.close = context.WithCancel(context.Background())
 	if cfg.SilentAfter > 0 {
-		r.cfg.Conn = newLiveness(r).conn
+		r.live = newLiveness(r)
+		r.cfg.Conn = r.live.conn
 	}
 	r.mu.known = make(map[uint64]*known)
 	r.places.open(&r.cfg)
 	r.mu.latching = make(map[latchID]context.CancelFunc)
 	r.mu.writes = make(map[uint64]*writes)
 	return r
+}
+
+// Cut takes a cut of the node's subscription, before the router does.
+func (r *Ranges) Cut(c *placementpb.Cut) {
+	r.places.cut(c)
+	if c.Nodes != nil && r.live != nil {
+		r.live.setMembers(c.Nodes.Nodes)
+	}
 }
 
 // Close fails what waits, and what is asked later, and waits until that is told.
@@ -229,7 +244,7 @@ func (r *Ranges) nodes(rangeID uint64, leader bool) []uint64 {
 	out := make([]uint64, 0, len(d.Replicas))
 	for _, x := range d.Replicas {
 		switch id := x.GetNodeId(); {
-		case id == r.cfg.NodeID && r.isLost(d):
+		case id == r.cfg.NodeID && !r.IsHere(rangeID):
 		case id == first, id == r.cfg.NodeID && (len(out) == 0 || out[0] != first):
 			out = append([]uint64{id}, out...)
 		default:
@@ -312,6 +327,13 @@ func gone(rangeID uint64) error { return &rangepb.Error{Kind: rangepb.Stale, Ran
 func isDamaged(err error) bool {
 	var re *rangepb.Error
 	return errors.As(err, &re) && (re.Kind == rangepb.Damaged || re.Kind == rangepb.Corrupt)
+}
+
+// hasNoData reports whether a node has answered that it has no replica of a range. A replica that
+// finds the epoch stale sends its descriptors instead.
+func hasNoData(err error) bool {
+	var re *rangepb.Error
+	return errors.As(err, &re) && re.Kind == rangepb.Stale && len(re.Descriptors) == 0
 }
 
 // corrupt is the error of a range of which too few replicas are whole.

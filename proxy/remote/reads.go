@@ -71,7 +71,7 @@ func (r *Ranges) atReplicasUnder(ctx context.Context, rangeID uint64, timeout ti
 func another(err error) bool {
 	var re *rangepb.Error
 	if errors.As(err, &re) {
-		return re.Kind != rangepb.Stale
+		return re.Kind != rangepb.Stale || hasNoData(err)
 	}
 	// What was forgotten at one replica need not be at another, but the sequencer (S) has said so then.
 	return isStatus(err) && status.Code(err) != codes.InvalidArgument
@@ -120,7 +120,7 @@ func (r *Ranges) HashVersions(rev, compacted int64, pieces []rangepb.Piece, h *m
 	}
 	var here []rangepb.Piece
 	for _, p := range pieces {
-		if r.isLocal(p.RangeID) {
+		if r.IsHere(p.RangeID) {
 			here = append(here, p)
 			continue
 		}
@@ -176,7 +176,7 @@ func (r *Ranges) hashPiece(rev, compacted int64, p rangepb.Piece, h *mvcc.Hasher
 
 // HalfKey halves a piece by size.
 func (r *Ranges) HalfKey(p rangepb.Piece) ([]byte, error) {
-	if r.isLocal(p.RangeID) {
+	if r.IsHere(p.RangeID) {
 		return r.cfg.Local.HalfKey(p)
 	}
 	var key []byte
@@ -195,7 +195,7 @@ func (r *Ranges) HalfKey(p rangepb.Piece) ([]byte, error) {
 
 // LeaseKeys returns keys of the piece that are attached to a lease.
 func (r *Ranges) LeaseKeys(lease int64, p rangepb.Piece, limit int) (keys [][]byte, next []byte, err error) {
-	if r.isLocal(p.RangeID) {
+	if r.IsHere(p.RangeID) {
 		return r.cfg.Local.LeaseKeys(lease, p, limit)
 	}
 	err = r.atReplicas(p.RangeID, r.cfg.ReadTimeout, func(ctx context.Context, _ uint64, c rangepb.RangesClient) error {

@@ -30,7 +30,7 @@ func (r *Ranges) View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error) 
 	}
 	local := 0
 	for i := range pieces {
-		if r.isLocal(pieces[i].RangeID) {
+		if r.IsHere(pieces[i].RangeID) {
 			local++
 		}
 	}
@@ -40,7 +40,7 @@ func (r *Ranges) View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error) 
 	v := &view{r: r, rev: rev, parts: make([]part, len(pieces))}
 	here := make([]rangepb.Piece, 0, local)
 	for i, p := range pieces {
-		if v.parts[i] = (part{piece: p, local: r.isLocal(p.RangeID)}); v.parts[i].local {
+		if v.parts[i] = (part{piece: p, local: r.IsHere(p.RangeID)}); v.parts[i].local {
 			here = append(here, p)
 		} else if p.Resolve == 0 && rev != newest && r.watch != nil {
 			v.parts[i].piece.Resolve = min(rev, r.watch.Taken(p.Span()))

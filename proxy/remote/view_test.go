@@ -93,6 +93,8 @@ type node struct {
 	latch   func(done func(rangepb.LatchAnswer))
 	// behind: its replicas never resolve what is waited for.
 	behind bool
+	// empty: its replicas are listed and have no data.
+	empty bool
 	// given back
 	unlatched chan uint64
 	// woken gets the id of the node when a range is woken, if it is set.
@@ -134,8 +136,15 @@ func (n *node) Wake(uint64) {
 		n.woken <- n.id
 	}
 }
-func (n *node) Check([]rangepb.Piece) error   { return nil }
-func (n *node) Resolved(uint64) (int64, bool) { return 1 << 40, true }
+func (n *node) Have(rangepb.Span) bool        { return !n.empty }
+func (n *node) Resolved(uint64) (int64, bool) { return 1 << 40, !n.empty }
+
+func (n *node) Check([]rangepb.Piece) error {
+	if n.empty {
+		return &rangepb.Error{Kind: rangepb.Unresolved, RangeID: 1}
+	}
+	return nil
+}
 
 func (n *node) View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error) {
 	n.reads.Add(1)

@@ -138,7 +138,8 @@ func (d *Directory) Apply(cut *placementpb.Cut) (*Directory, error) {
 func (d *Directory) Newer(hints []*rangepb.RangeDescriptor) *Directory {
 	var fresh []*rangepb.RangeDescriptor
 	for _, h := range hints {
-		if old := d.ByID(h.RangeId); old == nil || old.Epoch < h.Epoch {
+		if old := d.ByID(h.RangeId); old == nil || old.Epoch < h.Epoch ||
+			old.Epoch == h.Epoch && old.ReplicaSetVersion < h.ReplicaSetVersion {
 			fresh = append(fresh, h)
 		}
 	}

@@ -38,6 +38,9 @@ type Config struct {
 	// below it may be removed, for the revision index would not name what
 	// comes later.
 	Complete func() int64
+	// Hold reports that a replica may still apply revisions at or below the forgotten one, or
+	// below Complete. Nothing is forgotten or removed meanwhile. May be nil.
+	Hold func() bool
 	// BatchLimit is the number of revisions one step removes. Default 1000.
 	BatchLimit int
 	// Pause is the least between two steps, so that writers are not held up:
@@ -69,7 +72,9 @@ type Compactor struct {
 	kick chan struct{}
 	stop context.CancelFunc
 	done chan struct{}
-	mu   struct {
+	// stepping is held during a step.
+	stepping sync.Mutex
+	mu       struct {
 		sync.Mutex
 		// wanted is the compacted revision, finished the one up to which
 		// everything is removed.
@@ -185,6 +190,11 @@ func (c *Compactor) Step() (more bool, err error) {
 	if err != nil || finished >= wanted && redone == again {
 		return false, err
 	}
+	c.stepping.Lock()
+	defer c.stepping.Unlock()
+	if c.cfg.Hold != nil && c.cfg.Hold() {
+		return false, nil // each Tick brings a Kick
+	}
 	// One after the other: with a higher target the store would begin again, and
 	// never end while targets come faster than it reaches one.
 	if forgotten := c.cfg.Store.Forgotten(); finished >= forgotten && forgotten < wanted {
@@ -211,6 +221,12 @@ func (c *Compactor) Step() (more bool, err error) {
 	c.cfg.Logger.Info("finished scheduled compaction", zap.Int64("compact-revision", target))
 	c.finish(target, nil)
 	return c.Waiting(), nil
+}
+
+// AwaitStep waits for the step in progress, if there is one. Later steps see the current Hold.
+func (c *Compactor) AwaitStep() {
+	c.stepping.Lock()
+	defer c.stepping.Unlock()
 }
 
 func (c *Compactor) finished() int64 {

@@ -17,8 +17,8 @@ import (
 	"github.com/hawser-kv/hawser/range/store"
 )
 
-// SnapshotConfig says how the snapshots of a node's groups are carried. All fields are
-// required.
+// SnapshotConfig says how the snapshots of a node's groups are carried. All fields but
+// Installing are required.
 type SnapshotConfig struct {
 	// Engine is the one of Config.DB. What is received lies in its SnapshotDir, which is
 	// emptied first.
@@ -26,6 +26,9 @@ type SnapshotConfig struct {
 	// Send carries a snapshot to another node: it calls Next until that says that a chunk
 	// was the last, and Done at the end, whatever happens. It does not block.
 	Send func(*OutgoingSnapshot)
+	// Installing is called in the background before a range's snapshot is installed, and may
+	// block. The function that it returns is called afterwards, also on failure. May be nil.
+	Installing func(rangeID uint64) (done func())
 	// Installed is told when one is installed: the engine has rows that were not applied
 	// here. It does not block.
 	Installed func()
@@ -119,6 +122,9 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 	}
 	s.hold(group)
 	s.cfg.Background(func() {
+		if s.cfg.Installing != nil {
+			defer s.cfg.Installing(group)()
+		}
 		err := s.h.Readers.Replacing(group)
 		if err == nil {
 			err = s.put(i, in)

@@ -185,6 +185,14 @@ func (s *Server) Await(ctx context.Context, m *rangepb.AwaitRequest) (*rangepb.A
 	if m.GetRevision() < 0 {
 		return nil, status.Errorf(codes.InvalidArgument, "wait for revision %d", m.GetRevision())
 	}
+	if _, ok := s.cfg.Ranges.Resolved(m.GetRangeId()); !ok {
+		// The data may be minutes away, so the caller should ask another replica. Check knows damage.
+		if err := s.cfg.Ranges.Check([]rangepb.Piece{{RangeID: m.GetRangeId()}}); err != nil {
+			if _, ok := s.cfg.Ranges.Resolved(m.GetRangeId()); !ok {
+				return &rangepb.AwaitResponse{Failure: rangewire.FailureOf(m.GetRangeId(), err)}, nil
+			}
+		}
+	}
 	answered := make(chan error, 1)
 	s.cfg.Ranges.Await(m.GetRangeId(), m.GetEpoch(), m.GetRevision(), func(err error) { answered <- err })
 	select {
@@ -255,6 +263,9 @@ func (s *Server) Prod(_ context.Context, m *rangepb.ProdRequest) (*rangepb.ProdR
 	}
 	if m.GetWake() {
 		s.cfg.Ranges.Wake(m.GetRangeId())
+		if _, ok := s.cfg.Ranges.Resolved(m.GetRangeId()); !ok {
+			return nil, status.Errorf(codes.NotFound, "range %d has no data on this node: wake another replica", m.GetRangeId())
+		}
 	}
 	if key := m.GetPrepareSplit(); len(key) > 0 {
 		s.cfg.Ranges.PrepareSplit(key)
