@@ -130,3 +130,15 @@ func TestStalledRangeEndsTheStreamsItStalls(t *testing.T) {
 		t.Errorf("/readyz after the range has caught up: %d %s", got, body)
 	}
 }
+
+// killOthers kills all nodes but one, and returns those that it killed.
+func killOthers(c *testcluster.Cluster, survivor *testcluster.Node) *testcluster.Cluster {
+	others := &testcluster.Cluster{}
+	for _, n := range c.Nodes {
+		if n != survivor {
+			others.Nodes = append(others.Nodes, n)
+		}
+	}
+	others.Each((*testcluster.Node).Kill)
+	return others
+}
