@@ -36,6 +36,8 @@ type network struct {
 	// waiting are messages that arrive when the partition ends, by sender and receiver.
 	waiting map[[2]int][]any
 	stats   networkStats
+	// relays, if not nil, carry all messages, and none is lost.
+	relays *relays
 }
 
 // maxLate is longer than an election.
@@ -53,6 +55,10 @@ func newNetwork(opt NetworkOptions, rng *rand.Rand, line *timeline, deliver func
 // not change it: it may come again.
 func (n *network) send(from, to int, msg any) {
 	n.stats.sent++
+	if n.relays != nil {
+		n.relays.send(from, to, func() { n.deliver(from, to, msg) })
+		return
+	}
 	if n.rng.IntN(1000) < n.opt.Lost {
 		n.stats.lost++
 		return

@@ -79,6 +79,8 @@ const (
 	// LeaderNotForgotten: a replica does not vote for another while it knows of a leader that
 	// is gone. It only costs time.
 	LeaderNotForgotten
+	// NoRelay: traffic stays on a link that is cut.
+	NoRelay
 )
 
 // rare says that the bug takes hundreds of seeds to be found.
@@ -103,7 +105,8 @@ func (p Plant) String() string {
 		"renewal ignored", "range missed by a revoke", "permission checked under an old auth revision",
 		"token kept over a change of the password",
 		plants:              "none of them",
-		ConfirmedByOldRound: "confirmed by an old round", TermNotChecked: "term not checked", LeaderNotForgotten: "a leader that is gone not forgotten"}[p]
+		ConfirmedByOldRound: "confirmed by an old round", TermNotChecked: "term not checked", LeaderNotForgotten: "a leader that is gone not forgotten",
+		NoRelay: "no relay"}[p]
 }
 
 // dropEffects takes the versions and events out of a batch that carries an

@@ -45,6 +45,10 @@ func (s *stream) send(from int, arrive func()) {
 	if s.ends[0] == from {
 		to = 1
 	}
+	if w.net.relays != nil {
+		s.sendRelayed(from, s.ends[to], arrive)
+		return
+	}
 	if s.blocked() || w.rng.IntN(100_000) < w.net.opt.Broken {
 		s.breakOff()
 		return
@@ -66,6 +70,9 @@ func (s *stream) send(from int, arrive func()) {
 
 // blocked says that nothing passes one way or the other.
 func (s *stream) blocked() bool {
+	if r := s.w.net.relays; r != nil {
+		return !r.passes(s.ends[0], s.ends[1]) || !r.passes(s.ends[1], s.ends[0])
+	}
 	return s.w.net.cut[s.ends] || s.w.net.cut[[2]int{s.ends[1], s.ends[0]}]
 }
 
