@@ -57,7 +57,7 @@ func (c *Core) wire() error {
 // end of the conversation with the sequencer.
 func (c *Core) wirePlacement() (err error) {
 	c.Auth = auth.NewCopy()
-	c.quota = newQuota(c.cfg.QuotaBytes, func() int64 { return c.engine.Size().InUse }, c.engine.Flush)
+	c.quota = newQuota(c.cfg.QuotaBytes, func() int64 { return c.engine.Uncompressed().InUse }, c.engine.Flush)
 	c.Alarms = &alarms{nodeID: c.NodeID, quota: c.quota, log: c.log}
 	c.Version.core = c
 	sc := c.cfg.Sequencer
