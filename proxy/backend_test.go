@@ -168,22 +168,23 @@ func (b *backend) Nudge(uint64) {}
 
 func (b *backend) Wake(uint64) {}
 
-func (b *backend) Query(permit uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) {
+func (b *backend) Query(permit uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) func() {
 	if b.silent.Load() {
 		select {
 		case b.asked <- struct{}{}:
 		default:
 		}
-		return
+		return func() {}
 	}
 	if b.stale != nil && b.stale(permit) {
 		done(&placementpb.QueryAnswer{Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT}, nil)
-		return
+		return func() {}
 	}
 	b.mu.Lock()
 	a := &placementpb.QueryAnswer{Revision: b.mu.next - 1, Compacted: b.mu.compacted, Marks: make([]int64, len(ranges))}
 	b.mu.Unlock()
 	done(a, nil)
+	return func() {}
 }
 
 func (b *backend) NewOwner() *placementpb.TxnID {
@@ -194,7 +195,7 @@ func (b *backend) NewOwner() *placementpb.TxnID {
 }
 
 // Commit has one transaction at a time in these tests: there are no latches.
-func (b *backend) Commit(txn *placementpb.TxnCommit, done func(*placementpb.TxnResult, error)) {
+func (b *backend) Commit(txn *placementpb.TxnCommit, done func(*placementpb.TxnResult, error)) func() {
 	b.mu.Lock()
 	var all []mvcc.Effect
 	for _, p := range txn.Participants {
@@ -209,11 +210,12 @@ func (b *backend) Commit(txn *placementpb.TxnCommit, done func(*placementpb.TxnR
 	rev := b.apply(all)
 	b.mu.Unlock()
 	done(&placementpb.TxnResult{Owner: txn.Owner, Revision: rev}, nil)
+	return func() {}
 }
 
 func (b *backend) Abort(*placementpb.TxnID) {}
 
-func (b *backend) Split(_ uint64, key []byte, done func(*placementpb.SplitResult, error)) {
+func (b *backend) Split(_ uint64, key []byte, done func(*placementpb.SplitResult, error)) func() {
 	b.mu.Lock()
 	at := sort.Search(len(b.mu.dir), func(i int) bool { return bytes.Compare(b.mu.dir[i].Start, key) > 0 }) - 1
 	old := b.mu.dir[at]
@@ -227,9 +229,10 @@ func (b *backend) Split(_ uint64, key []byte, done func(*placementpb.SplitResult
 	}
 	b.mu.Unlock()
 	done(res, nil)
+	return func() {}
 }
 
-func (b *backend) Compact(_ uint64, rev int64, done func(*placementpb.CompactResult, error)) {
+func (b *backend) Compact(_ uint64, rev int64, done func(*placementpb.CompactResult, error)) func() {
 	b.mu.Lock()
 	res := &placementpb.CompactResult{Revision: b.mu.next - 1}
 	switch {
@@ -242,6 +245,7 @@ func (b *backend) Compact(_ uint64, rev int64, done func(*placementpb.CompactRes
 	}
 	b.mu.Unlock()
 	done(res, nil)
+	return func() {}
 }
 
 func (b *backend) Complete(_, _ []byte) (int64, int64, bool) {
@@ -357,11 +361,12 @@ func newClient(t testing.TB, addr string) *clientv3.Client {
 }
 
 // ChangeAuth has authentication off, and changes nothing.
-func (b *backend) ChangeAuth(_ string, _ *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) {
+func (b *backend) ChangeAuth(_ string, _ *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) func() {
 	b.mu.Lock()
 	res := &placementpb.AuthResult{Revision: b.mu.next - 1, AuthRevision: 1}
 	b.mu.Unlock()
 	done(res, nil)
+	return func() {}
 }
 
 // Change refuses every request: these members are fixed.

@@ -98,8 +98,8 @@ func (a *alarms) Change(ctx context.Context, action pb.AlarmRequest_AlarmAction,
 	case pb.AlarmRequest_DEACTIVATE:
 		what = placementpb.AlarmAction_ALARM_ACTION_DISARM
 	}
-	res, err := ask(ctx, func(done func(*placementpb.AlarmResult, error)) {
-		a.client.Alarm(what, &placementpb.Alarm{Kind: int32(alarm.GetAlarm()), MemberId: alarm.GetMemberID()}, done)
+	res, err := ask(ctx, func(done func(*placementpb.AlarmResult, error)) func() {
+		return a.client.Alarm(what, &placementpb.Alarm{Kind: int32(alarm.GetAlarm()), MemberId: alarm.GetMemberID()}, done)
 	})
 	switch {
 	case err != nil:

@@ -18,7 +18,7 @@ type refusable interface {
 
 // ask asks the sequencer something that may be asked twice. While it does not serve it is
 // asked again, until ctx ends. Errors are those of the router.
-func ask[T refusable](ctx context.Context, send func(done func(T, error))) (T, error) {
+func ask[T refusable](ctx context.Context, send func(done func(T, error)) (withdraw func())) (T, error) {
 	type answer struct {
 		res T
 		err error
@@ -28,7 +28,7 @@ func ask[T refusable](ctx context.Context, send func(done func(T, error))) (T, e
 	defer again.Stop()
 	for {
 		got := make(chan answer, 1)
-		send(func(res T, err error) { got <- answer{res, err} })
+		withdraw := send(func(res T, err error) { got <- answer{res, err} })
 		select {
 		case g := <-got:
 			if g.err != nil {
@@ -38,6 +38,7 @@ func ask[T refusable](ctx context.Context, send func(done func(T, error))) (T, e
 				return g.res, nil
 			}
 		case <-ctx.Done():
+			withdraw()
 			return none, endOf(ctx)
 		}
 		again.Reset(askAgainAfter)

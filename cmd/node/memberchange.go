@@ -33,7 +33,7 @@ func (m *members) Change(ctx context.Context, r *placementpb.MemberRequest) (*pl
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(m.excluded, cancel)()
-	result, err := ask(ctx, func(done func(*placementpb.MemberResult, error)) { m.client.Member(r, done) })
+	result, err := ask(ctx, func(done func(*placementpb.MemberResult, error)) func() { return m.client.Member(r, done) })
 	if err != nil && r.NodeId == m.nodeID && errors.As(m.Excluded(), new(RemovedError)) {
 		others := slices.DeleteFunc(slices.Clone(m.Known()), func(n *placementpb.Node) bool { return n.NodeId == m.nodeID })
 		return &placementpb.MemberResult{

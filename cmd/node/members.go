@@ -55,7 +55,7 @@ func (m *members) removed() { m.exclude(RemovedError{m.nodeID}) }
 // told. While the sequencer does not serve it is asked again, until ctx ends. Errors are
 // BootstrappedError, and those of the router.
 func (m *members) Register(ctx context.Context, n *placementpb.Node) error {
-	res, err := ask(ctx, func(done func(*placementpb.NodeResult, error)) { m.client.Register(n, done) })
+	res, err := ask(ctx, func(done func(*placementpb.NodeResult, error)) func() { return m.client.Register(n, done) })
 	switch {
 	case err != nil:
 		return err
@@ -74,7 +74,7 @@ func (m *members) Register(ctx context.Context, n *placementpb.Node) error {
 func (m *members) Members(ctx context.Context, linearizable bool) ([]proxy.Member, error) {
 	list := m.List()
 	if linearizable {
-		res, err := ask(ctx, func(done func(*placementpb.NodeResult, error)) { m.client.Register(nil, done) })
+		res, err := ask(ctx, func(done func(*placementpb.NodeResult, error)) func() { return m.client.Register(nil, done) })
 		if err != nil {
 			return nil, err
 		}

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/auth"
@@ -314,11 +315,14 @@ func (c *Core) currentUnless(ctx context.Context, permit uint64, lost <-chan str
 		default:
 		}
 		got := make(chan answer, 1)
-		c.Client.Query(permit, nil, func(a *placementpb.QueryAnswer, err error) { got <- answer{a, err} })
+		withdraw := c.Client.Query(permit, nil, func(a *placementpb.QueryAnswer, err error) { got <- answer{a, err} })
 		select {
 		case a := <-got:
+			if errors.Is(a.err, client.ErrOverloaded) {
+				break // ask again
+			}
 			if a.err != nil {
-				return 0, 0, a.err
+				return 0, 0, fmt.Errorf("%w (%w)", router.ErrStopped, a.err)
 			}
 			if !a.a.Refused {
 				c.Router.Saw(a.a.Revision) // it goes into a header of a watch
@@ -328,11 +332,14 @@ func (c *Core) currentUnless(ctx context.Context, permit uint64, lost <-chan str
 				return 0, 0, router.ErrStalePermit
 			}
 		case <-lost:
+			withdraw()
 			return 0, 0, errContactLost
 		case <-ctx.Done():
+			withdraw()
 			return 0, 0, ctx.Err()
 		case <-c.Store.Failed():
-			return 0, 0, c.Store.Err()
+			withdraw()
+			return 0, 0, fmt.Errorf("%w (%w)", router.ErrStopped, c.Store.Err())
 		}
 		select {
 		case <-time.After(askAgainAfter):

@@ -40,7 +40,9 @@ func (v *clusterVersion) Supported() placementpb.Version { return v.core.cfg.Max
 
 // Raise implements proxy.VersionGate.
 func (v *clusterVersion) Raise(ctx context.Context) error {
-	res, err := ask(ctx, func(done func(*placementpb.UpgradeResult, error)) { v.core.Client.Upgrade(v.Supported(), done) })
+	res, err := ask(ctx, func(done func(*placementpb.UpgradeResult, error)) func() {
+		return v.core.Client.Upgrade(v.Supported(), done)
+	})
 	switch {
 	case err != nil:
 		return err

@@ -26,6 +26,8 @@ var (
 	ErrSessionOver = errors.New("placement client: session with the sequencer is over; the fate of the request is unknown")
 	// ErrOverloaded: too many requests wait for S; this one was not sent.
 	ErrOverloaded = errors.New("placement client: too many requests wait for the sequencer")
+	// ErrWithdrawn: the caller withdrew the request.
+	ErrWithdrawn = errors.New("placement client: request withdrawn")
 	// ErrStopped: the client was stopped. What was sent before may be decided.
 	ErrStopped = errors.New("placement client: stopped")
 )
@@ -102,6 +104,9 @@ func (c *Config) Validate() error {
 // Deliver is called by one goroutine at a time. Callbacks run without its lock,
 // on the goroutine that made the call or that delivers the answer, exactly
 // once; they may call the client and must not block.
+//
+// Every request returns a function that withdraws it. A caller that stops waiting must call
+// it, or the request is sent whenever a sequencer is reached, however late that is.
 type Client struct {
 	cfg Config
 
@@ -135,6 +140,10 @@ type call struct {
 	sent bool
 	// again: may be sent once more in the next session.
 	again bool
+	// withdrawn: the caller left after it was sent. It is never sent again.
+	withdrawn bool
+	// recall takes the message back from the link's queue; nil if the link cannot.
+	recall func() bool
 	// done gets the answer, or an error.
 	done func(*placementpb.FromSequencer, error)
 }
@@ -208,7 +217,7 @@ type answer struct {
 
 // Query asks for R and the m of the ranges (R5), under a permit (R9). It is asked
 // again when the session changes before the answer.
-func (c *Client) Query(permit uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) {
+func (c *Client) Query(permit uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) (withdraw func()) {
 	c.mu.Lock()
 	established, session := c.mu.established, c.mu.session
 	c.mu.Unlock()
@@ -222,17 +231,17 @@ func (c *Client) Query(permit uint64, ranges []*placementpb.RangeEpoch, done fun
 		var ok bool
 		if a.Revision, a.Compacted, ok = c.cfg.Link.Query(c.cfg.NodeID, session, permit, ranges, a.Marks); ok {
 			done(&a.QueryAnswer, nil)
-			return
+			return func() {}
 		}
 	}
-	c.call(true, func(id uint64) *placementpb.ToSequencer {
+	return c.call(true, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Query{
 			Query: &placementpb.Query{Id: id, Ranges: ranges, Permit: permit}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetQuery(), err) })
 }
 
 // call makes a request: now, or when a session is established.
-func (c *Client) call(again bool, body func(id uint64) *placementpb.ToSequencer, done func(*placementpb.FromSequencer, error)) {
+func (c *Client) call(again bool, body func(id uint64) *placementpb.ToSequencer, done func(*placementpb.FromSequencer, error)) (withdraw func()) {
 	c.mu.Lock()
 	if c.mu.stopped || len(c.mu.calls) >= c.cfg.MaxCalls {
 		err := ErrOverloaded
@@ -241,7 +250,7 @@ func (c *Client) call(again bool, body func(id uint64) *placementpb.ToSequencer,
 		}
 		c.mu.Unlock()
 		done(nil, err)
-		return
+		return func() {}
 	}
 	c.mu.lastID++
 	id := c.mu.lastID
@@ -250,13 +259,15 @@ func (c *Client) call(again bool, body func(id uint64) *placementpb.ToSequencer,
 	if txn := k.message().GetTxnCommit(); txn != nil {
 		c.mu.txns[owner{txn.Owner.GetSession(), txn.Owner.GetNumber()}] = id
 	}
+	withdraw = func() { c.withdraw(k) }
 	if !c.mu.established {
 		c.mu.Unlock()
-		return
+		return withdraw
 	}
 	m := c.sendLocked(k)
 	c.mu.Unlock()
-	c.cfg.Link.Receive(m)
+	c.transmit(k, m)
+	return withdraw
 }
 
 // sendLocked marks the call sent and returns what to send.
@@ -276,7 +287,7 @@ func (c *Client) unlockAndSubscribe() {
 	}
 	c.mu.session++
 	c.mu.established = false
-	failed := c.takeCallsLocked(func(k *call) bool { return k.sent && !k.again })
+	failed := c.takeCallsLocked(func(k *call) bool { return k.withdrawn || k.sent && !k.again })
 	for _, k := range c.mu.calls {
 		k.sent = false
 	}
@@ -446,7 +457,7 @@ func (c *Client) unlockAndEstablish(epoch, session uint64, first *placementpb.Cu
 		messages[i] = c.sendLocked(k)
 	}
 	c.mu.Unlock()
-	for _, m := range messages {
-		c.cfg.Link.Receive(m)
+	for i, m := range messages {
+		c.transmit(waiting[i], m)
 	}
 }

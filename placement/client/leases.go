@@ -4,8 +4,8 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 
 // GrantLease asks S for a lease of so many seconds (R8). After ErrSessionOver it may have
 // been granted.
-func (c *Client) GrantLease(lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) {
-	c.call(false, func(id uint64) *placementpb.ToSequencer {
+func (c *Client) GrantLease(lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
+	return c.call(false, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_LeaseGrant{
 			LeaseGrant: &placementpb.LeaseGrant{Id: id, Lease: lease, Ttl: ttl}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetLease(), err) })
@@ -13,24 +13,24 @@ func (c *Client) GrantLease(lease, ttl int64, done func(*placementpb.LeaseAnswer
 
 // KeepLeaseAlive asks S to renew a lease. It is asked again when the session changes
 // before the answer, as the other questions about leases are.
-func (c *Client) KeepLeaseAlive(lease int64, done func(*placementpb.LeaseAnswer, error)) {
-	c.call(true, func(id uint64) *placementpb.ToSequencer {
+func (c *Client) KeepLeaseAlive(lease int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
+	return c.call(true, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_LeaseKeepAlive{
 			LeaseKeepAlive: &placementpb.LeaseKeepAlive{Id: id, Lease: lease}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetLease(), err) })
 }
 
 // QueryLease asks how long a lease lives, and in which spans it is used.
-func (c *Client) QueryLease(lease int64, done func(*placementpb.LeaseAnswer, error)) {
-	c.call(true, func(id uint64) *placementpb.ToSequencer {
+func (c *Client) QueryLease(lease int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
+	return c.call(true, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_LeaseQuery{
 			LeaseQuery: &placementpb.LeaseQuery{Id: id, Lease: lease}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetLease(), err) })
 }
 
 // ListLeases asks for the ids of all leases.
-func (c *Client) ListLeases(done func(*placementpb.LeaseListed, error)) {
-	c.call(true, func(id uint64) *placementpb.ToSequencer {
+func (c *Client) ListLeases(done func(*placementpb.LeaseListed, error)) (withdraw func()) {
+	return c.call(true, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_LeaseList{
 			LeaseList: &placementpb.LeaseList{Id: id}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetLeases(), err) })
@@ -40,8 +40,8 @@ func (c *Client) ListLeases(done func(*placementpb.LeaseListed, error)) {
 // (NewOwner); expired: if S still counts them as expired. The answer names the spans
 // in which they are used, and if they are several those that are closed. The owner commits
 // their revoke, or opens them.
-func (c *Client) CloseLeases(leases []int64, owner *placementpb.TxnID, expired bool, done func(*placementpb.LeaseAnswer, error)) {
-	c.call(false, func(id uint64) *placementpb.ToSequencer {
+func (c *Client) CloseLeases(leases []int64, owner *placementpb.TxnID, expired bool, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
+	return c.call(false, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_LeaseClose{
 			LeaseClose: &placementpb.LeaseClose{Id: id, Leases: leases, Owner: owner, Expired: expired}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetLease(), err) })
@@ -55,8 +55,8 @@ func (c *Client) OpenLeases(leases []int64, owner *placementpb.TxnID) {
 }
 
 // QueryLeases is Query that also asks which of the leases do not live.
-func (c *Client) QueryLeases(permit uint64, ranges []*placementpb.RangeEpoch, leases []int64, done func(*placementpb.QueryAnswer, error)) {
-	c.call(true, func(id uint64) *placementpb.ToSequencer {
+func (c *Client) QueryLeases(permit uint64, ranges []*placementpb.RangeEpoch, leases []int64, done func(*placementpb.QueryAnswer, error)) (withdraw func()) {
+	return c.call(true, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Query{
 			Query: &placementpb.Query{Id: id, Ranges: ranges, Leases: leases, Permit: permit}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetQuery(), err) })

@@ -14,8 +14,8 @@ func (c *Client) NewOwner() *placementpb.TxnID {
 // Commit asks S to decide a transaction (R7). Its owner is from NewOwner and is
 // committed once. An owner of an older session is refused, which releases its
 // latches.
-func (c *Client) Commit(txn *placementpb.TxnCommit, done func(*placementpb.TxnResult, error)) {
-	c.call(false, func(uint64) *placementpb.ToSequencer {
+func (c *Client) Commit(txn *placementpb.TxnCommit, done func(*placementpb.TxnResult, error)) (withdraw func()) {
+	return c.call(false, func(uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_TxnCommit{TxnCommit: txn}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetTxn(), err) })
 }
@@ -27,16 +27,16 @@ func (c *Client) Abort(owner *placementpb.TxnID) {
 }
 
 // Split asks S to split the range that holds the key at the key (R11).
-func (c *Client) Split(permit uint64, key []byte, done func(*placementpb.SplitResult, error)) {
-	c.call(false, func(id uint64) *placementpb.ToSequencer {
+func (c *Client) Split(permit uint64, key []byte, done func(*placementpb.SplitResult, error)) (withdraw func()) {
+	return c.call(false, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Split{
 			Split: &placementpb.SplitRequest{Id: id, Key: key, Permit: permit}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetSplit(), err) })
 }
 
 // Compact asks S to raise the compacted revision (R9, etcd/C1).
-func (c *Client) Compact(permit uint64, rev int64, done func(*placementpb.CompactResult, error)) {
-	c.call(false, func(id uint64) *placementpb.ToSequencer {
+func (c *Client) Compact(permit uint64, rev int64, done func(*placementpb.CompactResult, error)) (withdraw func()) {
+	return c.call(false, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Compact{
 			Compact: &placementpb.CompactRequest{Id: id, Revision: rev, Permit: permit}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetCompact(), err) })
@@ -44,8 +44,8 @@ func (c *Client) Compact(permit uint64, rev int64, done func(*placementpb.Compac
 
 // ChangeAuth asks S to change authentication, as the user (R9). The change must not
 // change any more.
-func (c *Client) ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) {
-	c.call(false, func(id uint64) *placementpb.ToSequencer {
+func (c *Client) ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func()) {
+	return c.call(false, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Auth{
 			Auth: &placementpb.AuthRequest{Id: id, User: user, Change: change}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetAuth(), err) })
@@ -54,8 +54,8 @@ func (c *Client) ChangeAuth(user string, change *placementpb.AuthChange, done fu
 // Alarm asks S which alarms are raised, or to raise or disarm one (etcd/MA1). It is
 // asked again when the session changes before the answer: to do it twice is to do it
 // once, but Changed may then be of the second time.
-func (c *Client) Alarm(action placementpb.AlarmAction, alarm *placementpb.Alarm, done func(*placementpb.AlarmResult, error)) {
-	c.call(true, func(id uint64) *placementpb.ToSequencer {
+func (c *Client) Alarm(action placementpb.AlarmAction, alarm *placementpb.Alarm, done func(*placementpb.AlarmResult, error)) (withdraw func()) {
+	return c.call(true, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Alarm{
 			Alarm: &placementpb.AlarmRequest{Id: id, Action: action, Alarm: alarm}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetAlarm(), err) })
@@ -64,8 +64,8 @@ func (c *Client) Alarm(action placementpb.AlarmAction, alarm *placementpb.Alarm,
 // Register tells S what this node is, or asks who the nodes are if node is nil. It is
 // asked again when the session changes before the answer. The node must not change any
 // more.
-func (c *Client) Register(node *placementpb.Node, done func(*placementpb.NodeResult, error)) {
-	c.call(true, func(id uint64) *placementpb.ToSequencer {
+func (c *Client) Register(node *placementpb.Node, done func(*placementpb.NodeResult, error)) (withdraw func()) {
+	return c.call(true, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Node{
 			Node: &placementpb.NodeRegister{Id: id, Node: node}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetNode(), err) })

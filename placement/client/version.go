@@ -4,8 +4,8 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 
 // Upgrade asks S to raise the cluster version. It is asked again when the session changes
 // before the answer. A sequencer of an earlier release does not answer.
-func (c *Client) Upgrade(version placementpb.Version, done func(*placementpb.UpgradeResult, error)) {
-	c.call(true, func(id uint64) *placementpb.ToSequencer {
+func (c *Client) Upgrade(version placementpb.Version, done func(*placementpb.UpgradeResult, error)) (withdraw func()) {
+	return c.call(true, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Upgrade{
 			Upgrade: &placementpb.UpgradeRequest{Id: id, Version: uint32(version)}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetUpgrade(), err) })

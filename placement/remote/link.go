@@ -152,7 +152,10 @@ func (l *Link) Stop() {
 }
 
 // Receive implements client.Link.
-func (l *Link) Receive(m *placementpb.ToSequencer) {
+func (l *Link) Receive(m *placementpb.ToSequencer) { l.ReceiveRecallable(m) }
+
+// ReceiveRecallable implements client.Recaller.
+func (l *Link) ReceiveRecallable(m *placementpb.ToSequencer) (recall func() bool) {
 	l.mu.RLock()
 	followed := l.mu.followed
 	to := l.mu.streams[followed]
@@ -160,9 +163,13 @@ func (l *Link) Receive(m *placementpb.ToSequencer) {
 	switch {
 	case followed == l.cfg.NodeID:
 		l.cfg.Local.Receive(m)
-	case to != nil && !to.push(m):
+	case to != nil:
+		if at, ok := to.add(m); ok {
+			return func() bool { return to.recall(at) }
+		}
 		to.cancel() // keep begins the new session
 	}
+	return nil
 }
 
 // Query implements client.Link: it is answered at once if the sequencer is on this node.

@@ -37,13 +37,16 @@ type queue struct {
 		// bytes is the weight of what waits, and of what was taken and is not sent.
 		bytes int
 		over  bool
+		// takes counts how often waiting was taken away.
+		takes uint64
 	}
 }
 
 // queued is an encoded message and what it counts against the limit.
 type queued struct {
-	data   []byte
-	weight int
+	data     []byte
+	weight   int
+	recalled bool
 }
 
 // weigh returns what a message of the given size counts against the limit. The limit detects a
@@ -68,6 +71,18 @@ func newQueue(limit int) *queue { return &queue{limit: limit, wake: make(chan st
 // push encodes a message, which the caller may change afterwards. It reports false if the
 // queue takes no more, now and later. One message passes the limit, however large it is.
 func (q *queue) push(m proto.Message) bool {
+	_, ok := q.add(m)
+	return ok
+}
+
+// position is where a message waits in a queue.
+type position struct {
+	takes uint64
+	index int
+}
+
+// add is push that also returns the message's position, for recall.
+func (q *queue) add(m proto.Message) (at position, ok bool) {
 	b, err := proto.Marshal(m)
 	q.mu.Lock()
 	if err != nil || q.mu.bytes >= q.limit {
@@ -76,9 +91,10 @@ func (q *queue) push(m proto.Message) bool {
 	}
 	if q.mu.over {
 		q.mu.Unlock()
-		return false
+		return at, false
 	}
-	e := queued{b, weigh(m, len(b))}
+	at = position{q.mu.takes, len(q.mu.waiting)}
+	e := queued{data: b, weight: weigh(m, len(b))}
 	q.mu.waiting = append(q.mu.waiting, e)
 	q.mu.bytes += e.weight
 	first := len(q.mu.waiting) == 1
@@ -89,6 +105,20 @@ func (q *queue) push(m proto.Message) bool {
 		default:
 		}
 	}
+	return at, true
+}
+
+// recall removes a message that still waits, and reports whether it did. The empty entry
+// counts against the limit until the sender passes it.
+func (q *queue) recall(at position) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if at.takes != q.mu.takes || at.index >= len(q.mu.waiting) {
+		return false
+	}
+	e := &q.mu.waiting[at.index]
+	q.mu.bytes -= e.weight - messageOverhead
+	*e = queued{weight: messageOverhead, recalled: true}
 	return true
 }
 
@@ -108,6 +138,7 @@ func (q *queue) take(room []queued) []queued {
 	defer q.mu.Unlock()
 	taken := q.mu.waiting
 	q.mu.waiting = room[:0]
+	q.mu.takes++
 	return taken
 }
 
@@ -137,7 +168,9 @@ func (q *queue) send(done <-chan struct{}, send func([][]byte) error) error {
 			for rest := taken; len(rest) > 0; {
 				n, size, weight := 0, 0, 0
 				for batch = batch[:0]; n < len(rest) && size < batchBytes; n++ {
-					batch = append(batch, rest[n].data)
+					if !rest[n].recalled {
+						batch = append(batch, rest[n].data)
+					}
 					size += len(rest[n].data) + messageOverhead
 					weight += rest[n].weight
 				}

@@ -15,7 +15,8 @@ import (
 // passes. send gets the number of the try, from 1, and a callback for S's answer.
 type ask[T refusable] struct {
 	r       *Router
-	send    func(attempt int, done func(T, error))
+	send    func(attempt int, done func(T, error)) (withdraw func())
+	call    sequencerCall
 	done    func(T, error)
 	attempt int
 	ended   atomic.Bool
@@ -32,7 +33,8 @@ func (o *ask[T]) start() {
 	}
 	o.attempt++
 	seen := o.r.dir.Load()
-	o.send(o.attempt, func(res T, err error) {
+	try := o.call.begin()
+	withdraw := o.send(o.attempt, func(res T, err error) {
 		if err == nil && res.GetRefused() {
 			switch res.GetReason() {
 			case placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING,
@@ -51,9 +53,13 @@ func (o *ask[T]) start() {
 			o.done(res, err)
 		}
 	})
+	o.call.made(try, withdraw)
 }
 
-func (o *ask[T]) cancel() { o.ended.Store(true) }
+func (o *ask[T]) cancel() {
+	o.ended.Store(true)
+	o.call.abandon()
+}
 
 // Compact forgets the revisions below rev (etcd/C1) and returns the current
 // revision. mvcc.ErrCompacted, mvcc.ErrFutureRev.
@@ -83,7 +89,9 @@ func (r *Router) Compact(ctx context.Context, permit uint64, rev int64) (int64, 
 // goroutine, with S's answer as it is, unless cancel was called before.
 func (r *Router) StartCompact(permit uint64, rev int64, done func(*placementpb.CompactResult, error)) (cancel func()) {
 	o := &ask[*placementpb.CompactResult]{r: r, done: done,
-		send: func(_ int, f func(*placementpb.CompactResult, error)) { r.cfg.Sequencer.Compact(permit, rev, f) }}
+		send: func(_ int, f func(*placementpb.CompactResult, error)) func() {
+			return r.cfg.Sequencer.Compact(permit, rev, f)
+		}}
 	o.start()
 	return o.cancel
 }
@@ -94,7 +102,9 @@ func (r *Router) StartCompact(permit uint64, rev int64, done func(*placementpb.C
 func (r *Router) ChangeAuth(ctx context.Context, user string, change *placementpb.AuthChange) (*placementpb.AuthResult, error) {
 	res, err := wait(ctx, r, change != nil, func(_ Exec, done func(*placementpb.AuthResult, error)) func() {
 		o := &ask[*placementpb.AuthResult]{r: r, done: done,
-			send: func(_ int, f func(*placementpb.AuthResult, error)) { r.cfg.Sequencer.ChangeAuth(user, change, f) }}
+			send: func(_ int, f func(*placementpb.AuthResult, error)) func() {
+				return r.cfg.Sequencer.ChangeAuth(user, change, f)
+			}}
 		o.start()
 		return o.cancel
 	})

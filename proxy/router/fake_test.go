@@ -430,10 +430,10 @@ type fakeSequencer struct{ *world }
 
 var errSession = errors.New("session ended")
 
-func (w fakeSequencer) Query(_ uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) {
+func (w fakeSequencer) Query(_ uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) func() {
 	w.interrupted()
 	if w.silent {
-		return
+		return func() {}
 	}
 	w.post("query", func() {
 		if w.chance(w.loseQuery) {
@@ -450,6 +450,7 @@ func (w fakeSequencer) Query(_ uint64, ranges []*placementpb.RangeEpoch, done fu
 		}
 		w.post("answer", func() { done(a, nil) })
 	})
+	return func() {}
 }
 
 func (w fakeSequencer) NewOwner() *placementpb.TxnID {
@@ -458,10 +459,10 @@ func (w fakeSequencer) NewOwner() *placementpb.TxnID {
 	return &placementpb.TxnID{NodeId: 1, Session: 1, Number: w.owners}
 }
 
-func (w fakeSequencer) Commit(txn *placementpb.TxnCommit, done func(*placementpb.TxnResult, error)) {
+func (w fakeSequencer) Commit(txn *placementpb.TxnCommit, done func(*placementpb.TxnResult, error)) func() {
 	w.interrupted()
 	if w.silent {
-		return
+		return func() {}
 	}
 	w.post("commit", func() {
 		owner := txn.Owner.Number
@@ -523,6 +524,7 @@ func (w fakeSequencer) Commit(txn *placementpb.TxnCommit, done func(*placementpb
 		}
 		w.post("decided", func() { done(&placementpb.TxnResult{Owner: txn.Owner, Revision: rev}, nil) })
 	})
+	return func() {}
 }
 
 func (w fakeSequencer) Abort(owner *placementpb.TxnID) {
@@ -530,8 +532,9 @@ func (w fakeSequencer) Abort(owner *placementpb.TxnID) {
 	w.aborted[owner.Number] = true
 }
 
-func (w fakeSequencer) Split(_ uint64, key []byte, done func(*placementpb.SplitResult, error)) {
+func (w fakeSequencer) Split(_ uint64, key []byte, done func(*placementpb.SplitResult, error)) func() {
 	w.post("split", func() { w.split(key, done) })
+	return func() {}
 }
 
 func (w *world) split(key []byte, done func(*placementpb.SplitResult, error)) {
@@ -586,7 +589,7 @@ func (w *world) split(key []byte, done func(*placementpb.SplitResult, error)) {
 	w.post("split result", func() { done(&placementpb.SplitResult{Left: left, Right: right}, nil) })
 }
 
-func (w fakeSequencer) Compact(_ uint64, rev int64, done func(*placementpb.CompactResult, error)) {
+func (w fakeSequencer) Compact(_ uint64, rev int64, done func(*placementpb.CompactResult, error)) func() {
 	w.post("compact", func() {
 		res := &placementpb.CompactResult{Revision: w.next - 1}
 		switch {
@@ -599,6 +602,7 @@ func (w fakeSequencer) Compact(_ uint64, rev int64, done func(*placementpb.Compa
 		}
 		w.post("compacted", func() { done(res, nil) })
 	})
+	return func() {}
 }
 
 type splitResult = *placementpb.SplitResult
@@ -618,7 +622,8 @@ func (quiet) Infof(string, ...any)              {}
 func (quiet) Errorf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 func (quiet) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
-func (w fakeSequencer) ChangeAuth(_ string, _ *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) {
+func (w fakeSequencer) ChangeAuth(_ string, _ *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) func() {
 	w.interrupted()
 	w.post("auth", func() { done(&placementpb.AuthResult{Revision: w.next - 1, AuthRevision: 1}, nil) })
+	return func() {}
 }

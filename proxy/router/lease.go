@@ -37,7 +37,9 @@ func (r *Router) Leasing() Leasing { return Leasing{r} }
 // Grant grants a lease and returns the TTL that it has got (etcd/L1, etcd/L2).
 // ErrLeaseExists.
 func (l Leasing) Grant(ctx context.Context, id, ttl int64) (int64, error) {
-	a, err := l.ask(ctx, true, func(done func(*placementpb.LeaseAnswer, error)) { l.r.cfg.Leases.GrantLease(id, ttl, done) })
+	a, err := l.ask(ctx, true, func(done func(*placementpb.LeaseAnswer, error)) func() {
+		return l.r.cfg.Leases.GrantLease(id, ttl, done)
+	})
 	if err != nil {
 		return 0, err
 	}
@@ -47,7 +49,9 @@ func (l Leasing) Grant(ctx context.Context, id, ttl int64) (int64, error) {
 // KeepAlive renews a lease and returns its TTL (etcd/L4). It waits for the fate of
 // one that is being revoked. mvcc.ErrLeaseNotFound.
 func (l Leasing) KeepAlive(ctx context.Context, id int64) (int64, error) {
-	a, err := l.ask(ctx, false, func(done func(*placementpb.LeaseAnswer, error)) { l.r.cfg.Leases.KeepLeaseAlive(id, done) })
+	a, err := l.ask(ctx, false, func(done func(*placementpb.LeaseAnswer, error)) func() {
+		return l.r.cfg.Leases.KeepLeaseAlive(id, done)
+	})
 	if err != nil {
 		return 0, err
 	}
@@ -56,7 +60,9 @@ func (l Leasing) KeepAlive(ctx context.Context, id int64) (int64, error) {
 
 // Get returns what there is to know of a lease (etcd/L6). mvcc.ErrLeaseNotFound.
 func (l Leasing) Get(ctx context.Context, permit uint64, id int64, keys bool) (Lease, error) {
-	a, err := l.ask(ctx, false, func(done func(*placementpb.LeaseAnswer, error)) { l.r.cfg.Leases.QueryLease(id, done) })
+	a, err := l.ask(ctx, false, func(done func(*placementpb.LeaseAnswer, error)) func() {
+		return l.r.cfg.Leases.QueryLease(id, done)
+	})
 	if err != nil {
 		return Lease{}, err
 	}
@@ -78,7 +84,7 @@ func (l Leasing) List(ctx context.Context) ([]int64, error) {
 	}
 	res, err := wait(ctx, l.r, false, func(_ Exec, done func(*placementpb.LeaseListed, error)) func() {
 		o := &ask[*placementpb.LeaseListed]{r: l.r, done: done,
-			send: func(_ int, f func(*placementpb.LeaseListed, error)) { l.r.cfg.Leases.ListLeases(f) }}
+			send: func(_ int, f func(*placementpb.LeaseListed, error)) func() { return l.r.cfg.Leases.ListLeases(f) }}
 		o.start()
 		return o.cancel
 	})
@@ -86,12 +92,12 @@ func (l Leasing) List(ctx context.Context) ([]int64, error) {
 }
 
 // ask asks S about a lease and waits for its word.
-func (l Leasing) ask(ctx context.Context, isWrite bool, send func(func(*placementpb.LeaseAnswer, error))) (*placementpb.LeaseAnswer, error) {
+func (l Leasing) ask(ctx context.Context, isWrite bool, send func(func(*placementpb.LeaseAnswer, error)) (withdraw func())) (*placementpb.LeaseAnswer, error) {
 	if l.r.cfg.Leases == nil {
 		return nil, ErrNoLeases
 	}
 	a, err := wait(ctx, l.r, isWrite, func(_ Exec, done func(*placementpb.LeaseAnswer, error)) func() {
-		o := &ask[*placementpb.LeaseAnswer]{r: l.r, done: done, send: func(_ int, f func(*placementpb.LeaseAnswer, error)) { send(f) }}
+		o := &ask[*placementpb.LeaseAnswer]{r: l.r, done: done, send: func(_ int, f func(*placementpb.LeaseAnswer, error)) func() { return send(f) }}
 		o.start()
 		return o.cancel
 	})

@@ -107,11 +107,13 @@ func (m *multi) perform(a txn.Action) {
 		if m.o.revoke != nil {
 			a.Commit.Revokes, a.Commit.Frees = m.o.revoke.leases, true
 		}
-		cfg.Sequencer.Commit(a.Commit, func(res *placementpb.TxnResult, err error) {
+		try := m.o.call.begin()
+		withdraw := cfg.Sequencer.Commit(a.Commit, func(res *placementpb.TxnResult, err error) {
 			m.o.letGo()
 			m.o.r.giveSpans(spans)
 			m.step(func() []txn.Action { return m.coord.Decided(res, err) })
 		})
+		m.o.call.made(try, withdraw)
 	case txn.ActUnlatch:
 		cfg.Ranges.Unlatch(a.Participant.RangeID, m.coord.Owner())
 	case txn.ActAbort:

@@ -79,43 +79,44 @@ func passes(err error) bool {
 // Sequencer is what the router needs of the node's end of the conversation with
 // S; placement/client satisfies it through a small adapter. The rules for done
 // are those of Ranges. An error means that no answer will come: the session
-// ended, or the node is stopping.
+// ended, or the node is stopping. withdraw keeps a request that has not left the node from
+// ever being sent; it may call done.
 type Sequencer interface {
 	// Query asks for R and the m of the ranges (R5), under a permit (R9).
-	Query(permit uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error))
+	Query(permit uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) (withdraw func())
 	// NewOwner returns an owner id that was never used before, of the current
 	// session.
 	NewOwner() *placementpb.TxnID
 	// Commit asks S to decide a transaction (R7).
-	Commit(txn *placementpb.TxnCommit, done func(*placementpb.TxnResult, error))
+	Commit(txn *placementpb.TxnCommit, done func(*placementpb.TxnResult, error)) (withdraw func())
 	// Abort asks S never to commit the owner.
 	Abort(owner *placementpb.TxnID)
 	// Split asks S to split the range that holds key at key (R11).
-	Split(permit uint64, key []byte, done func(*placementpb.SplitResult, error))
+	Split(permit uint64, key []byte, done func(*placementpb.SplitResult, error)) (withdraw func())
 	// ChangeAuth asks S to change authentication as the user, nil: for the auth revision
 	// (R9).
-	ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error))
+	ChangeAuth(user string, change *placementpb.AuthChange, done func(*placementpb.AuthResult, error)) (withdraw func())
 	// Compact asks S to forget the revisions below rev (R9).
-	Compact(permit uint64, rev int64, done func(*placementpb.CompactResult, error))
+	Compact(permit uint64, rev int64, done func(*placementpb.CompactResult, error)) (withdraw func())
 }
 
 // Leases is the part of the node's end of the conversation with S that is about client
 // leases (R8); placement/client implements it. The rules are those of Sequencer.
 type Leases interface {
 	// QueryLeases is Sequencer.Query that also says which of the leases do not live.
-	QueryLeases(permit uint64, ranges []*placementpb.RangeEpoch, leases []int64, done func(*placementpb.QueryAnswer, error))
+	QueryLeases(permit uint64, ranges []*placementpb.RangeEpoch, leases []int64, done func(*placementpb.QueryAnswer, error)) (withdraw func())
 	// GrantLease asks for a lease, with its TTL in seconds.
-	GrantLease(lease, ttl int64, done func(*placementpb.LeaseAnswer, error))
+	GrantLease(lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 	// KeepLeaseAlive renews a lease.
-	KeepLeaseAlive(lease int64, done func(*placementpb.LeaseAnswer, error))
+	KeepLeaseAlive(lease int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 	// QueryLease asks how long a lease lives and where it is used.
-	QueryLease(lease int64, done func(*placementpb.LeaseAnswer, error))
+	QueryLease(lease int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 	// ListLeases asks for the ids of all leases.
-	ListLeases(done func(*placementpb.LeaseListed, error))
+	ListLeases(done func(*placementpb.LeaseListed, error)) (withdraw func())
 	// CloseLeases keeps others from using leases while the owner revokes them; the answer
 	// says where they are used, and if they are several which are closed. expired: only
 	// those that S still counts as expired.
-	CloseLeases(leases []int64, owner *placementpb.TxnID, expired bool, done func(*placementpb.LeaseAnswer, error))
+	CloseLeases(leases []int64, owner *placementpb.TxnID, expired bool, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
 	// OpenLeases ends what CloseLeases began, for an owner that does not commit.
 	OpenLeases(leases []int64, owner *placementpb.TxnID)
 }

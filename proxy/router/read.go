@@ -72,6 +72,8 @@ type read struct {
 	leases []int64
 	// done is called once, unless the read is cancelled.
 	done func(error)
+	// call is the query under way.
+	call sequencerCall
 
 	mu struct {
 		sync.Mutex
@@ -100,6 +102,7 @@ func (o *read) cancel() {
 	o.stopNudgeLocked()
 	o.mu.Unlock()
 	o.endTurn()
+	o.call.abandon()
 }
 
 // takeTurn makes the splits to come wait: one has sent the read back. It needs no
@@ -159,11 +162,12 @@ func (o *read) begin() {
 	}
 	o.pieces = o.dir.Pieces(o.spans)
 	done := func(a *placementpb.QueryAnswer, err error) { o.answered(attempt, a, err) }
+	try := o.call.begin()
 	if len(o.leases) > 0 && o.r.cfg.Leases != nil {
-		o.r.cfg.Leases.QueryLeases(o.permit, rangeEpochs(o.pieces), o.leases, done)
+		o.call.made(try, o.r.cfg.Leases.QueryLeases(o.permit, rangeEpochs(o.pieces), o.leases, done))
 		return
 	}
-	o.r.cfg.Sequencer.Query(o.permit, rangeEpochs(o.pieces), done)
+	o.call.made(try, o.r.cfg.Sequencer.Query(o.permit, rangeEpochs(o.pieces), done))
 }
 
 func rangeEpochs(pieces []rangepb.Piece) []*placementpb.RangeEpoch {

@@ -128,7 +128,8 @@ func (o *write) closeLeases() {
 	o.mu.Lock()
 	leases := o.revoke.leases
 	o.mu.Unlock()
-	o.r.cfg.Leases.CloseLeases(leases, owner, o.revoke.expired, func(a *placementpb.LeaseAnswer, err error) {
+	try := o.call.begin()
+	withdraw := o.r.cfg.Leases.CloseLeases(leases, owner, o.revoke.expired, func(a *placementpb.LeaseAnswer, err error) {
 		switch {
 		case err != nil: // nothing was revoked
 			o.again(err)
@@ -156,6 +157,7 @@ func (o *write) closeLeases() {
 		}
 		o.findKeys(a.Spans)
 	})
+	o.call.made(try, withdraw)
 }
 
 // openLeases ends what closeLeases began, if nothing was committed.
@@ -315,7 +317,8 @@ func (o *write) commitRevoke() {
 	if owner == nil {
 		return // the write was left meanwhile, and the leases are open
 	}
-	o.r.cfg.Sequencer.Commit(&placementpb.TxnCommit{Owner: owner, Revokes: o.revoke.leases, Permit: o.req.Permit, Frees: true}, func(res *placementpb.TxnResult, err error) {
+	try := o.call.begin()
+	withdraw := o.r.cfg.Sequencer.Commit(&placementpb.TxnCommit{Owner: owner, Revokes: o.revoke.leases, Permit: o.req.Permit, Frees: true}, func(res *placementpb.TxnResult, err error) {
 		switch {
 		case err != nil:
 			o.finish(nil, fmt.Errorf("%w (%w)", ErrUnknownFate, err))
@@ -330,6 +333,7 @@ func (o *write) commitRevoke() {
 			o.finish(nil, nil)
 		}
 	})
+	o.call.made(try, withdraw)
 }
 
 func isStalePermit(err error) bool {

@@ -351,7 +351,7 @@ type toldSequencer struct {
 	p *play
 }
 
-func (w toldSequencer) Query(permit uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) {
+func (w toldSequencer) Query(permit uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) func() {
 	text := ""
 	for _, r := range ranges {
 		text += fmt.Sprintf(" r%d@%d", r.RangeId, r.Epoch)
@@ -367,9 +367,10 @@ func (w toldSequencer) Query(permit uint64, ranges []*placementpb.RangeEpoch, do
 	default:
 		w.fakeSequencer.Query(permit, ranges, done)
 	}
+	return func() {}
 }
 
-func (w toldSequencer) Commit(txn *placementpb.TxnCommit, done func(*placementpb.TxnResult, error)) {
+func (w toldSequencer) Commit(txn *placementpb.TxnCommit, done func(*placementpb.TxnResult, error)) func() {
 	text := ""
 	for _, p := range txn.Participants {
 		text += fmt.Sprintf(" r%d@%d", p.RangeId, p.Epoch)
@@ -393,6 +394,7 @@ func (w toldSequencer) Commit(txn *placementpb.TxnCommit, done func(*placementpb
 	default:
 		w.fakeSequencer.Commit(txn, done)
 	}
+	return func() {}
 }
 
 func (w toldSequencer) Abort(owner *placementpb.TxnID) {
@@ -400,12 +402,14 @@ func (w toldSequencer) Abort(owner *placementpb.TxnID) {
 	w.fakeSequencer.Abort(owner)
 }
 
-func (w toldSequencer) Split(permit uint64, key []byte, done func(*placementpb.SplitResult, error)) {
+func (w toldSequencer) Split(permit uint64, key []byte, done func(*placementpb.SplitResult, error)) func() {
 	w.p.note("> split at %s", key)
 	w.fakeSequencer.Split(permit, key, done)
+	return func() {}
 }
 
-func (w toldSequencer) Compact(permit uint64, rev int64, done func(*placementpb.CompactResult, error)) {
+func (w toldSequencer) Compact(permit uint64, rev int64, done func(*placementpb.CompactResult, error)) func() {
 	w.p.note("> compact at %d", rev)
 	w.fakeSequencer.Compact(permit, rev, done)
+	return func() {}
 }

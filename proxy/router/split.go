@@ -60,9 +60,10 @@ func (r *Router) StartSplit(permit uint64, key []byte, done func(*placementpb.Sp
 
 func (r *Router) startSplit(permit uint64, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
 	o := &ask[*placementpb.SplitResult]{r: r, done: done}
-	o.send = func(attempt int, f func(*placementpb.SplitResult, error)) {
+	o.send = func(attempt int, f func(*placementpb.SplitResult, error)) func() {
 		s := &latchedSplit{r: r, permit: permit, key: key, done: f, left: &o.ended}
 		s.start(attempt)
+		return s.call.abandon
 	}
 	o.start()
 	return o.cancel
@@ -88,6 +89,7 @@ type latchedSplit struct {
 	done   func(*placementpb.SplitResult, error)
 	// left: the caller has left. S is not asked any more.
 	left *atomic.Bool
+	call sequencerCall
 
 	rangeID uint64
 	owner   *placementpb.TxnID
@@ -182,7 +184,8 @@ func (s *latchedSplit) ask() {
 		s.release()
 		return
 	}
-	s.r.cfg.Sequencer.Split(s.permit, s.key, func(res *placementpb.SplitResult, err error) {
+	try := s.call.begin()
+	withdraw := s.r.cfg.Sequencer.Split(s.permit, s.key, func(res *placementpb.SplitResult, err error) {
 		// When S has decided the split, the entry is on its way to the leader, which ends
 		// the latch when it applies it. Released now, the latch would let another of the
 		// old epoch pass before the split.
@@ -191,6 +194,7 @@ func (s *latchedSplit) ask() {
 		}
 		s.done(res, err)
 	})
+	s.call.made(try, withdraw)
 }
 
 // release gives the latch back, or the request for it.

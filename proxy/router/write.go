@@ -50,6 +50,8 @@ type write struct {
 	// wide: a leader found that it reads too much to be evaluated on its worker,
 	// so that is done here, too.
 	wide bool
+	// call is the commit, or the closing of leases, that is under way.
+	call sequencerCall
 
 	mu struct {
 		sync.Mutex
@@ -114,6 +116,7 @@ func (o *write) leave() (underWay bool) {
 	if m != nil {
 		m.step(m.coord.Cancel)
 	}
+	o.call.abandon()
 	return underWay
 }
 
