@@ -123,7 +123,11 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 	if _, err := s.guard.admin(stream.Context()); err != nil {
 		return toGRPC(err)
 	}
-	return errSnapshot
+	storage, ok := s.storage.(Snapshotter)
+	if !ok {
+		return errSnapshot
+	}
+	return toGRPC(serveSnapshot(storage, stream, s.logger))
 }
 
 func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {

@@ -138,6 +138,9 @@ type Core struct {
 	// pulse is the disk's; a Node looks at it.
 	pulse pulse
 
+	// saving is full while a snapshot is being built.
+	saving chan struct{}
+
 	closeOnce sync.Once
 	closeErr  error
 }
@@ -167,7 +170,7 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 	}
 	c := &Core{
 		ClusterID: e.Identity.ClusterID, NodeID: e.Identity.NodeID,
-		DB: e.DB, engine: e, log: cfg.Logger, cfg: cfg, measures: m,
+		DB: e.DB, engine: e, log: cfg.Logger, cfg: cfg, measures: m, saving: make(chan struct{}, 1),
 	}
 	defer func() {
 		if err != nil {

@@ -12,8 +12,9 @@ import (
 var errForceNewCluster = errors.New("--force-new-cluster is not supported on a member of a cluster of several nodes, and the data is unchanged: " +
 	"remove the flag, and restore a backup if the cluster has lost its quorum for good")
 
-// HasData reports whether a node has been initialized in a data directory on disk.
-func HasData(dir string) bool { return engine.HasData(vfs.Default, dir) }
+// HasData reports whether a node has been initialized in a data directory on disk, or will be
+// from etcd's files there.
+func HasData(dir string) bool { return engine.HasData(vfs.Default, dir) || hasEtcdData(dir) }
 
 // initialCluster returns the cluster that the --initial-* flags describe. A node with data does
 // not need them: if they are invalid, it gets a cluster without members.

@@ -2741,6 +2741,139 @@ func (*PingResponse) Descriptor() ([]byte, []int) {
 	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{40}
 }
 
+type VersionsRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Pieces    []*PieceRef            `protobuf:"bytes,2,rep,name=pieces,proto3" json:"pieces,omitempty"`
+	// revision and compacted select the versions (mvcc.Retention).
+	Revision      int64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	Compacted     int64 `protobuf:"varint,4,opt,name=compacted,proto3" json:"compacted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VersionsRequest) Reset() {
+	*x = VersionsRequest{}
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VersionsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VersionsRequest) ProtoMessage() {}
+
+func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
+func (*VersionsRequest) Descriptor() ([]byte, []int) {
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *VersionsRequest) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
+}
+
+func (x *VersionsRequest) GetPieces() []*PieceRef {
+	if x != nil {
+		return x.Pieces
+	}
+	return nil
+}
+
+func (x *VersionsRequest) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *VersionsRequest) GetCompacted() int64 {
+	if x != nil {
+		return x.Compacted
+	}
+	return 0
+}
+
+// The first response of a stream has no rows. It means that the versions are pinned.
+type VersionsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// failure ends the stream.
+	Failure *Failure `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
+	// disk_bytes, in the first response, estimates the compressed size of all rows.
+	DiskBytes int64 `protobuf:"varint,2,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
+	// rows alternates engine keys and their values.
+	Rows          [][]byte `protobuf:"bytes,3,rep,name=rows,proto3" json:"rows,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VersionsResponse) Reset() {
+	*x = VersionsResponse{}
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VersionsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VersionsResponse) ProtoMessage() {}
+
+func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_rangepb_ranges_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
+func (*VersionsResponse) Descriptor() ([]byte, []int) {
+	return file_proto_rangepb_ranges_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *VersionsResponse) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *VersionsResponse) GetDiskBytes() int64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
+}
+
+func (x *VersionsResponse) GetRows() [][]byte {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
 var File_proto_rangepb_ranges_proto protoreflect.FileDescriptor
 
 const file_proto_rangepb_ranges_proto_rawDesc = "" +
@@ -2933,7 +3066,18 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x04span\x18\x01 \x01(\v2\x17.hawser.rangepb.KeySpanR\x04span\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\"\r\n" +
 	"\vPingRequest\"\x0e\n" +
-	"\fPingResponse*\xc6\x01\n" +
+	"\fPingResponse\"\x9c\x01\n" +
+	"\x0fVersionsRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x120\n" +
+	"\x06pieces\x18\x02 \x03(\v2\x18.hawser.rangepb.PieceRefR\x06pieces\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x1c\n" +
+	"\tcompacted\x18\x04 \x01(\x03R\tcompacted\"x\n" +
+	"\x10VersionsResponse\x121\n" +
+	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\x02 \x01(\x03R\tdiskBytes\x12\x12\n" +
+	"\x04rows\x18\x03 \x03(\fR\x04rows*\xc6\x01\n" +
 	"\aRefusal\x12\x10\n" +
 	"\fREFUSAL_NONE\x10\x00\x12\x19\n" +
 	"\x15REFUSAL_KEY_NOT_FOUND\x10\x01\x12\x1b\n" +
@@ -2942,7 +3086,7 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x17REFUSAL_FUTURE_REVISION\x10\x04\x12\x15\n" +
 	"\x11REFUSAL_TOO_LARGE\x10\x05\x12\x13\n" +
 	"\x0fREFUSAL_PENDING\x10\x06\x12\x11\n" +
-	"\rREFUSAL_OTHER\x10\a2\x91\b\n" +
+	"\rREFUSAL_OTHER\x10\a2\xe2\b\n" +
 	"\x06Ranges\x12D\n" +
 	"\x05Write\x12\x1c.hawser.rangepb.WriteRequest\x1a\x1d.hawser.rangepb.WriteResponse\x12K\n" +
 	"\x06Writes\x12\x1d.hawser.rangepb.WritesRequest\x1a\x1e.hawser.rangepb.WritesResponse(\x010\x01\x12D\n" +
@@ -2957,7 +3101,8 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x0eTransferLeader\x12%.hawser.rangepb.TransferLeaderRequest\x1a&.hawser.rangepb.TransferLeaderResponse\x12G\n" +
 	"\x06Events\x12\x1d.hawser.rangepb.EventsRequest\x1a\x1e.hawser.rangepb.EventsResponse\x12H\n" +
 	"\x05Feeds\x12\x1c.hawser.rangepb.FeedsRequest\x1a\x1d.hawser.rangepb.FeedsResponse(\x010\x01\x12A\n" +
-	"\x04Ping\x12\x1b.hawser.rangepb.PingRequest\x1a\x1c.hawser.rangepb.PingResponseB+Z)github.com/hawser-kv/hawser/proto/rangepbb\x06proto3"
+	"\x04Ping\x12\x1b.hawser.rangepb.PingRequest\x1a\x1c.hawser.rangepb.PingResponse\x12O\n" +
+	"\bVersions\x12\x1f.hawser.rangepb.VersionsRequest\x1a .hawser.rangepb.VersionsResponse0\x01B+Z)github.com/hawser-kv/hawser/proto/rangepbb\x06proto3"
 
 var (
 	file_proto_rangepb_ranges_proto_rawDescOnce sync.Once
@@ -2972,7 +3117,7 @@ func file_proto_rangepb_ranges_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_rangepb_ranges_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_rangepb_ranges_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_proto_rangepb_ranges_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_proto_rangepb_ranges_proto_goTypes = []any{
 	(Refusal)(0),                   // 0: hawser.rangepb.Refusal
 	(*KeySpan)(nil),                // 1: hawser.rangepb.KeySpan
@@ -3016,10 +3161,12 @@ var file_proto_rangepb_ranges_proto_goTypes = []any{
 	(*PendingSpan)(nil),            // 39: hawser.rangepb.PendingSpan
 	(*PingRequest)(nil),            // 40: hawser.rangepb.PingRequest
 	(*PingResponse)(nil),           // 41: hawser.rangepb.PingResponse
-	(*RangeDescriptor)(nil),        // 42: hawser.rangepb.RangeDescriptor
+	(*VersionsRequest)(nil),        // 42: hawser.rangepb.VersionsRequest
+	(*VersionsResponse)(nil),       // 43: hawser.rangepb.VersionsResponse
+	(*RangeDescriptor)(nil),        // 44: hawser.rangepb.RangeDescriptor
 }
 var file_proto_rangepb_ranges_proto_depIdxs = []int32{
-	42, // 0: hawser.rangepb.RangeError.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	44, // 0: hawser.rangepb.RangeError.descriptors:type_name -> hawser.rangepb.RangeDescriptor
 	2,  // 1: hawser.rangepb.Failure.error:type_name -> hawser.rangepb.RangeError
 	0,  // 2: hawser.rangepb.Failure.refusal:type_name -> hawser.rangepb.Refusal
 	1,  // 3: hawser.rangepb.PieceRef.span:type_name -> hawser.rangepb.KeySpan
@@ -3055,39 +3202,43 @@ var file_proto_rangepb_ranges_proto_depIdxs = []int32{
 	1,  // 33: hawser.rangepb.Chunk.span:type_name -> hawser.rangepb.KeySpan
 	39, // 34: hawser.rangepb.Pending.spans:type_name -> hawser.rangepb.PendingSpan
 	1,  // 35: hawser.rangepb.PendingSpan.span:type_name -> hawser.rangepb.KeySpan
-	6,  // 36: hawser.rangepb.Ranges.Write:input_type -> hawser.rangepb.WriteRequest
-	8,  // 37: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
-	13, // 38: hawser.rangepb.Ranges.Latch:input_type -> hawser.rangepb.LatchRequest
-	15, // 39: hawser.rangepb.Ranges.Unlatch:input_type -> hawser.rangepb.UnlatchRequest
-	17, // 40: hawser.rangepb.Ranges.Await:input_type -> hawser.rangepb.AwaitRequest
-	20, // 41: hawser.rangepb.Ranges.Read:input_type -> hawser.rangepb.ReadRequest
-	23, // 42: hawser.rangepb.Ranges.Hash:input_type -> hawser.rangepb.HashRequest
-	25, // 43: hawser.rangepb.Ranges.HalfKey:input_type -> hawser.rangepb.HalfKeyRequest
-	27, // 44: hawser.rangepb.Ranges.LeaseKeys:input_type -> hawser.rangepb.LeaseKeysRequest
-	29, // 45: hawser.rangepb.Ranges.Prod:input_type -> hawser.rangepb.ProdRequest
-	31, // 46: hawser.rangepb.Ranges.TransferLeader:input_type -> hawser.rangepb.TransferLeaderRequest
-	33, // 47: hawser.rangepb.Ranges.Events:input_type -> hawser.rangepb.EventsRequest
-	35, // 48: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
-	40, // 49: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
-	7,  // 50: hawser.rangepb.Ranges.Write:output_type -> hawser.rangepb.WriteResponse
-	10, // 51: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
-	14, // 52: hawser.rangepb.Ranges.Latch:output_type -> hawser.rangepb.LatchResponse
-	16, // 53: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
-	18, // 54: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
-	21, // 55: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
-	24, // 56: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
-	26, // 57: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
-	28, // 58: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
-	30, // 59: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
-	32, // 60: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
-	34, // 61: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
-	36, // 62: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
-	41, // 63: hawser.rangepb.Ranges.Ping:output_type -> hawser.rangepb.PingResponse
-	50, // [50:64] is the sub-list for method output_type
-	36, // [36:50] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	5,  // 36: hawser.rangepb.VersionsRequest.pieces:type_name -> hawser.rangepb.PieceRef
+	3,  // 37: hawser.rangepb.VersionsResponse.failure:type_name -> hawser.rangepb.Failure
+	6,  // 38: hawser.rangepb.Ranges.Write:input_type -> hawser.rangepb.WriteRequest
+	8,  // 39: hawser.rangepb.Ranges.Writes:input_type -> hawser.rangepb.WritesRequest
+	13, // 40: hawser.rangepb.Ranges.Latch:input_type -> hawser.rangepb.LatchRequest
+	15, // 41: hawser.rangepb.Ranges.Unlatch:input_type -> hawser.rangepb.UnlatchRequest
+	17, // 42: hawser.rangepb.Ranges.Await:input_type -> hawser.rangepb.AwaitRequest
+	20, // 43: hawser.rangepb.Ranges.Read:input_type -> hawser.rangepb.ReadRequest
+	23, // 44: hawser.rangepb.Ranges.Hash:input_type -> hawser.rangepb.HashRequest
+	25, // 45: hawser.rangepb.Ranges.HalfKey:input_type -> hawser.rangepb.HalfKeyRequest
+	27, // 46: hawser.rangepb.Ranges.LeaseKeys:input_type -> hawser.rangepb.LeaseKeysRequest
+	29, // 47: hawser.rangepb.Ranges.Prod:input_type -> hawser.rangepb.ProdRequest
+	31, // 48: hawser.rangepb.Ranges.TransferLeader:input_type -> hawser.rangepb.TransferLeaderRequest
+	33, // 49: hawser.rangepb.Ranges.Events:input_type -> hawser.rangepb.EventsRequest
+	35, // 50: hawser.rangepb.Ranges.Feeds:input_type -> hawser.rangepb.FeedsRequest
+	40, // 51: hawser.rangepb.Ranges.Ping:input_type -> hawser.rangepb.PingRequest
+	42, // 52: hawser.rangepb.Ranges.Versions:input_type -> hawser.rangepb.VersionsRequest
+	7,  // 53: hawser.rangepb.Ranges.Write:output_type -> hawser.rangepb.WriteResponse
+	10, // 54: hawser.rangepb.Ranges.Writes:output_type -> hawser.rangepb.WritesResponse
+	14, // 55: hawser.rangepb.Ranges.Latch:output_type -> hawser.rangepb.LatchResponse
+	16, // 56: hawser.rangepb.Ranges.Unlatch:output_type -> hawser.rangepb.UnlatchResponse
+	18, // 57: hawser.rangepb.Ranges.Await:output_type -> hawser.rangepb.AwaitResponse
+	21, // 58: hawser.rangepb.Ranges.Read:output_type -> hawser.rangepb.ReadResponse
+	24, // 59: hawser.rangepb.Ranges.Hash:output_type -> hawser.rangepb.HashResponse
+	26, // 60: hawser.rangepb.Ranges.HalfKey:output_type -> hawser.rangepb.HalfKeyResponse
+	28, // 61: hawser.rangepb.Ranges.LeaseKeys:output_type -> hawser.rangepb.LeaseKeysResponse
+	30, // 62: hawser.rangepb.Ranges.Prod:output_type -> hawser.rangepb.ProdResponse
+	32, // 63: hawser.rangepb.Ranges.TransferLeader:output_type -> hawser.rangepb.TransferLeaderResponse
+	34, // 64: hawser.rangepb.Ranges.Events:output_type -> hawser.rangepb.EventsResponse
+	36, // 65: hawser.rangepb.Ranges.Feeds:output_type -> hawser.rangepb.FeedsResponse
+	41, // 66: hawser.rangepb.Ranges.Ping:output_type -> hawser.rangepb.PingResponse
+	43, // 67: hawser.rangepb.Ranges.Versions:output_type -> hawser.rangepb.VersionsResponse
+	53, // [53:68] is the sub-list for method output_type
+	38, // [38:53] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_proto_rangepb_ranges_proto_init() }
@@ -3112,7 +3263,7 @@ func file_proto_rangepb_ranges_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_rangepb_ranges_proto_rawDesc), len(file_proto_rangepb_ranges_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   41,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -37,6 +37,7 @@ const (
 	Ranges_Events_FullMethodName         = "/hawser.rangepb.Ranges/Events"
 	Ranges_Feeds_FullMethodName          = "/hawser.rangepb.Ranges/Feeds"
 	Ranges_Ping_FullMethodName           = "/hawser.rangepb.Ranges/Ping"
+	Ranges_Versions_FullMethodName       = "/hawser.rangepb.Ranges/Versions"
 )
 
 // RangesClient is the client API for Ranges service.
@@ -79,6 +80,8 @@ type RangesClient interface {
 	Feeds(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[FeedsRequest, FeedsResponse], error)
 	// Ping answers at once: it tells a node that is slow with a call from one that is silent.
 	Ping(ctx context.Context, in *PingRequest, opts ...grpc.CallOption) (*PingResponse, error)
+	// Versions pins the stored versions of pieces and streams them, for a backup.
+	Versions(ctx context.Context, in *VersionsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VersionsResponse], error)
 }
 
 type rangesClient struct {
@@ -235,6 +238,25 @@ func (c *rangesClient) Ping(ctx context.Context, in *PingRequest, opts ...grpc.C
 	return out, nil
 }
 
+func (c *rangesClient) Versions(ctx context.Context, in *VersionsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[VersionsResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Ranges_ServiceDesc.Streams[2], Ranges_Versions_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[VersionsRequest, VersionsResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Ranges_VersionsClient = grpc.ServerStreamingClient[VersionsResponse]
+
 // RangesServer is the server API for Ranges service.
 // All implementations must embed UnimplementedRangesServer
 // for forward compatibility.
@@ -275,6 +297,8 @@ type RangesServer interface {
 	Feeds(grpc.BidiStreamingServer[FeedsRequest, FeedsResponse]) error
 	// Ping answers at once: it tells a node that is slow with a call from one that is silent.
 	Ping(context.Context, *PingRequest) (*PingResponse, error)
+	// Versions pins the stored versions of pieces and streams them, for a backup.
+	Versions(*VersionsRequest, grpc.ServerStreamingServer[VersionsResponse]) error
 	mustEmbedUnimplementedRangesServer()
 }
 
@@ -326,6 +350,9 @@ func (UnimplementedRangesServer) Feeds(grpc.BidiStreamingServer[FeedsRequest, Fe
 }
 func (UnimplementedRangesServer) Ping(context.Context, *PingRequest) (*PingResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Ping not implemented")
+}
+func (UnimplementedRangesServer) Versions(*VersionsRequest, grpc.ServerStreamingServer[VersionsResponse]) error {
+	return status.Error(codes.Unimplemented, "method Versions not implemented")
 }
 func (UnimplementedRangesServer) mustEmbedUnimplementedRangesServer() {}
 func (UnimplementedRangesServer) testEmbeddedByValue()                {}
@@ -578,6 +605,17 @@ func _Ranges_Ping_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Ranges_Versions_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(VersionsRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(RangesServer).Versions(m, &grpc.GenericServerStream[VersionsRequest, VersionsResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Ranges_VersionsServer = grpc.ServerStreamingServer[VersionsResponse]
+
 // Ranges_ServiceDesc is the grpc.ServiceDesc for Ranges service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -646,6 +684,11 @@ var Ranges_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _Ranges_Feeds_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "Versions",
+			Handler:       _Ranges_Versions_Handler,
+			ServerStreams: true,
 		},
 	},
 	Metadata: "proto/rangepb/ranges.proto",

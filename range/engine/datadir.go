@@ -64,12 +64,17 @@ func openDataDir(fs vfs.FS, path string, log *zap.Logger, newID func() Identity)
 	known, isNew := has[identityFile], has[newFile]
 	switch {
 	case known:
+	case has[stagingDir] && !has[etcdDir]:
+		return nil, fmt.Errorf("%s: %w", path, ErrRestoreInterrupted)
 	case has[etcdDir]:
 		return nil, fmt.Errorf("%s: %w", path, ErrEtcdData)
 	case has[engineDir]:
 		return nil, fmt.Errorf("%s: the file %s is missing: %w", path, identityFile, ErrDamaged)
 	}
-	for _, n := range []string{lockFile, identityFile, identityFile + ".tmp", newFile, newFile + ".tmp", engineDir, snapshotDir, fixturesDir} {
+	if has[importedFile] {
+		delete(has, etcdDir)
+	}
+	for _, n := range []string{stagingDir, importedFile, lockFile, identityFile, identityFile + ".tmp", newFile, newFile + ".tmp", engineDir, snapshotDir, fixturesDir} {
 		delete(has, n)
 	}
 	for _, n := range slices.Sorted(maps.Keys(has)) {

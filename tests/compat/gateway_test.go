@@ -187,16 +187,17 @@ func TestGatewayAnswersAsEtcds(t *testing.T) {
 	p.same("/v3/cluster/member/remove", `{"ID":"1"}`)
 	p.same("/v3/cluster/member/update", `{"ID":"1","peerURLs":["unix:///nowhere"]}`)
 	p.same("/v3/cluster/member/promote", `{"ID":"1"}`)
+	p.asked["/v3/maintenance/snapshot"] = true
+	if r := p.post(t.Context(), 1, "/v3/maintenance/snapshot", `{}`, nil); !strings.HasPrefix(r.text, "200 OK") || !strings.Contains(r.text, `"blob"`) {
+		t.Errorf("/v3/maintenance/snapshot: %.200s", r.text)
+	}
 	// What Hawser does not have (README).
 	for path, body := range map[string]string{
-		"/v3/maintenance/downgrade": `{"action":"CANCEL"}`, "/v3/maintenance/snapshot": `{}`,
+		"/v3/maintenance/downgrade": `{"action":"CANCEL"}`,
 	} {
 		p.asked[path] = true
 		if r := p.post(t.Context(), 1, path, body, nil); !strings.HasPrefix(r.text, "501 Not Implemented, application/json") || !strings.Contains(r.text, `"code":12`) {
 			t.Errorf("%s: %s", path, r.text)
-		}
-		if path == "/v3/maintenance/snapshot" {
-			continue // etcd's is a large one
 		}
 		if r := p.post(t.Context(), 0, path, body, nil); strings.HasPrefix(r.text, "404 Not Found") && strings.Contains(r.text, `"Not Found"`) {
 			t.Errorf("%s: etcd has no such path", path)

@@ -82,14 +82,19 @@ proxy/gateway          proto/lockpb proto/electionpb                       !os !
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy                  proxy/... mvcc proto/...                            !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
+# backups: etcd's files, and their conversion to and from an engine
+backup/scratch                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+backup/etcdfile        backup/scratch mvcc                                 !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+backup                 backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+
 # cmd knows everybody; its flags and commands know no data
 cmd/version
 cmd/config                                                                 !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-cmd/node               durable cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
-cmd/hawser             cmd/config cmd/version cmd/node proto/adminpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+cmd/node               backup/... durable cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
+cmd/hawser             backup/... cmd/config cmd/version cmd/node proto/adminpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # tests may import everything
-tests/...              durable cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
+tests/...              backup/... durable cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
 `
 
 // rule is one line of the picture.

@@ -1,0 +1,153 @@
+package etcdfile
+
+import (
+	"cmp"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// ErrUnsafe means that the database of a data directory may lack acknowledged writes.
+var ErrUnsafe = errors.New("importing this etcd data directory could lose acknowledged writes")
+
+// DatabasePath returns the path of the database in an etcd data directory.
+func DatabasePath(dir string) string { return filepath.Join(dir, "member", "snap", "db") }
+
+// DataDir is an etcd data directory, opened read-only. etcd cannot start on it while it is open.
+type DataDir struct {
+	*Reader
+	path string
+	file *os.File
+}
+
+// OpenDataDir opens the database of an etcd data directory. It returns ErrUnsafe if an etcd is
+// running there.
+func OpenDataDir(path string) (_ *DataDir, err error) {
+	d := &DataDir{path: path}
+	if d.file, err = os.Open(DatabasePath(path)); err != nil {
+		return nil, err
+	}
+	if err = lockShared(d.file); err == nil {
+		d.Reader, err = ReadFile(d.file)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", d.file.Name(), err), d.Close())
+	}
+	return d, nil
+}
+
+// ReadFile is NewReader for an open file.
+func ReadFile(file *os.File) (*Reader, error) {
+	info, err := file.Stat()
+	if err != nil {
+		return nil, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, ErrNotEtcd
+	}
+	return NewReader(file, info.Size())
+}
+
+// Close closes the database.
+func (d *DataDir) Close() error { return d.file.Close() }
+
+// Signature changes when etcd writes to the database, or when the database is replaced.
+func (d *DataDir) Signature() (string, error) {
+	revision, _, err := d.revisions()
+	return fmt.Sprintf("etcd revision %d, transaction %d, %d pages\n", revision, d.bolt.transaction, d.bolt.pages), err
+}
+
+// Membership describes the cluster that a data directory belongs to.
+type Membership struct {
+	// Self is the ID of the directory's own member.
+	Self uint64
+	// Members are in ID order.
+	Members []Member
+	// Restored is true if etcdutl made the directory and no etcd has served from it.
+	Restored bool
+}
+
+// Membership returns the members, or ErrUnsafe unless the database provably has every write that
+// the cluster acknowledged.
+func (d *DataDir) Membership() (Membership, error) {
+	wal, err := d.readWAL()
+	if err != nil {
+		return Membership{}, fmt.Errorf("%w: %w", ErrUnsafe, err)
+	}
+	var applied uint64
+	if value := d.meta[consistentIndexKey]; len(value) == 8 {
+		applied = binary.BigEndian.Uint64(value)
+	}
+	if wal.lastWrite > applied || wal.firstIndex > applied+1 {
+		return Membership{}, fmt.Errorf("%w: the WAL is ahead of the database, which ends at index %d", ErrUnsafe, applied)
+	}
+	// etcdutl writes the first term's member list and nothing else. Any election raises the term.
+	m := Membership{Self: wal.nodeID, Restored: !wal.served && wal.term <= 1 && wal.firstIndex == 1 && applied == uint64(len(wal.members))}
+	members := make(map[uint64]Member)
+	maps.Copy(members, wal.members)
+	if !m.Restored {
+		if err := d.addMembers(members); err != nil {
+			return Membership{}, err
+		}
+		if len(members) > 1 {
+			return Membership{}, fmt.Errorf("%w: it belongs to one of %d members, and the others may be ahead", ErrUnsafe, len(members))
+		}
+	}
+	if _, ok := members[m.Self]; !ok || m.Self == 0 {
+		return Membership{}, fmt.Errorf("%w: its member %x is not in the cluster", ErrUnsafe, m.Self)
+	}
+	m.Members = slices.SortedFunc(maps.Values(members), func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })
+	return m, nil
+}
+
+// addMembers adds the members that the database lists.
+func (d *DataDir) addMembers(members map[uint64]Member) error {
+	return d.each(memberBucket, func(key, value []byte) error {
+		var m Member
+		if err := json.Unmarshal(value, &m); err != nil {
+			return damaged("member %.20q is invalid", key)
+		}
+		members[m.ID] = m
+		return nil
+	})
+}
+
+func (d *DataDir) readWAL() (*walSummary, error) {
+	dir := filepath.Join(d.path, "member", "wal")
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	// The names start with a fixed-width sequence number.
+	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return !strings.HasSuffix(e.Name(), ".wal") })
+	if len(entries) == 0 {
+		return nil, fmt.Errorf("there is no WAL in %s to compare with the database", dir)
+	}
+	wal := &walSummary{}
+	for _, entry := range entries {
+		path := filepath.Join(dir, entry.Name())
+		if err := wal.readFile(path); err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+	}
+	return wal, nil
+}
+
+func (w *walSummary) readFile(path string) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	info, err := file.Stat()
+	if err != nil {
+		return err
+	}
+	return w.read(file, info.Size())
+}

@@ -1,0 +1,263 @@
+package etcdfile
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+// ErrNoChecksum means that a database lacks the SHA-256 that 'etcdctl snapshot save' appends.
+var ErrNoChecksum = errors.New("the snapshot has no checksum: if it was copied from an etcd data directory, " +
+	"add --skip-hash-check; otherwise it is truncated")
+
+// Reader reads a database of etcd 3.4 to 3.7. It does not trust the file, and holds only one path
+// of its tree in memory.
+type Reader struct {
+	size    int64
+	bolt    *boltFile
+	buckets []boltBucket
+	// meta holds the known rows of the meta bucket.
+	meta map[string][]byte
+}
+
+// NewReader opens a snapshot or a database of the given size. Errors: ErrNotEtcd, ErrDamaged.
+func NewReader(file io.ReaderAt, size int64) (r *Reader, err error) {
+	r = &Reader{size: size}
+	if r.bolt, err = openBolt(file, size); err != nil {
+		return nil, err
+	}
+	if r.buckets, err = r.bolt.buckets(); err != nil {
+		return nil, err
+	}
+	for _, name := range []string{keyBucket, metaBucket} {
+		if _, ok := r.bucket(name); !ok {
+			return nil, ErrNotEtcd
+		}
+	}
+	if r.meta, err = r.rows(metaBucket, scheduledCompactionKey, finishedCompactionKey, consistentIndexKey, storageVersionKey); err != nil {
+		return nil, err
+	}
+	if version := r.StorageVersion(); version != "" {
+		var major, minor, patch uint
+		if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil || major != 3 || minor > 7 {
+			return nil, fmt.Errorf("the snapshot has etcd's storage version %.20q, and this release reads up to %s: "+
+				"use a newer Hawser, or downgrade etcd first", version, StorageVersion)
+		}
+	}
+	return r, nil
+}
+
+// StorageVersion returns the schema version. It is empty before etcd 3.6.
+func (r *Reader) StorageVersion() string { return string(r.meta[storageVersionKey]) }
+
+// Size returns the length of the file.
+func (r *Reader) Size() int64 { return r.size }
+
+// VerifyChecksum reads the whole file and checks its SHA-256. It tells progress how many more bytes
+// were read, and stops at its error. Errors: ErrNoChecksum, ErrDamaged.
+func (r *Reader) VerifyChecksum(progress func(bytes int) error) error {
+	switch r.size % 512 {
+	case sha256.Size:
+	case 0:
+		return ErrNoChecksum
+	default:
+		return damaged("it is truncated, or has bytes appended")
+	}
+	sum, buffer, end := sha256.New(), make([]byte, min(r.size, 256<<10)), r.size-sha256.Size
+	for offset := int64(0); offset < end; offset += int64(len(buffer)) {
+		chunk := buffer[:min(int64(len(buffer)), end-offset)]
+		if _, err := r.bolt.r.ReadAt(chunk, offset); err != nil {
+			return err
+		}
+		sum.Write(chunk)
+		if err := progress(len(chunk)); err != nil {
+			return err
+		}
+	}
+	if _, err := r.bolt.r.ReadAt(buffer[:sha256.Size], end); err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if !bytes.Equal(sum.Sum(nil), buffer[:sha256.Size]) {
+		return damaged("its SHA-256 checksum does not match")
+	}
+	return nil
+}
+
+func (r *Reader) bucket(name string) (boltBucket, bool) {
+	if i := slices.IndexFunc(r.buckets, func(b boltBucket) bool { return b.name == name }); i >= 0 {
+		return r.buckets[i], true
+	}
+	return boltBucket{}, false
+}
+
+// each visits the rows of a bucket. A missing bucket is empty.
+func (r *Reader) each(name string, visit func(key, value []byte) error) error {
+	if b, ok := r.bucket(name); ok {
+		return r.bolt.each(b, visit)
+	}
+	return nil
+}
+
+// rows returns the values of the given keys of a small bucket.
+func (r *Reader) rows(bucket string, keys ...string) (map[string][]byte, error) {
+	found := make(map[string][]byte)
+	return found, r.each(bucket, func(key, value []byte) error {
+		if slices.Contains(keys, string(key)) {
+			found[string(key)] = bytes.Clone(value)
+		}
+		return nil
+	})
+}
+
+// State reads everything except the versions.
+func (r *Reader) State() (s *State, err error) {
+	s = &State{}
+	if s.Revision, s.Compacted, err = r.revisions(); err != nil {
+		return nil, err
+	}
+	if s.Leases, err = r.leases(); err != nil {
+		return nil, err
+	}
+	s.Auth, err = r.auth()
+	return s, err
+}
+
+// revisions returns the revisions with which etcd would start. A compaction that was scheduled
+// counts as done.
+func (r *Reader) revisions() (current, compacted int64, err error) {
+	compacted = -1
+	for _, key := range []string{scheduledCompactionKey, finishedCompactionKey} {
+		if value, ok := r.meta[key]; ok {
+			place, _, err := decodePlace(value)
+			if err != nil {
+				return 0, 0, err
+			}
+			compacted = max(compacted, place.Revision)
+		}
+	}
+	current = max(compacted, 1)
+	keys, _ := r.bucket(keyBucket)
+	err = r.bolt.last(keys, func(key, _ []byte) error {
+		place, _, err := decodePlace(key)
+		current = max(current, place.Revision)
+		return err
+	})
+	return current, compacted, err
+}
+
+func (r *Reader) leases() (leases []Lease, err error) {
+	err = r.each(leaseBucket, func(key, value []byte) error {
+		var fields [4]int64
+		ok := eachField(value, func(field protowire.Number, number uint64, _ []byte) {
+			if int(field) < len(fields) {
+				fields[field] = int64(number)
+			}
+		})
+		l := Lease{ID: fields[1], TTL: fields[2], Remaining: fields[3]}
+		if !ok || l.ID == 0 || !bytes.Equal(key, binary.BigEndian.AppendUint64(nil, uint64(l.ID))) {
+			return damaged("lease %.8x is invalid", key)
+		}
+		leases = append(leases, l)
+		return nil
+	})
+	return leases, err
+}
+
+func (r *Reader) auth() (a Auth, err error) {
+	header, err := r.rows(authBucket, authEnabledKey, authRevisionKey)
+	if err != nil {
+		return a, err
+	}
+	// An unreadable flag must not turn authentication off.
+	enabled, revision := header[authEnabledKey], header[authRevisionKey]
+	if enabled != nil && (len(enabled) != 1 || enabled[0] > 1) || revision != nil && len(revision) != 8 {
+		return a, damaged("the state of authentication is invalid")
+	}
+	if a.Enabled = enabled != nil && enabled[0] == 1; revision != nil {
+		a.Revision = binary.BigEndian.Uint64(revision)
+	}
+	err = r.each(userBucket, func(key, value []byte) error {
+		u := &authpb.User{}
+		if proto.Unmarshal(value, u) != nil || !bytes.Equal(u.Name, key) {
+			return damaged("user %.40q is invalid", key)
+		}
+		a.Users = append(a.Users, u)
+		return nil
+	})
+	if err != nil {
+		return a, err
+	}
+	err = r.each(roleBucket, func(key, value []byte) error {
+		role := &authpb.Role{}
+		if proto.Unmarshal(value, role) != nil || !bytes.Equal(role.Name, key) {
+			return damaged("role %.40q is invalid", key)
+		}
+		a.Roles = append(a.Roles, role)
+		return nil
+	})
+	return a, err
+}
+
+// Versions visits all versions in revision order. A version is valid during the call. Rows that
+// only mark a revision, as 'etcdutl snapshot restore --bump-revision' writes one, are skipped.
+func (r *Reader) Versions(visit func(*mvcc.Version) error) error {
+	var v mvcc.Version
+	return r.each(keyBucket, func(key, value []byte) error {
+		last := v.Place
+		if err := decodeVersion(&v, key, value); err != nil {
+			return err
+		}
+		if v.Place == last {
+			return damaged("revision %d.%d occurs twice", v.Revision, v.Sub)
+		}
+		if len(value) == 0 {
+			return nil
+		}
+		return visit(&v)
+	})
+}
+
+// decodeVersion decodes a row of the key bucket. v aliases value.
+func decodeVersion(v *mvcc.Version, key, value []byte) (err error) {
+	*v = mvcc.Version{}
+	if v.Place, v.Tombstone, err = decodePlace(key); err != nil || len(value) == 0 {
+		return err
+	}
+	var modRevision int64
+	ok := eachField(value, func(field protowire.Number, number uint64, data []byte) {
+		switch field { // The fields of mvccpb.KeyValue.
+		case 1:
+			v.Key = data
+		case 2:
+			v.CreateRevision = int64(number)
+		case 3:
+			modRevision = int64(number)
+		case 4:
+			v.Number = int64(number)
+		case 5:
+			v.Value = data
+		case 6:
+			v.Lease = int64(number)
+		}
+	})
+	if v.Tombstone {
+		*v = mvcc.Version{Place: v.Place, Tombstone: true, Key: v.Key}
+	} else {
+		ok = ok && modRevision == v.Revision && v.CreateRevision > 0 && v.CreateRevision <= v.Revision &&
+			(v.Number > 1 || v.Number == 1 && v.CreateRevision == v.Revision)
+	}
+	if !ok || len(v.Key) == 0 || v.Revision < 2 {
+		return damaged("the key-value at revision %d.%d is invalid", v.Revision, v.Sub)
+	}
+	return nil
+}

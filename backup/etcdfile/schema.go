@@ -1,0 +1,153 @@
+// Package etcdfile reads and writes etcd's files: the bbolt database that is also its snapshot
+// format, and the WAL of a data directory.
+package etcdfile
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+// StorageVersion is the etcd schema that Write produces, and the newest that can be read.
+const StorageVersion = "3.7.0"
+
+// Buckets of etcd's database.
+const (
+	keyBucket     = "key"
+	metaBucket    = "meta"
+	leaseBucket   = "lease"
+	authBucket    = "auth"
+	userBucket    = "authUsers"
+	roleBucket    = "authRoles"
+	memberBucket  = "members"
+	clusterBucket = "cluster"
+	alarmBucket   = "alarm"
+	removedBucket = "members_removed"
+)
+
+// Keys in the meta, auth and cluster buckets.
+const (
+	scheduledCompactionKey = "scheduledCompactRev"
+	finishedCompactionKey  = "finishedCompactRev"
+	consistentIndexKey     = "consistent_index"
+	storageVersionKey      = "storageVersion"
+	authEnabledKey         = "authEnabled"
+	authRevisionKey        = "authRevision"
+)
+
+// ErrDamaged means that a file is truncated, altered or inconsistent.
+var ErrDamaged = errors.New("the file is damaged")
+
+func damaged(format string, args ...any) error {
+	return fmt.Errorf("%w: %s; use another copy", ErrDamaged, fmt.Sprintf(format, args...))
+}
+
+// State is everything in a snapshot except the versions of keys.
+type State struct {
+	Revision int64
+	// Compacted is -1 if nothing was ever compacted.
+	Compacted int64
+	Leases    []Lease
+	Auth      Auth
+}
+
+// Lease is a client lease. Times are in seconds. Remaining is 0 unless it was checkpointed.
+type Lease struct{ ID, TTL, Remaining int64 }
+
+// Auth is the state of authentication.
+type Auth struct {
+	Enabled  bool
+	Revision uint64
+	Users    []*authpb.User
+	Roles    []*authpb.Role
+}
+
+// A key of the key bucket is the revision, '_' and the sub-revision, with 't' appended for a
+// tombstone.
+const (
+	placeBytes    = 8 + 1 + 8
+	tombstoneMark = 't'
+)
+
+func appendPlace(dst []byte, p mvcc.Place, tombstone bool) []byte {
+	dst = append(binary.BigEndian.AppendUint64(dst, uint64(p.Revision)), '_')
+	dst = binary.BigEndian.AppendUint64(dst, uint64(p.Sub))
+	if tombstone {
+		dst = append(dst, tombstoneMark)
+	}
+	return dst
+}
+
+func decodePlace(key []byte) (p mvcc.Place, tombstone bool, err error) {
+	tombstone = len(key) == placeBytes+1 && key[placeBytes] == tombstoneMark
+	if len(key) != placeBytes && !tombstone || key[8] != '_' {
+		return p, false, damaged("%.40x is not a revision", key)
+	}
+	revision, sub := binary.BigEndian.Uint64(key), binary.BigEndian.Uint64(key[9:])
+	if revision > math.MaxInt64 || sub > math.MaxUint32 {
+		return p, false, damaged("revision %d.%d is out of range", revision, sub)
+	}
+	return mvcc.Place{Revision: int64(revision), Sub: uint32(sub)}, tombstone, nil
+}
+
+// RowEncoder encodes versions as rows of the key bucket. Their keys sort in revision order.
+type RowEncoder struct {
+	kv         mvccpb.KeyValue
+	key, value []byte
+}
+
+// Encode returns the row of a version, valid until the next call.
+func (e *RowEncoder) Encode(v *mvcc.Version) (key, value []byte, err error) {
+	v.KeyValue(&e.kv)
+	if v.Tombstone {
+		e.kv.ModRevision = 0 // etcd stores only the key.
+	}
+	e.key = appendPlace(e.key[:0], v.Place, v.Tombstone)
+	e.value, err = proto.MarshalOptions{}.MarshalAppend(e.value[:0], &e.kv)
+	return e.key, e.value, err
+}
+
+func appendLease(dst []byte, l Lease) []byte {
+	for i, n := range []int64{l.ID, l.TTL, l.Remaining} {
+		if n != 0 {
+			dst = protowire.AppendVarint(protowire.AppendTag(dst, protowire.Number(i+1), protowire.VarintType), uint64(n))
+		}
+	}
+	return dst
+}
+
+// eachField visits the varint and length-delimited fields of a protobuf message, and reports
+// whether the message is well formed. data aliases message.
+func eachField(message []byte, visit func(field protowire.Number, number uint64, data []byte)) bool {
+	for len(message) > 0 {
+		field, kind, n := protowire.ConsumeTag(message)
+		if n < 0 {
+			return false
+		}
+		message = message[n:]
+		var number uint64
+		var data []byte
+		switch kind {
+		case protowire.VarintType:
+			number, n = protowire.ConsumeVarint(message)
+		case protowire.BytesType:
+			data, n = protowire.ConsumeBytes(message)
+		default:
+			return false
+		}
+		if n < 0 {
+			return false
+		}
+		visit(field, number, data)
+		message = message[n:]
+	}
+	return true
+}

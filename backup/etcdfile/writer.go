@@ -1,0 +1,190 @@
+package etcdfile
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"os"
+
+	"go.etcd.io/bbolt"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+const (
+	// pageBytes is fixed so that the file does not depend on the machine that wrote it.
+	pageBytes = 4096
+	// commitBytes bounds a bbolt transaction, which is held in memory.
+	commitBytes = 4 << 20
+	// rowOverheadBytes approximates bbolt's memory per uncommitted row.
+	rowOverheadBytes = 128
+)
+
+// Writer builds an etcd database in a scratch file.
+type Writer struct {
+	space scratch.Space
+	// file belongs to db, which closes it.
+	file *os.File
+	db   *bbolt.DB
+	tx   *bbolt.Tx
+
+	// bucket is the open bucket of tx, if its name is not empty.
+	bucket     *bbolt.Bucket
+	bucketName string
+
+	uncommitted  int
+	lastRevision int64
+	size         int64
+}
+
+// NewWriter returns a writer of an empty database.
+func NewWriter(space scratch.Space) (*Writer, error) {
+	w := &Writer{space: space}
+	var err error
+	w.db, err = bbolt.Open("snapshot", 0o600, &bbolt.Options{
+		PageSize: pageBytes, NoSync: true, NoGrowSync: true,
+		OpenFile: func(string, int, os.FileMode) (_ *os.File, err error) {
+			w.file, err = space.Create()
+			return w.file, err
+		},
+	})
+	if err != nil {
+		return nil, err
+	}
+	if w.tx, err = w.db.Begin(true); err != nil {
+		return nil, errors.Join(err, w.db.Close())
+	}
+	return w, nil
+}
+
+// AddRow adds a row made by RowEncoder. Rows must come in key order.
+func (w *Writer) AddRow(key, value []byte) error {
+	place, _, err := decodePlace(key)
+	if err != nil {
+		return err
+	}
+	w.lastRevision = place.Revision
+	return w.put(keyBucket, key, bytes.Clone(value))
+}
+
+// put adds a row. bbolt keeps value until the commit.
+func (w *Writer) put(bucket string, key, value []byte) (err error) {
+	if w.bucketName != bucket {
+		if w.bucket, err = w.tx.CreateBucketIfNotExists([]byte(bucket)); err != nil {
+			return err
+		}
+		w.bucket.FillPercent, w.bucketName = 1, bucket
+	}
+	if err := w.bucket.Put(key, value); err != nil {
+		return err
+	}
+	if w.uncommitted += len(key) + len(value) + rowOverheadBytes; w.uncommitted < commitBytes {
+		return nil
+	}
+	return w.commit()
+}
+
+func (w *Writer) commit() (err error) {
+	if err := w.space.Require(2 * int64(w.uncommitted)); err != nil {
+		return err
+	}
+	tx := w.tx
+	w.tx, w.bucketName, w.uncommitted = nil, "", 0
+	if err := tx.Commit(); err != nil {
+		return err
+	}
+	w.tx, err = w.db.Begin(true)
+	return err
+}
+
+// Finish adds the state and completes the database.
+func (w *Writer) Finish(s *State) error {
+	// etcd takes its revision from the last row. If nothing was written at s.Revision, a tombstone
+	// of the empty key, which no request can name, keeps the revision from moving back.
+	if s.Revision > max(w.lastRevision, s.Compacted, 1) {
+		if err := w.put(keyBucket, appendPlace(nil, mvcc.Place{Revision: s.Revision}, true), []byte{}); err != nil {
+			return err
+		}
+	}
+	for _, step := range []func(*State) error{w.putMeta, w.putLeases, w.putAuth} {
+		if err := step(s); err != nil {
+			return err
+		}
+	}
+	for _, name := range []string{keyBucket, leaseBucket, userBucket, roleBucket, memberBucket, removedBucket, clusterBucket, alarmBucket} {
+		if _, err := w.tx.CreateBucketIfNotExists([]byte(name)); err != nil {
+			return err
+		}
+	}
+	if err := w.commit(); err != nil {
+		return err
+	}
+	w.size = w.tx.Size()
+	return w.file.Truncate(w.size) // The last pages may be free and never written.
+}
+
+func (w *Writer) putMeta(s *State) error {
+	if s.Compacted >= 0 {
+		for _, key := range []string{finishedCompactionKey, scheduledCompactionKey} {
+			if err := w.put(metaBucket, []byte(key), appendPlace(nil, mvcc.Place{Revision: s.Compacted}, false)); err != nil {
+				return err
+			}
+		}
+	}
+	return w.put(metaBucket, []byte(storageVersionKey), []byte(StorageVersion))
+}
+
+func (w *Writer) putLeases(s *State) error {
+	for _, l := range s.Leases {
+		if err := w.put(leaseBucket, binary.BigEndian.AppendUint64(nil, uint64(l.ID)), appendLease(nil, l)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *Writer) putAuth(s *State) error {
+	putMessage := func(bucket string, name []byte, m proto.Message) error {
+		value, err := proto.Marshal(m)
+		if err != nil {
+			return err
+		}
+		return w.put(bucket, name, value)
+	}
+	for _, u := range s.Auth.Users {
+		if err := putMessage(userBucket, u.Name, u); err != nil {
+			return err
+		}
+	}
+	for _, r := range s.Auth.Roles {
+		if err := putMessage(roleBucket, r.Name, r); err != nil {
+			return err
+		}
+	}
+	enabled := []byte{0}
+	if s.Auth.Enabled {
+		enabled[0] = 1
+	}
+	if err := w.put(authBucket, []byte(authEnabledKey), enabled); err != nil {
+		return err
+	}
+	return w.put(authBucket, []byte(authRevisionKey), binary.BigEndian.AppendUint64(nil, s.Auth.Revision))
+}
+
+// Size returns the length of the finished database.
+func (w *Writer) Size() int64 { return w.size }
+
+// ReadAt reads the finished database.
+func (w *Writer) ReadAt(p []byte, offset int64) (int, error) { return w.file.ReadAt(p, offset) }
+
+// Close discards the database and frees its space.
+func (w *Writer) Close() error {
+	var err error
+	if w.tx != nil {
+		err = w.tx.Rollback()
+		w.tx = nil
+	}
+	return errors.Join(err, w.db.Close())
+}

@@ -1,0 +1,153 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/meta"
+)
+
+// Load cuts the versions into ranges and ingests them into a new engine, with their events, lease
+// index and key counts. A member without replicas passes a nil target and only learns the ranges.
+// After an error the engine must be discarded.
+func (r *Restore) Load(ctx context.Context, target *Target) (err error) {
+	l := &loader{
+		Restore: r, retention: mvcc.Retention{Revision: r.Meta.Revision, Compacted: r.Meta.Compacted},
+		leases: make(map[int64]*meta.RestoredLease, len(r.Meta.Leases)),
+	}
+	for i := range r.Meta.Leases {
+		l.leases[r.Meta.Leases[i].ID] = &r.Meta.Leases[i]
+	}
+	if target != nil {
+		if err := target.Store.SetForgotten(r.Meta.Compacted); err != nil {
+			return err
+		}
+		l.tables, l.derived = newTables(target, r.space), scratch.NewSorter(r.space, scratch.DefaultSortBytes)
+		defer func() { err = errors.Join(err, l.tables.discard(), l.derived.Close()) }()
+	}
+	step := r.stage(ctx, Loading, r.versionBytes)
+	err = r.versions.Each(func(key, row []byte) error { return cmp.Or(step(len(key)+len(row)), l.add(key, row)) })
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(l.checkFollows(nil), l.endRange(nil), r.versions.Close()); err != nil || target == nil {
+		return err
+	}
+	if err := l.derived.Each(func(key, value []byte) error { return cmp.Or(ctx.Err(), l.tables.set(key, value)) }); err != nil {
+		return err
+	}
+	return l.tables.ingest()
+}
+
+// loader takes version rows in the engine's order: by key, newest first.
+type loader struct {
+	*Restore
+	retention mvcc.Retention
+	leases    map[int64]*meta.RestoredLease
+
+	// current is the row being added, and newer the row before it.
+	current, newer mvcc.Version
+	rangeStart     []byte
+	rangeBytes     int64
+
+	// tables and derived are nil on a member without replicas.
+	tables  *tables
+	derived *scratch.Sorter
+	deriver mvcc.Deriver
+}
+
+func (l *loader) add(key, row []byte) error {
+	if keep, err := l.retention.Keeps(key, row); err != nil || !keep {
+		return err
+	}
+	v := &l.current
+	if err := v.DecodeRow(key, row); err != nil {
+		return err
+	}
+	var err error
+	if bytes.Equal(v.Key, l.newer.Key) {
+		err = l.checkFollows(v)
+	} else if err = l.checkFollows(nil); err == nil {
+		err = l.beginKey(v)
+	}
+	if err != nil {
+		return err
+	}
+	l.rangeBytes += int64(len(v.Key)+len(v.Value)) + versionWeight
+	l.current, l.newer = l.newer, l.current
+	if l.tables == nil {
+		return nil
+	}
+	if _, err := l.deriver.Rows(key, row, l.addDerived); err != nil {
+		return err
+	}
+	return l.tables.set(key, row)
+}
+
+func (l *loader) addDerived(key, value []byte) error {
+	if mvcc.IsCompactedEvent(key, l.Meta.Compacted) {
+		return nil
+	}
+	return l.derived.Add(key, value)
+}
+
+// checkFollows verifies that l.newer can follow older, which is nil if the key has no older
+// version. Key counts and compaction rely on this.
+func (l *loader) checkFollows(older *mvcc.Version) error {
+	v, wasLive := &l.newer, older != nil && !older.Tombstone
+	var ok bool
+	switch {
+	case len(v.Key) == 0, v.Revision <= l.Meta.Compacted:
+		ok = true
+	case v.Tombstone:
+		ok = wasLive
+	case wasLive:
+		ok = v.Number == older.Number+1 && v.CreateRevision == older.CreateRevision
+	default:
+		ok = v.Number == 1
+	}
+	if ok {
+		return nil
+	}
+	return fmt.Errorf("%w: the history of key %.200q is inconsistent at revision %d; use another copy, "+
+		"or restore without history by adding --bump-revision and --mark-compacted", etcdfile.ErrDamaged, v.Key, v.Revision)
+}
+
+// beginKey takes the newest version of a key.
+func (l *loader) beginKey(v *mvcc.Version) error {
+	if l.rangeBytes >= l.opts.RangeBytes {
+		boundary := bytes.Clone(v.Key)
+		if err := l.endRange(boundary); err != nil {
+			return err
+		}
+		l.Boundaries, l.rangeStart, l.rangeBytes = append(l.Boundaries, boundary), boundary, 0
+	}
+	if !v.Tombstone {
+		l.Keys++
+	}
+	switch lease, position := l.leases[v.Lease], len(l.Boundaries); {
+	case v.Lease == 0:
+	case lease == nil:
+		l.Unleased++
+	case len(lease.Ranges) == 0 || lease.Ranges[len(lease.Ranges)-1] != position:
+		lease.Ranges = append(lease.Ranges, position)
+	}
+	return nil
+}
+
+// endRange ingests and counts the current range. end is nil for the end of the keyspace.
+func (l *loader) endRange(end []byte) error {
+	if l.tables == nil {
+		return nil
+	}
+	if err := l.tables.ingest(); err != nil {
+		return err
+	}
+	return l.tables.target.Store.Loaded(l.rangeStart, end, l.Meta.Revision)
+}

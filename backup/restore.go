@@ -1,0 +1,163 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"math"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/meta"
+)
+
+const (
+	// DefaultRangeBytes is the size of keys and values at which a restore starts a new range.
+	DefaultRangeBytes = 128 << 20
+	// versionWeight is added to the size of each version. It bounds the versions of a range, and
+	// with them the memory for counting its keys.
+	versionWeight = 512
+	// maxRevision leaves a restored cluster room to write.
+	maxRevision = math.MaxInt64 - 1<<56
+	// maxLeaseTTL is the largest TTL that can be granted (etcd/L2).
+	maxLeaseTTL = 9_000_000_000
+)
+
+// Stage names a pass of a restore over the data.
+type Stage string
+
+// The stages, in order.
+const (
+	Verifying Stage = "verifying"
+	Reading   Stage = "reading"
+	Loading   Stage = "loading"
+)
+
+// RestoreOptions configure a restore. All members must use the same BumpRevision and RangeBytes.
+type RestoreOptions struct {
+	SkipHashCheck bool
+	// BumpRevision, unless 0, is added to the revision, and the result is marked as compacted.
+	BumpRevision uint64
+	// RangeBytes defaults to DefaultRangeBytes.
+	RangeBytes int64
+	// Progress, unless nil, is called often with the finished fraction of a stage.
+	Progress func(stage Stage, fraction float64)
+}
+
+// Restore is a snapshot on its way into an engine: verified, and sorted by key in scratch space.
+type Restore struct {
+	// Meta is the cluster state. Load adds the ranges of the leases.
+	Meta meta.Restored
+	// Fingerprint is equal for restores that produce the same cluster state.
+	Fingerprint [sha256.Size]byte
+	// Boundaries are the start keys of all ranges but the first. Load sets them.
+	Boundaries [][]byte
+	// Keys counts the live keys, and Unleased those of them whose lease is not in the snapshot. As
+	// in etcd, such keys never expire. Load sets both.
+	Keys, Unleased int64
+
+	opts     RestoreOptions
+	space    scratch.Space
+	versions *scratch.Sorter
+	// versionBytes is the size of the rows in versions.
+	versionBytes int64
+}
+
+// NewRestore verifies and sorts a snapshot. The caller closes the result.
+func NewRestore(ctx context.Context, file *etcdfile.Reader, space scratch.Space, opts RestoreOptions) (*Restore, error) {
+	opts.RangeBytes = cmp.Or(opts.RangeBytes, DefaultRangeBytes)
+	r := &Restore{opts: opts, space: space, versions: scratch.NewSorter(space, scratch.DefaultSortBytes)}
+	if err := r.read(ctx, file); err != nil {
+		_ = r.Close() // Only scratch space is at stake.
+		return nil, err
+	}
+	return r, nil
+}
+
+// Close frees the scratch space.
+func (r *Restore) Close() error { return r.versions.Close() }
+
+func (r *Restore) read(ctx context.Context, file *etcdfile.Reader) error {
+	if !r.opts.SkipHashCheck {
+		if err := file.VerifyChecksum(r.stage(ctx, Verifying, file.Size())); err != nil {
+			return err
+		}
+	}
+	state, err := file.State()
+	if err != nil {
+		return err
+	}
+	if err := r.adopt(state); err != nil {
+		return err
+	}
+	var key, row []byte
+	var sum uint32
+	table, step := crc32.MakeTable(crc32.Castagnoli), r.stage(ctx, Reading, file.Size())
+	err = file.Versions(func(v *mvcc.Version) error {
+		key, row = v.AppendRow(key[:0], row[:0])
+		sum = crc32.Update(crc32.Update(sum, table, key), table, row)
+		r.versionBytes += int64(len(key) + len(row))
+		return cmp.Or(step(len(key)+len(row)), r.versions.Add(key, row))
+	})
+	if err != nil {
+		return err
+	}
+	return r.fingerprint(sum)
+}
+
+// adopt sets r.Meta.
+func (r *Restore) adopt(s *etcdfile.State) (err error) {
+	if s.Revision > maxRevision || r.opts.BumpRevision > uint64(maxRevision-s.Revision) {
+		return fmt.Errorf("revision %d plus --bump-revision %d is above %d: use a smaller bump", s.Revision, r.opts.BumpRevision, int64(maxRevision))
+	}
+	r.Meta.Revision, r.Meta.Compacted = s.Revision+int64(r.opts.BumpRevision), s.Compacted
+	if r.opts.BumpRevision > 0 {
+		r.Meta.Compacted = r.Meta.Revision
+	}
+	for _, l := range s.Leases {
+		ttl := min(max(l.TTL, 1), maxLeaseTTL)
+		r.Meta.Leases = append(r.Meta.Leases, meta.RestoredLease{ID: l.ID, TTL: ttl, Remaining: min(max(l.Remaining, 0), ttl)})
+	}
+	r.Meta.Auth, err = importAuth(&s.Auth)
+	return err
+}
+
+// fingerprint covers the content and not the file, because etcdutl rewrites a snapshot differently
+// for each member.
+func (r *Restore) fingerprint(versionsSum uint32) error {
+	state, err := proto.MarshalOptions{Deterministic: true}.Marshal(r.Meta.Auth.Snapshot())
+	if err != nil {
+		return err
+	}
+	add := func(numbers ...int64) {
+		for _, n := range numbers {
+			state = binary.AppendVarint(state, n)
+		}
+	}
+	add(r.Meta.Revision, r.Meta.Compacted, r.opts.RangeBytes, r.versionBytes, int64(versionsSum))
+	for _, l := range r.Meta.Leases {
+		add(l.ID, l.TTL, l.Remaining)
+	}
+	r.Fingerprint = sha256.Sum256(state)
+	return nil
+}
+
+// stage returns a function that reports progress in bytes and notices cancellation.
+func (r *Restore) stage(ctx context.Context, stage Stage, total int64) func(bytes int) error {
+	var done, reported int64
+	return func(bytes int) error {
+		if done += int64(bytes); done-reported < yieldBytes && done < total {
+			return nil
+		}
+		if reported = done; r.opts.Progress != nil {
+			r.opts.Progress(stage, min(float64(done)/float64(total), 1))
+		}
+		return ctx.Err()
+	}
+}

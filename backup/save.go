@@ -1,0 +1,116 @@
+// Package backup converts between a Hawser keyspace and etcd's snapshot format. See DESIGN.md.
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"runtime"
+	"slices"
+
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/auth"
+)
+
+// Source is a cluster's state at one revision.
+type Source struct {
+	Revision, Compacted int64
+	// Versions are pinned at Revision.
+	Versions mvcc.PinnedVersions
+	// Leases maps lease IDs to their TTLs, and Auth is the state of authentication. Both were read
+	// after the versions were pinned.
+	Leases map[int64]int64
+	Auth   *auth.State
+}
+
+const (
+	// scratchFactor is the scratch space that a save needs per byte of incompressible data: one
+	// sorted copy, and a database whose pages are at least half full.
+	scratchFactor = 3
+	// endedLeaseTTL is given to a lease that had keys at the snapshot's revision and ended before
+	// the leases were read. The restored lease expires at once, as the original did.
+	endedLeaseTTL = 1
+	// yieldBytes is how much data is processed before other goroutines get the processor.
+	yieldBytes = 64 << 10
+)
+
+// Save builds an etcd database from source in scratch space. It closes source.Versions as soon as
+// it has read them. The caller closes the result.
+func Save(ctx context.Context, source *Source, space scratch.Space) (_ *etcdfile.Writer, err error) {
+	sorter := scratch.NewSorter(space, scratch.DefaultSortBytes)
+	defer sorter.Close()
+	pace := pacer{ctx: ctx}
+	if err = space.Require(scratchFactor * source.Versions.DiskBytes()); err == nil {
+		err = sortByRevision(source, sorter, &pace)
+	}
+	if err = errors.Join(err, source.Versions.Close()); err != nil {
+		return nil, err
+	}
+	w, err := etcdfile.NewWriter(space)
+	if err != nil {
+		return nil, err
+	}
+	err = sorter.Each(func(key, value []byte) error {
+		return cmp.Or(pace.step(len(key)+len(value)), w.AddRow(key, value))
+	})
+	if err == nil {
+		err = w.Finish(source.state())
+	}
+	if err != nil {
+		return nil, errors.Join(err, w.Close())
+	}
+	return w, nil
+}
+
+// sortByRevision feeds the versions to sorter, and adds the leases that live keys lack.
+func sortByRevision(source *Source, sorter *scratch.Sorter, pace *pacer) error {
+	var (
+		v       mvcc.Version
+		encoder etcdfile.RowEncoder
+		lastKey []byte
+	)
+	return source.Versions.Each(func(key, row []byte) error {
+		if err := cmp.Or(pace.step(len(key)+len(row)), v.DecodeRow(key, row)); err != nil {
+			return err
+		}
+		if newest := string(v.Key) != string(lastKey); newest {
+			lastKey = append(lastKey[:0], v.Key...)
+			if v.Lease != 0 && source.Leases[v.Lease] == 0 {
+				source.Leases[v.Lease] = endedLeaseTTL
+			}
+		}
+		key, value, err := encoder.Encode(&v)
+		if err != nil {
+			return err
+		}
+		return sorter.Add(key, value)
+	})
+}
+
+// state leaves out the remaining time of leases: an etcd without lease checkpoints would renew a
+// lease to that time for ever.
+func (s *Source) state() *etcdfile.State {
+	state := &etcdfile.State{Revision: s.Revision, Compacted: s.Compacted, Auth: exportAuth(s.Auth)}
+	for _, id := range slices.Sorted(maps.Keys(s.Leases)) {
+		state.Leases = append(state.Leases, etcdfile.Lease{ID: id, TTL: s.Leases[id]})
+	}
+	return state
+}
+
+// pacer makes a long loop yield the processor and notice cancellation.
+type pacer struct {
+	ctx   context.Context
+	bytes int
+}
+
+func (p *pacer) step(bytes int) error {
+	if p.bytes += bytes; p.bytes < yieldBytes {
+		return nil
+	}
+	p.bytes = 0
+	runtime.Gosched()
+	return p.ctx.Err()
+}

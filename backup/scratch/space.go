@@ -1,0 +1,58 @@
+// Package scratch provides temporary files that cannot outlive the process, and an external sort
+// over them.
+package scratch
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// ErrNoSpace means that the disk has too little free space for the work.
+var ErrNoSpace = errors.New("not enough free disk space")
+
+// Space is a directory for temporary files.
+type Space struct {
+	// Dir must exist.
+	Dir string
+	// Reserve is the number of bytes that must stay free.
+	Reserve int64
+	// Free returns the free bytes. If it is nil, the file system of Dir is asked.
+	Free func() (uint64, error)
+}
+
+// Require returns ErrNoSpace unless size more bytes can be written.
+func (s Space) Require(size int64) error {
+	free, err := s.free()
+	if err != nil {
+		return fmt.Errorf("check the free space in %s: %w", s.Dir, err)
+	}
+	if need := uint64(size + s.Reserve); free < need {
+		return fmt.Errorf("%w in %s: %d MiB are needed and %d MiB are free; free some space and try again",
+			ErrNoSpace, s.Dir, need>>20+1, free>>20)
+	}
+	return nil
+}
+
+func (s Space) free() (uint64, error) {
+	if s.Free != nil {
+		return s.Free()
+	}
+	usage, err := vfs.Default.GetDiskUsage(s.Dir)
+	return usage.AvailBytes, err
+}
+
+// Create returns an empty file that has no name. The system frees its space when it is closed or
+// the process dies.
+func (s Space) Create() (*os.File, error) {
+	f, err := os.CreateTemp(s.Dir, "scratch")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}

@@ -1,0 +1,195 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/cmd/node"
+)
+
+func (a *app) snapshotCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "snapshot",
+		Short: "Inspect and restore snapshot files of Hawser or etcd",
+		Long:  "These commands take the flags of 'etcdutl snapshot'. To take a snapshot, use 'etcdctl snapshot save'.",
+		Args:  cobra.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(a.snapshotStatusCommand(), a.snapshotRestoreCommand())
+	return cmd
+}
+
+// untilSignal runs work with a context that a signal cancels.
+func (a *app) untilSignal(ctx context.Context, work func(context.Context) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-a.signals:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	err := work(ctx)
+	if errors.Is(err, context.Canceled) {
+		return errors.New("interrupted; nothing was changed")
+	}
+	return err
+}
+
+func (a *app) snapshotStatusCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "status FILE", Short: "Verify a snapshot and print its hash, revision, keys and size", Args: cobra.ExactArgs(1)}
+	format := cmd.Flags().StringP("write-out", "w", "simple", "output format: simple, table, json or fields")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !slices.Contains([]string{"simple", "table", "json", "fields"}, *format) {
+			return failf(exitUsage, "--write-out must be simple, table, json or fields")
+		}
+		return a.untilSignal(cmd.Context(), func(ctx context.Context) error {
+			status, err := a.snapshotStatus(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return a.writeSnapshotStatus(status, *format)
+		})
+	}
+	return cmd
+}
+
+func (a *app) snapshotStatus(ctx context.Context, path string) (status etcdfile.Status, err error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return status, err
+	}
+	defer file.Close()
+	interrupted := func(int) error { return ctx.Err() }
+	snapshot, err := etcdfile.ReadFile(file)
+	if err == nil {
+		err = snapshot.VerifyChecksum(interrupted)
+	}
+	if errors.Is(err, etcdfile.ErrNoChecksum) {
+		fmt.Fprintln(a.stderr, "Warning: the file has no checksum, so only its structure is checked.")
+		err = nil
+	}
+	if err == nil {
+		status, err = snapshot.Status(scratch.Space{Dir: os.TempDir()}, interrupted)
+	}
+	if err != nil {
+		return status, fmt.Errorf("%s: %w", path, err)
+	}
+	return status, nil
+}
+
+func (a *app) writeSnapshotStatus(s etcdfile.Status, format string) (err error) {
+	version := config.PlainText(s.Version)
+	row := []string{fmt.Sprintf("%x", s.Hash), fmt.Sprint(s.Revision), fmt.Sprint(s.TotalKey), decimalSize(s.TotalSize), version}
+	switch format {
+	case "json":
+		return writeJSON(a.stdout, s)
+	case "table":
+		return writeTable(a.stdout, []string{"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}, [][]string{row})
+	case "fields":
+		_, err = fmt.Fprintf(a.stdout, "\"Hash\" : %d\n\"Revision\" : %d\n\"Keys\" : %d\n\"Size\" : %d\n\"Version\" : %s\n",
+			s.Hash, s.Revision, s.TotalKey, s.TotalSize, version)
+	default:
+		_, err = fmt.Fprintln(a.stdout, strings.Join(row, ", "))
+	}
+	return err
+}
+
+// decimalSize formats a size of at least one page as etcdutl does: 4.1 kB, 25 MB.
+func decimalSize(bytes int64) string {
+	size, units := float64(bytes)/1000, "kMGTPE"
+	for ; size >= 1000; size /= 1000 {
+		units = units[1:]
+	}
+	if size = float64(int64(size*10+0.5)) / 10; size < 10 {
+		return fmt.Sprintf("%.1f %cB", size, units[0])
+	}
+	return fmt.Sprintf("%.0f %cB", size, units[0])
+}
+
+// restoreFlags are the flags of 'snapshot restore'.
+type restoreFlags struct {
+	node.RestoreConfig
+	peerURLs, replicas string
+	markCompacted      bool
+}
+
+func (a *app) snapshotRestoreCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "restore FILE",
+		Short: "Create a member's data directory from a snapshot",
+		Long: `Run this on every member of the new cluster, with the same file and the same
+flags except --name, --data-dir and --initial-advertise-peer-urls.`,
+		Args: cobra.ExactArgs(1),
+	}
+	f, flags := &restoreFlags{}, cmd.Flags()
+	flags.SortFlags = false
+	flags.StringVar(&f.DataDir, "data-dir", "", `directory to create; it must be missing or empty (default "NAME.hawser")`)
+	flags.StringVar(&f.Name, "name", config.DefaultName, "name of this member")
+	flags.StringVar(&f.InitialCluster, "initial-cluster", "", "members of the new cluster, as NAME=URL,... (default: this member alone)")
+	flags.StringVar(&f.InitialClusterToken, "initial-cluster-token", config.DefaultClusterToken, "token from which the member IDs are derived")
+	flags.StringVar(&f.peerURLs, "initial-advertise-peer-urls", config.DefaultPeerURL, "peer URLs of this member")
+	flags.StringVar(&f.replicas, "replicas", "auto", "replicas of each range, as for the server")
+	flags.Uint64Var(&f.BumpRevision, "bump-revision", 0, "add this to the revision; needs --mark-compacted")
+	flags.BoolVar(&f.markCompacted, "mark-compacted", false, "mark the bumped revision as compacted, so that watchers list again")
+	flags.BoolVar(&f.SkipHashCheck, "skip-hash-check", false, "do not verify the checksum; needed for a file from an etcd data directory")
+	flags.String("wal-dir", "", "no effect: the WAL is kept in the data directory")
+	flags.Uint64("initial-memory-map-size", 0, "no effect")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := f.parse(); err != nil {
+			return failf(exitUsage, "%w", err)
+		}
+		return a.untilSignal(cmd.Context(), func(ctx context.Context) error { return a.restoreSnapshot(ctx, args[0], f.RestoreConfig) })
+	}
+	return cmd
+}
+
+// parse completes RestoreConfig from the other flags and checks it.
+func (f *restoreFlags) parse() (err error) {
+	if f.markCompacted != (f.BumpRevision > 0) {
+		return errors.New("give --bump-revision and --mark-compacted together")
+	}
+	if f.Replicas = config.ReplicasAuto; f.replicas != "auto" {
+		if f.Replicas, err = strconv.Atoi(f.replicas); err != nil || f.Replicas < 1 || f.Replicas > 7 {
+			return errors.New("--replicas must be auto, or a number from 1 to 7")
+		}
+	}
+	for text := range strings.SplitSeq(f.peerURLs, ",") {
+		u, err := url.Parse(strings.TrimSpace(text))
+		if err != nil {
+			return fmt.Errorf("--initial-advertise-peer-urls: %w", err)
+		}
+		f.InitialAdvertisePeerURLs = append(f.InitialAdvertisePeerURLs, *u)
+	}
+	f.EnsureDefaults()
+	_, err = f.Cluster()
+	return err
+}
+
+func (a *app) restoreSnapshot(ctx context.Context, path string, cfg node.RestoreConfig) error {
+	bar := newProgressBar(a.stderr)
+	cfg.Progress = bar.update
+	r, err := node.Restore(ctx, path, cfg)
+	bar.end(err == nil)
+	if err != nil {
+		return err
+	}
+	if r.UnleasedKeys > 0 {
+		fmt.Fprintf(a.stderr, "Warning: %d keys have a lease that is not in the snapshot. As in etcd, they do not expire.\n", r.UnleasedKeys)
+	}
+	_, err = fmt.Fprintf(a.stdout, "Restored revision %d into %s (keys: %d, leases: %d, ranges: %d, cluster: %x, member: %x)\n",
+		r.Revision, config.PlainText(cfg.DataDir), r.Keys, r.Leases, r.Ranges, r.ClusterID, r.NodeID)
+	return err
+}

@@ -1,0 +1,156 @@
+package mvcc
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+)
+
+// Version is one stored version of a key, as backups see it. A tombstone has only a key and a place.
+type Version struct {
+	Place
+	Tombstone                     bool
+	Key, Value                    []byte
+	CreateRevision, Number, Lease int64
+}
+
+// KeyValue fills kv with the fields of the version. Key and value are shared.
+func (v *Version) KeyValue(kv *mvccpb.KeyValue) {
+	kv.Key, kv.Value, kv.Lease = v.Key, v.Value, v.Lease
+	kv.CreateRevision, kv.ModRevision, kv.Version = v.CreateRevision, v.Revision, v.Number
+}
+
+// AppendRow appends the version's engine key to key and its engine value to row.
+func (v *Version) AppendRow(key, row []byte) (_, _ []byte) {
+	stored := version{createRevision: v.CreateRevision, version: v.Number, lease: v.Lease, tombstone: v.Tombstone, value: v.Value}
+	return appendVersionKey(key, v.Key, v.Revision, v.Sub), appendVersionValue(row, &stored, v.Revision)
+}
+
+// DecodeRow is the inverse of AppendRow. It reuses the memory of v.Key, and v.Value aliases row.
+func (v *Version) DecodeRow(key, row []byte) error {
+	prefix, rev, sub, ok := splitVersionKey(key)
+	if !ok {
+		return fmt.Errorf("%w: version key %x", errCorruptRow, key)
+	}
+	userKey, err := appendUserKey(v.Key[:0], prefix)
+	if err != nil {
+		return err
+	}
+	stored, err := decodeVersionValue(row, rev)
+	*v = Version{
+		Place: Place{rev, sub}, Tombstone: stored.tombstone, Key: userKey, Value: stored.value,
+		CreateRevision: stored.createRevision, Number: stored.version, Lease: stored.lease,
+	}
+	return err
+}
+
+// Retention selects the versions that a store at Revision holds once its compaction at Compacted
+// has finished (etcd/C3).
+type Retention struct {
+	Revision, Compacted int64
+
+	// prefix names the last key whose newest version at or below Compacted was seen.
+	prefix []byte
+}
+
+// Keeps reports whether a version row is retained. Rows must come in the engine's order.
+func (r *Retention) Keeps(key, row []byte) (bool, error) {
+	prefix, rev, _, ok := splitVersionKey(key)
+	switch {
+	case !ok:
+		return false, fmt.Errorf("%w: version key %x", errCorruptRow, key)
+	case rev > r.Compacted:
+		return rev <= r.Revision, nil
+	case bytes.Equal(prefix, r.prefix):
+		return false, nil
+	}
+	r.prefix = append(r.prefix[:0], prefix...)
+	v, err := decodeVersionValue(row, rev)
+	return !v.tombstone || rev == r.Compacted, err
+}
+
+// PinnedVersions is a fixed set of version rows. Compactions, splits and replica removals after it
+// was opened do not change it. The disk space that they free stays in use until Close.
+type PinnedVersions interface {
+	// DiskBytes estimates the compressed size of the rows.
+	DiskBytes() int64
+	// Each visits the rows once. The arguments of visit are valid during the call.
+	Each(visit func(key, row []byte) error) error
+	Close() error
+}
+
+// PinVersions pins the versions of spans that Retention keeps. Everything up to rev must be
+// applied. It returns ErrPending while a deletion in spans at or below rev is not materialised, and
+// ErrCompacted if a revision above compacted is forgotten.
+func (s *Store) PinVersions(spans []Access, rev, compacted int64) (PinnedVersions, error) {
+	lower, upper := VersionSpan(nil, nil)
+	c, err := s.reader.openCursor(lower, upper, false)
+	if err != nil {
+		return nil, err
+	}
+	p := &pinnedVersions{reader: &s.reader, cursor: c, retention: Retention{Revision: rev, Compacted: compacted}}
+	for _, span := range spans {
+		lower, upper := VersionSpan(span.Start, span.End)
+		switch {
+		case emptyInterval(span.Start, span.End):
+			continue
+		case c.pending.from(span.Start, span.End, 0) <= rev:
+			return nil, s.reader.releaseAfter(c, ErrPending)
+		case max(s.reader.forgotten.Load(), s.reader.gaps.floor(lower, upper)) > max(compacted, 0):
+			return nil, s.reader.releaseAfter(c, ErrCompacted)
+		}
+		if n := len(p.bounds); n > 0 && bytes.Equal(p.bounds[n-1].upper, lower) {
+			p.bounds[n-1].upper = upper
+		} else {
+			p.bounds = append(p.bounds, engineBounds{lower, upper})
+		}
+	}
+	for _, b := range p.bounds {
+		size, err := s.db.EstimateDiskUsage(b.lower, b.upper)
+		if err != nil {
+			return nil, errors.Join(err, p.Close())
+		}
+		p.diskBytes += int64(size)
+	}
+	return p, nil
+}
+
+type engineBounds struct{ lower, upper []byte }
+
+type pinnedVersions struct {
+	reader    *reader
+	cursor    *cursor
+	bounds    []engineBounds
+	retention Retention
+	diskBytes int64
+}
+
+func (p *pinnedVersions) DiskBytes() int64 { return p.diskBytes }
+
+func (p *pinnedVersions) Close() error { return p.reader.release(p.cursor) }
+
+func (p *pinnedVersions) Each(visit func(key, row []byte) error) error {
+	it := p.cursor.it
+	for _, b := range p.bounds {
+		it.SetBounds(b.lower, b.upper)
+		for ok := it.First(); ok; ok = it.Next() {
+			row, err := it.ValueAndErr()
+			if err != nil {
+				return fmt.Errorf("mvcc: read pinned versions: %w", err)
+			}
+			keep, err := p.retention.Keeps(it.Key(), row)
+			if err == nil && keep {
+				err = visit(it.Key(), row)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if err := it.Error(); err != nil {
+			return fmt.Errorf("mvcc: read pinned versions: %w", err)
+		}
+	}
+	return nil
+}

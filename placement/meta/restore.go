@@ -1,0 +1,71 @@
+package meta
+
+import (
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Restored is what a cluster takes over from a snapshot.
+type Restored struct {
+	Revision, Compacted int64
+	Leases              []RestoredLease
+	Auth                *auth.State
+}
+
+// RestoredLease is a lease and the ranges that hold its keys.
+type RestoredLease struct {
+	ID, TTL, Remaining int64
+	// Ranges are positions in key order.
+	Ranges []int
+}
+
+// StageRestored writes the state of a cluster that starts from a snapshot: bootstrap is applied,
+// all ranges are inactive at the snapshot's revision, and the bound is that revision.
+func StageRestored(b *pebble.Batch, bootstrap *placementpb.Bootstrap, r *Restored) error {
+	s := New()
+	changes, err := s.Apply(0, 0, &placementpb.MetaCommand{Command: &placementpb.MetaCommand_Bootstrap{Bootstrap: bootstrap}})
+	if err != nil {
+		return fmt.Errorf("restored meta state: %w", err)
+	}
+	e := &entry{changes: changes}
+	s.Bound, s.Compacted = r.Revision, r.Compacted
+	e.setHeader(&s.Header)
+	ranges := s.Ranges()
+	for _, one := range ranges {
+		one.Mark = r.Revision
+		e.setRange(one)
+	}
+	e.setAuth(r.Auth.Snapshot())
+	if err := s.Stage(b, e.changes); err != nil {
+		return err
+	}
+	for _, l := range r.Leases {
+		e := &entry{}
+		e.setLease(l.ID, &Lease{TTL: l.TTL, Remaining: l.Remaining})
+		for _, i := range l.Ranges {
+			d := ranges[i].Desc
+			e.set(rowKey(leasePairRow, uint64(l.ID), d.RangeId), &placementpb.MetaLeasePair{Lease: l.ID, RangeId: d.RangeId, Epoch: d.Epoch})
+		}
+		if err := s.Stage(b, e.changes); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (e *entry) setAuth(all *placementpb.AuthSnapshot) {
+	e.set(rowKey(authRow), all.Header)
+	for _, u := range all.Users {
+		e.set(rowKey(userRow, u.Id), u)
+	}
+	for _, r := range all.Roles {
+		e.set(rowKey(roleRow, r.Id), r)
+	}
+	for _, p := range all.Permissions {
+		e.set(rowKey(permissionRow, p.RoleId, p.Id), p)
+	}
+}

@@ -1,0 +1,20 @@
+package router
+
+import (
+	"context"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// OpenKeyspace calls open with the current revision and the pieces of the whole keyspace, once all
+// of them have resolved that revision (R5). If open fails with mvcc.ErrCompacted or with a
+// transient error of a range, it is called again for a newer revision. open runs on the calling
+// goroutine.
+func (r *Router) OpenKeyspace(ctx context.Context, open func(Point, []rangepb.Piece) error) error {
+	return r.readAt(ctx, readPlan{
+		spans: []mvcc.Access{{Start: []byte{}}}, permit: placementpb.Unchecked, noView: true,
+		eval: func(p Point, _ mvcc.OpenView, pieces []rangepb.Piece) error { return forgotten(open(p, pieces)) },
+	})
+}

@@ -1,0 +1,60 @@
+package proxy
+
+import (
+	"context"
+	"crypto/sha256"
+	"io"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.uber.org/zap"
+)
+
+// SnapshotFile is a complete etcd database. Close frees it.
+type SnapshotFile interface {
+	io.ReaderAt
+	io.Closer
+	Size() int64
+}
+
+// snapshotChunkBytes is the size of a blob in the stream (etcd/MA5).
+const snapshotChunkBytes = 32 << 10
+
+// Snapshotter is a Storage that serves the Snapshot stream.
+type Snapshotter interface {
+	// SaveSnapshot builds a snapshot of the whole cluster at its current revision.
+	SaveSnapshot(ctx context.Context) (SnapshotFile, error)
+}
+
+// serveSnapshot builds a snapshot and sends it, followed by its SHA-256 (etcd/MA5).
+func serveSnapshot(storage Snapshotter, stream pb.Maintenance_SnapshotServer, logger *zap.Logger) error {
+	start := time.Now()
+	file, err := storage.SaveSnapshot(stream.Context())
+	if err == nil {
+		defer file.Close()
+		logger.Info("sending database snapshot to client", zap.Int64("total-bytes", file.Size()))
+		err = sendSnapshot(file, stream)
+	}
+	if err != nil {
+		logger.Warn("failed to send a database snapshot", zap.Error(err))
+		return err
+	}
+	logger.Info("successfully sent database snapshot to client", zap.Duration("took", time.Since(start)))
+	return nil
+}
+
+func sendSnapshot(file SnapshotFile, stream pb.Maintenance_SnapshotServer) error {
+	sum := sha256.New()
+	for sent, size := int64(0), file.Size(); sent < size; {
+		blob := make([]byte, min(snapshotChunkBytes, size-sent))
+		if _, err := file.ReadAt(blob, sent); err != nil {
+			return err
+		}
+		sent += int64(len(blob))
+		sum.Write(blob)
+		if err := stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(size - sent), Blob: blob, Version: StorageVersion}); err != nil {
+			return err
+		}
+	}
+	return stream.Send(&pb.SnapshotResponse{Blob: sum.Sum(nil), Version: StorageVersion})
+}

@@ -1,0 +1,35 @@
+package host
+
+import (
+	"errors"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// PinVersions pins the versions of pieces in the local engine; see mvcc.Store.PinVersions.
+func (h *Host) PinVersions(rev, compacted int64, pieces []rangepb.Piece) (pinned mvcc.PinnedVersions, err error) {
+	spans := make([]mvcc.Access, len(pieces))
+	for i, p := range pieces {
+		spans[i] = mvcc.Access{Start: p.Start, End: p.End}
+	}
+	var failed error
+	err = h.Readers.Steady(pieces, func() error {
+		pinned, failed = h.cfg.MVCC.PinVersions(spans, rev, compacted)
+		return nil
+	}, func() error {
+		if failed != nil {
+			return nil
+		}
+		return pinned.Close()
+	})
+	switch {
+	case err != nil:
+		return nil, h.viewError(pieces, err)
+	case errors.Is(failed, mvcc.ErrPending):
+		return nil, h.hashError(rev, pieces[0].Start, pieces, failed) // This hurries the materialiser.
+	case failed != nil:
+		return nil, h.viewError(pieces, failed)
+	}
+	return pinned, nil
+}

@@ -1,0 +1,58 @@
+package remote
+
+import (
+	"bytes"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proto/rangewire"
+)
+
+// versionPinner is implemented by Ranges that can serve backups.
+type versionPinner interface {
+	PinVersions(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
+}
+
+// Versions pins the versions of pieces and streams them. The pin ends with the stream.
+func (s *Server) Versions(m *rangepb.VersionsRequest, stream rangepb.Ranges_VersionsServer) error {
+	pinner, ok := s.cfg.Ranges.(versionPinner)
+	if !ok {
+		return status.Error(codes.Unimplemented, "this node serves no backups")
+	}
+	pieces, err := s.eventPieces(&rangepb.EventsRequest{ClusterId: m.GetClusterId(), Pieces: m.GetPieces(), FromRevision: 1, UpTo: m.GetRevision()})
+	if err != nil {
+		return err
+	}
+	if err := s.beginReading(stream.Context()); err != nil {
+		return err
+	}
+	defer s.endReading()
+	fail := func(err error) error {
+		return stream.Send(&rangepb.VersionsResponse{Failure: rangewire.FailureOf(pieces[0].RangeID, err)})
+	}
+	pinned, err := pinner.PinVersions(m.GetRevision(), m.GetCompacted(), pieces)
+	if err != nil {
+		return fail(err)
+	}
+	defer pinned.Close()
+	if err := stream.Send(&rangepb.VersionsResponse{DiskBytes: pinned.DiskBytes()}); err != nil {
+		return err
+	}
+	chunk, size := &rangepb.VersionsResponse{}, 0
+	err = pinned.Each(func(key, row []byte) error {
+		chunk.Rows = append(chunk.Rows, bytes.Clone(key), bytes.Clone(row))
+		if size += len(key) + len(row); size < maxChunkBytes/4 {
+			return nil
+		}
+		full := chunk
+		chunk, size = &rangepb.VersionsResponse{}, 0
+		return stream.Send(full)
+	})
+	if err != nil {
+		return fail(err)
+	}
+	return stream.Send(chunk)
+}
