@@ -95,6 +95,9 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if n.passwords, err = auth.NewPasswords(cfg.BcryptCost); err != nil {
 		return nil, err
 	}
+	if err := cfg.importEtcd(ctx); err != nil {
+		return nil, err
+	}
 	cluster, err := cfg.initialCluster()
 	if err != nil {
 		return nil, err
