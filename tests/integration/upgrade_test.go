@@ -224,3 +224,35 @@ func TestNodeAloneHasASecretAtVersion1(t *testing.T) {
 		t.Errorf("version %d; the token must outlive the raise", v)
 	}
 }
+
+// A removed member keeps its copy of the secret, so what it signs must no longer count.
+func TestRemovalRotatesTheTokenSecret(t *testing.T) {
+	c := startAtVersion1(t, 3)
+	for i := range c.Nodes {
+		c.restart(i, 2)
+	}
+	c.awaitStatus("1 2/1 2/1 2/1")
+	if err := c.finish(); err != nil {
+		t.Fatal(err)
+	}
+	awaitVersion2(t, c.Nodes)
+	own, ofRemoved := c.login(0, "u"), c.login(2, "u")
+	if !c.accepts(0, ofRemoved) {
+		t.Fatal("a member's token is refused")
+	}
+	id := c.Nodes[2].Inside().Core().NodeID
+	c.Nodes[2].Close()
+	root := (&authNode{Node: c.Nodes[0], t: t}).as("root")
+	var err error
+	testcluster.Wait(t, func() string { return fmt.Sprint("the removal: ", err) }, func() bool {
+		_, err = root.MemberRemove(t.Context(), id)
+		return !errors.Is(err, rpctypes.ErrUnhealthy)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	testcluster.Wait(t, func() string { return "the new secret" }, func() bool { return !c.accepts(0, ofRemoved) && !c.accepts(1, ofRemoved) })
+	if !c.accepts(0, own) || !c.accepts(1, c.login(0, "u")) {
+		t.Error("a token of a remaining member is refused")
+	}
+}

@@ -13,8 +13,11 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/processes"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -145,4 +148,32 @@ func TestRollbackBeforeTheVersionIsRaised(t *testing.T) {
 	}
 	connect(t, "added", "while upgraded", r.endpoints...)
 	r.load.verify(r.endpoints)
+}
+
+// A member that is lost before its upgrade must not block the version that its removal needs.
+func TestRemovingALostMemberRaisesTheVersion(t *testing.T) {
+	old, current := releasedBinary(t, previousRelease), compat.HawserBinary(t)
+	r := startRolling(t, old, 3)
+	r.replace(r.Members[0], current)
+	r.replace(r.Members[1], current)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	root := connect(t, "root", rootPassword, r.endpoints[0])
+	for _, sequencer := range []*processes.Member{r.Members[2], r.Members[0]} {
+		r.lead(sequencer)
+		if _, err := root.MemberAddAsLearner(ctx, []string{"http://" + ports.Loopback(t)}); status.Code(err) != codes.FailedPrecondition {
+			t.Errorf("adding a member beside an earlier release, with the sequencer on %s: %v", sequencer.Name, err)
+		}
+	}
+	r.expect(0, "The cluster version is 1.", "upgrade", "status")
+
+	members, err := root.MemberList(ctx)
+	check(t, err)
+	lost := members.Members[slices.IndexFunc(members.Members, func(m *pb.Member) bool { return m.Name == "n3" })]
+	r.Members[2].Kill()
+	r.load.progress()
+	must(t)(root.MemberRemove(ctx, lost.ID))
+	r.expect(0, "The cluster version is 2.", "upgrade", "status")
+	r.load.progress()
+	r.load.verify(r.endpoints[:2])
 }
