@@ -85,6 +85,7 @@ func NewServer(cfg Config) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	cfg.Members = gatedMembers(&cfg)
 	s := &Server{cfg: cfg, metrics: cfg.Metrics, stop: make(chan struct{}), draining: make(chan struct{})}
 	s.httpLog = cfg.Logger.WithOptions(zap.WrapCore(func(c zapcore.Core) zapcore.Core {
 		return zapcore.NewSamplerWithOptions(c, time.Minute, httpLinesPerMinute, 0)
