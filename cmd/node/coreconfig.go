@@ -68,6 +68,8 @@ func (c *CoreConfig) electionTimeout() time.Duration {
 func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	c := &n.cfg
 	ticks := func(d time.Duration) int { return ticksOf(d, c.HeartbeatInterval) }
+	// A wait may begin just before a tick, so it needs one more to last d.
+	atLeast := func(d time.Duration) int { return ticks(d) + 1 }
 	return CoreConfig{
 		Engine: engine.Config{
 			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
@@ -93,18 +95,17 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		ForceNewCluster: c.ForceNewCluster,
 		QuotaBytes:      c.QuotaBackendBytes,
 		Sequencer: sequencer.Config{
-			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: ticks(5 * time.Second), PromoteTicks: ticks(time.Minute),
+			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: atLeast(5 * time.Second), UpgradeTicks: atLeast(3 * time.Second), PromoteTicks: ticks(time.Minute),
+			SeparateLeaseTicks: true,
 			Leases: lease.Config{
-				TickMillis: c.HeartbeatInterval.Milliseconds(), ExtensionMillis: c.ElectionTimeout.Milliseconds(),
+				TickMillis: leaseTick.Milliseconds(), ExtensionMillis: c.ElectionTimeout.Milliseconds(),
 				// One and a half election timeouts, in whole seconds (etcd/L2).
-				MinTTL:     int64((3*c.ElectionTimeout/2 + time.Second - 1) / time.Second),
-				MinPerTick: max(1, int(2500*c.HeartbeatInterval/time.Second)),
-				MaxNotes:   max(1, int(1000*c.HeartbeatInterval/time.Second)),
+				MinTTL: int64((3*c.ElectionTimeout/2 + time.Second - 1) / time.Second),
 			},
 		},
 		Limits: replica.Limits{
-			IdleTicks: ticks(30 * time.Second), SilentTicks: ticks(5 * time.Second), RetryTicks: ticks(500 * time.Millisecond),
-			AbdicateTicks: ticks(c.ElectionTimeout), WaitTicks: ticks(10 * time.Second),
+			IdleTicks: ticks(30 * time.Second), SilentTicks: atLeast(5 * time.Second), RetryTicks: ticks(500 * time.Millisecond),
+			AbdicateTicks: ticks(c.ElectionTimeout), WaitTicks: atLeast(10 * time.Second),
 			MaxDeletedKeys: wideDelete(),
 		},
 		ElectionTicks: ticks(c.ElectionTimeout),
@@ -115,7 +116,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			Responses:      router.NewResponses(c.MaxResponseBytes),
 		},
 		Compactor: compactor.Config{
-			BatchLimit: c.CompactionBatchLimit, Pause: c.CompactionSleepInterval, GraceTicks: ticks(10 * time.Second),
+			BatchLimit: c.CompactionBatchLimit, Pause: c.CompactionSleepInterval, GraceTicks: atLeast(10 * time.Second),
 		},
 	}
 }

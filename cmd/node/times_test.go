@@ -38,12 +38,15 @@ func TestTimesKeepTheirLengthWhateverTheTick(t *testing.T) {
 		}{
 			{"ElectionTicks", cc.ElectionTicks, tc.election},
 			{"WakeTicks", cc.Sequencer.WakeTicks, tc.election},
-			{"SplitTicks", cc.Sequencer.SplitTicks, 5 * time.Second},
+			// Waits that must not end early have one tick more.
+			{"SplitTicks", cc.Sequencer.SplitTicks - 1, 5 * time.Second},
 			{"AbdicateTicks", cc.Limits.AbdicateTicks, tc.election},
 			{"IdleTicks", cc.Limits.IdleTicks, 30 * time.Second},
-			{"SilentTicks", cc.Limits.SilentTicks, 5 * time.Second},
+			{"SilentTicks", cc.Limits.SilentTicks - 1, 5 * time.Second},
 			{"RetryTicks", cc.Limits.RetryTicks, 500 * time.Millisecond},
-			{"WaitTicks", cc.Limits.WaitTicks, 10 * time.Second},
+			{"WaitTicks", cc.Limits.WaitTicks - 1, 10 * time.Second},
+			{"UpgradeTicks", cc.Sequencer.UpgradeTicks - 1, 3 * time.Second},
+			{"GraceTicks", cc.Compactor.GraceTicks - 1, 10 * time.Second},
 			{"awaitFor", ticksOf(awaitFor, tc.heartbeat), awaitFor},
 		} {
 			if got := time.Duration(x.ticks) * tc.heartbeat; got < x.want || got >= x.want+tc.heartbeat {

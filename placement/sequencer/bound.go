@@ -15,6 +15,8 @@ type bound struct {
 	// step by which the bound is raised; granted counts since the last tick.
 	step    int64
 	granted int64
+	// sinceLeaseTick counts the same revisions between two ticks of the lease clock.
+	sinceLeaseTick int64
 
 	minStep, maxStep int64
 }
@@ -41,6 +43,7 @@ func (b *bound) assign(count int64) (first, raise int64) {
 	first = b.next
 	b.next += count
 	b.granted += count
+	b.sinceLeaseTick += count
 	if b.next-1 > b.committed {
 		panic("sequencer: assigned beyond the bound")
 	}
@@ -83,10 +86,8 @@ func (b *bound) handOver() int64 {
 func (b *bound) commit(bound int64) { b.committed = bound }
 
 // tick lets the step follow the rate: half a tick's worth of revisions, falling
-// slowly. It returns the revisions that were assigned since the last one.
-func (b *bound) tick() (granted int64) {
-	granted = b.granted
-	b.step = min(max(granted/2, b.step*7/8, b.minStep), b.maxStep)
+// slowly.
+func (b *bound) tick() {
+	b.step = min(max(b.granted/2, b.step*7/8, b.minStep), b.maxStep)
 	b.granted = 0
-	return granted
 }

@@ -43,6 +43,9 @@ type Config struct {
 	// PromoteTicks is how long after its last request an unfinished promotion is undone.
 	// Default 600.
 	PromoteTicks int
+	// SeparateLeaseTicks: the driver calls TickLeases at an interval of its own. Otherwise
+	// Tick does.
+	SeparateLeaseTicks bool
 	// Leases are the limits of client leases.
 	Leases lease.Config
 }

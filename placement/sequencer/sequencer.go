@@ -237,6 +237,15 @@ func (s *Sequencer) Resume() {
 	}
 }
 
+// TickLeases advances the lease clock by Config.Leases.TickMillis.
+func (s *Sequencer) TickLeases() {
+	assigned := s.bound.sinceLeaseTick
+	s.bound.sinceLeaseTick = 0
+	if s.phase == serving {
+		s.leasing.tick(assigned)
+	}
+}
+
 // Tick passes one tick (the driver's heartbeat interval): the step of the bound
 // follows the rate, unconfirmed rounds are begun again, ranges that nobody
 // leads are woken again.
@@ -244,14 +253,16 @@ func (s *Sequencer) Tick() {
 	if s.phase == idle {
 		return
 	}
-	writes := s.bound.tick()
+	s.bound.tick()
 	s.speech.rounds.tick()
 	if s.phase != serving {
 		return
 	}
 	s.upgrade.tick(s.cfg.UpgradeTicks)
-	s.leasing.tick(writes)
 	s.tickReconciler()
+	if !s.cfg.SeparateLeaseTicks {
+		s.TickLeases()
+	}
 	for _, id := range s.wakes.tick() {
 		s.speech.wakeAll(&s.sessions, s.directory.get(id))
 	}
