@@ -20,6 +20,7 @@ SIM_SEEDS    ?= 5000
 CRASH_KILLS  ?= 500
 CRASH_FAULTS ?= 300
 BENCHCOUNT   ?= 6
+PLATFORMS    ?= linux/amd64 linux/arm64 darwin/arm64
 KUBE_TESTS   ?= $(addprefix k8s.io/apiserver/pkg/,storage/etcd3 storage/cacher registry/generic/registry)
 
 .DEFAULT_GOAL := help
@@ -39,6 +40,14 @@ run: build ## build and start a one-node server on 127.0.0.1:2379, data in ./dat
 .PHONY: cluster
 cluster: build ## build and start a cluster of three nodes on this machine, data in ./data.cluster
 	@.ci/cluster data.cluster
+
+.PHONY: dist
+dist: build $(TOOLS)/nfpm ## archives, Debian packages and checksums for PLATFORMS, in ./dist
+	.ci/dist '$(VERSION)' '$(LDFLAGS)' $(PLATFORMS)
+
+.PHONY: dist-test
+dist-test: dist ## unpack this platform's packages outside the checkout and serve a put
+	HAWSER_DIST=$(CURDIR)/dist go test -count=1 -run '^TestDist' $(TESTFLAGS) ./cmd/hawser
 
 .PHONY: etcdctl
 etcdctl: ## build bin/etcdctl, the client of etcd 3.7.3
@@ -149,6 +158,10 @@ $(TOOLS)/.lint: .ci/tools/go.mod .ci/tools/go.sum
 	mkdir -p $(TOOLS)
 	cd .ci/tools && go build -o $(TOOLS)/ honnef.co/go/tools/cmd/staticcheck golang.org/x/tools/cmd/goimports
 	touch $@
+
+# Pinned here and not in .ci/tools, which would inherit its many dependencies.
+$(TOOLS)/nfpm:
+	GOBIN=$(TOOLS) go install github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.45.2
 
 $(TOOLS)/.bench: .ci/tools/go.mod .ci/tools/go.sum
 	mkdir -p $(TOOLS)

@@ -1,0 +1,17 @@
+FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+ARG TARGETOS TARGETARCH
+WORKDIR /src
+COPY go.mod go.sum ./
+RUN go mod download
+COPY . .
+RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -o /out/hawser ./cmd/hawser \
+ && mkdir /out/data
+
+FROM scratch
+COPY --from=build /out/hawser /usr/bin/hawser
+COPY --from=build --chown=65532:65532 /out/data /var/lib/hawser
+USER 65532:65532
+VOLUME /var/lib/hawser
+EXPOSE 2379 2380
+ENTRYPOINT ["/usr/bin/hawser"]
+CMD ["--data-dir=/var/lib/hawser/data", "--listen-client-urls=http://0.0.0.0:2379", "--advertise-client-urls=http://127.0.0.1:2379"]
