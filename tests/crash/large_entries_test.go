@@ -104,8 +104,8 @@ func (c *largeEntries) awaitCount(want int64) {
 }
 
 // startExpiry attaches long keys to a lease and stops renewing it. An unleased key after every
-// 500 prevents their deletion as a span. It returns the number of unleased keys.
-func (c *largeEntries) startExpiry() (unleased int64) {
+// 500 prevents their deletion as a span. await waits until only those keys are left.
+func (c *largeEntries) startExpiry() (await func()) {
 	keys := 2000
 	if fullSize {
 		keys = 110_000
@@ -125,6 +125,7 @@ func (c *largeEntries) startExpiry() (unleased int64) {
 		c.Fatal(err)
 	}
 	var ops []clientv3.Op
+	var unleased int64
 	for i := 1; i <= keys; i++ {
 		key := fmt.Sprintf("k%07d%s", i, strings.Repeat("x", 992))
 		ops = append(ops, clientv3.OpPut(key, "", clientv3.WithLease(lease.ID)))
@@ -137,7 +138,17 @@ func (c *largeEntries) startExpiry() (unleased int64) {
 			ops = nil
 		}
 	}
-	return unleased
+	ctx, cancel := context.WithTimeout(c.Context(), 10*time.Minute)
+	c.Cleanup(cancel)
+	deleted := c.clients[0].Watch(ctx, "k0000001", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	<-deleted // the watch exists
+	return func() {
+		c.Helper()
+		if resp := <-deleted; len(resp.Events) == 0 {
+			c.Fatalf("the lease did not expire: %v", errors.Join(resp.Err(), ctx.Err()))
+		}
+		c.awaitCount(unleased)
+	}
 }
 
 // noStreamBroke fails the test if a member dropped Raft messages or ended a stream for their size.
@@ -153,9 +164,9 @@ func (c *largeEntries) noStreamBroke() {
 
 func TestLeaseWithManyLongKeysExpires(t *testing.T) {
 	c := startLargeEntries(t, compat.HawserBinary(t))
-	unleased := c.startExpiry()
+	awaitExpiry := c.startExpiry()
 	term := c.term()
-	c.awaitCount(unleased)
+	awaitExpiry()
 	c.noStreamBroke()
 	t.Logf("the sequencer's term went from %d to %d", term, c.term())
 }
@@ -203,9 +214,9 @@ func TestTransactionWithLargeEffectsReplicates(t *testing.T) {
 
 // Release 23f513a cannot replicate the expiry of this lease, and retries for ever.
 func TestUpgradeFreesAClusterStuckOnALargeEntry(t *testing.T) {
-	released := os.Getenv("HAWSER_RELEASED_BINARY")
-	if !fullSize || released == "" {
-		t.Skip("needs HAWSER_FULL_SIZE and HAWSER_RELEASED_BINARY")
+	releases := os.Getenv("HAWSER_RELEASES")
+	if !fullSize || releases == "" {
+		t.Skip("needs HAWSER_FULL_SIZE and HAWSER_RELEASES")
 	}
 	binary := filepath.Join(t.TempDir(), "hawser")
 	install := func(target string) {
@@ -214,9 +225,9 @@ func TestUpgradeFreesAClusterStuckOnALargeEntry(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	install(released)
+	install(filepath.Join(releases, "23f513a", "hawser"))
 	c := startLargeEntries(t, binary)
-	unleased := c.startExpiry()
+	awaitExpiry := c.startExpiry()
 	testcluster.Wait(t, func() string { return "an oversized frame" }, func() bool {
 
 		return slices.ContainsFunc(c.Members, func(m *processes.Member) bool { return strings.Contains(m.Log(8<<10), "a frame of") })
@@ -228,5 +239,5 @@ func TestUpgradeFreesAClusterStuckOnALargeEntry(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c.awaitCount(unleased)
+	awaitExpiry()
 }
