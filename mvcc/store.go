@@ -52,6 +52,9 @@ const DefaultCompactionWindow = 16 << 10
 // come from several at a time for different ranges. The engine belongs to the
 // caller, who closes it after Close.
 type Store struct {
+	// CompactionHashes are the hashes taken before the last compactions.
+	CompactionHashes CompactionHashes
+
 	db *pebble.DB
 
 	reader     reader
@@ -71,6 +74,7 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 		opts.RecentBytes = DefaultRecentBytes
 	}
 	s := &Store{db: db, pending: &pendings{}, recent: newRecent(opts.RecentBytes)}
+	s.CompactionHashes.store = s
 	s.reader.db, s.reader.pending, s.reader.recent = db, s.pending, s.recent
 	s.counts.db, s.counts.reader = db, &s.reader
 	s.compaction.reader, s.compaction.counts = &s.reader, &s.counts

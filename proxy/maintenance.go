@@ -71,7 +71,7 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 	}
 	defer observeSince(s.metrics.hashSeconds, time.Now())
 	h, err := s.router.HashKV(ctx, placementpb.Unchecked, r.Revision)
-	if err != nil {
+	if h, err = s.preferCompactionHash(ctx, r.Revision, h, err); err != nil {
 		return nil, toGRPC(err)
 	}
 	resp := &pb.HashKVResponse{

@@ -457,6 +457,120 @@ func (x *LedRange) GetTerm() uint64 {
 	return 0
 }
 
+type CompactionHashRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Revision  int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// compacted is the compacted revision if the caller knows it, and otherwise 0.
+	Compacted     int64 `protobuf:"varint,3,opt,name=compacted,proto3" json:"compacted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompactionHashRequest) Reset() {
+	*x = CompactionHashRequest{}
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompactionHashRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompactionHashRequest) ProtoMessage() {}
+
+func (x *CompactionHashRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompactionHashRequest.ProtoReflect.Descriptor instead.
+func (*CompactionHashRequest) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *CompactionHashRequest) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
+}
+
+func (x *CompactionHashRequest) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *CompactionHashRequest) GetCompacted() int64 {
+	if x != nil {
+		return x.Compacted
+	}
+	return 0
+}
+
+type CompactionHashResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Hash  uint32                 `protobuf:"varint,1,opt,name=hash,proto3" json:"hash,omitempty"`
+	// previous is the compacted revision before this compaction, or -1.
+	Previous      int64 `protobuf:"varint,2,opt,name=previous,proto3" json:"previous,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompactionHashResponse) Reset() {
+	*x = CompactionHashResponse{}
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompactionHashResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompactionHashResponse) ProtoMessage() {}
+
+func (x *CompactionHashResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_nodes_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompactionHashResponse.ProtoReflect.Descriptor instead.
+func (*CompactionHashResponse) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *CompactionHashResponse) GetHash() uint32 {
+	if x != nil {
+		return x.Hash
+	}
+	return 0
+}
+
+func (x *CompactionHashResponse) GetPrevious() int64 {
+	if x != nil {
+		return x.Previous
+	}
+	return 0
+}
+
 var File_proto_placementpb_nodes_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_nodes_proto_rawDesc = "" +
@@ -494,11 +608,20 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\"9\n" +
 	"\bLedRange\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term2\xff\x01\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\"p\n" +
+	"\x15CompactionHashRequest\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x1c\n" +
+	"\tcompacted\x18\x03 \x01(\x03R\tcompacted\"H\n" +
+	"\x16CompactionHashResponse\x12\x12\n" +
+	"\x04hash\x18\x01 \x01(\rR\x04hash\x12\x1a\n" +
+	"\bprevious\x18\x02 \x01(\x03R\bprevious2\xe8\x02\n" +
 	"\x05Nodes\x12X\n" +
 	"\tIntroduce\x12$.hawser.placementpb.IntroduceRequest\x1a%.hawser.placementpb.IntroduceResponse\x12E\n" +
 	"\x04Load\x12\x1f.hawser.placementpb.LoadRequest\x1a\x1c.hawser.placementpb.NodeLoad\x12U\n" +
-	"\bDiscover\x12#.hawser.placementpb.DiscoverRequest\x1a$.hawser.placementpb.DiscoverResponseB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
+	"\bDiscover\x12#.hawser.placementpb.DiscoverRequest\x1a$.hawser.placementpb.DiscoverResponse\x12g\n" +
+	"\x0eCompactionHash\x12).hawser.placementpb.CompactionHashRequest\x1a*.hawser.placementpb.CompactionHashResponseB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
 var (
 	file_proto_placementpb_nodes_proto_rawDescOnce sync.Once
@@ -512,30 +635,34 @@ func file_proto_placementpb_nodes_proto_rawDescGZIP() []byte {
 	return file_proto_placementpb_nodes_proto_rawDescData
 }
 
-var file_proto_placementpb_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_proto_placementpb_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_proto_placementpb_nodes_proto_goTypes = []any{
-	(*IntroduceRequest)(nil),  // 0: hawser.placementpb.IntroduceRequest
-	(*IntroduceResponse)(nil), // 1: hawser.placementpb.IntroduceResponse
-	(*DiscoverRequest)(nil),   // 2: hawser.placementpb.DiscoverRequest
-	(*DiscoverResponse)(nil),  // 3: hawser.placementpb.DiscoverResponse
-	(*LoadRequest)(nil),       // 4: hawser.placementpb.LoadRequest
-	(*NodeLoad)(nil),          // 5: hawser.placementpb.NodeLoad
-	(*LedRange)(nil),          // 6: hawser.placementpb.LedRange
-	(*NodeList)(nil),          // 7: hawser.placementpb.NodeList
+	(*IntroduceRequest)(nil),       // 0: hawser.placementpb.IntroduceRequest
+	(*IntroduceResponse)(nil),      // 1: hawser.placementpb.IntroduceResponse
+	(*DiscoverRequest)(nil),        // 2: hawser.placementpb.DiscoverRequest
+	(*DiscoverResponse)(nil),       // 3: hawser.placementpb.DiscoverResponse
+	(*LoadRequest)(nil),            // 4: hawser.placementpb.LoadRequest
+	(*NodeLoad)(nil),               // 5: hawser.placementpb.NodeLoad
+	(*LedRange)(nil),               // 6: hawser.placementpb.LedRange
+	(*CompactionHashRequest)(nil),  // 7: hawser.placementpb.CompactionHashRequest
+	(*CompactionHashResponse)(nil), // 8: hawser.placementpb.CompactionHashResponse
+	(*NodeList)(nil),               // 9: hawser.placementpb.NodeList
 }
 var file_proto_placementpb_nodes_proto_depIdxs = []int32{
-	7, // 0: hawser.placementpb.IntroduceRequest.members:type_name -> hawser.placementpb.NodeList
-	7, // 1: hawser.placementpb.IntroduceResponse.members:type_name -> hawser.placementpb.NodeList
-	7, // 2: hawser.placementpb.DiscoverResponse.members:type_name -> hawser.placementpb.NodeList
+	9, // 0: hawser.placementpb.IntroduceRequest.members:type_name -> hawser.placementpb.NodeList
+	9, // 1: hawser.placementpb.IntroduceResponse.members:type_name -> hawser.placementpb.NodeList
+	9, // 2: hawser.placementpb.DiscoverResponse.members:type_name -> hawser.placementpb.NodeList
 	6, // 3: hawser.placementpb.NodeLoad.leads:type_name -> hawser.placementpb.LedRange
 	0, // 4: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
 	4, // 5: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
 	2, // 6: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
-	1, // 7: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
-	5, // 8: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
-	3, // 9: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
-	7, // [7:10] is the sub-list for method output_type
-	4, // [4:7] is the sub-list for method input_type
+	7, // 7: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
+	1, // 8: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
+	5, // 9: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
+	3, // 10: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
+	8, // 11: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
+	8, // [8:12] is the sub-list for method output_type
+	4, // [4:8] is the sub-list for method input_type
 	4, // [4:4] is the sub-list for extension type_name
 	4, // [4:4] is the sub-list for extension extendee
 	0, // [0:4] is the sub-list for field type_name
@@ -553,7 +680,7 @@ func file_proto_placementpb_nodes_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_nodes_proto_rawDesc), len(file_proto_placementpb_nodes_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -21,9 +21,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Nodes_Introduce_FullMethodName = "/hawser.placementpb.Nodes/Introduce"
-	Nodes_Load_FullMethodName      = "/hawser.placementpb.Nodes/Load"
-	Nodes_Discover_FullMethodName  = "/hawser.placementpb.Nodes/Discover"
+	Nodes_Introduce_FullMethodName      = "/hawser.placementpb.Nodes/Introduce"
+	Nodes_Load_FullMethodName           = "/hawser.placementpb.Nodes/Load"
+	Nodes_Discover_FullMethodName       = "/hawser.placementpb.Nodes/Discover"
+	Nodes_CompactionHash_FullMethodName = "/hawser.placementpb.Nodes/CompactionHash"
 )
 
 // NodesClient is the client API for Nodes service.
@@ -39,6 +40,9 @@ type NodesClient interface {
 	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*NodeLoad, error)
 	// Discover tells a node without data which cluster this is and who its members are.
 	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error)
+	// CompactionHash returns the hash that the node took before the compaction at a revision.
+	// NotFound: it has none.
+	CompactionHash(ctx context.Context, in *CompactionHashRequest, opts ...grpc.CallOption) (*CompactionHashResponse, error)
 }
 
 type nodesClient struct {
@@ -79,6 +83,16 @@ func (c *nodesClient) Discover(ctx context.Context, in *DiscoverRequest, opts ..
 	return out, nil
 }
 
+func (c *nodesClient) CompactionHash(ctx context.Context, in *CompactionHashRequest, opts ...grpc.CallOption) (*CompactionHashResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CompactionHashResponse)
+	err := c.cc.Invoke(ctx, Nodes_CompactionHash_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // NodesServer is the server API for Nodes service.
 // All implementations must embed UnimplementedNodesServer
 // for forward compatibility.
@@ -92,6 +106,9 @@ type NodesServer interface {
 	Load(context.Context, *LoadRequest) (*NodeLoad, error)
 	// Discover tells a node without data which cluster this is and who its members are.
 	Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error)
+	// CompactionHash returns the hash that the node took before the compaction at a revision.
+	// NotFound: it has none.
+	CompactionHash(context.Context, *CompactionHashRequest) (*CompactionHashResponse, error)
 	mustEmbedUnimplementedNodesServer()
 }
 
@@ -110,6 +127,9 @@ func (UnimplementedNodesServer) Load(context.Context, *LoadRequest) (*NodeLoad, 
 }
 func (UnimplementedNodesServer) Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Discover not implemented")
+}
+func (UnimplementedNodesServer) CompactionHash(context.Context, *CompactionHashRequest) (*CompactionHashResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CompactionHash not implemented")
 }
 func (UnimplementedNodesServer) mustEmbedUnimplementedNodesServer() {}
 func (UnimplementedNodesServer) testEmbeddedByValue()               {}
@@ -186,6 +206,24 @@ func _Nodes_Discover_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Nodes_CompactionHash_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CompactionHashRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodesServer).CompactionHash(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Nodes_CompactionHash_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodesServer).CompactionHash(ctx, req.(*CompactionHashRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Nodes_ServiceDesc is the grpc.ServiceDesc for Nodes service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -204,6 +242,10 @@ var Nodes_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Discover",
 			Handler:    _Nodes_Discover_Handler,
+		},
+		{
+			MethodName: "CompactionHash",
+			Handler:    _Nodes_CompactionHash_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

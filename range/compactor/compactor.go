@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -28,6 +29,15 @@ type Store interface {
 	CompactStep(maxEvents int) (done bool, err error)
 	// Backlog estimates what is left for further steps, in events.
 	Backlog() int64
+}
+
+// Preparer is a Store that reads what a compaction will remove.
+type Preparer interface {
+	// Requested is told the revision of every Request.
+	Requested(revision int64)
+	// Prepare does a bounded part of what must precede SetForgotten(revision), and reports
+	// whether more remains.
+	Prepare(revision int64) (more bool)
 }
 
 // Config says what a Compactor works on and how gently.
@@ -72,6 +82,8 @@ type Compactor struct {
 	kick chan struct{}
 	stop context.CancelFunc
 	done chan struct{}
+	// preparing is true between the steps of a Preparer, which are not spread.
+	preparing atomic.Bool
 	// stepping is held during a step.
 	stepping sync.Mutex
 	mu       struct {
@@ -112,6 +124,9 @@ func New(cfg Config) *Compactor {
 
 // Request tells the compacted revision. It only grows.
 func (c *Compactor) Request(revision int64) {
+	if p, ok := c.cfg.Store.(Preparer); ok {
+		p.Requested(revision)
+	}
 	c.mu.Lock()
 	grew := revision > c.mu.wanted
 	c.mu.wanted = max(c.mu.wanted, revision)
@@ -202,6 +217,12 @@ func (c *Compactor) Step() (more bool, err error) {
 		if !ok {
 			return false, nil // Kick comes when the frontier has moved, and with each Tick
 		}
+		if p, ok := c.cfg.Store.(Preparer); ok {
+			more := p.Prepare(next)
+			if c.preparing.Store(more); more {
+				return true, nil
+			}
+		}
 		if err := c.cfg.Store.SetForgotten(next); err != nil {
 			return false, c.fail(fmt.Errorf("compactor: forget revisions below %d: %w", next, err))
 		}
@@ -290,7 +311,7 @@ func (c *Compactor) pause(took, left time.Duration) time.Duration {
 		return 0
 	}
 	pause := max(c.cfg.Pause, 2*took)
-	if c.urgent() {
+	if c.urgent() || c.preparing.Load() {
 		return pause
 	}
 	steps := c.cfg.Store.Backlog()/int64(c.cfg.BatchLimit) + 1

@@ -145,7 +145,7 @@ func (p *authPair) ask(who, method string, req, resp proto.Message) {
 		if err == nil && method == "Auth/Authenticate" {
 			p.tokens[i][req.(*pb.AuthenticateRequest).Name] = answer.(*pb.AuthenticateResponse).Token
 		}
-		switch a := answer.(type) { // what is a matter of time; whether one may is what counts here; and D4
+		switch a := answer.(type) { // what is a matter of time; whether one may is what counts here
 		case *pb.HashResponse:
 			a.Hash = 0
 		case *pb.LeaseTimeToLiveResponse:
@@ -155,8 +155,6 @@ func (p *authPair) ask(who, method string, req, resp proto.Message) {
 			slices.SortFunc(a.Keys, bytes.Compare) // in etcd in any order
 		case *pb.LeaseLeasesResponse:
 			slices.SortFunc(a.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
-		case *pb.HashKVResponse:
-			a.Hash, a.CompactRevision, a.HashRevision = 0, 0, 0
 		}
 		got[i] = outcome(answer, err)
 		if status.Code(err) == codes.Unimplemented && i == 1 {

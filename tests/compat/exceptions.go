@@ -18,7 +18,6 @@ var exceptions = []exception{
 	{"D1", "A keys-only range keeps the lease"},                           // keepLease
 	{"D2", "A serializable read may be older"},                            // Runner.refreshStale
 	{"D3", "A put that ignores value or lease after a delete of its key"}, // defuse
-	{"D4", "HashKV at a revision that was compacted"},                     // Runner.isLeftOut
 	{"D5", "RangeStream with a sort target and no order"},                 // referenceOp
 	{"D6", "A key deleted and put at one revision"},                       // Runner.isLeftOut
 }

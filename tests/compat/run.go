@@ -172,7 +172,7 @@ func (r *Runner) do(ctx context.Context, op Op) *Difference {
 
 func (r *Runner) callBoth(ctx context.Context, op Op) (a, b *answer) {
 	done := make(chan *answer)
-	reference := referenceOp(op)
+	reference := awaitCompaction(referenceOp(op))
 	if r.bothEtcd {
 		op = reference
 	}
@@ -181,12 +181,20 @@ func (r *Runner) callBoth(ctx context.Context, op Op) (a, b *answer) {
 	return a, <-done
 }
 
+// awaitCompaction makes a compaction physical. etcd's HashKV at that revision changes when the
+// compaction ends in the background; Hawser gives the final answer at once.
+func awaitCompaction(op Op) Op {
+	if request, ok := op.Request.(*pb.CompactionRequest); ok {
+		op.Request = &pb.CompactionRequest{Revision: request.Revision, Physical: true}
+	}
+	return op
+}
+
 // isLeftOut tells whether an exception keeps the step from being done at all.
 func (r *Runner) isLeftOut(op Op) bool {
 	switch request := op.Request.(type) {
 	case *pb.HashKVRequest:
-		return r.State.compactions[request.Revision] || // D4
-			r.State.putAfterDeleteAt(cmp.Or(request.Revision, r.State.Revision)) // D6
+		return r.State.putAfterDeleteAt(cmp.Or(request.Revision, r.State.Revision)) // D6
 	case *pb.CompactionRequest:
 		return r.State.putAfterDeleteAt(request.Revision) // D6
 	}

@@ -16,8 +16,6 @@ type State struct {
 	// Live has the newest version of every live key; long values are cut.
 	Live map[string]*mvccpb.KeyValue
 
-	// compactions has every revision that was compacted.
-	compactions map[int64]bool
 	// history are the events from Compacted on, in order.
 	history []event
 }
@@ -33,7 +31,7 @@ type event struct {
 const maxKeptValue = 64
 
 func newState() State {
-	return State{Revision: 1, Compacted: -1, Live: make(map[string]*mvccpb.KeyValue), compactions: make(map[int64]bool)}
+	return State{Revision: 1, Compacted: -1, Live: make(map[string]*mvccpb.KeyValue)}
 }
 
 // add notes an event of the reference's journal.
@@ -56,7 +54,6 @@ func (s *State) add(e *mvccpb.Event) event {
 
 func (s *State) compact(revision int64) {
 	s.Compacted = revision
-	s.compactions[revision] = true
 	first, _ := slices.BinarySearchFunc(s.history, revision, func(e event, r int64) int { return cmp.Compare(e.revision, r) })
 	s.history = slices.Clone(s.history[first:])
 }

@@ -1,0 +1,34 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+// CompactionHasher is a Storage that remembers the hashes taken before recent compactions.
+type CompactionHasher interface {
+	// CompactionHash returns the hash for the compaction at rev, or nil. compacted is the
+	// compacted revision if the caller knows it, and otherwise 0.
+	CompactionHash(ctx context.Context, rev, compacted int64) (*mvcc.CompactionHash, error)
+}
+
+// preferCompactionHash takes the outcome of hashing the keyspace at rev. If a recent compaction
+// was at rev, it returns the hash from before that compaction instead, as etcd does.
+func (s *maintenanceServer) preferCompactionHash(ctx context.Context, rev int64, h router.Hash, err error) (router.Hash, error) {
+	hasher, ok := s.storage.(CompactionHasher)
+	compacted := errors.Is(err, mvcc.ErrCompacted) || err == nil && rev >= 0 && rev <= h.Compacted
+	if !ok || !compacted {
+		return h, err
+	}
+	before, lookupErr := hasher.CompactionHash(ctx, rev, h.Compacted)
+	if lookupErr != nil {
+		return router.Hash{}, lookupErr
+	}
+	if before == nil {
+		return h, err
+	}
+	return router.Hash{Hash: before.Hash, Revision: h.Revision, HashRevision: rev, Compacted: before.Previous}, nil
+}
