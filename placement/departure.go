@@ -110,7 +110,7 @@ func (s *Service) stayLocked() {
 // transferLocked has raft hand leadership over, or with 0 keep it.
 func (m *Member) transferLocked(to uint64) {
 	if err := m.group.TransferLeader(to); err != nil {
-		m.s.log.Warn("leadership of the meta group is not handed over") // the next Drive sees why
+		m.s.log.Warn("failed to transfer meta group leadership") // the next Drive sees why
 	}
 }
 

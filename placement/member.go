@@ -74,7 +74,7 @@ func (m *Member) Drive() {
 	m.maybeStepDownLocked()
 	if term := m.group.Term(); m.group.Serving() && term > m.led && !s.mu.leaving {
 		m.led = term
-		s.log.Info("sequencer leads", zap.Uint64("epoch", term), zap.Int64("bound", s.mu.state.Bound),
+		s.log.Info("became the sequencer", zap.Uint64("epoch", term), zap.Int64("bound", s.mu.state.Bound),
 			zap.Int("ranges", s.mu.state.Len()))
 		seq.SetVoters(m.group.SoleVoter(), m.group.Partners())
 		seq.Lead(term, s.mu.state)
@@ -99,7 +99,7 @@ func (m *Member) Drive() {
 			if err := m.group.Propose(data); err != nil {
 				// Everything S judged since rests on it (pitfalls: a proposal
 				// dropped in the middle).
-				s.log.Warn("proposal of the meta group dropped", zap.Uint64("epoch", m.led), zap.Error(err))
+				s.log.Warn("meta group proposal dropped", zap.Uint64("epoch", m.led), zap.Error(err))
 				m.stepDownLocked()
 				m.resign()
 				break
@@ -151,7 +151,7 @@ func (m *Member) stepDownLocked() {
 func (m *Member) resign() {
 	if err := m.group.Resign(); err != nil {
 		// A fault of the group: who drives it hears of it and stops the node.
-		m.s.log.Error("leadership of the meta group not given up", zap.Uint64("term", m.led), zap.Error(err))
+		m.s.log.Error("failed to resign meta group leadership", zap.Uint64("term", m.led), zap.Error(err))
 	}
 }
 

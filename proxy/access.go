@@ -21,7 +21,7 @@ func allows(list []string, name string) bool {
 func (s *Server) controlAccess(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if host := hostOf(r); r.TLS == nil && !allows(s.cfg.Hosts, host) {
-			s.httpLog.Warn("refused an HTTP request for a host that --host-whitelist does not have", zap.String("host", host))
+			s.httpLog.Warn("rejected an HTTP request for a host that is not in --host-whitelist", zap.String("host", host))
 			http.Error(w, "the Host header is not one of --host-whitelist, which does not matter with TLS", http.StatusMisdirectedRequest)
 			return
 		}

@@ -48,7 +48,7 @@ var (
 	// ErrBadTransferee: there is no such member that could lead.
 	ErrBadTransferee = errors.New("proxy: no member to hand leadership to")
 	// ErrTransferTooLong: the other did not lead in time.
-	ErrTransferTooLong = errors.New("proxy: the hand-over of leadership takes too long")
+	ErrTransferTooLong = errors.New("proxy: leadership transfer timed out")
 )
 
 // Storage is what the services need of the node's engine. Safe for concurrent

@@ -97,10 +97,10 @@ func (s *adminServer) TransferLeader(ctx context.Context, r *adminpb.TransferLea
 		return &adminpb.TransferLeaderResponse{}, nil
 	case errors.As(err, &re) && re.Kind == rangepb.NotLeader:
 		return nil, status.Errorf(codes.FailedPrecondition,
-			"hawser: nobody leads range %d now, though it was woken: try again", r.RangeId)
+			"hawser: range %d has no leader; try again", r.RangeId)
 	case errors.As(err, &re) && re.Kind == rangepb.Dropped:
 		return nil, status.Errorf(codes.FailedPrecondition,
-			"hawser: range %d was not handed over: node %x has not all of it yet, or took too long; try again", r.RangeId, r.NodeId)
+			"hawser: leadership of range %d was not transferred: node %x has not caught up, or timed out; try again", r.RangeId, r.NodeId)
 	case ctx.Err() != nil:
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}

@@ -84,7 +84,7 @@ func TestTransferOfALeaderSaysWhatIsWrong(t *testing.T) {
 		{id: 9, node: 2, code: codes.NotFound, text: "no range 9"},
 		{id: 1, node: 10, code: codes.FailedPrecondition, text: "node a has no replica of range 1"},
 		{id: 1, node: 3, code: codes.FailedPrecondition, text: "node 3 does not answer"},
-		{id: 1, node: 1, says: &rangepb.Error{Kind: rangepb.NotLeader, RangeID: 1}, code: codes.FailedPrecondition, text: "nobody leads"},
+		{id: 1, node: 1, says: &rangepb.Error{Kind: rangepb.NotLeader, RangeID: 1}, code: codes.FailedPrecondition, text: "has no leader"},
 		{id: 1, node: 1, says: &rangepb.Error{Kind: rangepb.Dropped, RangeID: 1}, code: codes.FailedPrecondition, text: "try again"},
 		{id: 1, node: 1, says: &rangepb.Error{Kind: rangepb.Stopped, RangeID: 1}, code: codes.Unavailable, text: "server stopped"},
 	} {

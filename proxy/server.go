@@ -216,7 +216,7 @@ func (s *Server) Serve(l net.Listener) error {
 
 func (s *Server) ended(what string, err error) {
 	if err != nil && !s.isStopped() {
-		s.cfg.Logger.Warn("serving ended", zap.String("protocol", what), zap.Error(err))
+		s.cfg.Logger.Warn("client listener stopped", zap.String("protocol", what), zap.Error(err))
 	}
 }
 

@@ -178,7 +178,7 @@ func (p *peering) greeted(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo
 }
 
 func errOtherDirectory(node uint64) error {
-	return status.Errorf(codes.FailedPrecondition, "node %x has another data directory than before", node)
+	return status.Errorf(codes.FailedPrecondition, "node %x has a different data directory than before", node)
 }
 
 // ask asks a node who it is, and whether it knows this one.
@@ -243,7 +243,7 @@ func (p *peering) introduce(ctx context.Context) error {
 	if len(others) == 0 {
 		return nil
 	}
-	c.log.Info("asking other nodes whether they know this one", zap.Int("needed", needed))
+	c.log.Info("waiting for peers to verify this member's identity", zap.Int("needed", needed))
 	ctx, cancel := context.WithCancel(ctx)
 	var asking sync.WaitGroup
 	defer asking.Wait()
@@ -306,11 +306,11 @@ func (p *peering) introduceTo(ctx context.Context, node uint64, tried func()) er
 			return nil
 		}
 		if !first && failing.begins(err) && ctx.Err() == nil {
-			c.log.Warn("a node has not accepted this one: it is asked again", zap.Stringer("node", placementpb.NodeID(node)), zap.Error(err))
+			c.log.Warn("peer has not accepted this member; retrying", zap.Stringer("node", placementpb.NodeID(node)), zap.Error(err))
 		}
 		if other && !said {
 			said = true
-			c.log.Warn("a node has lost its data, and is not let in: another one is waited for", zap.Stringer("node", placementpb.NodeID(node)))
+			c.log.Warn("peer has lost its data and was rejected; waiting for another peer", zap.Stringer("node", placementpb.NodeID(node)))
 		}
 		select {
 		case <-again.C:

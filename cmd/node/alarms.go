@@ -81,7 +81,7 @@ func (a *alarms) OverQuota(ctx context.Context, bytes int64) bool {
 	case err != nil:
 		a.log.Debug("NOSPACE is not raised: the next put tries again", zap.Error(err))
 	case changed:
-		a.log.Warn("the quota is used up: NOSPACE is raised until somebody disarms it",
+		a.log.Warn("quota exceeded; raising the NOSPACE alarm until it is disarmed",
 			zap.Int64("used-bytes", a.quota.inUse()), zap.Int64("quota-bytes", a.quota.bytes))
 	}
 	return true
@@ -140,7 +140,7 @@ func (n *Node) tellDamage() {
 		_, _, err := n.core.Alarms.Change(ctx, pb.AlarmRequest_ACTIVATE,
 			&pb.AlarmMember{MemberID: n.core.NodeID, Alarm: pb.AlarmType_CORRUPT})
 		if failing.begins(err) && ctx.Err() == nil && n.core.Err() == nil {
-			n.log.Warn("CORRUPT is not raised: it is tried again", zap.Error(err))
+			n.log.Warn("failed to raise the CORRUPT alarm; retrying", zap.Error(err))
 		}
 		if err == nil {
 			told = found

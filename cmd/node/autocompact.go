@@ -38,7 +38,7 @@ func (n *Node) autoCompact() {
 				continue
 			}
 			if _, err := n.core.Router.Compact(ctx, placementpb.Unchecked, rev); err != nil {
-				n.log.Warn("auto compaction", zap.Int64("revision", rev), zap.Error(err))
+				n.log.Warn("auto compaction failed", zap.Int64("revision", rev), zap.Error(err))
 				continue
 			}
 			policy.Compacted(now, rev)

@@ -41,7 +41,7 @@ func (c *Core) bootstrap() error {
 		}
 		if f != nil && len(f.Members) != len(known.Members) {
 			// As etcd, which serves, too. But clients may take it for a member of the other.
-			c.log.Warn("--initial-cluster is not followed: the data directory has a cluster of its own",
+			c.log.Warn("ignoring --initial-cluster because the data directory already defines the cluster",
 				zap.Int("members", len(known.Members)), zap.Int("asked-for", len(f.Members)))
 		}
 		return c.engine.Complete()

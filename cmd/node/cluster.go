@@ -78,7 +78,7 @@ func (x *Cluster) lose(d *rangepb.RangeDescriptor) bool {
 	if !x.hasOthers(d.RangeId) {
 		return false
 	}
-	x.core.log.Warn("a range is damaged here: other nodes are asked for it", zap.Uint64("range", d.RangeId))
+	x.core.log.Warn("local replica is corrupt; serving the range from other nodes", zap.Uint64("range", d.RangeId))
 	x.Ranges.Lose(d.RangeId)
 	x.Feeds.Lost(d)
 	return true
@@ -121,7 +121,7 @@ func (x *Cluster) loseHistory(err error) bool {
 		return false
 	}
 	if x.history.Lose() {
-		x.core.damagedOutside("the revision index: watchers are given the history of other nodes", err)
+		x.core.damagedOutside("the revision index; watch history is read from other nodes", err)
 	}
 	return true
 }

@@ -300,7 +300,7 @@ func TestDamagedRangeAnswersThatItIs(t *testing.T) {
 			if got, err := c.Get(ctx, "a", clientv3.WithRange("m")); err != nil || got.Count != 2 || string(got.Kvs[0].Value) != "3" {
 				t.Errorf("get of other ranges: %v, %v", got, err)
 			}
-			if log.FilterMessage("group is not served").Len() != 1 {
+			if log.FilterMessage("failed to load Raft group").Len() != 1 {
 				t.Errorf("the log does not say once that the range is not served: %v", log.All())
 			}
 		})

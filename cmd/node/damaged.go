@@ -23,7 +23,7 @@ func (c *Core) Damaged() (ranges []uint64, outside bool) {
 func (c *Core) deletionDamaged(err error) bool {
 	ranges, ok := c.Ranges.BlockDeletion(err)
 	if ok && len(ranges) == 0 {
-		c.damagedOutside("a large deletion of no range", err)
+		c.damagedOutside("a large deletion outside any local range", err)
 	}
 	return ok
 }
@@ -31,7 +31,7 @@ func (c *Core) deletionDamaged(err error) bool {
 // damagedOutside notes damage that belongs to no single range.
 func (c *Core) damagedOutside(what string, err error) {
 	c.damagedElsewhere.Store(true)
-	c.log.Error("damage", zap.String("what", what), zap.Error(err))
+	c.log.Error("data corruption detected", zap.String("what", what), zap.Error(err))
 }
 
 // tellWatchers has the damaged ranges served by other nodes, once the directory says which
@@ -52,7 +52,7 @@ func (c *Core) tellWatchers() {
 
 // errHeldUp: what a compaction makes garbage is not removed while a damaged range
 // has not applied what came before it, or has not all events of that.
-var errHeldUp = errors.New("the damaged range holds up the removal of what is compacted")
+var errHeldUp = errors.New("a corrupt range blocks physical compaction")
 
 // heldUp returns the error of a damaged range that keeps the frontier back, or that has
 // a large deletion which is not written out, so that the compaction of a revision does

@@ -63,7 +63,7 @@ func (p *places) take(closed <-chan struct{}) bool {
 	default:
 	}
 	if !p.full.Swap(true) {
-		p.log.Warn("as many connections as the limit of file descriptors allows: more wait until others are closed (ulimit -n, LimitNOFILE)",
+		p.log.Warn("connection limit reached; raise the file descriptor limit (ulimit -n, LimitNOFILE)",
 			zap.Int("connections", cap(p.taken)))
 	}
 	select {

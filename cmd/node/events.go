@@ -56,7 +56,7 @@ func (c *Core) Tick(awaitTicks int) {
 		c.Cluster.nudge(id)
 	}
 	if nudged > 0 {
-		c.log.Info("the frontier waits for ranges: nudged", zap.Int("ranges", nudged), zap.Uint64("first-range", first))
+		c.log.Info("watches are waiting for lagging ranges; waking them", zap.Int("ranges", nudged), zap.Uint64("first-range", first))
 	}
 }
 

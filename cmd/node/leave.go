@@ -21,7 +21,7 @@ func (n *Node) leave(ctx context.Context) {
 	select {
 	case err := <-gone:
 		if err != nil {
-			n.log.Warn("stopping with the sequencer on this node", zap.Error(err))
+			n.log.Warn("stopping without transferring the sequencer", zap.Error(err))
 		}
 	case <-few:
 		return
@@ -35,7 +35,7 @@ func (n *Node) leave(ctx context.Context) {
 	select {
 	case kept := <-left:
 		if kept > 0 {
-			n.log.Warn("stopping as the leader of ranges that no other node has taken", zap.Int("ranges", kept))
+			n.log.Warn("stopping without transferring leadership of some ranges", zap.Int("ranges", kept))
 		}
 	case <-few:
 	case <-ctx.Done():

@@ -47,7 +47,7 @@ func TestLogDoesNotGrowWithTheRanges(t *testing.T) {
 	}
 	use(n)
 	closeTest(t, n)
-	one, many := logs.FilterMessage("split: a range begins").All(), logs.FilterMessage("splits: ranges begin").All()
+	one, many := logs.FilterMessage("range split").All(), logs.FilterMessage("ranges split").All()
 	told := int64(len(one))
 	for _, line := range many {
 		told += line.ContextMap()["ranges"].(int64)
@@ -65,7 +65,7 @@ func TestLogDoesNotGrowWithTheRanges(t *testing.T) {
 	if logs.Len() >= ranges {
 		t.Errorf("a start with %d ranges logs %d lines", ranges, logs.Len())
 	}
-	found := logs.FilterMessage("found the replicas of this node").All()
+	found := logs.FilterMessage("loaded local replicas").All()
 	if len(found) != 1 || found[0].ContextMap()["served"] != int64(ranges) || found[0].ContextMap()["not-served"] != int64(0) {
 		t.Errorf("summary of the start: %v", found)
 	}

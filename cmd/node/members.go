@@ -28,9 +28,9 @@ func (e BootstrappedError) Error() string {
 type MadeAnewError struct{ NodeID uint64 }
 
 func (e MadeAnewError) Error() string {
-	return fmt.Sprintf("the cluster was made anew without this node: member %x takes part in it with another data directory than the one that it had. "+
-		"The data of this node are of the cluster before, and stay as they are: keep them if they may be the only copy. "+
-		"To join the new cluster without them, start with an empty --data-dir", e.NodeID)
+	return fmt.Sprintf("the cluster was bootstrapped again without this node: member %x is running with a different data directory than before. "+
+		"This node's data belongs to the old cluster and is unchanged: keep it if it may be the only copy. "+
+		"To join the new cluster without it, start with an empty --data-dir", e.NodeID)
 }
 
 // ReplicasError says that this node's data directory was made with another --replicas than
@@ -65,7 +65,7 @@ func (m *members) Register(ctx context.Context, n *placementpb.Node) error {
 		m.refuse()
 		return BootstrappedError{m.nodeID}
 	case res.Reason == placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_NODE:
-		return fmt.Errorf("node %x is no member of the cluster", m.nodeID)
+		return fmt.Errorf("node %x is not a member of the cluster", m.nodeID)
 	}
 	return fmt.Errorf("%w (registration of the node refused: %s)", router.ErrTooManyRequests, res.Reason)
 }

@@ -78,7 +78,7 @@ func (m *metaMember) Handle(ev any) {
 		switch {
 		case ev.Again != nil:
 			if m.tries++; m.tries == 1 {
-				m.core.log.Warn("a snapshot of the meta group cannot be installed now: it is tried until it can", zap.Error(ev.Err))
+				m.core.log.Warn("failed to install a meta group snapshot; retrying", zap.Error(ev.Err))
 			}
 			m.again = ev.Again
 		case ev.Err != nil:

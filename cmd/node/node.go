@@ -165,8 +165,8 @@ func (n *Node) begin(ctx context.Context) error {
 			}
 		}
 	}
-	c.Compactor.Start(faulted("the removal of compacted revisions, which ends"))
-	c.Materialiser.Start(faulted("the writing out of a large deletion, which ends"))
+	c.Compactor.Start(faulted("compaction, which has stopped"))
+	c.Materialiser.Start(faulted("a large deletion, which has stopped"))
 	n.background(n.tick)
 	n.background(n.watchStore)
 	n.background(n.tendKnown)
@@ -236,7 +236,7 @@ func (n *Node) tendKnown() {
 		if failing.begins(err) {
 			// The node is only slower without the filter; damage is reported by the reads
 			// of the same rows.
-			n.log.Warn("the filter of known keys cannot be completed: it is tried again", zap.Error(err))
+			n.log.Warn("failed to build the key filter; retrying", zap.Error(err))
 		}
 		switch {
 		case err != nil:
@@ -287,7 +287,7 @@ func (n *Node) watchStore() {
 func (n *Node) fail(err error) {
 	n.failOnce.Do(func() {
 		if !errors.As(err, new(RemovedError)) {
-			n.log.Error("fault", zap.Error(err))
+			n.log.Error("fatal error; stopping the node", zap.Error(err))
 		}
 		n.fault.Store(&err)
 		n.failed <- err

@@ -87,7 +87,7 @@ func (p *peering) sendSnapshot(o *host.OutgoingSnapshot) {
 		}
 		err := p.transport.SendSnapshot(p.ctx, node, o.Next)
 		if p.repeats.ended(to, time.Now()) {
-			p.n.log.Warn("a replica is sent one snapshot after the other, and does not go on from any: they come more seldom now",
+			p.n.log.Warn("replica made no progress after repeated snapshots; backing off",
 				zap.Uint64("group", o.Group), zap.Stringer("node", placementpb.NodeID(node)), zap.NamedError("last", err))
 		}
 		o.Done(err)

@@ -36,7 +36,7 @@ func (n *Node) reclaim() {
 		if failing.begins(err) && ctx.Err() == nil && n.core.Err() == nil {
 			// Nothing depends on the merge, and without room it cannot be done: the node
 			// tries it again.
-			n.log.Warn("what is deleted in the engine takes room: merging its tables failed", zap.Error(err))
+			n.log.Warn("LSM compaction failed to reclaim disk space", zap.Error(err))
 		}
 	}
 }
@@ -60,7 +60,7 @@ func (c *Core) reclaimStep(ctx context.Context, r *engine.Reclaimer) error {
 	}
 	after, took := c.engine.Size(), time.Since(began)
 	r.Merged(after, int(took/reclaimInterval))
-	c.log.Info("merged the engine's tables for what is deleted in them", zap.Int64("total-bytes-before", size.Total),
+	c.log.Info("LSM compaction reclaimed disk space", zap.Int64("total-bytes-before", size.Total),
 		zap.Int64("total-bytes", after.Total), zap.Int64("in-use-bytes", after.InUse), zap.Duration("took", took))
 	return nil
 }

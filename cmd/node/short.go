@@ -47,7 +47,11 @@ func (n *Node) giveLeaders() {
 		c.pulse.look(n.background)
 		stands := diskStands(c)
 		if stands != stood {
-			n.log.Warn("the disk", zap.Bool("stands-still", stands))
+			message := "disk stall ended"
+			if stands {
+				message = "disk stall detected; transferring leadership to other nodes"
+			}
+			n.log.Warn(message, zap.Bool("stands-still", stands))
 			stood = stands
 		}
 		if unfitToLead(n.core) {

@@ -94,7 +94,7 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 		case <-done:
 		case <-few:
 		case <-ctx.Done():
-			n.log.Warn("stopping without a hand-over: revisions will have a gap")
+			n.log.Warn("stopping without a clean sequencer shutdown; some revision numbers will be skipped")
 		case <-c.Store.Failed():
 		}
 	}
@@ -130,5 +130,5 @@ func (n *Node) flush(ctx context.Context) {
 	if err == nil {
 		return
 	}
-	n.log.Warn("stopping without a flush of the engine: the next start takes longer", zap.Error(err))
+	n.log.Warn("stopping without a memtable flush; the next start will replay the WAL", zap.Error(err))
 }

@@ -24,7 +24,7 @@ func (c *Core) Size() (total, inUse int64) {
 func (c *Core) LiveKeys() int64 {
 	n, err := c.MVCC.Latest().Count(nil, nil)
 	if err != nil {
-		c.log.Warn("live keys", zap.Error(err))
+		c.log.Warn("failed to count keys", zap.Error(err))
 	}
 	return n
 }

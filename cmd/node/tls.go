@@ -76,7 +76,7 @@ func (n *Node) certificates(port string, info transport.TLSInfo, auto bool, list
 			return info, fmt.Errorf("--%scert-file=%s with --%skey-file=%s: %w", pair.flags, pair.cert, pair.flags, pair.key, err)
 		}
 		if now := time.Now(); now.After(loaded.Leaf.NotAfter) || now.Before(loaded.Leaf.NotBefore) {
-			n.log.Error("the certificate is not valid at this time: others refuse it until the file is replaced", zap.String("file", pair.cert),
+			n.log.Error("certificate has expired or is not yet valid; replace the file", zap.String("file", pair.cert),
 				zap.Time("not-before", loaded.Leaf.NotBefore), zap.Time("not-after", loaded.Leaf.NotAfter))
 		}
 	}
@@ -96,7 +96,7 @@ func checkAuthorities(file string) error {
 	}
 	content, err := os.ReadFile(file)
 	if err == nil && !x509.NewCertPool().AppendCertsFromPEM(content) {
-		err = errors.New("there is no certificate in PEM in it")
+		err = errors.New("the file holds no PEM certificate")
 	}
 	return err
 }

@@ -220,7 +220,7 @@ func TestExpiredCertificateIsLogged(t *testing.T) {
 	}
 	defer closeTest(t, n)
 	told := logs.FilterField(zap.String("file", old.Cert)).All()
-	if len(told) != 1 || !strings.Contains(told[0].Message, "not valid at this time") {
+	if len(told) != 1 || !strings.Contains(told[0].Message, "expired or is not yet valid") {
 		t.Errorf("logged: %v", logs.All())
 	}
 }

@@ -160,9 +160,9 @@ func (c *Core) wireWatch(ids []uint64) error {
 		if shortage.Is(err) {
 			return c.explain("list of the replicas", err)
 		}
-		c.log.Error("replica is not served", zap.Uint64("range", id), zap.Error(err))
+		c.log.Error("failed to load replica", zap.Uint64("range", id), zap.Error(err))
 	}
-	c.log.Info("found the replicas of this node", zap.Int("served", served), zap.Int("not-served", len(ids)-served))
+	c.log.Info("loaded local replicas", zap.Int("served", served), zap.Int("not-served", len(ids)-served))
 	return nil
 }
 

@@ -204,7 +204,7 @@ func (l *Link) deliver(from uint64, m *placementpb.FromSequencer) {
 		l.mu.Lock()
 		l.mu.epoch, l.mu.followed = m.Epoch, from
 		l.mu.Unlock()
-		l.cfg.Logger.Info("follows a newer sequencer", zap.Stringer("node", placementpb.NodeID(from)), zap.Uint64("epoch", m.Epoch))
+		l.cfg.Logger.Info("following a new sequencer", zap.Stringer("node", placementpb.NodeID(from)), zap.Uint64("epoch", m.Epoch))
 	}
 	l.client.Deliver(m)
 }
@@ -223,7 +223,7 @@ func (l *Link) keep(ctx context.Context, node uint64) {
 		// That a node is not there is logged by whoever connects to it.
 		gone := status.Code(err) == codes.Unavailable || status.Code(err) == codes.Canceled
 		if why := err.Error(); !gone && why != told {
-			l.cfg.Logger.Warn("no conversation with a node of the meta group", zap.Stringer("node", placementpb.NodeID(node)), zap.Error(err))
+			l.cfg.Logger.Warn("sequencer stream to peer failed", zap.Stringer("node", placementpb.NodeID(node)), zap.Error(err))
 			told = why
 		}
 		select {

@@ -35,7 +35,7 @@ type Passwords struct {
 }
 
 // ErrTooManyWaiting is returned when so many wait for a hash that one more is refused.
-var ErrTooManyWaiting = errors.New("auth: too many wait for their passwords to be checked")
+var ErrTooManyWaiting = errors.New("auth: too many password checks are waiting")
 
 // ErrPasswordTooLong is bcrypt's; clients see its text, as those of etcd do.
 var ErrPasswordTooLong = bcrypt.ErrPasswordTooLong

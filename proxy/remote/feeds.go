@@ -235,7 +235,7 @@ func (f *Feeds) run(s *feedStream) {
 		if f.r.ctx.Err() != nil {
 			return
 		}
-		f.log.Info("the feeds of a node ended", zap.Stringer("node", placementpb.NodeID(s.node)), zap.Error(err))
+		f.log.Info("event stream from peer ended", zap.Stringer("node", placementpb.NodeID(s.node)), zap.Error(err))
 		// Those that have other replicas go there at once, unless all have failed.
 		f.mu.Lock()
 		s.wanted = nil
@@ -365,7 +365,7 @@ func (f *Feeds) take(node uint64, m *rangepb.FeedsResponse) {
 		return
 	}
 	if errors.Is(err, rangewire.ErrMalformed) {
-		f.log.Error("a feed is malformed", zap.Stringer("node", placementpb.NodeID(node)), zap.Uint64("range", id), zap.Error(err))
+		f.log.Error("peer sent a malformed event feed", zap.Stringer("node", placementpb.NodeID(node)), zap.Uint64("range", id), zap.Error(err))
 	}
 	f.askLater(id, node)
 }

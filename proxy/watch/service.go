@@ -240,7 +240,7 @@ func (s *Service) ReadHistory() bool {
 	}
 	res := task.Run(s.cfg.History)
 	if res.err != nil && !errors.Is(res.err, mvcc.ErrCompacted) && !errors.Is(res.err, ErrLater) { // the first is for the clients
-		s.cfg.Logger.Warn("reading history for watchers", zap.Error(res.err), zap.Int("watchers", len(task.riders)))
+		s.cfg.Logger.Warn("failed to read history for watchers", zap.Error(res.err), zap.Int("watchers", len(task.riders)))
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -343,7 +343,7 @@ func (c *Compactor) Start(failed func(error)) {
 				more, err := c.Step()
 				if shortage.Is(err) {
 					if !short {
-						c.cfg.Logger.Warn("the removal of compacted revisions waits for the end of a shortage", zap.Error(err))
+						c.cfg.Logger.Warn("compaction paused by resource exhaustion", zap.Error(err))
 					}
 					short = true
 					select {

@@ -18,13 +18,13 @@ var (
 	// ErrInUse: another process has the directory.
 	ErrInUse = errors.New("the data directory is in use by another process: stop that one, or choose another --data-dir")
 	// ErrNewerFormat: a newer release wrote it.
-	ErrNewerFormat = errors.New("the data directory was written by a newer release of hawser: run that release, or one that is newer still")
+	ErrNewerFormat = errors.New("the data directory was written by a newer release of hawser: run that release or a later one")
 	// ErrEtcdData: it belongs to an etcd.
 	ErrEtcdData = errors.New("the data directory belongs to an etcd server: choose an empty --data-dir")
 	// ErrOtherCluster: its parts come from different clusters.
 	ErrOtherCluster = errors.New("the data directory holds parts of different clusters or nodes: restore all of it from one copy")
 	// ErrDamaged: it cannot be read.
-	ErrDamaged = errors.New("the data directory is damaged: restore it from a copy, or start with an empty --data-dir; a member of a cluster must be removed and added again instead")
+	ErrDamaged = errors.New("the data directory is corrupt: restore it from a copy, or start with an empty --data-dir; a member of a cluster must be removed and added again instead")
 	// ErrNoData: it is empty, and was said to have data.
 	ErrNoData = errors.New("the data directory is empty, and --initial-cluster-state=existing names no other member to join: " +
 		"give the right --data-dir, list the members in --initial-cluster, or use --initial-cluster-state=new for a new cluster")

@@ -78,7 +78,7 @@ func openDataDir(fs vfs.FS, path string, log *zap.Logger, newID func() Identity)
 		delete(has, n)
 	}
 	for _, n := range slices.Sorted(maps.Keys(has)) {
-		log.Warn("found a file of somebody else in the data directory", zap.String("data-dir", path), zap.String("name", n))
+		log.Warn("found an unrecognized file in the data directory", zap.String("data-dir", path), zap.String("name", n))
 	}
 	lock, err := fs.Lock(fs.PathJoin(path, lockFile))
 	if err != nil {
@@ -176,7 +176,7 @@ func makePrivate(fs vfs.FS, path string, log *zap.Logger) error {
 		return nil
 	}
 	if err := os.Chmod(path, 0o700); err != nil {
-		log.Warn("others may read the data directory, and that cannot be changed", zap.String("data-dir", path), zap.Error(err))
+		log.Warn("data directory is readable by other users, and its permissions cannot be changed", zap.String("data-dir", path), zap.Error(err))
 	}
 	return nil
 }

@@ -138,7 +138,7 @@ func (s *spareFS) told(err error) error {
 	switch {
 	case short:
 		if s.mu.refused == 0 {
-			s.log.Warn("a shortage begins: requests that meet it are refused", zap.Error(err))
+			s.log.Warn("resource exhaustion: rejecting requests that need more file descriptors, memory or threads", zap.Error(err))
 		}
 		s.mu.refused++
 		s.mu.last = s.now()
@@ -158,7 +158,7 @@ func (s *spareFS) look() {
 		return
 	}
 	if s.fillLocked(); len(s.mu.spare) == spareDescriptors {
-		s.log.Info("the shortage has ended", zap.Int("refused-operations", s.mu.refused))
+		s.log.Info("resource exhaustion has ended", zap.Int("refused-operations", s.mu.refused))
 		s.mu.refused = 0
 	}
 }

@@ -156,7 +156,7 @@ func TestNoDescriptorLeft(t *testing.T) {
 	if n := fs.open.Load(); n > 1 { // the lock is not counted
 		t.Errorf("%d files are left open", n)
 	}
-	if n := len(logs.FilterMessageSnippet("a shortage begins").All()); n > 1 {
+	if n := len(logs.FilterMessageSnippet("resource exhaustion:").All()); n > 1 {
 		t.Errorf("the shortage is logged %d times", n)
 	}
 }
@@ -285,11 +285,11 @@ func TestShortageIsLoggedOnce(t *testing.T) {
 	fs.limit.Store(100)
 	s.look()
 	wantLines(2)
-	if last := logs.All()[1]; last.Message != "the shortage has ended" || last.ContextMap()["refused-operations"] != int64(100) {
+	if last := logs.All()[1]; last.Message != "resource exhaustion has ended" || last.ContextMap()["refused-operations"] != int64(100) {
 		t.Errorf("%v", last)
 	}
 	if s.isShort() {
-		t.Error("the shortage has ended")
+		t.Error("resource exhaustion has ended")
 	}
 	s.look()
 	wantLines(2)

@@ -167,7 +167,7 @@ func (e *Engine) Dir() string { return e.dir.path }
 
 // ErrNotClosed is returned by Close after a fault that left locks held: what is
 // open ends with the process.
-var ErrNotClosed = errors.New("the engine is not closed after its fault")
+var ErrNotClosed = errors.New("the storage engine could not be closed after its failure")
 
 // Close closes the engine, unless its fault left it with locks held, on which
 // closing would wait for ever, and unlocks the data directory.

@@ -56,7 +56,7 @@ func (d *dataDir) checkLogs(min uint64) error {
 	switch {
 	case errors.Is(err, os.ErrNotExist):
 		if d.id.Notes && !d.isNew {
-			return fmt.Errorf("%s: the file %s is missing, without which nobody knows whether the end of the engine's log is whole: "+
+			return fmt.Errorf("%s: the file %s is missing, so the end of the WAL cannot be verified: "+
 				"put it back; if it is lost, and writes that were acknowledged last may be lost, too, make an empty file in its place: %w",
 				d.path, d.fs.PathJoin(d.enginePath(), syncedFile), ErrDamaged)
 		}
@@ -64,7 +64,7 @@ func (d *dataDir) checkLogs(min uint64) error {
 	case err != nil:
 		return fmt.Errorf("%s: %w", d.path, err)
 	case unreadable > 0:
-		d.log.Warn("the notes of what was synced are damaged: damage at the end of the engine's log may not be noticed",
+		d.log.Warn("WAL sync marks are corrupt; corruption at the end of the WAL may go undetected",
 			zap.String("file", syncedFile), zap.Int("parts", unreadable))
 	}
 	for _, note := range notes {
@@ -84,14 +84,14 @@ func (d *dataDir) checkLogs(min uint64) error {
 func (d *dataDir) checkSynced(logs []logFile, note syncedSlot) error {
 	i := slices.IndexFunc(logs, func(l logFile) bool { return l.number == note.number })
 	if i < 0 {
-		return fmt.Errorf("%s: the log %06d.log is missing, of which %d bytes were synced: %w", d.path, note.number, note.length, ErrDamaged)
+		return fmt.Errorf("%s: the WAL file %06d.log is missing, but %d bytes of it were synced: %w", d.path, note.number, note.length, ErrDamaged)
 	}
 	s := logScan{number: uint32(note.number)}
 	if err := d.scanLog(logs[i], &s, func() bool { return s.bad }); err != nil {
 		return err
 	}
 	if s.readable < int64(note.length) {
-		return fmt.Errorf("%s: the log %s is unreadable at byte %d, and was synced up to byte %d: %w",
+		return fmt.Errorf("%s: the WAL file %s is unreadable at byte %d, and was synced up to byte %d: %w",
 			d.path, logs[i].name, s.readable, note.length, ErrDamaged)
 	}
 	return nil
@@ -109,7 +109,7 @@ func (d *dataDir) checkEvidence(log logFile) error {
 		return err
 	}
 	if s.proven {
-		return fmt.Errorf("%s: the log %s is unreadable at byte %d, before records that were synced: %w", d.path, log.name, s.unreadable, ErrDamaged)
+		return fmt.Errorf("%s: the WAL file %s is unreadable at byte %d, before records that were synced: %w", d.path, log.name, s.unreadable, ErrDamaged)
 	}
 	return nil
 }

@@ -59,7 +59,7 @@ func (d *dataDir) checkManifest() (exists bool, firstLog uint64, err error) {
 	}
 	rest = skipLeadingChunks(rest, good)
 	if !cutOff(rest[:min(len(rest), maxSearchBytes)]) {
-		return false, 0, fmt.Errorf("%s: the manifest %s is unreadable behind byte %d: %w", d.path, d.fs.PathBase(desc.ManifestFilename), good, ErrDamaged)
+		return false, 0, fmt.Errorf("%s: the manifest %s is unreadable after byte %d: %w", d.path, d.fs.PathBase(desc.ManifestFilename), good, ErrDamaged)
 	}
 	return d.wholeManifest(desc.ManifestFilename, good, firstLog)
 }
@@ -68,7 +68,7 @@ func (d *dataDir) checkManifest() (exists bool, firstLog uint64, err error) {
 // before it says which manifest is its own.
 func (d *dataDir) wholeManifest(name string, good int64, firstLog uint64) (bool, uint64, error) {
 	if good == 0 {
-		return false, 0, fmt.Errorf("%s: the manifest %s has nothing in it: %w", d.path, d.fs.PathBase(name), ErrDamaged)
+		return false, 0, fmt.Errorf("%s: the manifest %s is empty: %w", d.path, d.fs.PathBase(name), ErrDamaged)
 	}
 	return true, firstLog, nil
 }

@@ -59,7 +59,7 @@ func (e *Engine) noteSyncs(c Config) error {
 	}
 	if err == nil {
 		if err := e.dir.keepsNotes(); err != nil {
-			c.Logger.Warn("cannot say that there are notes of how far the engine's log is synced: their loss would not be noticed", zap.Error(err))
+			c.Logger.Warn("failed to record that WAL sync marks exist; their loss would go undetected", zap.Error(err))
 		}
 		return nil
 	}
@@ -67,7 +67,7 @@ func (e *Engine) noteSyncs(c Config) error {
 		return fmt.Errorf("%s: %w", e.dir.path, err)
 	}
 	e.synced = nil
-	c.Logger.Warn("cannot note how far the engine's log is synced: damage at its end may not be noticed", zap.Error(err))
+	c.Logger.Warn("failed to write WAL sync marks; corruption at the end of the WAL may go undetected", zap.Error(err))
 	return nil
 }
 

@@ -39,7 +39,7 @@ func (d *dataDir) checkRoom(firstLog uint64) error {
 	case err != nil:
 		return fmt.Errorf("%s: free bytes: %w", d.path, err)
 	case usage.AvailBytes < needed:
-		return fmt.Errorf("%s: %w: a start takes up to %d bytes and %d are free: make room, nothing was changed",
+		return fmt.Errorf("%s: %w: startup needs up to %d bytes and %d are free: free some disk space; nothing was changed",
 			d.path, syscall.ENOSPC, needed, usage.AvailBytes)
 	}
 	return nil

@@ -175,7 +175,7 @@ func (t *syncedTable) sync() {
 // noticed logs the first of errors that follow each other.
 func (t *syncedTable) noticed(err error) {
 	if err != nil && !t.mu.failed {
-		t.log.Warn("cannot note how far the engine's log is synced: damage at its end may not be noticed", zap.Error(err))
+		t.log.Warn("failed to write WAL sync marks; corruption at the end of the WAL may go undetected", zap.Error(err))
 	}
 	t.mu.failed = err != nil
 }

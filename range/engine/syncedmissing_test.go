@@ -98,7 +98,7 @@ func TestMissingNotesAreRefused(t *testing.T) {
 	if lost := serves(t, fs, 6, zap.New(seen)); lost != 1 {
 		t.Errorf("%d rows are lost, want the damaged one", lost)
 	}
-	if logs.FilterMessageSnippet("notes of what was synced are damaged").Len() != 1 {
+	if logs.FilterMessageSnippet("WAL sync marks are corrupt").Len() != 1 {
 		t.Errorf("no warning: %v", logs.All())
 	}
 	// The start has written new ones.
@@ -132,7 +132,7 @@ func TestDirectoryOfAnOlderReleaseGetsNotes(t *testing.T) {
 func TestDirectoryThatNeverHadNotes(t *testing.T) {
 	fs := killedEngine(t, 6, engine.Config{NoSync: true})
 	if _, err := fs.Stat(notesPath); err == nil {
-		t.Fatal("there are notes")
+		t.Fatal("WAL sync marks exist")
 	}
 	if lost := serves(t, fs, 6, nil); lost > 0 {
 		t.Errorf("%d rows are lost", lost)

@@ -60,7 +60,7 @@ func (h *Host) Await(rangeID, epoch uint64, rev int64, done func(error)) {
 func (h *Host) PrepareSplit(key []byte) {
 	if err := h.cfg.MVCC.PrepareBoundary(key); err != nil {
 		// Whoever needs the damaged data finds the damage again and reports it.
-		h.log.Warn("split not prepared", zap.Error(err))
+		h.log.Warn("failed to prepare a split", zap.Error(err))
 	}
 }
 

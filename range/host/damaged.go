@@ -100,9 +100,9 @@ func (h *Host) BlockDeletion(err error) (ranges []uint64, ok bool) {
 	}
 	h.cfg.MVCC.Block(span)
 	if ranges, err = h.rangesOf(span.Start, span.End); err != nil {
-		h.log.Error("the ranges of a damaged deletion are not known", zap.Error(err))
+		h.log.Error("cannot identify the ranges of a corrupt deletion", zap.Error(err))
 	}
-	h.log.Error("a large deletion is not written out: its keys are damaged", zap.Int64("revision", span.Revision),
+	h.log.Error("large deletion is blocked by corrupt keys", zap.Int64("revision", span.Revision),
 		zap.String("start", adminpb.KeyText(span.Start)), zap.String("end", adminpb.KeyText(span.End)), zap.Uint64s("ranges", ranges), zap.Error(span.Err))
 	for _, id := range ranges {
 		h.Store.Post(id, replica.Damage{Err: span})

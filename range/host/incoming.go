@@ -110,7 +110,7 @@ func (i *IncomingSnapshot) Abort() {
 		i.reserved = false
 	}
 	if err := i.in.Discard(); err != nil {
-		i.s.h.log.Warn("what was received of a snapshot is not removed", zap.Error(err))
+		i.s.h.log.Warn("failed to remove a partially received snapshot", zap.Error(err))
 	}
 }
 

@@ -30,7 +30,7 @@ func (h *Host) Info(id uint64, info *adminpb.RangeInfo) {
 		info.ApproximateBytes, err = h.cfg.DB.EstimateDiskUsage(lower, upper)
 	}
 	if err != nil {
-		h.log.Warn("figures of a range", zap.Uint64("range", id), zap.Error(err))
+		h.log.Warn("failed to read range statistics", zap.Uint64("range", id), zap.Error(err))
 	}
 }
 

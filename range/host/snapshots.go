@@ -93,7 +93,7 @@ func (s *Snapshots) Recover(ids []uint64) error {
 	}
 	recovered, err := snapshot.Recover(h.cfg.DB, h.cfg.MVCC, ids)
 	if len(recovered) > 0 {
-		h.log.Info("completed snapshots that a stop had interrupted", zap.Uint64s("ranges", recovered))
+		h.log.Info("completed snapshots that were interrupted by a shutdown", zap.Uint64s("ranges", recovered))
 	}
 	if err == nil && s.cfg != nil {
 		err = s.cfg.Engine.Options.FS.RemoveAll(s.cfg.Engine.SnapshotDir())
@@ -130,7 +130,7 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 			err = s.put(i, in)
 		}
 		if err != nil {
-			s.h.log.Warn("a snapshot is not installed", zap.Uint64("range", group), zap.Error(err))
+			s.h.log.Warn("failed to install a snapshot", zap.Uint64("range", group), zap.Error(err))
 		}
 		err = errors.Join(err, s.complete(group, err))
 		i.end(err)

@@ -45,10 +45,10 @@ func (h *Host) LogSplits() {
 	switch n {
 	case 0:
 	case 1:
-		h.log.Info("split: a range begins", zap.Uint64("range", first.id), zap.String("at", adminpb.KeyText(first.at)),
+		h.log.Info("range split", zap.Uint64("range", first.id), zap.String("at", adminpb.KeyText(first.at)),
 			zap.Uint64("epoch", first.epoch), zap.Int64("revision", first.resolved))
 	default:
-		h.log.Info("splits: ranges begin", zap.Int("ranges", n),
+		h.log.Info("ranges split", zap.Int("ranges", n),
 			zap.Uint64("first-range", first.id), zap.String("first-at", adminpb.KeyText(first.at)),
 			zap.Uint64("last-range", last.id), zap.String("last-at", adminpb.KeyText(last.at)), zap.Int64("revision", last.resolved))
 	}

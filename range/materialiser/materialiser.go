@@ -106,7 +106,7 @@ func (m *Materialiser) Step() (more bool, err error) {
 		return false, fmt.Errorf("materialiser: %w", err)
 	}
 	if did.Revision != 0 {
-		m.cfg.Logger.Info("wrote out a large deletion", zap.Int64("revision", did.Revision))
+		m.cfg.Logger.Info("finished a large deletion", zap.Int64("revision", did.Revision))
 		m.cfg.Finished()
 	}
 	return !did.Done, nil
@@ -147,7 +147,7 @@ func (m *Materialiser) Start(failed func(error)) {
 				more, err := m.Step()
 				if shortage.Is(err) {
 					if !short {
-						m.cfg.Logger.Warn("the writing out of a large deletion waits for the end of a shortage", zap.Error(err))
+						m.cfg.Logger.Warn("large deletion paused by resource exhaustion", zap.Error(err))
 					}
 					short = true
 					select {

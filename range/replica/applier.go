@@ -221,5 +221,5 @@ func holdsEffect(s rangepb.Span, e *mvcc.Effect) bool {
 
 // logRefusal is loud: a leader knows its log, so it never proposes what is refused.
 func (a *applier) logRefusal(why string) {
-	a.log.Error("command refused at apply: "+why, zap.Stringer("state", a))
+	a.log.Error("command rejected at apply: "+why, zap.Stringer("state", a))
 }

@@ -75,9 +75,9 @@ func (e *election) maybeAbdicate(tick uint64) {
 	if heir.NodeId == e.nodeID {
 		return
 	}
-	e.log.Warn("no sequencer: handing leadership over", zap.Uint64("to", heir.ReplicaId))
+	e.log.Warn("cannot reach the sequencer; transferring range leadership", zap.Uint64("to", heir.ReplicaId))
 	if err := e.group.TransferLeader(heir.ReplicaId); err != nil {
-		e.log.Warn("cannot hand leadership over", zap.Error(err))
+		e.log.Warn("failed to transfer range leadership", zap.Error(err))
 	}
 }
 

@@ -152,7 +152,7 @@ func (l *leader) handleGrant(g *placementpb.Grant) {
 		l.requests.conflicts.leave(&q.ticket)
 	}
 	if g.Refused && g.Reason == placementpb.RefusalReason_REFUSAL_REASON_NOT_REGISTERED {
-		l.log.Warn("no longer registered", zap.Stringer("state", l))
+		l.log.Warn("range leader lost its registration with the sequencer", zap.Stringer("state", l))
 		l.dropRegistration()
 		l.reg.notBefore = l.tick + 1
 	}

@@ -101,7 +101,7 @@ func (l *leader) askAboutSilent() {
 			unheard = append(unheard, node)
 		}
 		q.arrived = l.tick
-		l.log.Info("latch is held for long", zap.Any("owner", q.owner))
+		l.log.Info("transaction has held a latch too long; requesting an abort", zap.Any("owner", q.owner))
 		l.reg.abort(q.latch.Owner)
 	}
 	for _, node := range unheard {

@@ -167,7 +167,7 @@ func (l *leader) lookAtLeadership() {
 		}
 		l.sleep.idleTicks, l.sleep.deactivating = 0, false
 		l.election.won(l.tick)
-		l.log.Log(l.election.level(), "leads", zap.Uint64("term", term))
+		l.log.Log(l.election.level(), "became range leader", zap.Uint64("term", term))
 	}
 	if visible := l.state.visibleState(); !l.serving && visible.term == term {
 		l.serving = true
@@ -186,7 +186,7 @@ func (l *leader) lookAtLeadership() {
 // (pitfalls: no re-proposals, ever). What is applied, and not visible yet, has its
 // answers. Latches are void: no S accepts them under a later term.
 func (l *leader) lose() {
-	l.log.Log(l.election.level(), "no longer leads", zap.Uint64("term", l.term))
+	l.log.Log(l.election.level(), "lost range leadership", zap.Uint64("term", l.term))
 	l.dropRegistration()
 	l.dropStaged()
 	for _, q := range l.proposals.unapplied() {

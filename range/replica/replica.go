@@ -287,7 +287,7 @@ func (r *Replica) fail(err error) {
 	if r.failed != nil {
 		return
 	}
-	r.log.Error("replica stops", zap.Stringer("state", r), zap.Error(err))
+	r.log.Error("replica failed", zap.Stringer("state", r), zap.Error(err))
 	r.failed = fmt.Errorf("%w: range %d: %w", ErrFailed, r.cfg.RangeID, err)
 	r.read.fail()
 }

@@ -133,7 +133,7 @@ func TestDamageFoundWhileRunningIsLoudAndStopsOneRange(t *testing.T) {
 	if err := n.readers.Check(rangepb.Piece{RangeID: 1, Epoch: 1}); !errors.Is(err, replica.ErrFailed) {
 		t.Errorf("a reader is told %v", err)
 	}
-	if !strings.Contains(loud.String(), "replica stops") {
+	if !strings.Contains(loud.String(), "replica failed") {
 		t.Errorf("nothing is logged: %s", loud.String())
 	}
 	mustWrite(t, n.do(2, put("x", "1")))

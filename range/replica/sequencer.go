@@ -57,7 +57,7 @@ func (l *leader) dropRegistration() {
 // registers anew after a pause: that ends whatever was wrong between the two with a
 // Resolve. It logs an error.
 func (l *leader) distrust(why string, fields ...zap.Field) {
-	l.log.Error("registering anew: "+why, append(fields, zap.Stringer("state", l))...)
+	l.log.Error("registering with the sequencer again: "+why, append(fields, zap.Stringer("state", l))...)
 	l.dropRegistration()
 	l.reg.notBefore = l.tick + uint64(l.limits.RetryTicks)
 }
@@ -97,7 +97,7 @@ func (l *leader) handleSequencer(m *placementpb.FromSequencer) {
 	case *placementpb.FromSequencer_ReplicaPoll:
 		l.handleReplicaPoll(b.ReplicaPoll)
 	default:
-		l.log.Warn("unexpected message of the sequencer", zap.String("body", fmt.Sprintf("%T", m.Body)))
+		l.log.Warn("unexpected message from the sequencer", zap.String("body", fmt.Sprintf("%T", m.Body)))
 	}
 }
 
@@ -109,7 +109,7 @@ func (l *leader) handleRegistered(m *placementpb.Registered) {
 	if m.Refused {
 		if !l.reg.refusedAlready {
 			l.reg.refusedAlready = true
-			l.log.Warn("registration refused", zap.String("reason", m.Reason), zap.Stringer("state", l))
+			l.log.Warn("sequencer rejected the range leader's registration", zap.String("reason", m.Reason), zap.Stringer("state", l))
 		}
 		l.reg.phase = regNone
 		l.reg.notBefore = l.tick + uint64(l.limits.RetryTicks)

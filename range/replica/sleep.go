@@ -101,7 +101,7 @@ func (l *leader) handleDeactivated(m *placementpb.Deactivated) {
 // r0.
 func (l *leader) handleInactive(m *placementpb.Registered) {
 	if m.R0 != l.proposals.revision || m.Epoch != l.proposals.desc.Epoch {
-		l.log.Warn("an inactive range is not as the sequencer has it", zap.Int64("r0", m.R0), zap.Uint64("epoch", m.Epoch), zap.Stringer("state", l))
+		l.log.Warn("quiesced range differs from the sequencer's record", zap.Int64("r0", m.R0), zap.Uint64("epoch", m.Epoch), zap.Stringer("state", l))
 		l.reg.phase = regNone
 		l.sleep.wanted = true // which ends in a Resolve, or says what is wrong
 		return

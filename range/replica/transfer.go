@@ -134,7 +134,7 @@ func (t *transfer) step(tick uint64, has hands) error {
 		return nil
 	}
 	if waited >= patience {
-		t.election.log.Warn("leadership is not handed over: it takes too long", zap.Uint64("to", t.heir))
+		t.election.log.Warn("range leadership transfer timed out", zap.Uint64("to", t.heir))
 		offered := t.phase == transferOffered
 		t.end(ErrKept)
 		if offered {

@@ -57,7 +57,7 @@ func (s *Store) keepTime(ctx context.Context) {
 		case <-t.C:
 			s.Tick()
 			if err := s.PollSpace(); err != nil {
-				s.cfg.Logger.Warn("free space is not known", zap.Error(err))
+				s.cfg.Logger.Warn("failed to read free disk space", zap.Error(err))
 			}
 		}
 	}

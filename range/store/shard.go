@@ -239,7 +239,7 @@ func (s *shard) load(sl *slot) error {
 			return err // another attempt may find it good
 		}
 		if errors.Is(err, ErrNotServed) {
-			s.store.cfg.Logger.Error("group is not served", zap.Uint64("group", sl.id), zap.Error(err))
+			s.store.cfg.Logger.Error("failed to load Raft group", zap.Uint64("group", sl.id), zap.Error(err))
 			sl.failure = err
 		}
 		return err
@@ -275,7 +275,7 @@ func (s *shard) settle() {
 		switch {
 		case sl.failure != nil && sl.member != nil:
 			if !errors.Is(sl.failure, ErrReloaded) {
-				s.store.cfg.Logger.Error("group stops", zap.Uint64("group", sl.id), zap.Error(sl.failure))
+				s.store.cfg.Logger.Error("Raft group failed", zap.Uint64("group", sl.id), zap.Error(sl.failure))
 			}
 			s.close(sl, sl.failure)
 			if errors.Is(sl.failure, ErrReloaded) {

@@ -27,7 +27,11 @@ func (s *Store) PollSpace() error {
 	}
 	if low := free < enough; low != was {
 		s.low.Store(low)
-		s.cfg.Logger.Warn("room on disk", zap.Bool("low", low), zap.Uint64("free-bytes", free),
+		message := "disk space recovered"
+		if low {
+			message = "low disk space; rejecting writes that add data"
+		}
+		s.cfg.Logger.Warn(message, zap.Bool("low", low), zap.Uint64("free-bytes", free),
 			zap.Uint64("reserve-bytes", s.cfg.ReserveBytes))
 	}
 	return nil

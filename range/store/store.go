@@ -221,7 +221,7 @@ func (s *Store) Err() error { return s.cfg.Fault.Err() }
 // counts. Members are closed by their workers.
 func (s *Store) fail(err error) {
 	if s.cfg.Fault.Set(err) {
-		s.cfg.Logger.Error("store stops", zap.Error(s.Err()))
+		s.cfg.Logger.Error("storage engine failed", zap.Error(s.Err()))
 	}
 }
 

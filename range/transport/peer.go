@@ -89,7 +89,7 @@ func (p *peer) queue(group uint64, m *raftpb.Message) {
 	}
 	p.dropped.Add(1)
 	if p.t.episodes.due(p.slow()) {
-		p.log.Warn("a node takes less than it is sent: messages to it are dropped", zap.Int("queued bytes", limit))
+		p.log.Warn("send queue to peer is full; dropping Raft messages", zap.Int("queued bytes", limit))
 	}
 	p.t.dropped(group, m)
 }
@@ -333,7 +333,7 @@ func (p *peer) away() string { return fmt.Sprintf("away %d", p.node) }
 func (p *peer) arrived() {
 	p.up.Store(true)
 	p.t.episodes.ends(p.away())
-	p.log.Info("connected to a node", p.address())
+	p.log.Info("connected to peer", p.address())
 	if p.t.cfg.Link != nil {
 		p.t.cfg.Link(p.node, true, nil)
 	}
@@ -342,7 +342,7 @@ func (p *peer) arrived() {
 // down notes that the node takes no frames, and why.
 func (p *peer) down(why error) {
 	if first := p.t.episodes.begins(p.away()); first {
-		p.log.Warn("a node is not reached", p.address(), zap.Error(why))
+		p.log.Warn("peer is unreachable", p.address(), zap.Error(why))
 	}
 	if was := p.up.Swap(false); was && p.t.cfg.Link != nil {
 		p.t.cfg.Link(p.node, false, why)

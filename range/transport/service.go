@@ -178,7 +178,7 @@ func (t *Transport) takeFrame(m *message, node *uint64) error {
 	case e.from == 0 || e.from == t.cfg.NodeID:
 		return fmt.Errorf("%w: it says that it is node %x, this is %x", errRefused, e.from, t.cfg.NodeID)
 	case t.peer(e.from) == nil:
-		return fmt.Errorf("%w: node %x is no member", errRefused, e.from)
+		return fmt.Errorf("%w: node %x is not a member", errRefused, e.from)
 	case *node != 0 && *node != e.from:
 		return fmt.Errorf("%w: a stream of node %x has a frame of node %x", errRefused, *node, e.from)
 	}
@@ -237,6 +237,6 @@ func (t *Transport) refused(from string, why error) {
 		host = h
 	}
 	if t.episodes.due("refused " + host) {
-		t.log.Warn("frames of another process are refused", zap.String("from", from), zap.Error(why))
+		t.log.Warn("rejected Raft messages from peer", zap.String("from", from), zap.Error(why))
 	}
 }

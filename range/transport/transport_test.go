@@ -290,7 +290,7 @@ func TestNodeThatGoesAndComesBack(t *testing.T) {
 		b.serve(b.addr)
 		until(t, "it is back", func() bool { return a.up(2) })
 	}
-	if n := a.logged("is not reached"); n != 2 {
+	if n := a.logged("is unreachable"); n != 2 {
 		t.Errorf("logged %d times", n)
 	}
 	// The link is up a moment before it says so.
@@ -327,7 +327,7 @@ func TestStrangersAreRefused(t *testing.T) {
 			until(t, "refused at the sender", func() bool { return x.logged(tt.says) > 0 })
 			before := b.refusals.Load()
 			until(t, "refused again", func() bool { return b.refusals.Load() > before+2 })
-			if n, m := b.logged("another process are refused"), x.logged("not reached"); n != 1 || m != 1 {
+			if n, m := b.logged("rejected Raft messages"), x.logged("is unreachable"); n != 1 || m != 1 {
 				t.Errorf("the receiver logged it %d times, the sender %d", n, m)
 			}
 			if x.up(tt.to) || b.count() > 0 {
@@ -398,7 +398,7 @@ func TestLyingPeerIsRefused(t *testing.T) {
 					t.Errorf("%v, want %v", err, tt.code)
 				}
 			}
-			if n := b.logged("another process are refused"); n != 1 {
+			if n := b.logged("rejected Raft messages"); n != 1 {
 				t.Errorf("logged %d times", n)
 			}
 			if b.count() > 0 {

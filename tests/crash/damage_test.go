@@ -109,7 +109,7 @@ func TestDamageFoundWhileRunning(t *testing.T) {
 		path, _ := e.ContextMap()["path"].(string)
 		return slices.Contains(tables, path)
 	})
-	if !named || log.FilterMessage("replica stops").Len() != 1 {
+	if !named || log.FilterMessage("replica failed").Len() != 1 {
 		t.Errorf("the log does not say what is damaged: %v", log.All())
 	}
 
@@ -157,7 +157,7 @@ func TestDamageFoundWhileRunning(t *testing.T) {
 			t.Error("the damage is forgotten")
 		}
 	case <-p.exited:
-		if code := p.exitCode(); code != 1 || !strings.Contains(p.output(), "the data directory is damaged") {
+		if code := p.exitCode(); code != 1 || !strings.Contains(p.output(), "the data directory is corrupt") {
 			t.Errorf("exit code %d", code)
 		}
 	}

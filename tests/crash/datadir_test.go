@@ -315,7 +315,7 @@ func newest(t *testing.T, dir, pattern string) string {
 func TestDamagedDataDirectory(t *testing.T) {
 	wantRefused := func(t *testing.T, dir string) {
 		before := contents(t, dir)
-		refused(t, dir, dir, "damaged", "restore it from a copy")
+		refused(t, dir, dir, "corrupt", "restore it from a copy")
 		wantSame(t, dir, before)
 	}
 	for _, part := range []float64{0.02, 0.3, 0.6, 0.95} {
@@ -347,7 +347,7 @@ func TestDamagedDataDirectory(t *testing.T) {
 			t.Fatal(err)
 		}
 		flipAt(t, newest(t, dir, "*.log"), (ends[madeKeys-1]+ends[madeKeys])/2)
-		refused(t, dir, dir, "SYNCED", "damaged", "make an empty file in its place")
+		refused(t, dir, dir, "SYNCED", "corrupt", "make an empty file in its place")
 	})
 	// With notes that say nothing, as before a power failure, the records behind the
 	// flipped byte tell.
@@ -377,7 +377,7 @@ func TestDamagedDataDirectory(t *testing.T) {
 		dir := made(t)
 		flip(t, filepath.Join(dir, "HAWSER"), 0.5)
 		before := contents(t, dir)
-		refused(t, dir, dir, "HAWSER", "damaged", "restore it from a copy")
+		refused(t, dir, dir, "HAWSER", "corrupt", "restore it from a copy")
 		wantSame(t, dir, before)
 	})
 	// A row that is not what was written, though the engine's own checksums hold.
@@ -391,6 +391,6 @@ func TestDamagedDataDirectory(t *testing.T) {
 		if err := errors.Join(db.Set(key, []byte("nonsense"), pebble.Sync), db.Close()); err != nil {
 			t.Fatal(err)
 		}
-		refused(t, dir, dir, "meta group", "damaged", "restore it from a copy")
+		refused(t, dir, dir, "meta group", "corrupt", "restore it from a copy")
 	})
 }

@@ -197,7 +197,7 @@ func withoutDescriptors(t *testing.T, n int, limit func(*process) uint64) {
 	limits := p.descriptors(t, nil)
 	// An engine that is behind with its merges has many tables open, and may give back more
 	// descriptors than one round needs. So the limit follows it down.
-	for round := 0; !strings.Contains(p.output(), "a shortage begins"); round++ {
+	for round := 0; !strings.Contains(p.output(), "resource exhaustion:"); round++ {
 		if round == 10 {
 			t.Fatal("nobody noticed")
 		}
@@ -223,7 +223,7 @@ func withoutDescriptors(t *testing.T, n int, limit func(*process) uint64) {
 			t.Errorf("%d acknowledged keys of writer %d are not there", len(acknowledged[w]), w)
 		}
 	}
-	await(t, "the end of the shortage in the log", func() bool { return strings.Contains(p.output(), "the shortage has ended") })
+	await(t, "the end of the shortage in the log", func() bool { return strings.Contains(p.output(), "resource exhaustion has ended") })
 	out := p.output()
 	lines := strings.Count(out, "\n") - strings.Count(out, `"request stats"`) // how many requests are slow depends on the machine
 	if strings.Contains(strings.ToLower(out), "corrupt") || lines > 200 {

@@ -183,7 +183,7 @@ func TestQuotaRefusesPutsUntilItIsDisarmed(t *testing.T) {
 		t.Errorf("status: %v, %v; quota %d", st, err, quota)
 	}
 
-	if out := p.output(); !strings.Contains(out, "the quota is used up") || strings.Contains(out, "room on disk") {
+	if out := p.output(); !strings.Contains(out, "quota exceeded") || strings.Contains(out, "low disk space") {
 		t.Errorf("the quota is used up, the disk is not; the log says\n%s", p.tail(4<<10))
 	}
 
