@@ -168,6 +168,7 @@ func (n *Node) begin(ctx context.Context) error {
 	c.Compactor.Start(faulted("compaction, which has stopped"))
 	c.Materialiser.Start(faulted("a large deletion, which has stopped"))
 	n.background(n.tick)
+	n.background(n.tickLeases)
 	n.background(n.watchStore)
 	n.background(n.tendKnown)
 	n.background(n.logSplits)

@@ -15,7 +15,6 @@ import (
 
 // serve starts answering probes and metrics. Clients are served once ready is closed.
 func (n *Node) serve(ready <-chan struct{}) error {
-	n.background(n.tickLeases)
 	c := n.core
 	keepaliveInterval, keepaliveTimeout := n.cfg.ServerKeepalive()
 	var debug http.Handler
