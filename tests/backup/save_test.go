@@ -20,7 +20,10 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -102,6 +105,40 @@ func TestSnapshotsDuringTransfersSplitsAndCompactions(t *testing.T) {
 			if total != accounts*openingBalance {
 				t.Fatalf("the snapshot of node %d has a total of %d at revision %d", i+1, total, revision)
 			}
+		}
+	}
+}
+
+func TestPinnedVersionsSurviveCompactionsAndSplits(t *testing.T) {
+	cluster := testcluster.StartCluster(t, 2, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 1 }})
+	c := cluster.Nodes[0].Client()
+	const versions = 12
+	for i := range versions { // More than gRPC buffers.
+		must(c.Put(t.Context(), account(i%2), strings.Repeat("v", 1<<20)))(t)
+	}
+	// One node pins its own replica, and the other asks for it.
+	var pins []mvcc.PinnedVersions
+	for _, n := range cluster.Nodes {
+		core := n.Inside().Core()
+		check(t, core.Router.OpenKeyspace(t.Context(), func(p router.Point, pieces []rangepb.Piece) error {
+			pinned, err := core.Cluster.Ranges.PinVersions(t.Context(), core.Ranges.PinVersions, p.Revision, p.Compacted, pieces)
+			if err == nil {
+				pins = append(pins, pinned)
+				t.Cleanup(func() { check(t, pinned.Close()) })
+			}
+			return err
+		}))
+	}
+	cluster.Nodes[0].Split(account(1))
+	for _, n := range cluster.Nodes {
+		must(c.Delete(t.Context(), account(0), clientv3.WithFromKey()))(t)
+		revision := must(c.Put(t.Context(), "later", ""))(t).Header.Revision
+		must(n.Client().Compact(t.Context(), revision, clientv3.WithCompactPhysical()))(t)
+	}
+	for i, pinned := range pins {
+		seen := 0
+		if err := pinned.Each(func(_, _ []byte) error { seen++; return nil }); err != nil || seen != versions {
+			t.Errorf("node %d saw %d of %d versions: %v", i+1, seen, versions, err)
 		}
 	}
 }

@@ -222,9 +222,6 @@ func (p *authPair) snapshot(who string) {
 		}
 		cancel()
 		got[i] = outcome(nil, err)
-		if i == 1 && status.Code(err) == codes.Unimplemented && !strings.Contains(got[0], ":") {
-			got[1] = got[0]
-		}
 	}
 	p.same(fmt.Sprintf("%q Snapshot", who), got[0], got[1])
 }

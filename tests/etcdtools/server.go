@@ -126,8 +126,9 @@ func (r *Running) waitReady(ctx context.Context) error {
 	defer cancel()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
+	path := "/readyz"
 	for {
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+r.Endpoint+"/readyz", nil)
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+r.Endpoint+path, nil)
 		if err != nil {
 			return err
 		}
@@ -136,6 +137,9 @@ func (r *Running) waitReady(ctx context.Context) error {
 			response.Body.Close()
 			if response.StatusCode == http.StatusOK {
 				return nil
+			}
+			if response.StatusCode == http.StatusNotFound {
+				path = "/health" // Old versions of etcd have no other check.
 			}
 		}
 		select {
