@@ -122,7 +122,7 @@ func (b *backend) apply(effs []mvcc.Effect) int64 {
 	return rev
 }
 
-func (b *backend) Write(_, _ uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
+func (b *backend) Write(_, _ uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func()) {
 	b.mu.Lock()
 	res, err := mvcc.Evaluate(b.store.Latest(), req, mvcc.Env{LeaseExists: func(int64) bool { return false }})
 	var a rangepb.WriteAnswer
@@ -133,6 +133,7 @@ func (b *backend) Write(_, _ uint64, req *mvcc.Request, done func(*mvcc.Result, 
 	}
 	b.mu.Unlock()
 	done(res, a)
+	return func() {}
 }
 
 func (b *backend) Latch(_, _ uint64, _ *placementpb.TxnID, _ []mvcc.Access, done func(rangepb.LatchAnswer)) {

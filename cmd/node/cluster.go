@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -18,10 +18,7 @@ import (
 // Cluster is the ranges of all nodes as this node's proxy asks them, of which some, or
 // all, have a replica here.
 type Cluster struct {
-	// Ranges are what the router asks.
-	Ranges *remote.Ranges
-	// Feeds follows the ranges that have no replica here.
-	Feeds *remote.Feeds
+	*proxy.Keyspace
 	// history is what watchers read.
 	history remote.History
 
@@ -35,42 +32,28 @@ type Cluster struct {
 // errNoConn is that of a node that has no way to others.
 var errNoConn = errors.New("node: no connection to other nodes")
 
-// newCluster returns the ranges of all nodes, over those of this one. Feeds is to be set
-// when there is something that takes them.
-func newCluster(c *Core) *Cluster {
+// newCluster returns the ranges of all nodes, over those of this one.
+func newCluster(c *Core) (_ *Cluster, err error) {
 	x := &Cluster{core: c, newReplicas: newReplicasOf(c)}
-	x.Ranges = remote.New(remote.Config{
-		ClusterID: c.ClusterID, NodeID: c.NodeID, Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Conn: x.conn,
-		SilentAfter: c.cfg.electionTimeout(), ReplacedAfter: c.cfg.electionTimeout(),
-		Descriptor: func(id uint64) *rangepb.RangeDescriptor {
-			if d := x.directory(); d != nil {
-				return d.ByID(id)
-			}
-			return nil
-		},
-		Lookup: func(key []byte) *rangepb.RangeDescriptor {
-			if d := x.directory(); d != nil {
-				return d.Lookup(key)
-			}
-			return nil
-		},
-	})
 	here := history{host: c.Ranges, ranges: c.Ranges.History, missed: x.missed, lost: x.loseHistory}
 	x.history.Here, x.history.HereEvents, x.history.HerePrevious = here, here.events, here.previous
-	if c.peers != nil {
-		x.history.LaterPause = c.peers.HistoryPause
+	kc := proxy.KeyspaceConfig{
+		Ranges: remote.Config{
+			ClusterID: c.ClusterID, NodeID: c.NodeID, Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Conn: x.conn,
+			SilentAfter: c.cfg.electionTimeout(), ReplacedAfter: c.cfg.electionTimeout(),
+		},
+		Router: c.cfg.Router, Watch: c.cfg.Watch, History: &x.history, Deletions: c.MVCC, Damaged: c.Ranges.Damaged.Has, Logger: c.log,
 	}
-	return x
+	kc.Router.Sequencer, kc.Router.Leases = c.Client, c.Client
+	if c.peers != nil && c.peers.TuneKeyspace != nil {
+		c.peers.TuneKeyspace(&kc)
+	}
+	x.Keyspace, err = proxy.NewKeyspace(kc)
+	return x, err
 }
 
-// hasOthers reports whether other nodes have a replica of a range, and are asked for it: in
-// simulations each node asks itself.
-func (x *Cluster) hasOthers(rangeID uint64) bool {
-	if p := x.core.peers; p == nil || p.Ranges != nil || x.core.Router == nil || x.directory() == nil {
-		return false
-	}
-	return x.Ranges.HasOthers(x.directory().ByID(rangeID))
-}
+// hasOthers reports whether other nodes have a replica of a range.
+func (x *Cluster) hasOthers(rangeID uint64) bool { return x.Ranges.HasOthers(x.Descriptor(rangeID)) }
 
 // lose has a range whose replica here is damaged served by the other nodes that have it, and
 // reports whether there are any.
@@ -117,7 +100,7 @@ func (x *Cluster) damagedBehind() (id uint64, applied int64) {
 // loseHistory has watchers that are behind served by other nodes, if there are any: the
 // revision index of this one is damaged.
 func (x *Cluster) loseHistory(err error) bool {
-	if p := x.core.peers; p != nil && p.Ranges != nil || !x.Ranges.Replicated() {
+	if !x.Ranges.Replicated() {
 		return false
 	}
 	if x.history.Lose() {
@@ -135,45 +118,12 @@ func (x *Cluster) installing(rangeID uint64) (done func()) {
 	return done
 }
 
-// follow has watch take the feeds of ranges without a replica here.
-func (x *Cluster) follow(watch remote.Watch) {
-	x.Feeds = remote.NewFeeds(x.Ranges, watch, x.core.log)
-	x.history.Feeds = x.Feeds
-}
-
 // conn returns the connection to another node.
 func (x *Cluster) conn(nodeID uint64) (grpc.ClientConnInterface, error) {
 	if p := x.core.peers; p != nil && p.Conn != nil {
 		return p.Conn(nodeID)
 	}
 	return nil, errNoConn
-}
-
-// asked is what the router asks: Ranges, but for simulations.
-func (x *Cluster) asked() router.Ranges {
-	if p := x.core.peers; p != nil && p.Ranges != nil {
-		return p.Ranges(x.core.Ranges)
-	}
-	return x.Ranges
-}
-
-// eventsComplete is up to where the history of all nodes has the events of deletions.
-func (x *Cluster) eventsComplete(start, end []byte, after int64) int64 {
-	return min(x.core.MVCC.EventsComplete(start, end, after), x.Feeds.EventsComplete(start, end, after))
-}
-
-// cut takes a cut before the router does.
-func (x *Cluster) cut(c *placementpb.Cut) { x.Ranges.Cut(c) }
-
-// nudge has a range that keeps the frontier back look after itself. If it has no replica
-// here, its feed comes from another one from then on.
-func (x *Cluster) nudge(id uint64) {
-	if p := x.core.peers; p != nil && p.Ranges != nil {
-		p.Ranges(x.core.Ranges).Nudge(id)
-		return
-	}
-	x.Ranges.Nudge(id)
-	x.Feeds.Move(id)
 }
 
 // missed has the ranges of spans look after themselves whose replica here lacks keys, or has
@@ -185,7 +135,7 @@ func (x *Cluster) missed(spans []rangepb.Span) {
 	}
 	have := func(s rangepb.Span) bool { return x.core.Ranges.Readers.Have([]rangepb.Span{s}) }
 	for _, id := range lacking(dir, spans, have, x.core.Ranges.Damaged.Has) {
-		x.nudge(id)
+		x.Nudge(id)
 	}
 }
 

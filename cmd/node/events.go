@@ -12,12 +12,6 @@ import (
 
 // takeCut takes what the sequencer says of a revision (R6).
 func (c *Core) takeCut(cut *placementpb.Cut) {
-	c.Cluster.cut(cut)
-	if err := c.Router.Cut(cut); err != nil {
-		// The sequencer (S) would have to be wrong: serving on would break the order of
-		// revisions, so the node stops loudly.
-		panic(fmt.Sprintf("node: cut at revision %d: %v", cut.Revision, err))
-	}
 	c.Version.cut(cut) // before the users, whose tokens it signs
 	if err := c.Auth.Cut(cut); err != nil {
 		panic(fmt.Sprintf("node: cut at revision %d: %v", cut.Revision, err))
@@ -25,8 +19,11 @@ func (c *Core) takeCut(cut *placementpb.Cut) {
 	c.Version.warnOfWeakTokens()
 	c.Alarms.cut(cut)
 	c.Members.cut(cut)
-	c.Watch.Cut(cut)
-	c.Cluster.Feeds.Cut(cut)
+	if err := c.Cluster.Cut(cut); err != nil {
+		// The sequencer (S) would have to be wrong: serving on would break the order of
+		// revisions, so the node stops loudly.
+		panic(fmt.Sprintf("node: cut at revision %d: %v", cut.Revision, err))
+	}
 	c.tellWatchers()
 	c.Compactor.Request(cut.Compacted)
 	if c.Compactor.Waiting() {
@@ -44,19 +41,8 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Members.Learn(c.Placement.Members())
 	// Feeds of other nodes move the frontier, too, and do not tell the compactor.
 	c.Compactor.Tick()
-	c.Cluster.Feeds.Tick(c.cfg.ElectionTicks)
-	nudged, first := 0, uint64(0)
-	for _, id := range c.Frontier.Tick(c.cfg.ElectionTicks) {
-		if c.Ranges.Damaged.Has(id) {
-			continue // nothing would come of it
-		}
-		if nudged++; nudged == 1 {
-			first = id
-		}
-		c.Cluster.nudge(id)
-	}
-	if nudged > 0 {
-		c.log.Info("watches are waiting for lagging ranges; waking them", zap.Int("ranges", nudged), zap.Uint64("first-range", first))
+	if nudged := c.Cluster.Tick(c.cfg.ElectionTicks); len(nudged) > 0 {
+		c.log.Info("watches are waiting for lagging ranges; waking them", zap.Int("ranges", len(nudged)), zap.Uint64("first-range", nudged[0]))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -58,7 +59,7 @@ func TestDamagedRevisionIndexIsLeftForOthers(t *testing.T) {
 		lines    int
 	}{{1, false, 0}, {2, true, 1}} {
 		core, log := observer.New(zap.ErrorLevel)
-		x := &Cluster{core: &Core{log: zap.New(core)}, Ranges: remote.New(remote.Config{NodeID: 1, Local: wholeNode{}})}
+		x := &Cluster{core: &Core{log: zap.New(core)}, Keyspace: &proxy.Keyspace{Ranges: remote.New(remote.Config{NodeID: 1, Local: wholeNode{}})}}
 		replicas := []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}, {NodeId: 2, ReplicaId: 2}}[:tt.replicas]
 		x.Ranges.Cut(&placementpb.Cut{First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1, Replicas: replicas}}})
 		for range 3 {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"sync"
 
 	"go.uber.org/zap"
 )
@@ -16,29 +17,44 @@ func (n *Node) leave(ctx context.Context) {
 		return
 	}
 	few := n.peering.others.becomeFew()
-	gone := make(chan error, 1)
-	c.Placement.Transfer(0, func(err error) { gone <- err })
+	left := make(chan struct{})
+	defer c.Leave(func() { close(left) })()
 	select {
-	case err := <-gone:
-		if err != nil {
-			n.log.Warn("stopping without transferring the sequencer", zap.Error(err))
-		}
+	case <-left:
 	case <-few:
-		return
 	case <-ctx.Done():
-		return
 	case <-c.Store.Failed():
-		return
 	}
-	left := make(chan int, 1)
-	defer c.Ranges.Leaders.Leave(func(kept int) { left <- kept })()
-	select {
-	case kept := <-left:
-		if kept > 0 {
-			n.log.Warn("stopping without transferring leadership of some ranges", zap.Int("ranges", kept))
+}
+
+// Leave hands over the sequencer, and then the ranges that this node leads. It calls done when no
+// other node takes more. After stop it begins nothing new.
+func (c *Core) Leave(done func()) (stop func()) {
+	var mu sync.Mutex
+	stopped, stopRanges := false, func() {}
+	leaveRanges := func() {
+		mu.Lock()
+		defer mu.Unlock()
+		if stopped {
+			return
 		}
-	case <-few:
-	case <-ctx.Done():
-	case <-c.Store.Failed():
+		stopRanges = c.Ranges.Leaders.Leave(func(kept int) {
+			if kept > 0 {
+				c.log.Warn("stopping without transferring leadership of some ranges", zap.Int("ranges", kept))
+			}
+			c.cfg.Router.After(0, done)
+		})
+	}
+	c.Placement.Transfer(0, func(err error) {
+		if err != nil {
+			c.log.Warn("stopping without transferring the sequencer", zap.Error(err))
+		}
+		c.cfg.Router.After(0, leaveRanges) // not under the sequencer's lock
+	})
+	return func() {
+		mu.Lock()
+		defer mu.Unlock()
+		stopped = true
+		stopRanges()
 	}
 }

@@ -2,7 +2,9 @@ package node
 
 import (
 	"context"
+	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -10,8 +12,11 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// nodeLoad says how busy this node is.
-func (c *Core) nodeLoad() *placementpb.NodeLoad {
+// nodeLoads are the loads of nodes, by their ids.
+type nodeLoads = map[uint64]*placementpb.NodeLoad
+
+// NodeLoad says how busy this node is.
+func (c *Core) NodeLoad() *placementpb.NodeLoad {
 	used, _ := c.Size()
 	free, _ := c.freeBytes() // 0: not known
 	return &placementpb.NodeLoad{
@@ -25,34 +30,47 @@ func (s nodesServer) Load(_ context.Context, r *placementpb.LoadRequest) (*place
 	if r.ClusterId != s.core.ClusterID {
 		return nil, status.Errorf(codes.FailedPrecondition, "this node is of cluster %x, not of %x", s.core.ClusterID, r.ClusterId)
 	}
-	return s.core.nodeLoad(), nil
+	return s.core.NodeLoad(), nil
 }
 
 // NodeLoads asks all nodes how busy they are. It returns what those say that answer before ctx
 // ends, by their ids.
 func (c *Core) NodeLoads(ctx context.Context) map[uint64]*placementpb.NodeLoad {
-	loads := map[uint64]*placementpb.NodeLoad{c.NodeID: c.nodeLoad()}
+	answered := make(chan nodeLoads, 1)
+	cancel := c.askLoads(awaitFor, func(loads nodeLoads) { answered <- loads })
+	defer context.AfterFunc(ctx, cancel)()
+	return <-answered
+}
+
+// askLoads is NodeLoads without blocking. done runs once, when every node has answered or failed.
+// After timeout or cancel, those that have not answered fail.
+func (c *Core) askLoads(timeout time.Duration, done func(nodeLoads)) (cancel func()) {
 	var mu sync.Mutex
-	var asking sync.WaitGroup
-	for _, n := range c.Members.Known() {
-		if n.NodeId == c.NodeID {
-			continue
+	loads, waiting := nodeLoads{}, 1
+	answered := func(node uint64, load *placementpb.NodeLoad, err error) {
+		mu.Lock()
+		if err == nil {
+			loads[node] = load
 		}
-		conn, err := c.Cluster.conn(n.NodeId)
-		if err != nil {
-			continue
+		waiting--
+		last := waiting == 0
+		mu.Unlock()
+		if last {
+			done(loads)
 		}
-		asking.Go(func() {
-			// A node to which there is no connection fails at once.
-			load, err := placementpb.NewNodesClient(conn).Load(ctx, &placementpb.LoadRequest{ClusterId: c.ClusterID})
-			if err != nil {
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			loads[n.NodeId] = load
-		})
 	}
-	asking.Wait()
-	return loads
+	others := slices.DeleteFunc(slices.Clone(c.Members.Known()), func(n *placementpb.Node) bool { return n.NodeId == c.NodeID })
+	waiting += len(others)
+	cancels := make([]func(), len(others))
+	for i, n := range others {
+		load := &placementpb.NodeLoad{}
+		cancels[i] = c.Cluster.Ranges.Call(n.NodeId, placementpb.Nodes_Load_FullMethodName, &placementpb.LoadRequest{ClusterId: c.ClusterID},
+			load, timeout, func(err error) { answered(n.NodeId, load, err) })
+	}
+	answered(c.NodeID, c.NodeLoad(), nil)
+	return func() {
+		for _, cancel := range cancels {
+			cancel()
+		}
+	}
 }

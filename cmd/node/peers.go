@@ -1,13 +1,11 @@
 package node
 
 import (
-	"time"
-
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -29,13 +27,10 @@ type Peers struct {
 	// SendSnapshot and Background are as in host.SnapshotConfig.
 	SendSnapshot func(*host.OutgoingSnapshot)
 	Background   func(func())
-	// HistoryPause is remote.History's LaterPause.
-	HistoryPause time.Duration
 	// Conn returns the connection to another node, on which rangepb.Ranges is served; it
 	// does not block. nil: there is none to any.
 	Conn func(nodeID uint64) (grpc.ClientConnInterface, error)
-	// Ranges returns the ranges of all nodes, given those of this one. They send what
-	// only a range's leader takes to the node that has it. nil: proxy/remote does, over
-	// Conn.
-	Ranges func(local *host.Host) router.Ranges
+	// TuneKeyspace may change how the proxy reaches the other nodes, as the simulation does in
+	// place of Conn. May be nil.
+	TuneKeyspace func(*proxy.KeyspaceConfig)
 }

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -26,8 +25,7 @@ func unfitToLead(c *Core) bool { return c.LowSpace() || c.engine.IsShort() || di
 // diskStands reports whether the disk has not answered for an election timeout.
 func diskStands(c *Core) bool { return c.pulse.stands(c.cfg.electionTimeout()) }
 
-// giveLeaders has other nodes lead while this one is short of something, or its disk stands
-// still.
+// giveLeaders checks that the disk answers. While it does not, the balancer gives the leaders away.
 func (n *Node) giveLeaders() {
 	c := n.core
 	c.pulse.ended = func() uint64 { s := c.Store.Stats(); return s.Syncs - uint64(s.Syncing) }
@@ -38,7 +36,7 @@ func (n *Node) giveLeaders() {
 	stood := false
 	t := time.NewTicker(roomInterval)
 	defer t.Stop()
-	for look := uint64(0); ; look++ {
+	for {
 		select {
 		case <-n.stopping:
 			return
@@ -54,18 +52,12 @@ func (n *Node) giveLeaders() {
 			n.log.Warn(message, zap.Bool("stands-still", stands))
 			stood = stands
 		}
-		if unfitToLead(n.core) {
-			ctx, cancel := context.WithTimeout(n.peering.ctx, answerTimeout)
-			loads := n.core.NodeLoads(ctx)
-			cancel()
-			n.giveTo(loads, look)
-		}
 	}
 }
 
 // giveTo hands ranges over to nodes that take them.
-func (n *Node) giveTo(loads map[uint64]*placementpb.NodeLoad, look uint64) {
-	c, given := n.core, 0
+func (c *Core) giveTo(loads map[uint64]*placementpb.NodeLoad, look uint64) {
+	given := 0
 	for _, r := range loads[c.NodeID].Leads {
 		to := takerOf(c.replicasOf(r.RangeId), loads, r.RangeId+look)
 		if to == 0 {

@@ -9,8 +9,6 @@ import (
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
@@ -43,14 +41,15 @@ func (c *Core) wire() error {
 	if err := c.Ranges.EnsureBoundaries(ids); err != nil {
 		return c.explain("boundaries of the counts", err)
 	}
-	if err := c.wireWatch(ids); err != nil {
+	if err := c.wireKeyspace(ids); err != nil {
 		return err
 	}
 	c.wireCompaction()
 	if err := c.wireStore(); err != nil {
 		return err
 	}
-	return c.wireRouter(ids)
+	c.wireRouter(ids)
+	return nil
 }
 
 // wirePlacement opens the placement service with its meta group, and this node's
@@ -136,15 +135,14 @@ func (c *Core) hostConfig() host.Config {
 	return hc
 }
 
-// wireWatch makes the frontier and the watch hub, and tells them of the replicas of
-// this node.
-func (c *Core) wireWatch(ids []uint64) error {
-	c.Frontier = watch.NewFrontier()
-	wc := c.cfg.Watch
-	c.Cluster = newCluster(c)
-	wc.History, wc.EventsComplete, wc.Logger = &c.Cluster.history, c.Cluster.eventsComplete, c.log
-	c.Watch = watch.NewService(c.Frontier, wc)
-	c.Cluster.follow(c.Watch)
+// wireKeyspace makes the proxy, and tells it of the replicas of this node.
+func (c *Core) wireKeyspace(ids []uint64) error {
+	c.cfg.Router.EnsureDefaults() // its After is the node's clock
+	cluster, err := newCluster(c)
+	if err != nil {
+		return err
+	}
+	c.Cluster, c.Router, c.Frontier, c.Watch = cluster, cluster.Router, cluster.Frontier, cluster.Watch
 	served := 0
 	for _, id := range ids {
 		if resolved, ok := c.Ranges.Readers.Resolved(id); ok {
@@ -216,14 +214,7 @@ func (c *Core) wireStore() error {
 	return nil
 }
 
-func (c *Core) wireRouter(ids []uint64) (err error) {
-	rc := c.cfg.Router
-	rc.Ranges, rc.Sequencer, rc.Frontier, rc.Logger = c.Cluster.asked(), c.Client, frontier{c.Frontier}, c.log
-	rc.Leases = c.Client
-	rc.PendingSpans = c.MVCC.PendingSpans
-	if c.Router, err = router.New(rc); err != nil {
-		return err
-	}
+func (c *Core) wireRouter(ids []uint64) {
 	c.expirer.log = c.log
 	c.expirer.start = func(leases []int64, exec func(func()), done func(error)) func() {
 		return c.Router.Leasing().StartExpired(leases, exec, done)
@@ -235,5 +226,4 @@ func (c *Core) wireRouter(ids []uint64) (err error) {
 			c.Router.Saw(resolved)
 		}
 	}
-	return nil
 }

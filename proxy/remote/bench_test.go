@@ -24,23 +24,24 @@ func (idle) View(int64, []rangepb.Piece) (mvcc.OpenView, error) { return nil, ni
 func BenchmarkInMemory(b *testing.B) {
 	pieces := []rangepb.Piece{{RangeID: 1, Epoch: 1}}
 	type calls interface {
-		Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer))
 		Await(rangeID, epoch uint64, rev int64, done func(error))
 		View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error)
 	}
-	run := func(b *testing.B, r calls) {
+	run := func(b *testing.B, r calls, write func(done func(*mvcc.Result, rangepb.WriteAnswer))) {
 		b.ReportAllocs()
 		wrote := func(*mvcc.Result, rangepb.WriteAnswer) {}
 		awaited := func(error) {}
 		for b.Loop() {
-			r.Write(1, 1, onePut, wrote)
+			write(wrote)
 			r.Await(1, 1, 1, awaited)
 			if _, err := r.View(1, pieces); err != nil {
 				b.Fatal(err)
 			}
 		}
 	}
-	b.Run("ranges", func(b *testing.B) { run(b, idle{}) })
+	b.Run("ranges", func(b *testing.B) {
+		run(b, idle{}, func(done func(*mvcc.Result, rangepb.WriteAnswer)) { idle{}.Write(1, 1, onePut, done) })
+	})
 	for name, replicas := range map[string][]uint64{"only here": {1}, "here and elsewhere": {1, 2, 3}} {
 		b.Run(name, func(b *testing.B) {
 			l := newLayout([]string{""}, replicas)
@@ -50,7 +51,7 @@ func BenchmarkInMemory(b *testing.B) {
 			defer r.Close()
 			r.Cut(&placementpb.Cut{First: true, Descriptors: l.ranges})
 			r.learnLeader(1, 1)
-			run(b, r)
+			run(b, r, func(done func(*mvcc.Result, rangepb.WriteAnswer)) { r.Write(1, 1, onePut, done) })
 		})
 	}
 }

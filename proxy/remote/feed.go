@@ -20,13 +20,33 @@ type feed struct {
 	pending []mvcc.PendingSpan
 }
 
-// feedStream is the stream from one node.
+// feedStream is the FeedHandler of the stream from one node.
 type feedStream struct {
+	f    *Feeds
 	node uint64
 	// wanted are the ranges to subscribe to, or to cancel, in order. Guarded by Feeds.mu.
 	wanted []uint64
-	kick   chan struct{}
+	kick   func()
 }
+
+// Requests implements FeedHandler.
+func (s *feedStream) Requests() []*rangepb.FeedsRequest {
+	s.f.mu.Lock()
+	wanted := s.wanted
+	s.wanted = nil
+	s.f.mu.Unlock()
+	requests := make([]*rangepb.FeedsRequest, len(wanted))
+	for i, id := range wanted {
+		requests[i] = s.f.request(id, s.node)
+	}
+	return requests
+}
+
+// Receive implements FeedHandler.
+func (s *feedStream) Receive(m *rangepb.FeedsResponse) { s.f.take(s.node, m) }
+
+// Ended implements FeedHandler.
+func (s *feedStream) Ended(err error) { s.f.ended(s.node, err) }
 
 // Waits before a node is asked again.
 const (

@@ -3,13 +3,11 @@ package remote
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"math"
 	"slices"
 	"sync"
-	"time"
 
 	"go.uber.org/zap"
 
@@ -77,11 +75,8 @@ func (f *Feeds) Cut(c *placementpb.Cut) {
 		for _, d := range c.Descriptors {
 			named[d.RangeId] = true
 		}
-		// In any order: those that are dropped have nothing in common.
-		for id := range f.mu.feeds {
-			if !named[id] {
-				f.dropLocked(id)
-			}
+		for _, id := range f.feedsLocked(func(id uint64, _ *feed) bool { return !named[id] }) {
+			f.dropLocked(id)
 		}
 	}
 	for _, d := range c.Descriptors {
@@ -177,17 +172,16 @@ func (f *Feeds) wantLocked(node, id uint64) {
 	}
 	s := f.mu.streams[node]
 	if s == nil {
-		s = &feedStream{node: node, kick: make(chan struct{}, 1)}
-		if !f.r.spawn(func() { f.run(s) }) {
-			return
-		}
+		s = &feedStream{f: f, node: node, kick: nothing}
 		f.mu.streams[node] = s
+		if peer, err := f.r.contacts.get(node).peer(); err != nil {
+			f.r.cfg.After(0, func() { s.Ended(err) })
+		} else {
+			s.kick = peer.Feeds(s)
+		}
 	}
 	s.wanted = append(s.wanted, id)
-	select {
-	case s.kick <- struct{}{}:
-	default:
-	}
+	s.kick()
 }
 
 // Move has the feed of a range come from another replica, if there is one: this one lags.
@@ -219,7 +213,7 @@ func (f *Feeds) askLater(id, node uint64) {
 // restLocked asks the next node for a feed after a while.
 func (f *Feeds) restLocked(id uint64, x *feed) {
 	node := x.node
-	time.AfterFunc(feedBackoff(x.attempt), func() {
+	f.r.cfg.After(feedBackoff(x.attempt), func() {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		if f.mu.feeds[id] == x && x.node == node && f.r.ctx.Err() == nil {
@@ -228,91 +222,34 @@ func (f *Feeds) restLocked(id uint64, x *feed) {
 	})
 }
 
-// run keeps the stream of a node while something is wanted of it.
-func (f *Feeds) run(s *feedStream) {
-	for failures := 0; ; failures++ {
-		err := f.serve(s)
-		if f.r.ctx.Err() != nil {
-			return
-		}
-		f.log.Info("event stream from peer ended", zap.Stringer("node", placementpb.NodeID(s.node)), zap.Error(err))
-		// Those that have other replicas go there at once, unless all have failed.
-		f.mu.Lock()
-		s.wanted = nil
-		var ids []uint64
-		// In any order: sorted below.
-		for id, x := range f.mu.feeds {
-			if x.node == s.node {
-				ids = append(ids, id)
-			}
-		}
-		slices.Sort(ids)
-		again := false
-		for _, id := range ids {
-			x := f.mu.feeds[id]
-			if x.attempt++; x.attempt >= len(x.desc.Replicas) {
-				f.restLocked(id, x)
-				continue
-			}
+// ended moves the feeds of a broken stream to other replicas: at once, unless all have failed.
+func (f *Feeds) ended(node uint64, err error) {
+	if f.r.ctx.Err() != nil {
+		return
+	}
+	f.log.Info("event stream from peer ended", zap.Stringer("node", placementpb.NodeID(node)), zap.Error(err))
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	delete(f.mu.streams, node)
+	for _, id := range f.feedsLocked(func(_ uint64, x *feed) bool { return x.node == node }) {
+		x := f.mu.feeds[id]
+		if x.attempt++; x.attempt >= len(x.desc.Replicas) {
+			f.restLocked(id, x)
+		} else {
 			f.askLocked(id, x)
-			again = again || x.node == s.node
-		}
-		if !again {
-			delete(f.mu.streams, s.node)
-			f.mu.Unlock()
-			return
-		}
-		f.mu.Unlock()
-		select {
-		case <-time.After(feedBackoff(failures)):
-		case <-f.r.ctx.Done():
-			return
 		}
 	}
 }
 
-// serve opens a stream and takes what comes on it until it breaks.
-func (f *Feeds) serve(s *feedStream) error {
-	c, err := f.r.client(s.node)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancel(f.r.ctx)
-	defer cancel()
-	stream, err := c.Feeds(ctx)
-	if err != nil {
-		return err
-	}
-	var sender sync.WaitGroup
-	defer sender.Wait()
-	defer cancel()
-	sender.Go(func() {
-		// Recv need not fail after Send has: gRPC opens a stream again that no server has seen.
-		defer cancel()
-		for {
-			f.mu.Lock()
-			wanted := s.wanted
-			s.wanted = nil
-			f.mu.Unlock()
-			for _, id := range wanted {
-				if err := stream.Send(f.request(id, s.node)); err != nil {
-					return
-				}
-			}
-			select {
-			case <-s.kick:
-			case <-ctx.Done():
-				return
-			}
+// feedsLocked returns the ranges whose feeds match, in ascending order.
+func (f *Feeds) feedsLocked(match func(id uint64, x *feed) bool) (ids []uint64) {
+	for id, x := range f.mu.feeds {
+		if match(id, x) {
+			ids = append(ids, id)
 		}
-	})
-	for {
-		m, err := stream.Recv()
-		if err != nil {
-			return err
-		}
-		f.take(s.node, m)
 	}
+	slices.Sort(ids)
+	return ids
 }
 
 // request is what is wanted of a node for a range.
@@ -380,6 +317,10 @@ func (f *Feeds) takeChunk(id uint64, widest rangepb.Span, m *rangepb.Chunk) erro
 	events, err := rangewire.DecodeEvents(m.GetEvents())
 	if err != nil {
 		return err
+	}
+	if !widest.Covers(span) && span.Covers(widest) {
+		// The replica has not applied a split that came before this node followed the range.
+		return failed(rangepb.Unresolved, id, nil)
 	}
 	if c.After < 0 || c.UpTo < c.After || !widest.Covers(span) {
 		return fmt.Errorf("%w: chunk of %v from %d to %d", rangewire.ErrMalformed, span, c.After, c.UpTo)

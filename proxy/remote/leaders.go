@@ -2,57 +2,21 @@ package remote
 
 import (
 	"context"
-	"errors"
 	"time"
-
-	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/proto/rangewire"
 )
 
 // Leaders hands ranges over, whichever node leads them.
 type Leaders struct{ Ranges *Ranges }
 
+// electionPause is how often a transfer that has woken its range looks for the leader.
+const electionPause = 20 * time.Millisecond
+
 // Transfer has whoever leads a range hand it over to the replica on a node, and waits
 // until that one leads, or ctx ends. It may be asked for twice. The error is that of ctx, or
 // a *rangepb.Error: NotLeader if nobody says that it leads. A range that sleeps is woken first.
 func (l Leaders) Transfer(ctx context.Context, rangeID, to uint64) error {
-	err := l.transfer(ctx, rangeID, to)
-	if !notLeader(err) {
-		return err
-	}
-	l.Ranges.Wake(rangeID)
-	for began := time.Now(); notLeader(err) && time.Since(began) < l.Ranges.cfg.ReadTimeout; {
-		select {
-		case <-time.After(electionPause):
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-		err = l.transfer(ctx, rangeID, to)
-	}
-	return err
-}
-
-// electionPause is how often who has woken a range looks for its leader.
-const electionPause = 20 * time.Millisecond
-
-func (l Leaders) transfer(ctx context.Context, rangeID, to uint64) error {
-	r := l.Ranges
-	m := &rangepb.TransferLeaderRequest{ClusterId: r.cfg.ClusterID, RangeId: rangeID, NodeId: to}
-	err := r.atLeader(rangeID, func(node uint64) error {
-		if node == r.cfg.NodeID && r.cfg.Transfer != nil {
-			return l.here(ctx, rangeID, to)
-		}
-		return l.at(ctx, node, m)
-	})
-	if err == nil {
-		r.learnLeader(rangeID, to)
-	}
-	return err
-}
-
-func (l Leaders) here(ctx context.Context, rangeID, to uint64) error {
 	answered := make(chan error, 1)
-	l.Ranges.cfg.Transfer(rangeID, to, func(err error) { answered <- err })
+	defer l.StartTransfer(rangeID, to, func(err error) { answered <- err })()
 	select {
 	case err := <-answered:
 		return err
@@ -61,19 +25,30 @@ func (l Leaders) here(ctx context.Context, rangeID, to uint64) error {
 	}
 }
 
-// at asks another node. If contact is lost the next one is asked: it knows who
-// leads by now.
-func (l Leaders) at(ctx context.Context, node uint64, m *rangepb.TransferLeaderRequest) error {
-	c, err := l.Ranges.client(node)
-	if err != nil {
-		return errors.Join(errNotSent, err)
+// StartTransfer is Transfer without blocking. done runs once. After cancel no node is asked.
+func (l Leaders) StartTransfer(rangeID, to uint64, done func(error)) (cancel func()) {
+	r := l.Ranges
+	var rounds cancellation
+	var try func(round int)
+	try = func(round int) {
+		s := &leaderSearch{r: r, rangeID: rangeID}
+		s.send = func(at endpoint) func() { return at.transfer(rangeID, to, s.answered) }
+		s.done = func(err error) {
+			if err == nil {
+				r.learnLeader(rangeID, to)
+			}
+			if !notLeader(err) || time.Duration(round)*electionPause >= r.cfg.ReadTimeout {
+				done(err)
+				return
+			}
+			if round == 0 {
+				r.Wake(rangeID)
+			}
+			r.cfg.After(electionPause, func() { try(round + 1) })
+		}
+		rounds.set(round, s.cancel)
+		s.start()
 	}
-	out, err := c.TransferLeader(ctx, m)
-	switch {
-	case err == nil:
-		return rangewire.ErrorOf(out.GetFailure())
-	case ctx.Err() != nil:
-		return ctx.Err()
-	}
-	return errors.Join(errNotSent, err)
+	try(0)
+	return rounds.cancel
 }

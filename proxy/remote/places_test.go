@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proto/rangewire"
 )
 
 // learner is a node whose replicas have resolved one revision, or have no data while that is 0.
@@ -211,4 +212,16 @@ func TestRemovedMemberIsForgotten(t *testing.T) {
 			t.Errorf("%d more calls to the removed node; write: %+v", dialled.Load()-before, a)
 		}
 	})
+}
+
+// A replica that has not applied a split is behind. One that names other keys is wrong.
+func TestChunkFromBeforeASplitIsNotMalformed(t *testing.T) {
+	f := NewFeeds(newRanges(t, newLayout([]string{""}, []uint64{2}).config(nil)), nil, nil)
+	take := func(start, end string) error {
+		return f.takeChunk(1, rangepb.Span{Start: []byte("c"), End: []byte("f")},
+			&rangepb.Chunk{Span: &rangepb.KeySpan{Start: []byte(start), End: []byte(end)}, UpTo: 9})
+	}
+	if wider, other := take("c", "k"), take("d", "k"); !isKind(wider, rangepb.Unresolved) || !errors.Is(other, rangewire.ErrMalformed) {
+		t.Errorf("a wider span: %v; another span: %v", wider, other)
+	}
 }

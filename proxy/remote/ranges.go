@@ -1,10 +1,13 @@
 // Package remote is the ranges of a cluster as the router of one node asks them: those
 // with a replica on this node directly, the others as messages to the nodes that have one
-// (rangepb.Ranges over gRPC). It knows which node answered last and which led last, tries
+// (rangepb.Ranges over a Peer). It knows which node answered last and which led last, tries
 // the others when one does not answer, and never asks twice for what may have been
 // applied.
 //
 // A proxy without data has no ranges of its own, and everything goes this way.
+//
+// Routing is driven by callbacks and takes time from Config.After, so the simulation runs it on
+// one thread. Only reads block, on their caller's goroutine.
 package remote
 
 import (
@@ -56,9 +59,15 @@ type Config struct {
 	Descriptor func(rangeID uint64) *rangepb.RangeDescriptor
 	// Lookup returns the descriptor of the range that holds a key.
 	Lookup func(key []byte) *rangepb.RangeDescriptor
-	// Conn returns the connection to a node. It does not block; the error says why there
-	// is none now.
+	// Conn returns the gRPC connection to a node. It does not block; the error says why there
+	// is none now. Not needed with Dial.
 	Conn func(nodeID uint64) (grpc.ClientConnInterface, error)
+	// Dial returns a new way to a node. It does not block. nil: gRPC over Conn.
+	Dial func(nodeID uint64) Peer
+	// After calls f once, d from now, unless stopped before. nil: time.AfterFunc.
+	After func(d time.Duration, f func()) (stop func())
+	// Sequential has a read ask for its parts one by one, without goroutines.
+	Sequential bool
 	// ChunkBytes bounds the rows of one answer, except that a row is never cut. 0: as the
 	// nodes have it, 1 MiB.
 	ChunkBytes uint32
@@ -84,8 +93,7 @@ type Config struct {
 type Ranges struct {
 	cfg Config
 	places
-	// live is nil if nodes are not pinged.
-	live *liveness
+	contacts contacts
 	// watch has what the feeds have brought; nil without feeds.
 	watch Watch
 	// ctx ends with Close.
@@ -99,9 +107,7 @@ type Ranges struct {
 		closed bool
 		known  map[uint64]*known
 		// latching are the latches that are asked for and not answered.
-		latching map[latchID]context.CancelFunc
-		// writes are those to other nodes, by node.
-		writes map[uint64]*writes
+		latching map[latchID]*leaderSearch
 	}
 }
 
@@ -131,24 +137,29 @@ func New(cfg Config) *Ranges {
 	if cfg.LostAfter == 0 {
 		cfg.LostAfter = time.Second
 	}
-	r := &Ranges{cfg: cfg}
-	r.ctx, r.close = context.WithCancel(context.Background())
-	if cfg.SilentAfter > 0 {
-		r.live = newLiveness(r)
-		r.cfg.Conn = r.live.conn
+	if cfg.After == nil {
+		cfg.After = func(d time.Duration, f func()) func() {
+			t := time.AfterFunc(d, f)
+			return func() { t.Stop() }
+		}
 	}
-	r.mu.known = make(map[uint64]*known)
+	r := &Ranges{cfg: cfg}
+	if cfg.Dial == nil {
+		r.cfg.Dial = r.dialGRPC
+	}
+	r.ctx, r.close = context.WithCancel(context.Background())
 	r.places.open(&r.cfg)
-	r.mu.latching = make(map[latchID]context.CancelFunc)
-	r.mu.writes = make(map[uint64]*writes)
+	r.contacts.r, r.contacts.byNode = r, make(map[uint64]*contact)
+	r.mu.known = make(map[uint64]*known)
+	r.mu.latching = make(map[latchID]*leaderSearch)
 	return r
 }
 
 // Cut takes a cut of the node's subscription, before the router does.
 func (r *Ranges) Cut(c *placementpb.Cut) {
 	r.places.cut(c)
-	if c.Nodes != nil && r.live != nil {
-		r.live.setMembers(c.Nodes.Nodes)
+	if c.Nodes != nil {
+		r.contacts.setMembers(c.Nodes.Nodes)
 	}
 }
 
@@ -158,10 +169,9 @@ func (r *Ranges) Close() {
 	r.mu.closed = true
 	r.mu.Unlock()
 	r.close()
+	r.contacts.close()
 	r.calls.Wait()
 }
-
-var errClosed = errors.New("remote: closed")
 
 // spawn runs a call on a goroutine of its own, unless Close was called.
 func (r *Ranges) spawn(f func()) bool {
@@ -309,14 +319,6 @@ func (r *Ranges) nodeOf(rangeID, replicaID uint64) uint64 {
 		}
 	}
 	return 0
-}
-
-func (r *Ranges) client(node uint64) (rangepb.RangesClient, error) {
-	conn, err := r.cfg.Conn(node)
-	if err != nil {
-		return nil, err
-	}
-	return rangepb.NewRangesClient(conn), nil
 }
 
 // gone is the error of a range that nobody can be asked for: it is looked up again.

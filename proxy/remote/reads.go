@@ -22,15 +22,8 @@ func (r *Ranges) atReplicas(rangeID uint64, timeout time.Duration, ask func(ctx 
 }
 
 func (r *Ranges) atReplicasUnder(ctx context.Context, rangeID uint64, timeout time.Duration, ask func(ctx context.Context, node uint64, c rangepb.RangesClient) error) error {
-	nodes := r.nodes(rangeID, false)
-	if len(nodes) == 0 {
-		return gone(rangeID)
-	}
-	var last, damaged error
-	for _, node := range nodes {
-		if node == r.cfg.NodeID {
-			continue // else it would not be asked for from here
-		}
+	s := r.searchReplicas(rangeID)
+	for node := s.next(); node != 0; node = s.next() {
 		c, err := r.client(node)
 		if err != nil {
 			err = failed(rangepb.Unresolved, rangeID, err)
@@ -45,26 +38,9 @@ func (r *Ranges) atReplicasUnder(ctx context.Context, rangeID uint64, timeout ti
 		if ctx.Err() != nil {
 			return failed(rangepb.Unresolved, rangeID, ctx.Err())
 		}
-		if isDamaged(err) {
-			damaged = err
-			continue
-		}
-		last = err
-		if !another(err) {
-			break
-		}
+		s.refused(err)
 	}
-	var re *rangepb.Error
-	switch {
-	case last == nil && damaged != nil:
-		return corrupt(rangeID, damaged)
-	case last == nil:
-		return gone(rangeID)
-	}
-	if errors.As(last, &re) || !isStatus(last) {
-		return last
-	}
-	return failed(rangepb.Unresolved, rangeID, last)
+	return s.err()
 }
 
 // another reports whether another replica may answer where one did not.

@@ -1,8 +1,10 @@
 package remote
 
 import (
+	"container/list"
 	"context"
 	"errors"
+	"sync"
 	"time"
 )
 
@@ -12,54 +14,95 @@ var errReplaced = errors.New("remote: another node leads by now")
 // replacedTicks is how many ticks make Config.ReplacedAfter.
 const replacedTicks = 4
 
-// leaderCall decides when a write or a latch that waits at the leader of a range is given up.
+// leaderCalls gives up the writes and latches that wait too long at one node. They share a timer,
+// because one for each is a noticeable part of the cost of a write.
 //
 // That another node leads is not reason enough. After a transfer the old leader answers all that
 // waited there, but the replica here may hear of the new leader before those answers arrive.
-type leaderCall struct {
-	rangeID, node uint64
-	began         time.Time
-	// replaced counts the ticks at which another node led, since node last did. Ticks are counted,
-	// not time: a pause of this process does not count against the node.
-	replaced int
+type leaderCalls struct {
+	r    *Ranges
+	node uint64
+
+	mu      sync.Mutex
+	calls   list.List // of *leaderCall, oldest first
+	ticking bool
 }
 
-// tick is called replacedTicks times in ReplacedAfter. It returns why the call is given up,
-// errReplaced or context.DeadlineExceeded, and nil while it may wait.
-func (c *leaderCall) tick(r *Ranges) error {
-	if leader := r.followed(c.rangeID); leader == c.node {
+// leaderCall is a write or a latch at the leader of a range. Guarded by leaderCalls.mu.
+type leaderCall struct {
+	rangeID uint64
+	cancel  func()
+	elem    *list.Element
+	ended   bool
+	// givenUp is errReplaced or context.DeadlineExceeded once the call is cancelled.
+	givenUp error
+	// ticks is the call's age, and replaced counts the ticks at which another node led, since this
+	// one last did. Ticks are counted, not time: a pause of this process does not count.
+	ticks, replaced int
+}
+
+func (l *leaderCalls) period() time.Duration { return l.r.cfg.ReplacedAfter / replacedTicks }
+
+// watch starts to time a call, unless it has ended already.
+func (l *leaderCalls) watch(c *leaderCall, cancel func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c.ended {
+		return
+	}
+	c.cancel, c.elem = cancel, l.calls.PushBack(c)
+	if !l.ticking {
+		l.ticking = true
+		l.r.cfg.After(l.period(), l.tick)
+	}
+}
+
+// end takes the result of a call. It adds to an error why the call was given up, if it was.
+func (l *leaderCalls) end(c *leaderCall, err error) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if c.ended = true; c.elem != nil {
+		l.calls.Remove(c.elem)
+	}
+	if err != nil && c.givenUp != nil {
+		return errors.Join(c.givenUp, err)
+	}
+	return err
+}
+
+func (l *leaderCalls) tick() {
+	var overdue []func()
+	l.mu.Lock()
+	for e := l.calls.Front(); e != nil; e = e.Next() {
+		c := e.Value.(*leaderCall)
+		if c.givenUp == nil {
+			if c.givenUp = l.age(c); c.givenUp != nil {
+				overdue = append(overdue, c.cancel)
+			}
+		}
+	}
+	if l.ticking = l.calls.Len() > 0; l.ticking {
+		l.r.cfg.After(l.period(), l.tick)
+	}
+	l.mu.Unlock()
+	for _, cancel := range overdue {
+		cancel()
+	}
+}
+
+// age passes one tick, and returns why the call is given up, or nil.
+func (l *leaderCalls) age(c *leaderCall) error {
+	if leader := l.r.followed(c.rangeID); leader == l.node {
 		c.replaced = 0
 	} else if leader != 0 {
 		c.replaced++
 	}
+	c.ticks++
 	switch {
 	case c.replaced > replacedTicks:
 		return errReplaced
-	case time.Since(c.began) >= r.cfg.CallTimeout:
+	case time.Duration(c.ticks)*l.period() >= l.r.cfg.CallTimeout:
 		return context.DeadlineExceeded
 	}
 	return nil
-}
-
-// whileLed returns a context for a call to a node as the leader of a range. When the call is
-// given up the context ends, with the error of leaderCall.tick as its cause.
-func (r *Ranges) whileLed(ctx context.Context, rangeID, node uint64) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	call, pause := leaderCall{rangeID: rangeID, node: node, began: time.Now()}, r.cfg.ReplacedAfter/replacedTicks
-	// Most calls end before the first tick, and need no goroutine.
-	first := time.AfterFunc(pause, func() {
-		for ctx.Err() == nil {
-			if err := call.tick(r); err != nil {
-				cancel(err)
-			}
-			select {
-			case <-time.After(pause):
-			case <-ctx.Done():
-			}
-		}
-	})
-	return ctx, func() {
-		first.Stop()
-		cancel(nil)
-	}
 }

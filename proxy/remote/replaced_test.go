@@ -2,12 +2,9 @@ package remote
 
 import (
 	"errors"
-	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
-
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -31,27 +28,24 @@ func TestReplacedLeaderHasTimeToAnswer(t *testing.T) {
 		{"longer than CallTimeout", nil, 3 * time.Minute, true},
 		{"it led again between", map[time.Duration]uint64{10 * ms: 30, 900 * ms: 20, 1900 * ms: 30}, 2800 * ms, false},
 	} {
-		for _, size := range []int{1, maxSharedWrite} { // on the shared stream, and in a call of its own
-			t.Run(fmt.Sprintf("%s, %d bytes", tt.name, size), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					here := &node{t: t}
-					here.leader.Store(20)
-					for at, leader := range tt.follows {
-						time.AfterFunc(at, func() { here.leader.Store(leader) })
-					}
-					cfg := newLayout([]string{""}, []uint64{1, 2, 3}).config(wire{2: {t: t, write: appliedAfter(tt.answerAt, 9)}})
-					cfg.Local = here
-					req := &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k"), Value: make([]byte, size)}}
-					answered := make(chan rangepb.WriteAnswer, 1)
-					newRanges(t, cfg).Write(1, 1, req, func(_ *mvcc.Result, a rangepb.WriteAnswer) { answered <- a })
-					a := <-answered
-					var re *rangepb.Error
-					if unknown := errors.As(a.Err, &re) && re.Kind == rangepb.Unknown; unknown != tt.givenUp || !unknown && a.Revision != 9 {
-						t.Errorf("%+v; want it given up: %v", a, tt.givenUp)
-					}
-				})
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				here := &node{t: t}
+				here.leader.Store(20)
+				for at, leader := range tt.follows {
+					time.AfterFunc(at, func() { here.leader.Store(leader) })
+				}
+				cfg := newLayout([]string{""}, []uint64{1, 2, 3}).config(wire{2: {t: t, write: appliedAfter(tt.answerAt, 9)}})
+				cfg.Local = here
+				answered := make(chan rangepb.WriteAnswer, 1)
+				newRanges(t, cfg).Write(1, 1, onePut, func(_ *mvcc.Result, a rangepb.WriteAnswer) { answered <- a })
+				a := <-answered
+				var re *rangepb.Error
+				if unknown := errors.As(a.Err, &re) && re.Kind == rangepb.Unknown; unknown != tt.givenUp || !unknown && a.Revision != 9 {
+					t.Errorf("%+v; want it given up: %v", a, tt.givenUp)
+				}
 			})
-		}
+		})
 	}
 }
 

@@ -67,7 +67,7 @@ func (s *scan) begin(p *part, from []byte, end []byte) *fetch {
 		op.Limit = s.left
 	}
 	s.fetches.Add(1)
-	if !s.v.r.spawn(func() {
+	s.v.r.readAside(func() {
 		defer s.fetches.Done()
 		defer close(f.done)
 		out, err := s.v.r.read(s.ctx, &p.piece, s.v.rev, []*rangepb.ReadOp{op})
@@ -80,11 +80,7 @@ func (s *scan) begin(p *part, from []byte, end []byte) *fetch {
 		if err != nil {
 			f.err = failed(rangepb.Unresolved, p.piece.RangeID, err)
 		}
-	}) {
-		f.err = failed(rangepb.Unresolved, p.piece.RangeID, errClosed)
-		close(f.done)
-		s.fetches.Done()
-	}
+	})
 	return f
 }
 

@@ -165,7 +165,7 @@ func (v *view) Prefetch(spans []mvcc.Access) {
 			batches = append(batches, &batch{piece: &v.parts[i].piece, keys: some})
 		}
 	}
-	parallel(len(batches), aheadCounts, func(i int) error {
+	v.r.parallel(len(batches), aheadCounts, func(i int) error {
 		b := batches[i]
 		ops := make([]*rangepb.ReadOp, len(b.keys))
 		for j, key := range b.keys {
@@ -253,7 +253,7 @@ func (v *view) Count(start, end []byte) (int64, error) {
 			counts[i] = n
 		}
 	}
-	err := parallel(len(parts), aheadCounts, func(i int) error {
+	err := v.r.parallel(len(parts), aheadCounts, func(i int) error {
 		p := &parts[i]
 		if p.local {
 			return nil
@@ -303,7 +303,7 @@ func isPoint(start, end []byte) bool {
 }
 
 // parallel calls do for each of n, at most some at once, and returns the errors.
-func parallel(n, some int, do func(i int) error) error {
+func (r *Ranges) parallel(n, some int, do func(i int) error) error {
 	if n == 1 {
 		return do(0)
 	}
@@ -311,13 +311,22 @@ func parallel(n, some int, do func(i int) error) error {
 	free := make(chan struct{}, some)
 	for i := range n {
 		free <- struct{}{}
-		go func() {
+		r.readAside(func() {
 			errs[i] = do(i)
 			<-free
-		}()
+		})
 	}
 	for range some {
 		free <- struct{}{}
 	}
 	return errors.Join(errs...)
+}
+
+// readAside runs a part of a read beside its caller, who waits for it in the end.
+func (r *Ranges) readAside(f func()) {
+	if r.cfg.Sequential {
+		f()
+		return
+	}
+	go f()
 }

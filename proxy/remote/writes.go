@@ -1,151 +1,100 @@
 package remote
 
 import (
+	"container/list"
 	"context"
 	"errors"
-	"slices"
 	"sync"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// writes are those that one node is asked for. They share a stream: a call of its own for
-// each costs several times the write. What comes while the stream is busy leaves as one
-// message.
+// writeStream carries all writes to one node on one gRPC stream, because a call for each costs
+// several times the write. Writes that queue up while the stream is busy leave as one message.
 //
-// The stream is opened by the first write. When it breaks, the writes that were sent have
-// an unknown fate, the others go to the next node, and the next write opens another.
-type writes struct {
-	r    *Ranges
-	node uint64
+// The first write opens the stream. When it breaks, the fate of the sent writes is unknown, the
+// queued ones fail with ErrNotSent, and the next write opens another.
+type writeStream struct {
+	peer *grpcPeer
 	wake chan struct{} // of one element
 
 	mu struct {
 		sync.Mutex
 		running bool
-		last    uint64 // number given
-		waiting []*sentWrite
-		sent    map[uint64]*sentWrite
+		last    uint64    // the highest number given
+		queue   list.List // of *streamWrite
+		sent    map[uint64]*streamWrite
 	}
 }
 
-// sentWrite is a write that waits for its answer.
-type sentWrite struct {
-	m    *rangepb.WriteRequest
-	size int
-	call leaderCall
-	// answer is called once and does not block. An error that is errNotSent proves that the
-	// message did not leave this node.
-	answer func(writeReply)
+// streamWrite is a PendingWrite. Its mutable fields are guarded by writeStream.mu.
+type streamWrite struct {
+	stream *writeStream
+	size   int
+	// m and queued are nil once the write has left the queue, and done once it is answered.
+	m      *rangepb.WriteRequest
+	queued *list.Element
+	done   func(*rangepb.WriteResponse, error)
 }
 
-type writeReply struct {
-	out *rangepb.WriteResponse
-	err error
+// maxBatchBytes bounds a message of the stream. A larger write travels alone.
+const maxBatchBytes = 1 << 20
+
+func (w *writeStream) open(p *grpcPeer) {
+	w.peer, w.wake = p, make(chan struct{}, 1)
+	w.mu.sent = make(map[uint64]*streamWrite)
 }
 
-const (
-	// maxSharedWrite is the size above which a write has a call of its own: others would
-	// wait behind it.
-	maxSharedWrite = 256 << 10
-	// maxWritesBytes is what one message of the stream has, but for its last write.
-	maxWritesBytes = 1 << 20
-)
-
-// writesTo returns the writes to a node.
-func (r *Ranges) writesTo(node uint64) *writes {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	w := r.mu.writes[node]
-	if w == nil {
-		w = &writes{r: r, node: node, wake: make(chan struct{}, 1)}
-		w.mu.sent = make(map[uint64]*sentWrite)
-		r.mu.writes[node] = w
-	}
-	return w
-}
-
-// ask asks for a write.
-func (w *writes) ask(m *rangepb.WriteRequest, size int, answer func(writeReply)) {
-	c := &sentWrite{m: m, size: size, call: leaderCall{rangeID: m.RangeId, node: w.node, began: time.Now()}, answer: answer}
+// add queues a write.
+func (w *writeStream) add(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, error)) *streamWrite {
+	c := &streamWrite{stream: w, m: m, size: proto.Size(m), done: done}
 	w.mu.Lock()
-	w.mu.waiting = append(w.mu.waiting, c)
-	begins := !w.mu.running
+	c.queued = w.mu.queue.PushBack(c)
+	running := w.mu.running
 	w.mu.running = true
 	w.mu.Unlock()
-	if begins {
-		if !w.r.spawn(w.run) {
-			w.end(errClosed)
-		}
+	if running {
+		signal(w.wake)
+	} else if !w.peer.spawn(w.run) {
+		w.end(errClosed)
+	}
+	return c
+}
+
+// Withdraw implements PendingWrite.
+func (c *streamWrite) Withdraw() { c.finish(nil, context.Canceled, true) }
+
+// Cancel implements PendingWrite.
+func (c *streamWrite) Cancel() { c.finish(nil, context.Canceled, false) }
+
+// finish answers the write, unless it is answered already.
+func (c *streamWrite) finish(out *rangepb.WriteResponse, err error, onlyIfQueued bool) {
+	w := c.stream
+	w.mu.Lock()
+	done := c.done
+	if done == nil || onlyIfQueued && c.queued == nil {
+		w.mu.Unlock()
 		return
 	}
-	select {
-	case w.wake <- struct{}{}:
-	default:
+	if c.queued != nil {
+		w.mu.queue.Remove(c.queued)
+		err = errors.Join(ErrNotSent, err)
 	}
-}
-
-// write is ask for who waits.
-func (w *writes) write(m *rangepb.WriteRequest, size int) (*rangepb.WriteResponse, error) {
-	answered := make(chan writeReply, 1)
-	w.ask(m, size, func(a writeReply) { answered <- a })
-	a := <-answered
-	return a.out, a.err
-}
-
-// expire is a tick for all writes, and answers those that are given up.
-func (w *writes) expire() {
-	var answers []func()
-	w.mu.Lock()
-	w.mu.waiting = slices.DeleteFunc(w.mu.waiting, func(c *sentWrite) bool {
-		err := c.call.tick(w.r)
-		if err != nil {
-			answers = append(answers, func() { c.answer(writeReply{err: errors.Join(errNotSent, err)}) })
-		}
-		return err != nil
-	})
-	for n, c := range w.mu.sent { // in any order: each has a caller of its own
-		if c == nil {
-			continue
-		}
-		if err := c.call.tick(w.r); err != nil {
-			w.mu.sent[n] = nil // its answer may come
-			answers = append(answers, func() { c.answer(writeReply{err: err}) })
-		}
-	}
+	c.m, c.queued, c.done = nil, nil, nil
 	w.mu.Unlock()
-	for _, answer := range answers {
-		answer()
-	}
+	done(out, err)
 }
 
-// expireEvery expires writes until ctx ends.
-func (w *writes) expireEvery(ctx context.Context, pause time.Duration) {
-	t := time.NewTicker(pause)
-	defer t.Stop()
-	for {
-		select {
-		case <-t.C:
-			w.expire()
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-// run opens a stream and sends what comes until it breaks.
-func (w *writes) run() {
-	ctx, cancel := context.WithCancel(w.r.ctx)
-	var helpers sync.WaitGroup
-	defer helpers.Wait()
+// run opens a stream and sends the queue until the stream breaks.
+func (w *writeStream) run() {
+	ctx, cancel := context.WithCancel(w.peer.ctx)
 	defer cancel()
-	helpers.Go(func() { w.expireEvery(ctx, w.r.cfg.ReplacedAfter/replacedTicks) })
-	conn, err := w.r.cfg.Conn(w.node)
+	conn, err := w.peer.conn()
 	var g grpc.BidiStreamingClient[rangepb.WritesRequest, rangepb.WritesResponse]
 	if err == nil {
 		g, err = rangepb.NewRangesClient(conn).Writes(ctx)
@@ -155,10 +104,9 @@ func (w *writes) run() {
 		return
 	}
 	broken := make(chan error, 1)
-	helpers.Go(func() { broken <- w.receive(g) })
+	go func() { broken <- w.receive(g) }()
 	for {
-		batch := w.take()
-		if len(batch) > 0 {
+		if batch := w.take(); len(batch) > 0 {
 			if g.Send(&rangepb.WritesRequest{Writes: batch}) == nil {
 				continue
 			}
@@ -175,29 +123,26 @@ func (w *writes) run() {
 	}
 }
 
-// take returns the next writes to be sent, which count as sent from here.
-func (w *writes) take() (batch []*rangepb.NumberedWrite) {
+// take returns the next batch. Its writes count as sent from here on.
+func (w *writeStream) take() (batch []*rangepb.NumberedWrite) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	n, size := 0, 0
-	for n < len(w.mu.waiting) && size < maxWritesBytes {
-		c := w.mu.waiting[n]
+	for size := 0; w.mu.queue.Len() > 0; {
+		c := w.mu.queue.Front().Value.(*streamWrite)
+		if size += c.size; size > maxBatchBytes && len(batch) > 0 {
+			break
+		}
+		w.mu.queue.Remove(c.queued)
 		w.mu.last++
 		w.mu.sent[w.mu.last] = c
 		batch = append(batch, &rangepb.NumberedWrite{Number: w.mu.last, Write: c.m})
-		size += c.size
-		n++
-	}
-	if n == len(w.mu.waiting) {
-		w.mu.waiting = nil
-	} else {
-		w.mu.waiting = w.mu.waiting[n:]
+		c.m, c.queued = nil, nil
 	}
 	return batch
 }
 
-// receive gives the answers to who waits until the stream breaks.
-func (w *writes) receive(g grpc.BidiStreamingClient[rangepb.WritesRequest, rangepb.WritesResponse]) error {
+// receive delivers answers until the stream breaks.
+func (w *writeStream) receive(g grpc.BidiStreamingClient[rangepb.WritesRequest, rangepb.WritesResponse]) error {
 	for {
 		in, err := g.Recv()
 		if err != nil {
@@ -205,34 +150,37 @@ func (w *writes) receive(g grpc.BidiStreamingClient[rangepb.WritesRequest, range
 		}
 		for _, a := range in.Answers {
 			w.mu.Lock()
-			c, asked := w.mu.sent[a.GetNumber()]
+			c := w.mu.sent[a.GetNumber()]
 			delete(w.mu.sent, a.GetNumber())
 			w.mu.Unlock()
 			switch {
-			case !asked:
+			case c == nil:
 				return errors.New("remote: an answer to no write")
-			case c == nil: // nobody waits any more
 			case a.GetMalformed() != "":
-				c.answer(writeReply{err: status.Error(codes.InvalidArgument, a.GetMalformed())})
+				c.finish(nil, status.Error(codes.InvalidArgument, a.GetMalformed()), false)
 			default:
-				c.answer(writeReply{out: a.GetAnswer()})
+				c.finish(a.GetAnswer(), nil, false)
 			}
 		}
 	}
 }
 
-// end answers everything: the stream is broken, or there was none.
-func (w *writes) end(err error) {
+// end fails all writes: the stream is broken, or did not open.
+func (w *writeStream) end(err error) {
 	w.mu.Lock()
-	waiting, sent := w.mu.waiting, w.mu.sent
-	w.mu.waiting, w.mu.sent, w.mu.running = nil, make(map[uint64]*sentWrite), false
-	w.mu.Unlock()
-	for _, c := range sent { // in any order: each has a caller of its own
-		if c != nil {
-			c.answer(writeReply{err: err})
-		}
+	sent := w.mu.sent
+	var unsent []func(*rangepb.WriteResponse, error)
+	for w.mu.queue.Len() > 0 {
+		c := w.mu.queue.Remove(w.mu.queue.Front()).(*streamWrite)
+		unsent = append(unsent, c.done)
+		c.m, c.queued, c.done = nil, nil, nil
 	}
-	for _, c := range waiting {
-		c.answer(writeReply{err: errors.Join(errNotSent, err)})
+	w.mu.sent, w.mu.running = make(map[uint64]*streamWrite), false
+	w.mu.Unlock()
+	for _, c := range sent { // in any order: each has its own caller
+		c.finish(nil, err, false)
+	}
+	for _, done := range unsent {
+		done(nil, errors.Join(ErrNotSent, err))
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // Many writes to one node share a stream: each gets its own answer, in whatever order the
-// answers come, and a large one has a call of its own.
+// answers come, and a large one has a message of its own.
 func TestWritesShareAStream(t *testing.T) {
 	const clients, each = 20, 30
 	n := &node{t: t, writeOf: func(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
@@ -31,7 +31,7 @@ func TestWritesShareAStream(t *testing.T) {
 			for i := range each {
 				size := c*each + i
 				if c == 0 && i%10 == 0 {
-					size += maxSharedWrite
+					size += maxBatchBytes
 				}
 				req := &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k"), Value: bytes.Repeat([]byte("v"), size)}}
 				answered := make(chan rangepb.WriteAnswer, 1)
@@ -50,12 +50,21 @@ func TestMalformedWriteIsRefusedAlone(t *testing.T) {
 	n := &node{t: t, write: func(done func(*mvcc.Result, rangepb.WriteAnswer)) { done(nil, rangepb.WriteAnswer{NoEffect: true}) }}
 	l := newLayout([]string{""}, []uint64{2})
 	r := newRanges(t, l.config(wire{2: n}))
-	to := r.writesTo(2)
+	peer := r.dialGRPC(2)
+	write := func(m *rangepb.WriteRequest) (out *rangepb.WriteResponse, err error) {
+		answered := make(chan struct{})
+		peer.Write(m, func(o *rangepb.WriteResponse, e error) {
+			out, err = o, e
+			close(answered)
+		})
+		<-answered
+		return out, err
+	}
 	good := &rangepb.WriteRequest{ClusterId: cluster, RangeId: 1, Request: &rangepb.WriteRequest_Put{Put: []byte{10, 1, 'k'}}}
-	if _, err := to.write(&rangepb.WriteRequest{ClusterId: cluster, RangeId: 1}, 1); err == nil || errors.Is(err, errNotSent) {
+	if _, err := write(&rangepb.WriteRequest{ClusterId: cluster, RangeId: 1}); err == nil || errors.Is(err, ErrNotSent) {
 		t.Errorf("a write of nothing: %v", err)
 	}
-	if out, err := to.write(good, 1); err != nil || !out.GetNoEffect() {
+	if out, err := write(good); err != nil || !out.GetNoEffect() {
 		t.Errorf("the next one: %v, %v", fmt.Sprint(out), err)
 	}
 }

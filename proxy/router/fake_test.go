@@ -283,7 +283,7 @@ func (fr *fakeRange) latched(spans []mvcc.Access) bool {
 // fakeRanges implements Ranges.
 type fakeRanges struct{ *world }
 
-func (w fakeRanges) Write(id, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
+func (w fakeRanges) Write(id, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func()) {
 	w.interrupted()
 	fr := w.ranges[id]
 	var try func()
@@ -326,6 +326,7 @@ func (w fakeRanges) Write(id, epoch uint64, req *mvcc.Request, done func(*mvcc.R
 		})
 	}
 	w.post("write", try)
+	return func() {}
 }
 
 func (w fakeRanges) Latch(id, epoch uint64, owner *placementpb.TxnID, spans []mvcc.Access, done func(rangepb.LatchAnswer)) {

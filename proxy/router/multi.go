@@ -25,6 +25,10 @@ type multi struct {
 	// spans of the result count as under way until S has answered the commit, or none
 	// was sent; of Exec's goroutine.
 	spans int64
+	// latching is the range whose latch is requested and not answered, or 0. cancelled says that
+	// the caller has left. Both are guarded by write.mu.
+	latching  uint64
+	cancelled bool
 }
 
 // coordinate begins an attempt.
@@ -90,10 +94,13 @@ func (m *multi) perform(a txn.Action) {
 			m.latched(a.Index, rangepb.LatchAnswer{Err: &rangepb.Error{Kind: rangepb.Busy, RangeID: p.RangeID, Err: errHeld}})
 			return
 		}
+		m.setLatching(p.RangeID)
 		cfg.Ranges.Latch(p.RangeID, p.Epoch, m.coord.Owner(), p.Spans, func(l rangepb.LatchAnswer) {
+			m.setLatching(0)
 			m.o.letGo()
 			m.latched(a.Index, l)
 		})
+		m.withdrawLatch() // the caller may have left before the request existed
 	case txn.ActRecut:
 		m.recut(a.Participant, a.Index, a.Recut)
 	case txn.ActEvaluate:
@@ -120,6 +127,31 @@ func (m *multi) perform(a txn.Action) {
 		cfg.Sequencer.Abort(m.coord.Owner())
 	case txn.ActEnd:
 		m.ended(a.Outcome)
+	}
+}
+
+// cancel ends the attempt for a caller who has left.
+func (m *multi) cancel() {
+	m.step(func() []txn.Action {
+		m.cancelled = true
+		return m.coord.Cancel()
+	})
+	m.withdrawLatch()
+}
+
+func (m *multi) setLatching(rangeID uint64) {
+	m.o.mu.Lock()
+	defer m.o.mu.Unlock()
+	m.latching = rangeID
+}
+
+// withdrawLatch takes back the open latch request of a cancelled attempt.
+func (m *multi) withdrawLatch() {
+	m.o.mu.Lock()
+	id, cancelled := m.latching, m.cancelled
+	m.o.mu.Unlock()
+	if cancelled && id != 0 {
+		m.o.r.cfg.Ranges.Unlatch(id, m.coord.Owner())
 	}
 }
 

@@ -19,14 +19,15 @@ const Newest = math.MaxInt64
 type Ranges interface {
 	// Write gives a write to the leader of a range. All spans of req lie in it. The
 	// error of the answer is a *rangepb.Error, or one of the evaluation (mvcc), which
-	// counts as NoEffect.
-	Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer))
+	// counts as NoEffect. withdraw reports that the caller has left: a write that
+	// is still on its way out of this node then fails and is never sent.
+	Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func())
 	// Latch takes latches on the spans for the owner, all at once, when nothing
 	// in the leader's queue or uncommitted log touches them (R7). An error
 	// means that no latch is held.
 	Latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans []mvcc.Access, done func(rangepb.LatchAnswer))
-	// Unlatch gives the owner's latch back. The caller has sent no commit of
-	// this owner, or the sequencer (S) has refused it.
+	// Unlatch gives the owner's latch back, or withdraws the request for it. The
+	// caller has sent no commit of this owner, or the sequencer (S) has refused it.
 	Unlatch(rangeID uint64, owner *placementpb.TxnID)
 	// Await calls done when the replica at hand has resolved rev under an epoch
 	// at or above the named one; with an error of kind Stale when it no longer

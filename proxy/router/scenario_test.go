@@ -292,13 +292,13 @@ func (w toldRanges) err(f failure, id uint64) error {
 	return err
 }
 
-func (w toldRanges) Write(id, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
+func (w toldRanges) Write(id, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func()) {
 	w.p.note("> write r%d@%d", id, epoch)
 	if f, ok := w.p.failing("write", id); ok {
 		done(nil, rangepb.WriteAnswer{Err: w.err(f, id)})
-		return
+		return func() {}
 	}
-	w.fakeRanges.Write(id, epoch, req, done)
+	return w.fakeRanges.Write(id, epoch, req, done)
 }
 
 func (w toldRanges) Latch(id, epoch uint64, owner *placementpb.TxnID, spans []mvcc.Access, done func(rangepb.LatchAnswer)) {

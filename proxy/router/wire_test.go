@@ -50,7 +50,7 @@ func crossed[M proto.Message](w *world, in, out M) M {
 	return out
 }
 
-func (e elsewhere) Write(id, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
+func (e elsewhere) Write(id, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func()) {
 	m := &rangepb.WriteRequest{RangeId: id, Epoch: epoch}
 	if err := rangewire.AppendWrite(m, req); err != nil {
 		e.t.Fatal(err)
@@ -59,7 +59,7 @@ func (e elsewhere) Write(id, epoch uint64, req *mvcc.Request, done func(*mvcc.Re
 	if err != nil {
 		e.t.Fatal(err)
 	}
-	e.fakeRanges.Write(id, epoch, there, func(res *mvcc.Result, a rangepb.WriteAnswer) {
+	return e.fakeRanges.Write(id, epoch, there, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 		answer := &rangepb.WriteResponse{}
 		if err := rangewire.AppendAnswer(answer, res, a, id); err != nil {
 			e.t.Fatal(err)
@@ -93,6 +93,10 @@ func (e elsewhere) View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error
 // served are the ranges of a world as the server of a node asks them, while the one thread
 // of the world waits for the answer.
 type served struct{ fakeRanges }
+
+func (s served) Write(id, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
+	s.fakeRanges.Write(id, epoch, req, done)
+}
 
 func (s served) View(rev int64, pieces []rangepb.Piece) (mvcc.OpenView, error) {
 	return s.view(rev, pieces)

@@ -50,7 +50,7 @@ type write struct {
 	// wide: a leader found that it reads too much to be evaluated on its worker,
 	// so that is done here, too.
 	wide bool
-	// call is the commit, or the closing of leases, that is under way.
+	// call is the write to one range, the commit or the closing of leases that is under way.
 	call sequencerCall
 
 	mu struct {
@@ -114,7 +114,7 @@ func (o *write) leave() (underWay bool) {
 		rd.cancel()
 	}
 	if m != nil {
-		m.step(m.coord.Cancel)
+		m.cancel()
 	}
 	o.call.abandon()
 	return underWay
@@ -178,7 +178,8 @@ func (o *write) begin() {
 			return
 		}
 		d := parts[0].desc
-		o.r.cfg.Ranges.Write(d.RangeId, d.Epoch, o.req, o.written)
+		try := o.call.begin()
+		o.call.made(try, o.r.cfg.Ranges.Write(d.RangeId, d.Epoch, o.req, o.written))
 	default:
 		o.coordinate()
 	}

@@ -1,13 +1,12 @@
 package remote
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -53,8 +52,8 @@ const (
 
 // feedStream is the feeds of one client.
 type feedStream struct {
-	// kick says that there is a feed in ready; it has room for one.
-	kick chan struct{}
+	// kick says that there is a feed in ready. It does not block.
+	kick func()
 	mu   struct {
 		sync.Mutex
 		feeds map[uint64]*feed
@@ -111,12 +110,16 @@ func (s *Server) HistoryGrew() {
 	defer s.feeds.mu.Unlock()
 	for _, st := range s.feeds.mu.streams {
 		st.mu.Lock()
-		// In any order: each is looked at.
+		var pending []*feed
 		for _, f := range st.mu.feeds {
 			if f.pending {
-				f.news = true
-				st.readyLocked(f)
+				pending = append(pending, f)
 			}
+		}
+		slices.SortFunc(pending, func(a, b *feed) int { return cmp.Compare(a.rangeID, b.rangeID) })
+		for _, f := range pending {
+			f.news = true
+			st.readyLocked(f)
 		}
 		st.mu.Unlock()
 	}
@@ -157,77 +160,7 @@ func (st *feedStream) readyLocked(f *feed) {
 	}
 	f.inReady = true
 	st.mu.ready = append(st.mu.ready, f)
-	select {
-	case st.kick <- struct{}{}:
-	default:
-	}
-}
-
-// next waits for a feed that has something to send.
-func (st *feedStream) next(ctx context.Context) (*feed, error) {
-	for {
-		st.mu.Lock()
-		if len(st.mu.ready) > 0 {
-			f := st.mu.ready[0]
-			st.mu.ready[0] = nil
-			st.mu.ready = st.mu.ready[1:]
-			f.inReady = false
-			st.mu.Unlock()
-			return f, nil
-		}
-		st.mu.Unlock()
-		select {
-		case <-st.kick:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-	}
-}
-
-// Feeds serves the feeds of a client.
-func (s *Server) Feeds(stream grpc.BidiStreamingServer[rangepb.FeedsRequest, rangepb.FeedsResponse]) error {
-	ctx, cancel := context.WithCancelCause(stream.Context())
-	defer cancel(nil)
-	st := &feedStream{kick: make(chan struct{}, 1)}
-	st.mu.feeds = make(map[uint64]*feed)
-	s.feeds.mu.Lock()
-	s.feeds.mu.streams = append(s.feeds.mu.streams, st)
-	s.feeds.open.Add(1)
-	s.feeds.mu.Unlock()
-	defer func() {
-		s.feeds.mu.Lock()
-		s.feeds.mu.streams = slices.DeleteFunc(s.feeds.mu.streams, func(other *feedStream) bool { return other == st })
-		s.feeds.open.Add(-1)
-		s.feeds.mu.Unlock()
-	}()
-	go func() { // it ends with the stream
-		for {
-			m, err := stream.Recv()
-			if err == nil {
-				err = s.subscribe(st, m)
-			}
-			if err != nil {
-				cancel(err)
-				return
-			}
-		}
-	}()
-	for {
-		f, err := st.next(ctx)
-		if err == nil {
-			err = s.feed(st, f, stream.Send)
-		}
-		if err == nil || errors.Is(err, errEnded) {
-			continue
-		}
-		if cause := context.Cause(ctx); cause != nil {
-			if _, ok := status.FromError(cause); ok {
-				return cause
-			}
-			return status.FromContextError(cause).Err()
-		}
-		return err
-	}
+	st.kick()
 }
 
 // subscribe takes what a client wants.

@@ -96,67 +96,6 @@ func (s *Server) check(clusterID, rangeID uint64) error {
 
 func malformed(err error) error { return status.Error(codes.InvalidArgument, err.Error()) }
 
-// Write gives a write to the leader of a range. That the caller leaves does not withdraw
-// it.
-func (s *Server) Write(ctx context.Context, m *rangepb.WriteRequest) (*rangepb.WriteResponse, error) {
-	if err := s.check(m.GetClusterId(), m.GetRangeId()); err != nil {
-		return nil, err
-	}
-	req, err := rangewire.WriteOf(m)
-	if err != nil {
-		return nil, malformed(err)
-	}
-	type answer struct {
-		res *mvcc.Result
-		a   rangepb.WriteAnswer
-	}
-	answered := make(chan answer, 1)
-	s.cfg.Ranges.Write(m.GetRangeId(), m.GetEpoch(), req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
-		answered <- answer{res, a}
-	})
-	select {
-	case got := <-answered:
-		out := &rangepb.WriteResponse{}
-		if err := rangewire.AppendAnswer(out, got.res, got.a, m.GetRangeId()); err != nil {
-			return nil, status.Errorf(codes.Internal, "answer of a write: %v", err)
-		}
-		return out, nil
-	case <-ctx.Done():
-		return nil, status.FromContextError(ctx.Err()).Err()
-	}
-}
-
-// Latch takes a latch. When the caller leaves before it has heard of it, the latch is
-// given back.
-func (s *Server) Latch(ctx context.Context, m *rangepb.LatchRequest) (*rangepb.LatchResponse, error) {
-	if err := s.check(m.GetClusterId(), m.GetRangeId()); err != nil {
-		return nil, err
-	}
-	spans, err := rangewire.AccessesOf(m.GetSpans())
-	if err != nil {
-		return nil, malformed(err)
-	}
-	owner, err := ownerOf(m.GetOwner())
-	if err != nil {
-		return nil, err
-	}
-	if err := ctx.Err(); err != nil {
-		return nil, status.FromContextError(err).Err()
-	}
-	answered := make(chan rangepb.LatchAnswer, 1)
-	s.cfg.Ranges.Latch(m.GetRangeId(), m.GetEpoch(), owner, spans, func(a rangepb.LatchAnswer) { answered <- a })
-	select {
-	case a := <-answered:
-		if a.Err != nil {
-			return &rangepb.LatchResponse{Failure: rangewire.FailureOf(m.GetRangeId(), a.Err)}, nil
-		}
-		return &rangepb.LatchResponse{Term: a.Term, Session: a.Session, Epoch: a.Epoch, Resolved: a.Resolved}, nil
-	case <-ctx.Done():
-		s.cfg.Ranges.Unlatch(m.GetRangeId(), owner)
-		return nil, status.FromContextError(ctx.Err()).Err()
-	}
-}
-
 func ownerOf(o *rangepb.Owner) (*placementpb.TxnID, error) {
 	if o.GetNodeId() == 0 || o.GetNumber() == 0 {
 		return nil, status.Error(codes.InvalidArgument, "latch without an owner")
@@ -175,32 +114,6 @@ func (s *Server) Unlatch(_ context.Context, m *rangepb.UnlatchRequest) (*rangepb
 	}
 	s.cfg.Ranges.Unlatch(m.GetRangeId(), owner)
 	return &rangepb.UnlatchResponse{}, nil
-}
-
-// Await waits for a replica.
-func (s *Server) Await(ctx context.Context, m *rangepb.AwaitRequest) (*rangepb.AwaitResponse, error) {
-	if err := s.check(m.GetClusterId(), m.GetRangeId()); err != nil {
-		return nil, err
-	}
-	if m.GetRevision() < 0 {
-		return nil, status.Errorf(codes.InvalidArgument, "wait for revision %d", m.GetRevision())
-	}
-	if _, ok := s.cfg.Ranges.Resolved(m.GetRangeId()); !ok {
-		// The data may be minutes away, so the caller should ask another replica. Check knows damage.
-		if err := s.cfg.Ranges.Check([]rangepb.Piece{{RangeID: m.GetRangeId()}}); err != nil {
-			if _, ok := s.cfg.Ranges.Resolved(m.GetRangeId()); !ok {
-				return &rangepb.AwaitResponse{Failure: rangewire.FailureOf(m.GetRangeId(), err)}, nil
-			}
-		}
-	}
-	answered := make(chan error, 1)
-	s.cfg.Ranges.Await(m.GetRangeId(), m.GetEpoch(), m.GetRevision(), func(err error) { answered <- err })
-	select {
-	case err := <-answered:
-		return &rangepb.AwaitResponse{Failure: rangewire.FailureOf(m.GetRangeId(), err)}, nil
-	case <-ctx.Done():
-		return nil, status.FromContextError(ctx.Err()).Err()
-	}
 }
 
 // HalfKey halves a piece.
@@ -271,24 +184,6 @@ func (s *Server) Prod(_ context.Context, m *rangepb.ProdRequest) (*rangepb.ProdR
 		s.cfg.Ranges.PrepareSplit(key)
 	}
 	return &rangepb.ProdResponse{}, nil
-}
-
-// TransferLeader has the replica here, if it leads a range, hand it over.
-func (s *Server) TransferLeader(ctx context.Context, m *rangepb.TransferLeaderRequest) (*rangepb.TransferLeaderResponse, error) {
-	if err := s.check(m.GetClusterId(), m.GetRangeId()); err != nil {
-		return nil, err
-	}
-	if m.GetNodeId() == 0 {
-		return nil, status.Error(codes.InvalidArgument, "nobody is named to lead the range")
-	}
-	answered := make(chan error, 1)
-	s.cfg.Transfer(m.GetRangeId(), m.GetNodeId(), func(err error) { answered <- err })
-	select {
-	case err := <-answered:
-		return &rangepb.TransferLeaderResponse{Failure: rangewire.FailureOf(m.GetRangeId(), err)}, nil
-	case <-ctx.Done():
-		return nil, status.FromContextError(ctx.Err()).Err()
-	}
 }
 
 // Hash returns versions for a hash.

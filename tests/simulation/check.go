@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -230,10 +231,10 @@ func sameState(a, b []*mvccpb.KeyValue) error {
 	return nil
 }
 
-// replicasEqual compares the rows of all nodes, at rest: the data and the descriptors are
+// replicasEqual compares the rows of the nodes with data, at rest: the data and the descriptors are
 // the same to the last byte.
 func (c *checker) replicasEqual(w *world) error {
-	nodes := w.remaining()
+	nodes := slices.DeleteFunc(w.remaining(), func(n *simNode) bool { return n.index >= w.replicas() })
 	for _, n := range nodes {
 		if err := errors.Join(c.node(n), c.whole(n)); err != nil {
 			return fmt.Errorf("node %d: %w", n.index, err)

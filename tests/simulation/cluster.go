@@ -125,7 +125,9 @@ func (w *world) fault(n *simNode) error {
 	if w.opt.Wipes && w.rng.IntN(6) == 0 {
 		return w.wipe(n)
 	}
-	switch w.rng.IntN(14) {
+	switch w.rng.IntN(15) {
+	case 14:
+		n.leave()
 	case 0:
 		w.stats.Crashes++
 		return n.crash()

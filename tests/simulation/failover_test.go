@@ -217,7 +217,7 @@ func TestRangesGoOnWithoutElectionWhenTheSequencerDies(t *testing.T) {
 			continue
 		}
 		seen++
-		if err := s.crashNoticed(deathNoticed); err != nil {
+		if err := s.crashFor(maxDown, deathNoticed); err != nil { // too long to win the election itself
 			t.Fatal(err)
 		}
 		took := w.until(t, 10*time.Second, "the leader is registered with another sequencer", func() bool {

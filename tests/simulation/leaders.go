@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"errors"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -52,6 +53,22 @@ func (w *world) moveSequencer() {
 		asked = true
 	}
 }
+
+// leave has the node hand over what it leads, as a server does before it stops, and restarts it.
+func (n *simNode) leave() {
+	restart := func() {
+		n.w.stats.Crashes++
+		n.w.failedIf(n.crashNoticed(deathNoticed))
+	}
+	n.core.Leave(func() {
+		n.w.stats.Left++
+		restart()
+	})
+	n.after(leaveWithin, restart)
+}
+
+// leaveWithin is how long a node waits for others to take over.
+const leaveWithin = 2 * time.Second
 
 // snatch has the next node campaign for a range that this one leads, whatever its leader
 // has in its hands (HandedOverUndrained).

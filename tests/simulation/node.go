@@ -15,12 +15,13 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/materialiser"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
@@ -87,7 +88,11 @@ func (n *simNode) start() error {
 	if len(n.w.nodes) > 1 {
 		n.peers = newPeers(n)
 	}
-	core, err := node.OpenCore(n.config())
+	cfg := n.config()
+	if n.peers == nil {
+		cfg.Connect = nil // a world of one node has no network
+	}
+	core, err := node.OpenCore(cfg)
 	if err != nil {
 		return fmt.Errorf("start %d of node %d: %w", n.life, n.index, err)
 	}
@@ -109,6 +114,13 @@ func (n *simNode) start() error {
 	core.Begin()
 	if n.w.opt.Wipes {
 		n.register()
+	}
+	if n.w.opt.Balance {
+		core.BalanceLeaders(func(err error) { // it ends with the node's timers
+			if err == nil {
+				n.w.stats.Balanced++
+			}
+		})
 	}
 	n.tickLater()
 	return nil
@@ -145,7 +157,7 @@ func (n *simNode) founding() *placementpb.Founding {
 	if n.peers == nil {
 		return nil
 	}
-	f := &placementpb.Founding{Replicas: uint32(len(n.w.nodes))}
+	f := &placementpb.Founding{Replicas: uint32(n.w.replicas())}
 	for _, other := range n.w.nodes {
 		f.Members = append(f.Members, &placementpb.FoundingMember{NodeId: other.id()})
 	}
@@ -155,11 +167,13 @@ func (n *simNode) founding() *placementpb.Founding {
 // connect says how the node reaches the others.
 func (n *simNode) connect(*node.Core) (*node.Peers, error) {
 	return &node.Peers{
-		Transport: link{n}, SendSnapshot: n.sendSnapshot, Background: n.background, HistoryPause: -1,
+		Transport: link{n}, SendSnapshot: n.sendSnapshot, Background: n.background,
 		Sequencer: func(*placement.Service) client.Link { return n.peers },
-		Ranges: func(local *host.Host) router.Ranges {
-			n.peers.Host = local
-			return n.peers
+		TuneKeyspace: func(c *proxy.KeyspaceConfig) {
+			p := n.peers
+			c.Ranges.Dial, c.Ranges.Sequential, c.History.LaterPause = p.dial, true, -1
+			c.Ranges.ChunkBytes = 200 // a few rows
+			c.WrapRanges = func(r router.Ranges) router.Ranges { return plantedRanges{r, p} }
 		},
 	}, nil
 }
@@ -184,7 +198,7 @@ func (n *simNode) config() node.CoreConfig {
 		// The default costs each start a huge page.
 		MVCC: mvcc.Options{RecentBytes: 256 << 10},
 		Store: store.Config{
-			ManualSync: true, Shards: w.opt.Shards, MetaShard: true,
+			ManualSync: true, Shards: w.opt.Shards, MetaShard: true, TickInterval: tickInterval,
 			FreeBytes: func() (uint64, error) {
 				if n.full {
 					return 0, nil
@@ -210,9 +224,10 @@ func (n *simNode) config() node.CoreConfig {
 		Limits: replica.Limits{IdleTicks: cmp.Or(w.opt.IdleTicks, 40), SilentTicks: 30, RetryTicks: 5, MaxDeletedKeys: 1},
 		Watch:  watch.Config{Limits: watch.Limits{StreamBytes: 4 << 10, CatchUpRevisions: 10, BufferBytes: 16 << 10}},
 		Router: router.Config{SpanKeys: 1, After: func(d time.Duration, f func()) func() {
-			return n.after(d, f)
+			return n.afterIn(life, d, f)
 		}},
 		KeepEntries: w.opt.KeepEntries, MaxLogBytes: w.opt.MaxLogBytes,
+		Leaders:      planner.Config{Interval: time.Second, Pause: 200 * time.Millisecond, Calm: time.Second},
 		Founding:     n.founding(),
 		Boundaries:   w.opt.Boundaries,
 		Connect:      n.connect,
@@ -222,8 +237,10 @@ func (n *simNode) config() node.CoreConfig {
 }
 
 // after calls f when d has passed on the node's clock, if it lives until then.
-func (n *simNode) after(d time.Duration, f func()) (stop func()) {
-	life := n.life
+func (n *simNode) after(d time.Duration, f func()) (stop func()) { return n.afterIn(n.life, d, f) }
+
+// afterIn is after for one life of the node, which may have ended.
+func (n *simNode) afterIn(life int, d time.Duration, f func()) (stop func()) {
 	return n.clock.after(d, func() {
 		n.w.whenUp(n.index, func() {
 			if n.life == life {

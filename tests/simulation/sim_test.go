@@ -69,8 +69,11 @@ func clusterOptions(seed uint64) Options {
 		Compactions: draw(3) == 0, Drift: 50, Splits: 6, Patience: 2000, Leases: draw(2) == 0, Auth: draw(5) < 2,
 		Network: NetworkOptions{MinDelay: 200 * time.Microsecond, MaxDelay: 10 * time.Millisecond, Repeated: 10},
 	}
-	if draw(6) == 0 {
+	switch draw(6) {
+	case 0:
 		o.Nodes = 5
+	case 1, 2:
+		o.Nodes, o.Replicas = 5, 3
 	}
 	if draw(3) > 0 {
 		o.IdleTicks, o.Rests = 31+draw(5), true
@@ -83,14 +86,15 @@ func clusterOptions(seed uint64) Options {
 		o.Rare = []int{1, 3, 8}[draw(3)]
 		o.Wipes = draw(5) == 0
 	}
+	o.Balance = draw(2) == 0
 	return o
 }
 
 // TestSimulatedNode runs many seeds of one node: every fourth without faults.
 func TestSimulatedNode(t *testing.T) { simulate(t, options, seeds, seedsUnderRace) }
 
-// TestSimulatedCluster runs many seeds of three nodes, and five now and then. Each kind of
-// fault must occur in them.
+// TestSimulatedCluster runs many seeds of three nodes, and of five with five or three replicas.
+// Each kind of fault must occur in them.
 func TestSimulatedCluster(t *testing.T) {
 	s, whole := simulate(t, clusterOptions, clusterSeeds, clusterSeedsUnderRace)
 	if !whole {
@@ -120,6 +124,11 @@ func TestSimulatedCluster(t *testing.T) {
 		"hand-over of the sequencer":   s.Departed,
 		"crash of a range's leader":    s.LeaderCrashes,
 		"crash of the sequencer":       s.SequencerCrashes,
+		"leader moved by the balancer": s.Balanced,
+		"planned stop":                 s.Left,
+		"remote read":                  s.RemoteReads,
+		"remote read of history":       s.RemoteHistory,
+		"message of a remote feed":     s.Fed,
 		"split":                        s.Splits,
 	} {
 		if count == 0 {

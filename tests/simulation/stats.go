@@ -33,6 +33,10 @@ type Stats struct {
 	Chunks, CutOff int
 	// Transfers of ranges were asked for, Transferred were done.
 	Transfers, Transferred int
+	// Balanced leaders were moved to even out the nodes. Left nodes handed over before they stopped.
+	Balanced, Left int
+	// RemoteReads and RemoteHistory are reads served for other nodes, Fed the messages of their feeds.
+	RemoteReads, RemoteHistory, Fed int
 	// Departures of the sequencer were asked for; Departed is how often it then left.
 	Departures, Departed int
 	// SequencerCrashes hit the node of the sequencer, LeaderCrashes one that led a range.
@@ -84,6 +88,12 @@ func (s Stats) String() string {
 	if s.Transfers > 0 {
 		text += fmt.Sprintf("; %d of %d ranges handed over", s.Transferred, s.Transfers)
 	}
+	if s.Balanced+s.Left > 0 {
+		text += fmt.Sprintf("; %d leaders balanced, %d planned stops", s.Balanced, s.Left)
+	}
+	if s.Fed > 0 {
+		text += fmt.Sprintf("; %d remote reads, %d of history, %d feed messages", s.RemoteReads, s.RemoteHistory, s.Fed)
+	}
 	if s.Departures > 0 {
 		text += fmt.Sprintf("; the sequencer handed over %d of %d times", s.Departed, s.Departures)
 	}
@@ -107,6 +117,7 @@ func (s *Stats) add(o Stats) {
 		{&s.Transfers, o.Transfers}, {&s.Transferred, o.Transferred}, {&s.Departures, o.Departures}, {&s.Departed, o.Departed},
 		{&s.Blackouts, o.Blackouts}, {&s.SlowDisks, o.SlowDisks}, {&s.Chunks, o.Chunks}, {&s.CutOff, o.CutOff},
 		{&s.FramesLate, o.FramesLate}, {&s.Skewed, o.Skewed}, {&s.Wiped, o.Wiped}, {&s.TurnedAway, o.TurnedAway},
+		{&s.Balanced, o.Balanced}, {&s.Left, o.Left}, {&s.RemoteReads, o.RemoteReads}, {&s.RemoteHistory, o.RemoteHistory}, {&s.Fed, o.Fed},
 		{&s.SequencerCrashes, o.SequencerCrashes}, {&s.LeaderCrashes, o.LeaderCrashes},
 	} {
 		*f.sum += f.n

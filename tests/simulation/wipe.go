@@ -30,11 +30,11 @@ func (w *world) remaining() []*simNode {
 	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *simNode) bool { return n.wiped })
 }
 
-// wipe has a node crash and lose its disk, if most nodes keep theirs and all of these have
-// it on record.
+// wipe has a node crash and lose its disk, if every group keeps a majority and all other
+// nodes have it on record.
 func (w *world) wipe(n *simNode) error {
 	nodes := w.remaining()
-	if len(nodes)-1 <= len(w.nodes)/2 || slices.ContainsFunc(nodes, func(at *simNode) bool {
+	if w.stats.Wiped >= (w.replicas()-1)/2 || slices.ContainsFunc(nodes, func(at *simNode) bool {
 		return at.down || len(at.core.Placement.Nodes().Get(n.id()).GetIncarnation()) == 0
 	}) {
 		return nil

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -17,6 +18,10 @@ type Options struct {
 	Steps int
 	// Nodes of the world; 0: one.
 	Nodes int
+	// Replicas is how many nodes hold each range; 0: all. The others serve from those.
+	Replicas int
+	// Balance has the nodes move leaders by themselves, as servers do.
+	Balance bool
 	// Clients with one request in flight each.
 	Clients int
 	// Splits is how many are asked for at most.
@@ -109,6 +114,9 @@ func newWorld(opt Options) (*world, error) {
 	}
 	return w, nil
 }
+
+// replicas is how many nodes hold each range: the first ones.
+func (w *world) replicas() int { return cmp.Or(w.opt.Replicas, len(w.nodes)) }
 
 // pick draws a node that is not down; nil if all are.
 func (w *world) pick() *simNode {

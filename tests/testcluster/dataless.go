@@ -9,7 +9,6 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
@@ -17,12 +16,10 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 	placementclient "github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
 // Dataless is a proxy that has no replica of any range: everything it answers comes from
@@ -37,11 +34,7 @@ type Dataless struct {
 	client *placementclient.Client
 	detach func()
 
-	Ranges   *remote.Ranges
-	Feeds    *remote.Feeds
-	Watch    *watch.Service
-	Router   *router.Router
-	Frontier *watch.Frontier
+	*proxy.Keyspace
 	server   *proxy.Server
 	listener net.Listener
 	stop     context.CancelFunc
@@ -99,30 +92,6 @@ func StartDataless(tb testing.TB, n *Node, opt DatalessOptions) *Dataless {
 }
 
 func (p *Dataless) wire(conn grpc.ClientConnInterface, opt DatalessOptions) {
-	p.Ranges = remote.New(remote.Config{
-		ClusterID: p.core.ClusterID, NodeID: datalessID, ChunkBytes: opt.ChunkBytes,
-		Descriptor: func(id uint64) *rangepb.RangeDescriptor {
-			if d := p.Router.Directory(); d != nil {
-				return d.ByID(id)
-			}
-			return nil
-		},
-		Lookup: func(key []byte) *rangepb.RangeDescriptor {
-			if d := p.Router.Directory(); d != nil {
-				return d.Lookup(key)
-			}
-			return nil
-		},
-		Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil },
-	})
-	p.Frontier = watch.NewFrontier()
-	history := &remote.History{}
-	p.Watch = watch.NewService(p.Frontier, watch.Config{
-		History:        history,
-		EventsComplete: func(start, end []byte, after int64) int64 { return p.Feeds.EventsComplete(start, end, after) },
-	})
-	p.Feeds = remote.NewFeeds(p.Ranges, p.Watch, zap.NewNop())
-	history.Feeds = p.Feeds
 	var err error
 	p.client, err = placementclient.New(placementclient.Config{
 		ClusterID: p.core.ClusterID, NodeID: datalessID, FirstSession: 1, Link: p.core.Placement,
@@ -130,20 +99,20 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, opt DatalessOptions) {
 		Range:      func(uint64, *placementpb.FromSequencer) {}, // it has none
 		NewSession: func(_, _ uint64) {},
 		Cut: func(c *placementpb.Cut) {
-			if err := p.Router.Cut(c); err != nil {
+			if err := p.Cut(c); err != nil {
 				p.tb.Error(err)
 			}
-			p.Watch.Cut(c)
-			p.Feeds.Cut(c)
 		},
 	})
 	if err != nil {
 		p.tb.Fatal(err)
 	}
-	p.Router, err = router.New(router.Config{
-		Ranges: p.Ranges, Sequencer: p.client, Leases: p.client, Frontier: completeness{p.Frontier},
-		RequestTimeout: farOff, PendingSpans: func() int { return p.Feeds.PendingSpans() },
-		SpanKeys: opt.SpanKeys,
+	p.Keyspace, err = proxy.NewKeyspace(proxy.KeyspaceConfig{
+		Ranges: remote.Config{
+			ClusterID: p.core.ClusterID, NodeID: datalessID, ChunkBytes: opt.ChunkBytes,
+			Conn: func(uint64) (grpc.ClientConnInterface, error) { return conn, nil },
+		},
+		Router: router.Config{Sequencer: p.client, Leases: p.client, RequestTimeout: farOff, SpanKeys: opt.SpanKeys},
 	})
 	if err != nil {
 		p.tb.Fatal(err)
@@ -154,7 +123,7 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, opt DatalessOptions) {
 		Version: "test",
 		Router:  p.Router,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
-			Service: p.Watch, Current: p.current, Previous: history.Previous, PreviousBatch: history.PreviousBatch,
+			Service: p.Watch, Current: p.current, Previous: p.History.Previous, PreviousBatch: p.History.PreviousBatch,
 			FillHeader:    proxy.FillHeader(p.core.ClusterID, p.core.NodeID, &p.core.Meta),
 			FragmentBytes: 2 << 20, Responses: p.Router.Responses(),
 		}),
@@ -169,17 +138,6 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, opt DatalessOptions) {
 	}
 	p.server = server
 }
-
-// completeness is the frontier as the router asks it.
-type completeness struct{ f *watch.Frontier }
-
-func (c completeness) Complete(start, end []byte) (rev, compacted int64, ok bool) {
-	rev = c.f.Complete(start, end)
-	_, compacted = c.f.Revision()
-	return rev, compacted, rev > 0
-}
-
-func (c completeness) Revision() (rev, compacted int64) { return c.f.Revision() }
 
 // current asks the sequencer for the current revision and the compacted one.
 func (p *Dataless) current(ctx context.Context, permit uint64) (revision, compacted int64, err error) {
@@ -202,10 +160,7 @@ func (p *Dataless) serve() {
 			case <-ctx.Done():
 				return
 			case <-t.C:
-				for _, id := range p.Frontier.Tick(10) {
-					p.Ranges.Nudge(id)
-					p.Feeds.Move(id)
-				}
+				p.Tick(10)
 			}
 		}
 	})

@@ -1,0 +1,148 @@
+package proxy
+
+import (
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/remote"
+	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/watch"
+)
+
+// KeyspaceConfig configures a Keyspace. NewKeyspace fills in how its parts reach each other.
+type KeyspaceConfig struct {
+	// Ranges says how nodes are reached. Descriptor, Lookup and After are filled in.
+	Ranges remote.Config
+	// Router has the way to the sequencer, and the clock. Ranges, Frontier and PendingSpans are
+	// filled in.
+	Router router.Config
+	// Watch has the limits of watchers. History and EventsComplete are filled in.
+	Watch watch.Config
+	// History has the readers of this node's history. Feeds is filled in. nil: there are none.
+	History *remote.History
+	// Deletions are this node's large deletions. nil: the node stores nothing.
+	Deletions Deletions
+	// Damaged reports whether this node's replica of a range has stopped. May be nil.
+	Damaged func(rangeID uint64) bool
+	// WrapRanges lets a test come between the router and the ranges. May be nil.
+	WrapRanges func(router.Ranges) router.Ranges
+	// Logger may be nil.
+	Logger *zap.Logger
+}
+
+// Deletions are the deletions of spans that a node has not written out yet: mvcc.Store.
+type Deletions interface {
+	PendingSpans() int
+	EventsComplete(start, end []byte, after int64) int64
+}
+
+// Keyspace is all keys of the cluster as one proxy serves them, wherever their replicas are:
+// everything below the gRPC services. Servers, proxies without data and the simulation all use
+// it. It follows ranges and members through Cut, and takes time through Tick and Router.After.
+type Keyspace struct {
+	Router   *router.Router
+	Ranges   *remote.Ranges
+	Feeds    *remote.Feeds
+	History  *remote.History
+	Frontier *watch.Frontier
+	Watch    *watch.Service
+
+	damaged func(rangeID uint64) bool
+}
+
+// NewKeyspace returns a keyspace that serves from the first cut on. The caller starts and stops
+// Watch, stops Router and closes Ranges.
+func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
+	k := &Keyspace{History: cfg.History, Frontier: watch.NewFrontier(), damaged: cfg.Damaged}
+	if k.History == nil {
+		k.History = &remote.History{}
+	}
+	cfg.Ranges.Descriptor, cfg.Ranges.Lookup, cfg.Ranges.After = k.Descriptor, k.lookup, cfg.Router.After
+	k.Ranges = remote.New(cfg.Ranges)
+
+	cfg.Watch.History, cfg.Watch.Logger = k.History, cfg.Logger
+	cfg.Watch.EventsComplete = func(start, end []byte, after int64) int64 {
+		complete := k.Feeds.EventsComplete(start, end, after)
+		if cfg.Deletions != nil {
+			complete = min(complete, cfg.Deletions.EventsComplete(start, end, after))
+		}
+		return complete
+	}
+	k.Watch = watch.NewService(k.Frontier, cfg.Watch)
+	k.Feeds = remote.NewFeeds(k.Ranges, k.Watch, cfg.Logger)
+	k.History.Feeds = k.Feeds
+
+	cfg.Router.Ranges, cfg.Router.Frontier, cfg.Router.Logger = k.Ranges, routerFrontier{k.Frontier}, cfg.Logger
+	if cfg.WrapRanges != nil {
+		cfg.Router.Ranges = cfg.WrapRanges(k.Ranges)
+	}
+	cfg.Router.PendingSpans = func() int {
+		n := k.Feeds.PendingSpans()
+		if cfg.Deletions != nil {
+			n += cfg.Deletions.PendingSpans()
+		}
+		return n
+	}
+	if k.Router, err = router.New(cfg.Router); err != nil {
+		k.Ranges.Close()
+		return nil, err
+	}
+	return k, nil
+}
+
+// Descriptor returns the newest known descriptor of a range, or nil.
+func (k *Keyspace) Descriptor(rangeID uint64) *rangepb.RangeDescriptor {
+	if d := k.Router.Directory(); d != nil {
+		return d.ByID(rangeID)
+	}
+	return nil
+}
+
+func (k *Keyspace) lookup(key []byte) *rangepb.RangeDescriptor {
+	if d := k.Router.Directory(); d != nil {
+		return d.Lookup(key)
+	}
+	return nil
+}
+
+// Cut takes the next cut of the sequencer. An error means that its ranges do not tile the
+// keyspace, and the proxy must stop.
+func (k *Keyspace) Cut(c *placementpb.Cut) error {
+	k.Ranges.Cut(c) // before the router sends requests to new ranges
+	if err := k.Router.Cut(c); err != nil {
+		return err
+	}
+	k.Watch.Cut(c)
+	k.Feeds.Cut(c)
+	return nil
+}
+
+// Tick passes one heartbeat interval. It nudges the ranges that have held the frontier back for
+// patience ticks, and returns them.
+func (k *Keyspace) Tick(patience int) (nudged []uint64) {
+	k.Feeds.Tick(patience)
+	for _, id := range k.Frontier.Tick(patience) {
+		if k.damaged != nil && k.damaged(id) && k.Ranges.IsHere(id) {
+			continue // no other node has it, so nothing would come of it
+		}
+		k.Nudge(id)
+		nudged = append(nudged, id)
+	}
+	return nudged
+}
+
+// Nudge asks a range that lags to look after itself. A remote feed of it moves to another replica.
+func (k *Keyspace) Nudge(rangeID uint64) {
+	k.Ranges.Nudge(rangeID)
+	k.Feeds.Move(rangeID)
+}
+
+// routerFrontier implements router.Frontier.
+type routerFrontier struct{ *watch.Frontier }
+
+func (f routerFrontier) Complete(start, end []byte) (rev, compacted int64, ok bool) {
+	rev = f.Frontier.Complete(start, end)
+	_, compacted = f.Revision()
+	return rev, compacted, rev > 0
+}

@@ -1,0 +1,176 @@
+package remote
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// Why a node is not asked.
+var (
+	errSilent  = fmt.Errorf("%w: the node does not answer", ErrNotSent)
+	errRemoved = fmt.Errorf("%w: the node is no longer a member", ErrNotSent)
+	errClosed  = fmt.Errorf("%w: the proxy is closed", ErrNotSent)
+)
+
+// contacts are the other nodes. A contact begins when the node is first asked for something, and
+// ends when the node leaves the member list.
+type contacts struct {
+	r *Ranges
+
+	mu      sync.RWMutex
+	byNode  map[uint64]*contact
+	members []uint64
+	closed  bool
+}
+
+// get returns the contact of a node.
+func (cs *contacts) get(node uint64) *contact {
+	cs.mu.RLock()
+	c := cs.byNode[node]
+	cs.mu.RUnlock()
+	if c != nil {
+		return c
+	}
+	cs.mu.Lock()
+	defer cs.mu.Unlock()
+	if cs.byNode[node] == nil {
+		if cs.closed {
+			return &contact{r: cs.r, node: node, down: errClosed}
+		}
+		cs.byNode[node] = newContact(cs.r, node)
+	}
+	return cs.byNode[node]
+}
+
+// setMembers ends the contacts of the nodes that have left the member list. They stay as
+// tombstones, because a descriptor may name such a node for a while, and its id never returns.
+func (cs *contacts) setMembers(nodes []*placementpb.Node) {
+	ids := make([]uint64, len(nodes))
+	for i, n := range nodes {
+		ids[i] = n.NodeId
+	}
+	cs.mu.Lock()
+	before := cs.members
+	cs.members = ids
+	cs.mu.Unlock()
+	for _, id := range before {
+		if !slices.Contains(ids, id) {
+			cs.get(id).end(errRemoved)
+		}
+	}
+}
+
+func (cs *contacts) close() {
+	cs.mu.Lock()
+	cs.closed = true
+	ids := slices.Sorted(maps.Keys(cs.byNode))
+	cs.mu.Unlock()
+	for _, id := range ids {
+		cs.get(id).end(errClosed)
+	}
+}
+
+// contact is the endpoint of another node, and tracks whether the node answers. A node that is
+// paused or cut off closes no connection, and gRPC notices that only after many seconds. So the
+// node is pinged. When a ping has no answer for SilentAfter, the calls in flight fail, and new
+// ones fail without being sent, until a ping is answered.
+type contact struct {
+	r           *Ranges
+	node        uint64
+	leaderCalls leaderCalls
+
+	mu   sync.Mutex
+	link Peer
+	// down is why the node is not asked, or nil.
+	down error
+	// pinged is the link with a ping in flight, or nil, and waited the ticks since it left.
+	pinged Peer
+	waited int
+}
+
+// silentTicks is how many ticks make SilentAfter. Ticks are counted, not time: a process that was
+// paused itself blames nobody.
+const silentTicks = 4
+
+func newContact(r *Ranges, node uint64) *contact {
+	c := &contact{r: r, node: node, link: r.cfg.Dial(node), leaderCalls: leaderCalls{r: r, node: node}}
+	if r.cfg.SilentAfter > 0 {
+		r.cfg.After(r.cfg.SilentAfter/silentTicks, c.tick)
+	}
+	return c
+}
+
+// Silent reports whether a node has left a ping unanswered for Config.SilentAfter, or is no longer
+// a member. It does not block. A node that was not pinged so far is from now on.
+func (r *Ranges) Silent(nodeID uint64) bool {
+	_, err := r.contacts.get(nodeID).peer()
+	return errors.Is(err, errSilent) || errors.Is(err, errRemoved)
+}
+
+// peer returns the way to the node, or an error that wraps ErrNotSent.
+func (c *contact) peer() (Peer, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.link, c.down
+}
+
+// end fails the node's calls for good.
+func (c *contact) end(why error) {
+	c.mu.Lock()
+	link := c.link
+	c.link, c.down = nil, why
+	c.mu.Unlock()
+	if link != nil {
+		link.Close()
+	}
+}
+
+// tick sends a ping, or counts how long the last one has waited.
+func (c *contact) tick() {
+	var silent Peer
+	c.mu.Lock()
+	if c.link == nil {
+		c.mu.Unlock()
+		return
+	}
+	if c.pinged != nil {
+		if c.waited++; c.waited == silentTicks && c.down == nil {
+			silent = c.link
+			c.link, c.down, c.pinged = c.r.cfg.Dial(c.node), errSilent, nil
+		}
+	}
+	link, idle := c.link, c.pinged == nil
+	if idle {
+		c.pinged, c.waited = link, 0
+	}
+	c.mu.Unlock()
+	c.r.cfg.After(c.r.cfg.SilentAfter/silentTicks, c.tick)
+	if silent != nil {
+		silent.Close()
+	}
+	if idle {
+		link.Call(rangepb.Ranges_Ping_FullMethodName, &rangepb.PingRequest{}, &rangepb.PingResponse{}, func(err error) { c.pong(link, err) })
+	}
+}
+
+// pong takes the end of a ping. A release that does not know Ping answers by saying so.
+func (c *contact) pong(link Peer, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.link != link {
+		return
+	}
+	c.pinged = nil
+	if err == nil || status.Code(err) == codes.Unimplemented {
+		c.down = nil
+	}
+}

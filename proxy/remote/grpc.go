@@ -1,0 +1,160 @@
+package remote
+
+import (
+	"context"
+	"errors"
+	"io"
+	"sync"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// grpcPeer is a Peer over gRPC. It looks the connection up for each call, so it follows a
+// member whose address changes.
+type grpcPeer struct {
+	conn func() (grpc.ClientConnInterface, error)
+	// spawn starts a goroutine, or returns false if the proxy is closed.
+	spawn  func(func()) bool
+	ctx    context.Context
+	close  context.CancelFunc
+	writes writeStream
+}
+
+// dialGRPC is the default of Config.Dial.
+func (r *Ranges) dialGRPC(node uint64) Peer {
+	p := &grpcPeer{conn: func() (grpc.ClientConnInterface, error) { return r.cfg.Conn(node) }, spawn: r.spawn}
+	p.ctx, p.close = context.WithCancel(r.ctx)
+	p.writes.open(p)
+	return p
+}
+
+// Close implements Peer.
+func (p *grpcPeer) Close() { p.close() }
+
+// Write implements Peer.
+func (p *grpcPeer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, error)) PendingWrite {
+	return p.writes.add(m, done)
+}
+
+// Latch implements Peer.
+func (p *grpcPeer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, error)) (cancel func()) {
+	out := &rangepb.LatchResponse{}
+	return p.start(func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		return sendOnce(ctx, conn, rangepb.Ranges_Latch_FullMethodName, m, out)
+	}, func(err error) { done(out, err) })
+}
+
+// Call implements Peer.
+func (p *grpcPeer) Call(method string, in, out proto.Message, done func(error)) (cancel func()) {
+	return p.start(func(ctx context.Context, conn grpc.ClientConnInterface) error {
+		return conn.Invoke(ctx, method, in, out)
+	}, done)
+}
+
+// start runs a call on its own goroutine.
+func (p *grpcPeer) start(call func(context.Context, grpc.ClientConnInterface) error, done func(error)) (cancel func()) {
+	ctx, cancel := context.WithCancel(p.ctx)
+	if !p.spawn(func() {
+		conn, err := p.conn()
+		if err != nil {
+			err = errors.Join(ErrNotSent, err)
+		} else {
+			err = call(ctx, conn)
+		}
+		cancel()
+		done(err)
+	}) {
+		cancel()
+		done(errors.Join(ErrNotSent, errClosed))
+	}
+	return cancel
+}
+
+// sendOnce makes a unary call in steps, to tell whether the request has left this node.
+func sendOnce(ctx context.Context, conn grpc.ClientConnInterface, method string, in, out proto.Message) error {
+	stream, err := conn.NewStream(ctx, &grpc.StreamDesc{}, method)
+	if err == nil {
+		err = ctx.Err() // opening the stream may have waited for a connection
+	}
+	if err != nil {
+		return errors.Join(ErrNotSent, err)
+	}
+	if err := stream.SendMsg(in); err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if err := stream.CloseSend(); err != nil {
+		return err
+	}
+	return stream.RecvMsg(out)
+}
+
+// Invoke implements Peer.
+func (p *grpcPeer) Invoke(ctx context.Context, method string, in, out proto.Message) error {
+	conn, err := p.conn()
+	if err != nil {
+		return status.Error(codes.Unavailable, err.Error())
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(p.ctx, cancel)()
+	return conn.Invoke(ctx, method, in, out)
+}
+
+// Feeds implements Peer. Once the proxy is closed, h is not called.
+func (p *grpcPeer) Feeds(h FeedHandler) (kick func()) {
+	kicked := make(chan struct{}, 1)
+	p.spawn(func() { h.Ended(p.runFeeds(h, kicked)) })
+	return func() { signal(kicked) }
+}
+
+// runFeeds runs a stream of feeds until it breaks.
+func (p *grpcPeer) runFeeds(h FeedHandler, kicked <-chan struct{}) error {
+	conn, err := p.conn()
+	if err != nil {
+		return err
+	}
+	var sender sync.WaitGroup
+	defer sender.Wait()
+	ctx, cancel := context.WithCancel(p.ctx)
+	defer cancel()
+	stream, err := rangepb.NewRangesClient(conn).Feeds(ctx)
+	if err != nil {
+		return err
+	}
+	sender.Go(func() {
+		// Recv need not fail after Send has: gRPC opens a stream again that no server has seen.
+		defer cancel()
+		for {
+			for _, m := range h.Requests() {
+				if stream.Send(m) != nil {
+					return
+				}
+			}
+			select {
+			case <-kicked:
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	for {
+		m, err := stream.Recv()
+		if err != nil {
+			return err
+		}
+		h.Receive(m)
+	}
+}
+
+// signal wakes the receiver of a channel that has room for one element.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}

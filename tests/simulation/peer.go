@@ -1,0 +1,291 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/remote"
+	rangeremote "github.com/hawser-kv/hawser/range/remote"
+)
+
+// peer implements remote.Peer. It carries the proxy's messages over the stream between two nodes
+// to the other one's range/remote server, and decides nothing.
+type peer struct {
+	from *peers
+	to   *simNode
+	// open are the calls and feeds in flight, by their numbers in from.calls.
+	open   map[int]*exchange
+	closed bool
+}
+
+// dial implements remote.Config.Dial.
+func (p *peers) dial(nodeID uint64) remote.Peer {
+	return &peer{from: p, to: p.n.w.nodes[nodeID-1], open: map[int]*exchange{}}
+}
+
+func (p *peer) stream() *stream { return p.to.w.stream(p.from.n.index, p.to.index) }
+
+// exchange is one call, or one stream of feeds, between two nodes.
+type exchange struct {
+	p  *peer
+	id int
+	// done is the caller's callback, nil once it has been called.
+	done func(error)
+	// server is the life of the node that serves it, nil before the request arrives. serverID is
+	// its number there, and abandon is called if the caller leaves first.
+	server   *peers
+	serverID int
+	abandon  func()
+}
+
+// start begins an exchange. serve runs on the other node when the request arrives. Until this node
+// notices that a connection is broken, what it sends is lost.
+func (p *peer) start(done func(error), serve func(*exchange)) *exchange {
+	x := &exchange{p: p}
+	if p.closed || p.from.detach[p.to.index] == nil {
+		done(errors.Join(remote.ErrNotSent, errBroken))
+		return x
+	}
+	x.done, x.id = done, p.from.register(p.to.index, func() { x.end(errBroken) })
+	p.open[x.id] = x
+	x.request(func() {
+		x.server = p.to.peers
+		x.serverID = x.server.register(p.from.n.index, x.leave)
+		serve(x)
+	})
+	return x
+}
+
+// request runs f on the other node, if the message arrives.
+func (x *exchange) request(f func()) {
+	to, life := x.p.to, x.p.to.life
+	if x.p.from.alive() {
+		x.p.stream().send(x.p.from.n.index, func() {
+			if !to.down && to.life == life {
+				f()
+			}
+		})
+	}
+}
+
+// respond runs f on the caller's node, if the message arrives and the caller still waits.
+func (x *exchange) respond(f func()) {
+	if x.serving() {
+		x.p.stream().send(x.p.to.index, func() {
+			if x.p.from.alive() && x.done != nil {
+				f()
+			}
+		})
+	}
+}
+
+func (x *exchange) serving() bool {
+	return x.server != nil && x.server.alive() && x.server.calls[x.serverID] != nil
+}
+
+// answer sends the result, which is copied into out.
+func (x *exchange) answer(out, result proto.Message, err error) {
+	x.respond(func() {
+		if err == nil {
+			proto.Merge(out, result)
+		}
+		x.end(err)
+	})
+	delete(x.server.calls, x.serverID)
+}
+
+// end tells the caller, once.
+func (x *exchange) end(err error) {
+	done := x.done
+	if done == nil {
+		return
+	}
+	x.done = nil
+	delete(x.p.from.calls, x.id)
+	delete(x.p.open, x.id)
+	done(err)
+}
+
+// leave ends the server's side: the caller has cancelled, or the connection is broken.
+func (x *exchange) leave() {
+	delete(x.server.calls, x.serverID)
+	if x.abandon != nil {
+		x.abandon()
+	}
+}
+
+// Cancel implements remote.PendingWrite.
+func (x *exchange) Cancel() {
+	if x.done == nil {
+		return
+	}
+	x.request(func() {
+		if x.serving() {
+			x.leave()
+		}
+	})
+	x.end(context.Canceled)
+}
+
+// Withdraw implements remote.PendingWrite. A simulated write leaves at once.
+func (*exchange) Withdraw() {}
+
+// refuse answers with the error of a request that the server did not accept, if there is one.
+func (x *exchange) refuse(err error) {
+	if err != nil {
+		x.answer(nil, nil, err)
+	}
+}
+
+// Write implements remote.Peer.
+func (p *peer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, error)) remote.PendingWrite {
+	p.to.w.stats.Forwarded++
+	out := &rangepb.WriteResponse{}
+	return p.start(func(err error) { done(out, err) }, func(x *exchange) {
+		x.refuse(p.to.core.Remote.StartWrite(proto.CloneOf(m), func(r rangeremote.WriteResult) {
+			result, err := r.Encode()
+			x.answer(out, result, err)
+		}))
+	})
+}
+
+// Latch implements remote.Peer.
+func (p *peer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, error)) (cancel func()) {
+	p.to.w.stats.Forwarded++
+	out := &rangepb.LatchResponse{}
+	return p.start(func(err error) { done(out, err) }, func(x *exchange) {
+		server := p.to.core.Remote
+		x.abandon = func() { server.AbandonLatch(m) }
+		x.refuse(server.StartLatch(proto.CloneOf(m), func(r *rangepb.LatchResponse) { x.answer(out, r, nil) }))
+	}).Cancel
+}
+
+// Call implements remote.Peer.
+func (p *peer) Call(method string, in, out proto.Message, done func(error)) (cancel func()) {
+	return p.start(done, func(x *exchange) {
+		switch core := p.to.core; m := in.(type) {
+		case *rangepb.AwaitRequest:
+			x.refuse(core.Remote.StartAwait(m, func(r *rangepb.AwaitResponse) { x.answer(out, r, nil) }))
+		case *rangepb.TransferLeaderRequest:
+			x.refuse(core.Remote.StartTransfer(m, func(r *rangepb.TransferLeaderResponse) { x.answer(out, r, nil) }))
+		case *placementpb.LoadRequest:
+			x.answer(out, core.NodeLoad(), nil)
+		default:
+			result, err := p.to.handle(method, in)
+			x.answer(out, result, err)
+		}
+	}).Cancel
+}
+
+// Invoke implements remote.Peer. The world has one thread, so a blocking read takes no time. It
+// fails if the other node could not answer now.
+func (p *peer) Invoke(_ context.Context, method string, in, out proto.Message) error {
+	if s := p.stream(); p.closed || !p.from.alive() || !s.up || s.blocked() || !p.to.up() {
+		return status.Error(codes.Unavailable, errBroken.Error())
+	}
+	if method == rangepb.Ranges_Events_FullMethodName {
+		p.to.w.stats.RemoteHistory++
+	} else {
+		p.to.w.stats.RemoteReads++
+	}
+	result, err := p.to.handle(method, in)
+	if err == nil {
+		proto.Merge(out, result)
+	}
+	return err
+}
+
+// handle runs a unary handler of the node's server that does not wait.
+func (n *simNode) handle(method string, in proto.Message) (proto.Message, error) {
+	service := &rangepb.Ranges_ServiceDesc
+	for _, m := range service.Methods {
+		if method == "/"+service.ServiceName+"/"+m.MethodName {
+			result, err := m.Handler(n.core.Remote, context.Background(), func(to any) error {
+				proto.Merge(to.(proto.Message), in)
+				return nil
+			}, nil)
+			if err != nil {
+				return nil, err
+			}
+			return result.(proto.Message), nil
+		}
+	}
+	return nil, status.Error(codes.Unimplemented, method)
+}
+
+// Feeds implements remote.Peer.
+func (p *peer) Feeds(h remote.FeedHandler) (kick func()) {
+	var x *exchange
+	var session rangeremote.FeedSession
+	kick = p.from.soon(func() {
+		if x == nil {
+			x = p.start(h.Ended, func(x *exchange) {
+				session = p.to.core.Remote.OpenFeeds(x.server.soon(func() { x.flush(session, h) }))
+				x.abandon = session.Close
+			})
+		}
+		if x.done == nil {
+			return
+		}
+		requests := h.Requests()
+		x.request(func() {
+			for _, m := range requests {
+				if x.serving() {
+					p.to.w.failedIf(session.Subscribe(m))
+				}
+			}
+		})
+	})
+	kick()
+	return kick
+}
+
+// flush sends what the feeds of a session have.
+func (x *exchange) flush(session rangeremote.FeedSession, h remote.FeedHandler) {
+	if !x.serving() {
+		return
+	}
+	w := x.p.to.w
+	w.failedIf(session.Flush(func(m *rangepb.FeedsResponse) error {
+		x.respond(func() {
+			w.stats.Fed++
+			h.Receive(m)
+		})
+		return nil
+	}))
+}
+
+// soon returns a function that has f run as a step of its own, once for all calls until then.
+func (p *peers) soon(f func()) func() {
+	due := false
+	return func() {
+		if !due {
+			due = true
+			p.n.afterIn(p.life, 0, func() {
+				due = false
+				f()
+			})
+		}
+	}
+}
+
+// Close implements remote.Peer.
+func (p *peer) Close() {
+	p.closed = true
+	if !p.from.alive() {
+		return // nobody hears of a dead node's calls
+	}
+	for _, id := range slices.Sorted(maps.Keys(p.open)) {
+		if x := p.open[id]; x != nil {
+			x.Cancel()
+		}
+	}
+}
