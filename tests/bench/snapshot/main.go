@@ -112,7 +112,7 @@ func measure(ctx context.Context, o options, s store, keys int64) (r result, err
 	if r.load, err = timeOf(func() error { return load(ctx, pb.NewKVClient(conn), keys, o.clients) }); err != nil {
 		return r, err
 	}
-	if r.p99Before, _, err = probe(ctx, member, func() error { time.Sleep(o.baseline); return nil }); err != nil {
+	if r.p99Before, _, err = probe(ctx, member, func() error { <-time.After(o.baseline); return nil }); err != nil {
 		return r, err
 	}
 	file := filepath.Join(dir, "snapshot.db")
