@@ -80,7 +80,7 @@ type Node struct {
 // chooses. It is closed with the test.
 func Start(tb testing.TB, opt Options) *Node {
 	tb.Helper()
-	if nodes := clusterSize(tb); nodes > 1 {
+	if nodes := ClusterSize(tb); nodes > 1 {
 		return StartCluster(tb, nodes, withClusterTiming(opt)).Nodes[0]
 	}
 	n := newNode(tb, opt, filepath.Join(Dir(tb), "node"))

@@ -10,9 +10,9 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 )
 
-// clusterSize is the value of HAWSER_TEST_NODES, 1 by default. Above 1, Start and StartProcess
+// ClusterSize is the value of HAWSER_TEST_NODES, 1 by default. Above 1, Start and StartProcess
 // return the first node of a cluster, so that a test written for one node runs on several.
-func clusterSize(tb testing.TB) int {
+func ClusterSize(tb testing.TB) int {
 	tb.Helper()
 	text := os.Getenv("HAWSER_TEST_NODES")
 	if text == "" {
@@ -53,7 +53,7 @@ func (m *membership) configure(c *config.Config) {
 // member is nil if the Process is alone.
 func startPeers(tb testing.TB, opt ProcessOptions) (member *membership, started func()) {
 	tb.Helper()
-	nodes := clusterSize(tb)
+	nodes := ClusterSize(tb)
 	if nodes == 1 {
 		return nil, func() {}
 	}
