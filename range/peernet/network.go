@@ -137,8 +137,9 @@ func (n *Network) Stop() {
 }
 
 // SetPeers replaces the set of peers, given as peer URLs by node ID. Streams to and from a removed
-// peer are closed. Streams to a peer whose URLs change move there. After an error nothing has
-// changed.
+// peer are closed. When a peer's URLs change, new streams use them at once. Existing streams move
+// only when the direct link fails, because the peer may not listen there before its restart. After
+// an error nothing has changed.
 func (n *Network) SetPeers(urls map[uint64][]string) error {
 	parsed := make(map[uint64][]endpoint, len(urls))
 	for id, list := range urls {
@@ -172,6 +173,10 @@ func (n *Network) SetPeers(urls map[uint64][]string) error {
 			p.ctx, p.cancel = context.WithCancel(n.ctx)
 			n.peers[id] = p
 		case slices.Equal(p.endpoints, endpoints):
+			continue
+		case n.table.Route(id).Kind == route.Direct:
+			// When the probes' connection breaks, keepProbing reconnects and moves the streams.
+			p.endpoints, p.preferred = endpoints, 0
 			continue
 		default:
 			p.stopProbing()
