@@ -13,6 +13,7 @@ type clusterServer struct {
 	hdr     *header
 	guard   *Guard
 	members Members
+	metrics *Metrics
 	// requestTimeout bounds what asks the sequencer.
 	requestTimeout time.Duration
 }

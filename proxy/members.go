@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
 	"strings"
 	"time"
@@ -87,9 +88,24 @@ func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequ
 func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
 	members, err := s.change(ctx, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_PROMOTE, NodeId: r.ID})
 	if err != nil {
+		s.metrics.failedPromotions.WithLabelValues(promotionFailure(err)).Inc()
 		return nil, err
 	}
+	s.metrics.promotions.Inc()
 	return &pb.MemberPromoteResponse{Header: s.header(), Members: members}, nil
+}
+
+// promotionFailure returns a metric label from a fixed set: etcd's reason, or else the gRPC code.
+func promotionFailure(err error) string {
+	switch {
+	case errors.Is(err, rpctypes.ErrGRPCMemberNotFound):
+		return "membership: ID not found"
+	case errors.Is(err, rpctypes.ErrGRPCMemberNotLearner):
+		return "membership: can only promote a learner member"
+	case errors.Is(err, rpctypes.ErrGRPCLearnerNotReady):
+		return rpctypes.ErrorDesc(err)
+	}
+	return status.Code(err).String()
 }
 
 // peerURLs validates and sorts URLs as etcd does.

@@ -36,6 +36,9 @@ type Metrics struct {
 	proposalsFailed             prometheus.Counter
 	leaseTTLs                   prometheus.Histogram
 
+	promotions       prometheus.Counter
+	failedPromotions *prometheus.CounterVec
+
 	// events were sent to watchers.
 	events prometheus.Counter
 
@@ -106,6 +109,9 @@ func NewMetrics() *Metrics {
 	})
 	m.registry.MustRegister(m.leaseTTLs)
 	m.proposalsFailed = m.counter("etcd_server_proposals_failed_total", "The total number of failed proposals seen.")
+
+	m.promotions = m.counter("etcd_server_learner_promote_successes", "MemberPromote calls to this node that succeeded.")
+	m.failedPromotions = m.counters("etcd_server_learner_promote_failures", "MemberPromote calls to this node that failed.", "Reason")
 
 	m.healthSuccess = m.counter("etcd_server_health_success", "The total number of successful health checks")
 	m.healthFailures = m.counter("etcd_server_health_failures", "The total number of failed health checks")

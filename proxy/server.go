@@ -167,7 +167,7 @@ func (s *Server) register() (*etcdServices, error) {
 	services := &etcdServices{
 		kv: kv, watch: c.Watch, lease: lease,
 		auth:    &authServer{hdr: hdr, router: c.Router, guard: c.Guard, passwords: c.Passwords, logger: c.Logger, timeout: c.RequestTimeout},
-		cluster: &clusterServer{hdr: hdr, guard: c.Guard, members: c.Members, requestTimeout: c.RequestTimeout},
+		cluster: &clusterServer{hdr: hdr, guard: c.Guard, members: c.Members, metrics: s.metrics, requestTimeout: c.RequestTimeout},
 		maintenance: &maintenanceServer{
 			hdr: hdr, router: c.Router, guard: c.Guard, meta: c.Meta, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
 			quotaBytes: c.QuotaBytes, requestTimeout: c.RequestTimeout, logger: c.Logger, clusterVersion: c.ClusterVersion, isLearner: c.Members.IsLearner,

@@ -189,6 +189,7 @@ func (p *peering) begin(ctx context.Context) error {
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Logger: p.n.log,
 		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
 	}).Register(p.server)
+	p.n.metrics.Registry().MustRegister(memberCollector{c.Members})
 	c.Members.Observe(p.followMembers)
 	if err := p.admit(ctx); err != nil {
 		return err

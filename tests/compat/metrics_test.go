@@ -16,7 +16,7 @@ import (
 // missingMetrics are those of etcd that Hawser does not have, by reason; the same groups are in docs/metrics.md.
 var missingMetrics = map[string][]string{
 	"clusters of several nodes are not built": {
-		"etcd_network_known_peers", "etcd_server_learner_promote_successes", "etcd_server_snapshot_apply_in_progress_total",
+		"etcd_server_snapshot_apply_in_progress_total",
 	},
 	"snapshots are not built": {
 		"etcd_debugging_snap_save_marshalling_duration_seconds", "etcd_debugging_snap_save_total_duration_seconds",
