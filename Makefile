@@ -19,6 +19,7 @@ COMPAT_OPS   ?= 100000
 SIM_SEEDS    ?= 5000
 CRASH_KILLS  ?= 500
 CRASH_FAULTS ?= 300
+CRASH_KEYS   ?= 100000
 BENCHCOUNT   ?= 6
 PLATFORMS    ?= linux/amd64 linux/arm64 darwin/arm64
 KUBE_TESTS   ?= $(addprefix k8s.io/apiserver/pkg/,storage/etcd3 storage/cacher registry/generic/registry)
@@ -79,7 +80,7 @@ sim: ## SIM_SEEDS seeds of one simulated node, and of clusters, with faults
 
 .PHONY: crash
 crash: build ## bin/hawser killed CRASH_KILLS times under load, and CRASH_FAULTS faults of a cluster, on a real disk
-	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_CRASH_KILLS=$(CRASH_KILLS) HAWSER_CRASH_FAULTS=$(CRASH_FAULTS) \
+	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_CRASH_KILLS=$(CRASH_KILLS) HAWSER_CRASH_FAULTS=$(CRASH_FAULTS) HAWSER_CRASH_KEYS=$(CRASH_KEYS) \
 		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/crash/...
 
 # The commits that count as released.

@@ -53,18 +53,11 @@ func Start(ctx context.Context, opt Options) (*Cluster, error) {
 		opt.Members = 3
 	}
 	c := &Cluster{opt: opt, token: opt.Dir}
-	for i := range opt.Members {
-		m := &Member{Name: fmt.Sprintf("n%d", i+1), cluster: c, place: i}
-		for _, address := range []*string{&m.Client, &m.Peer} {
-			r, err := opt.Network.reserve(i)
-			if err != nil {
-				c.Close()
-				return nil, err
-			}
-			c.reserved = append(c.reserved, r)
-			*address = r.Address
+	for range opt.Members {
+		if _, err := c.NewMember(); err != nil {
+			c.Close()
+			return nil, err
 		}
-		c.Members = append(c.Members, m)
 	}
 	err := c.each(c.Members, (*Member).Start)
 	if err == nil {

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -28,6 +29,10 @@ type Member struct {
 	Name string
 	// Client and Peer are where it listens: host:port, the same for all its processes.
 	Client, Peer string
+	// PeerTLS starts as Options.PeerTLS, and Flags follow Options.Flags. A change of either applies
+	// to the next process.
+	PeerTLS bool
+	Flags   []string
 
 	cluster *Cluster
 	// place is its number in the cluster's network.
@@ -117,19 +122,19 @@ func (m *Member) args() []string {
 	for _, other := range m.cluster.Members {
 		all = append(all, other.Name+"="+other.PeerURL())
 	}
-	return append([]string{
+	return slices.Concat([]string{
 		"--name", m.Name, "--data-dir", m.dataDir(),
 		"--initial-cluster", strings.Join(all, ","), "--initial-cluster-token", m.cluster.token, "--initial-cluster-state", "new",
 		"--listen-peer-urls", m.PeerURL(), "--initial-advertise-peer-urls", m.PeerURL(),
 		"--listen-client-urls", m.ClientURL(), "--advertise-client-urls", m.ClientURL(),
-	}, m.cluster.opt.Flags...)
+	}, m.cluster.opt.Flags, m.Flags)
 }
 
 // ClientURL is where clients reach the member, PeerURL where other members do.
 func (m *Member) ClientURL() string { return scheme(m.cluster.opt.ClientTLS != nil) + m.Client }
 
 // PeerURL is described at ClientURL.
-func (m *Member) PeerURL() string { return scheme(m.cluster.opt.PeerTLS) + m.Peer }
+func (m *Member) PeerURL() string { return scheme(m.PeerTLS) + m.Peer }
 
 func scheme(secure bool) string {
 	if secure {
