@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -17,6 +18,9 @@ type Request struct {
 	// Permit is under which state of authentication the request was allowed (R9), for
 	// who orders it; this package does not look at it.
 	Permit uint64
+	// Abandoned, if not nil, is set when the client has left. A replica on the same node then
+	// drops the request unless it has evaluated it. This package does not look at it either.
+	Abandoned *atomic.Bool
 }
 
 // Access is a span of keys that a request may touch.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/protobuf/proto"
@@ -30,11 +31,24 @@ func (r *Router) Start(req *mvcc.Request, exec Exec, done func(*mvcc.Result, err
 	}
 }
 
+// clientWrite is a write whose request shows the local replica whether the client has left.
+type clientWrite struct {
+	write
+	request   mvcc.Request
+	abandoned atomic.Bool
+}
+
+func (o *clientWrite) abandon() {
+	o.abandoned.Store(true)
+	o.cancel()
+}
+
 func (r *Router) start(req *mvcc.Request, share *Share, exec Exec, done func(*mvcc.Result, error)) (cancel func()) {
 	if !req.IsReadOnly() {
-		o := &write{r: r, req: req, share: share, exec: exec, done: done}
+		o := &clientWrite{write: write{r: r, share: share, exec: exec, done: done}, request: *req}
+		o.req, o.request.Abandoned = &o.request, &o.abandoned
 		o.start()
-		return o.cancel
+		return o.abandon
 	}
 	var res *mvcc.Result
 	plan := r.planTxn(req, share, &res)

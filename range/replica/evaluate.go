@@ -33,6 +33,8 @@ func (l *leader) evaluate(round Round) {
 			l.requests.refuse(q, staleEpoch(l.rangeID, l.proposals.desc))
 		case q.latch != nil:
 			l.settle(q)
+		case q.write.Req.Abandoned != nil && q.write.Req.Abandoned.Load():
+			l.requests.refuse(q, fmt.Errorf("%w: its client has left", ErrDropped))
 		default:
 			l.evaluateWrite(view, q)
 		}
