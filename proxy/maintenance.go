@@ -22,6 +22,7 @@ type maintenanceServer struct {
 	hdr        *header
 	router     *router.Router
 	guard      *Guard
+	fallback   Fallback
 	meta       Meta
 	storage    Storage
 	warnings   *warnings
@@ -70,7 +71,7 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 		return nil, toGRPC(err)
 	}
 	defer observeSince(s.metrics.hashSeconds, time.Now())
-	h, err := s.router.HashKV(ctx, placementpb.Unchecked, r.Revision)
+	h, err := s.hashKV(ctx, r.Revision)
 	if h, err = s.preferCompactionHash(ctx, r.Revision, h, err); err != nil {
 		return nil, toGRPC(err)
 	}
@@ -82,6 +83,15 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 	return resp, nil
 }
 
+// hashKV needs no quorum.
+func (s *maintenanceServer) hashKV(ctx context.Context, rev int64) (router.Hash, error) {
+	return askOrLocal(ctx, s.fallback,
+		func(ctx context.Context) (router.Hash, error) {
+			return s.router.HashKV(ctx, placementpb.Unchecked, rev)
+		},
+		func(ctx context.Context) (router.Hash, error) { return s.router.LocalHashKV(ctx, rev) })
+}
+
 // Hash hashes the keyspace at the current revision. etcd hashes its whole
 // database file here, for debugging; ours has no such file to compare.
 func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
@@ -89,7 +99,7 @@ func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.Ha
 		return nil, toGRPC(err)
 	}
 	defer observeSince(s.metrics.wholeHashSeconds, time.Now())
-	h, err := s.router.HashKV(ctx, placementpb.Unchecked, 0)
+	h, err := s.hashKV(ctx, 0)
 	if err != nil {
 		return nil, toGRPC(err)
 	}

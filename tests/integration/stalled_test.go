@@ -54,11 +54,19 @@ func TestSurvivorAnswersFromLocalState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	endpoint := survivor.Inside().ClientAddr()
+	before, err := client.HashKV(t.Context(), endpoint, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
 	others := killOthers(c, survivor)
 
 	ctx := bounded(t)
 	wantEvent(t, createdWatch(ctx, t, client, "k", clientv3.WithRev(put.Header.Revision)), "before")
 	fromNow := createdWatch(t.Context(), t, client, "k")
+	if after, err := client.HashKV(ctx, endpoint, 0); err != nil || after.Hash != before.Hash {
+		t.Errorf("HashKV: %v, %v; want %d", after, err, before.Hash)
+	}
 	if list, err := client.Leases(ctx); err != nil || len(list.Leases) != 1 || list.Leases[0].ID != lease.ID {
 		t.Errorf("leases: %v, %v; want %x", list, err, lease.ID)
 	}
