@@ -25,16 +25,16 @@ var dataStart = []byte{keys.GroupPrefix + 1}
 // compressed.
 // Like Garbage, it is too low for some seconds after a start.
 func (e *Engine) Uncompressed() Size {
-	levels, err := e.DB.SSTables()
+	// In this order, a flush in between is counted twice and not missed.
 	s := e.Size()
+	levels, err := e.DB.SSTables()
 	if err != nil {
 		return s
 	}
-	var stored, saved uint64
+	var stored, expanded, deleted uint64
 	reads := 0
 	for _, level := range levels {
 		for _, t := range level {
-			stored += t.Size
 			if bytes.Compare(t.Largest.UserKey, dataStart) < 0 {
 				continue
 			}
@@ -43,11 +43,15 @@ func (e *Engine) Uncompressed() Size {
 				reads++
 				raw = e.rawSize(t)
 			}
-			saved += max(raw, t.Size) - t.Size
+			stored += t.Size
+			if bytes.Compare(t.Smallest.UserKey, dataStart) >= 0 { // others also delete Raft log entries
+				deleted += t.TableStats.PointDeletionsBytesEstimate
+			}
+			expanded += raw
 		}
 	}
-	if stored > uint64(s.Garbage) {
-		s.InUse += int64(float64(saved) * (1 - float64(s.Garbage)/float64(stored)))
+	if stored > deleted {
+		s.InUse = max(s.InUse, s.Logs+int64(float64(expanded)*(1-float64(deleted)/float64(stored))))
 	}
 	if s.InUse+s.Garbage <= smallStoreBytes {
 		if exact, err := e.dataBytes(); err == nil {
