@@ -169,7 +169,8 @@ func (s *Server) register() (*etcdServices, error) {
 		auth:    &authServer{hdr: hdr, router: c.Router, guard: c.Guard, passwords: c.Passwords, logger: c.Logger, timeout: c.RequestTimeout},
 		cluster: &clusterServer{hdr: hdr, guard: c.Guard, members: c.Members, metrics: s.metrics, requestTimeout: c.RequestTimeout},
 		maintenance: &maintenanceServer{
-			hdr: hdr, router: c.Router, guard: c.Guard, meta: c.Meta, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
+			fallback: c.Fallback,
+			hdr:      hdr, router: c.Router, guard: c.Guard, meta: c.Meta, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
 			quotaBytes: c.QuotaBytes, requestTimeout: c.RequestTimeout, logger: c.Logger, clusterVersion: c.ClusterVersion, isLearner: c.Members.IsLearner,
 		},
 		lock: &lockServer{sessions: own}, election: &electionServer{sessions: own},
