@@ -95,6 +95,10 @@ bin/releases/%/hawser:
 	set -eo pipefail; src=$$(mktemp -d); trap 'rm -rf "$$src"' EXIT; git archive $* | tar -x -C "$$src"; \
 		go build -C "$$src" -ldflags '-X $(VERSIONPKG).Version=$*' -o $(CURDIR)/$@ ./cmd/hawser
 
+.PHONY: limits
+limits: ## the limit tests at full size and on three nodes
+	.ci/limits $(TESTFLAGS)
+
 .PHONY: failover
 failover: build ## how long clients wait when a member of a cluster fails: etcd and bin/hawser in turn
 	go run ./tests/failover
