@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/tests/testcluster"
@@ -33,7 +34,7 @@ func (l lateFeeds) NewStream(ctx context.Context, desc *grpc.StreamDesc, method 
 // the feeds of other nodes. They may arrive after the last cut, in a cluster that is idle since.
 func TestPhysicalCompactionEndsWhenFeedsCatchUp(t *testing.T) {
 	released := make(chan struct{})
-	c := testcluster.StartCluster(t, 4, testcluster.Options{Tune: func(cfg *node.CoreConfig) {
+	c := testcluster.StartCluster(t, 4, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 3 }, Tune: func(cfg *node.CoreConfig) {
 		connect := cfg.Connect
 		cfg.Connect = func(core *node.Core) (*node.Peers, error) {
 			peers, err := connect(core)
