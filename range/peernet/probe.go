@@ -22,6 +22,7 @@ import (
 func (n *Network) keepRoutes() {
 	ticker := time.NewTicker(n.tick)
 	defer ticker.Stop()
+	relayed := make(map[uint64]bool) // since the last direct route
 	for {
 		select {
 		case <-n.ctx.Done():
@@ -40,18 +41,24 @@ func (n *Network) keepRoutes() {
 		}
 		n.mu.Unlock()
 		for _, c := range changes {
-			n.announce(c)
+			n.announce(c, relayed[c.Peer])
+			switch c.To.Kind {
+			case route.Relayed:
+				relayed[c.Peer] = true
+			case route.Direct:
+				delete(relayed, c.Peer)
+			}
 		}
 	}
 }
 
-func (n *Network) announce(c route.Change) {
+func (n *Network) announce(c route.Change, wasRelayed bool) {
 	peer := zap.String("peer", fmt.Sprintf("%x", c.Peer))
 	switch {
 	case c.To.Kind == route.Relayed:
 		n.cfg.Logger.Warn("a peer does not answer directly, so its traffic is relayed; check the network between the two nodes",
 			peer, zap.String("relay", fmt.Sprintf("%x", c.To.Via)))
-	case c.From.Kind == route.Relayed && c.To.Kind == route.Direct:
+	case wasRelayed && c.To.Kind == route.Direct:
 		n.cfg.Logger.Info("a peer answers directly again, so its traffic is no longer relayed", peer)
 	case c.From.Kind == route.Relayed:
 		n.cfg.Logger.Warn("a peer is no longer reachable through a relay; check that it runs", peer)

@@ -75,8 +75,7 @@ func TestStreamsSurviveCutsAndReturnToTheDirectLink(t *testing.T) {
 				until(t, "the stream to leave the relay", func() bool { return conn.(*session).current() != relayed })
 			}
 			progress()
-			// On a busy machine the relay may be given up just before the direct link returns.
-			for _, text := range []string{"traffic is relayed", "no longer"} {
+			for _, text := range []string{"traffic is relayed", "no longer relayed"} {
 				until(t, "a log line for each cut: "+text, func() bool { return c.nodes[1].logs.FilterMessageSnippet(text).Len() >= 2 })
 			}
 		})
