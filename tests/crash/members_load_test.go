@@ -33,6 +33,8 @@ type change struct{ key, value string }
 type strictLoad struct {
 	t            *testing.T
 	keys, ranges int
+	// awaitExpiry makes finish wait for the last short leases, instead of revoking them.
+	awaitExpiry bool
 	// outages is odd during an outage.
 	outages atomic.Int64
 	// splitsDue is how many more splits the clients may make.
@@ -347,9 +349,14 @@ func (l *strictLoad) finish() {
 	for _, c := range clients {
 		c.working.Wait()
 	}
-	l.await("leases to expire", func() bool {
-		resp, err := clients[0].app.Get(t.Context(), expiringPrefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	l.await("leases to end", func() bool {
+		resp, err := clients[0].app.Get(t.Context(), expiringPrefix, clientv3.WithPrefix())
 		check(t, err)
+		if !l.awaitExpiry {
+			for _, kv := range resp.Kvs {
+				check(t, except(second(clients[0].app.Revoke(t.Context(), clientv3.LeaseID(kv.Lease))), rpctypes.ErrLeaseNotFound))
+			}
+		}
 		return resp.Count == 0
 	})
 	check(t, l.write(within(t), clients[0].app, []change{{appPrefix + "end", "end"}}))

@@ -29,8 +29,11 @@ type elastic struct {
 }
 
 func startElastic(t *testing.T, keys, ranges int, flags ...string) *elastic {
+	// With a long election timeout a busy machine causes no election, and a step that waits for
+	// that timeout stands out among the pauses.
+	flags = append(flags, "--election-timeout", "5000", "--bcrypt-cost", "4")
 	e := &elastic{t: t, ids: map[*processes.Member]uint64{}, Cluster: processes.Run(t, processes.Options{
-		Binary: compat.HawserBinary(t), Dir: testcluster.Dir(t), Members: 1, Flags: append(flags, "--bcrypt-cost", "4"),
+		Binary: compat.HawserBinary(t), Dir: testcluster.Dir(t), Members: 1, Flags: flags,
 	})}
 	founder := e.Members[0]
 	c, ctx := e.Client(t), within(t)
@@ -157,6 +160,7 @@ func TestGrowAndShrinkUnderLoad(t *testing.T) {
 		ranges = 20
 	}
 	e := startElastic(t, keys, ranges)
+	e.load.awaitExpiry = ranges == 20
 	n1, n2, n3, n4, n5 := e.Members[0], e.grow(false), e.grow(false), e.grow(false), e.grow(false)
 	e.admin = e.login(n5, "root")
 
