@@ -24,7 +24,8 @@ func (h *Host) load(id uint64) (store.Member, error) {
 	}
 	called := h.roster.takeCalled(id)
 	r, err := replica.New(h.replicaConfig(id))
-	if errors.Is(err, replica.ErrNoReplica) {
+	// A replica that has applied its own removal keeps its rows, but never runs again.
+	if errors.Is(err, replica.ErrNoReplica) && !errors.Is(err, replica.ErrRemoved) {
 		h.roster.await(id)
 		// The replica may have begun meanwhile, and began may have run before the range
 		// was noted as awaited. Readers may keep the descriptor of a damaged one that was removed.
