@@ -2,18 +2,11 @@ package node
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
-	"time"
 
-	"go.uber.org/zap"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -34,68 +27,105 @@ import (
 // it open no streams to each other, and do not count each other's answers: so all that take part
 // have the value that most of the meta group's voters have. Older releases did not compare it, so
 // a node that is on record does not end because one other differs: that one may be the odd one.
+//
+// Once the members have changed, the founders may be gone, so there is no fixed quorum to ask. A
+// node whose data directory is on record then takes part at once, and each peer checks it on
+// connection. Any other node waits for its registration, so that two empty disks never vote
+// under one id.
 
-// gate keeps other nodes from all services of this one but Nodes until it is opened.
-type gate struct {
-	opened chan struct{}
-	once   sync.Once
+// Admission decides when a node may take part, and which peers it may talk to. It does no I/O
+// and reads no clock: its driver carries the introductions. It is safe for concurrent use.
+type Admission struct {
+	core *Core
+	// ready is closed when the node may talk to the sequencer, admitted when it may take Raft
+	// messages and requests of other nodes.
+	ready, admitted         chan struct{}
+	markReady, markAdmitted func()
+
+	mu sync.Mutex
+	// untried are the founders that have not been asked yet, unconvinced those that have not
+	// accepted this node. needed more must accept it.
+	untried, unconvinced []uint64
+	needed               int
 }
 
-func newGate() *gate { return &gate{opened: make(chan struct{})} }
+func newAdmission(c *Core) *Admission {
+	a := &Admission{core: c, ready: make(chan struct{}), admitted: make(chan struct{})}
+	a.markReady, a.markAdmitted = sync.OnceFunc(func() { close(a.ready) }), sync.OnceFunc(func() { close(a.admitted) })
+	if c.Placement.Nodes().IsOther(c.NodeID, c.incarnation) {
+		c.Members.refuse()
+	}
+	// What is on record, a majority of the meta group's voters knows. This node, if it is one of
+	// them, was perhaps one of that majority. To ask more of them would keep a new cluster
+	// waiting for nodes that it does not need.
+	voters := c.founding.metaVoters()
+	a.unconvinced = without(slices.Clone(voters), c.NodeID)
+	a.needed = len(voters)/2 + 1 - (len(voters) - len(a.unconvinced))
+	// But two that have both lost their disks do not know each other. So a node that is not on
+	// record listens to all that can be reached.
+	if !a.onRecord() {
+		a.untried = slices.Clone(a.unconvinced)
+	}
+	c.Members.Observe(func(*placementpb.NodeList) { a.update(func() {}) })
+	return a
+}
 
-// open lets everybody in.
-func (g *gate) open() { g.once.Do(func() { close(g.opened) }) }
+func without(ids []uint64, id uint64) []uint64 {
+	return slices.DeleteFunc(ids, func(other uint64) bool { return other == id })
+}
 
-// isOpen says whether this node was let in itself.
-func (g *gate) isOpen() bool {
+// update changes the state, and draws the consequences.
+func (a *Admission) update(change func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	change()
+	c := a.core
+	switch list := c.Members.List(); {
+	case c.Members.Excluded() != nil:
+	case list.Generation() > 0:
+		if bytes.Equal(list.Get(c.NodeID).GetIncarnation(), c.incarnation) {
+			a.markAdmitted()
+		}
+		a.markReady()
+	case a.needed <= 0 && len(a.untried) == 0:
+		a.markAdmitted()
+		a.markReady()
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
 	select {
-	case <-g.opened:
+	case <-c:
 		return true
 	default:
 		return false
 	}
 }
 
-// wait waits until a method may be called.
-func (g *gate) wait(ctx context.Context, method string) error {
-	if strings.HasPrefix(method, "/"+placementpb.Nodes_ServiceDesc.ServiceName+"/") {
+// Admitted reports whether the node takes part in the cluster.
+func (a *Admission) Admitted() bool { return isClosed(a.admitted) }
+
+// Awaited returns the nodes to introduce this one to. It is empty once no answer is needed.
+func (a *Admission) Awaited() []uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if isClosed(a.ready) {
 		return nil
 	}
-	select {
-	case <-g.opened:
-		return nil
-	case <-ctx.Done():
-		return status.FromContextError(ctx.Err()).Err()
+	return slices.Clone(a.unconvinced)
+}
+
+// Introduction returns what this node says to another.
+func (a *Admission) Introduction(to uint64) *placementpb.IntroduceRequest {
+	c := a.core
+	return &placementpb.IntroduceRequest{
+		ClusterId: c.ClusterID, NodeId: c.NodeID, Incarnation: c.incarnation, To: to, Members: c.Members.ifChanged(),
 	}
 }
 
-func (g *gate) serverOptions() []grpc.ServerOption {
-	return []grpc.ServerOption{
-		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-			if err := g.wait(ctx, info.FullMethod); err != nil {
-				return nil, err
-			}
-			return handler(ctx, req)
-		}),
-		grpc.ChainStreamInterceptor(func(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-			if err := g.wait(s.Context(), info.FullMethod); err != nil {
-				return err
-			}
-			return handler(srv, s)
-		}),
-	}
-}
-
-// nodesServer answers what other nodes ask of this one.
-type nodesServer struct {
-	placementpb.UnimplementedNodesServer
-	core     *Core
-	admitted *gate
-}
-
-// Introduce implements placementpb.NodesServer.
-func (s nodesServer) Introduce(_ context.Context, r *placementpb.IntroduceRequest) (*placementpb.IntroduceResponse, error) {
-	c := s.core
+// Answer answers the introduction of another node. Its errors are gRPC statuses.
+func (a *Admission) Answer(r *placementpb.IntroduceRequest) (*placementpb.IntroduceResponse, error) {
+	c := a.core
 	if r.ClusterId != c.ClusterID {
 		return nil, status.Errorf(codes.FailedPrecondition, "cluster ID mismatch: node %x is of cluster %x, node %x of cluster %x: "+
 			"their data directories were made with different values of --initial-cluster or --initial-cluster-token",
@@ -104,218 +134,82 @@ func (s nodesServer) Introduce(_ context.Context, r *placementpb.IntroduceReques
 	if r.To != c.NodeID {
 		return nil, status.Errorf(codes.FailedPrecondition, "node %x means node %x, this is node %x", r.NodeId, r.To, c.NodeID)
 	}
-	c.Members.Learn(r.Members)
+	other := c.KnowsOther(r.NodeId, r.Incarnation)
+	if !other { // else its members may be those of another cluster with the same id
+		c.Members.Learn(r.Members)
+	}
 	return &placementpb.IntroduceResponse{
-		Members:     c.Members.ifChanged(),
-		Other:       c.KnowsOther(r.NodeId, r.Incarnation),
-		Incarnation: c.incarnation, TakesPart: s.admitted.isOpen(), Replicas: uint32(c.founding.replicas()),
+		Other: other, Incarnation: c.incarnation, TakesPart: a.Admitted(),
+		Replicas: uint32(c.founding.replicas()), Members: c.Members.ifChanged(),
 	}, nil
+}
+
+// Take takes a peer's answer. It returns nil if the two may talk, and otherwise why not. If the
+// answer means that this node must end, Members.Excluded says so afterwards.
+func (a *Admission) Take(node uint64, resp *placementpb.IntroduceResponse) error {
+	c := a.core
+	other := a.isOther(node, resp.Incarnation)
+	if !other {
+		c.Members.Learn(resp.Members)
+	}
+	var err error
+	switch here, there := c.founding.replicas(), int(resp.Replicas); {
+	case resp.Other && !a.Admitted():
+		c.Members.refuse()
+	case other && resp.TakesPart:
+		c.Members.exclude(MadeAnewError{node})
+	case other:
+		err = otherDirectoryError{node}
+	case here != 0 && there != 0 && here != there:
+		err = ReplicasError{NodeID: node, Here: here, There: there}
+		if resp.TakesPart && !a.Admitted() && !a.onRecord() {
+			c.Members.exclude(fmt.Errorf("%w; if this node has never served, start it with the cluster's value and an empty --data-dir", err))
+		}
+	}
+	if excluded := c.Members.Excluded(); excluded != nil {
+		return excluded
+	}
+	a.update(func() {
+		a.untried = without(a.untried, node)
+		if err == nil && slices.Contains(a.unconvinced, node) {
+			a.unconvinced = without(a.unconvinced, node)
+			a.needed--
+		}
+	})
+	return err
+}
+
+// Unreachable says that a node could not be asked, or has not answered for an election timeout.
+func (a *Admission) Unreachable(node uint64) {
+	a.update(func() { a.untried = without(a.untried, node) })
+}
+
+// CheckCaller returns why a node may not open streams to this one, or nil.
+func (a *Admission) CheckCaller(node uint64, incarnation []byte) error {
+	switch {
+	case a.core.Members.List().Removed(node):
+		return RemovedError{node}
+	case a.isOther(node, incarnation):
+		return otherDirectoryError{node}
+	}
+	return nil
 }
 
 // isOther says that a node had another data directory when it was put on record. The record is
 // that of this node's own data: no other node's word changes it.
-func (p *peering) isOther(node uint64, incarnation []byte) bool {
-	return p.core.Placement.Nodes().IsOther(node, incarnation)
+func (a *Admission) isOther(node uint64, incarnation []byte) bool {
+	return a.core.Placement.Nodes().IsOther(node, incarnation)
 }
 
 // onRecord says that this node's own data shows that it has taken part in the cluster.
-func (p *peering) onRecord() bool {
-	c := p.core
+func (a *Admission) onRecord() bool {
+	c := a.core
 	return bytes.Equal(c.Placement.Nodes().Get(c.NodeID).GetIncarnation(), c.incarnation)
 }
 
-// checkReplicas returns a ReplicasError if a node says that it has another --replicas.
-func (p *peering) checkReplicas(node uint64, resp *placementpb.IntroduceResponse) error {
-	if here, there := p.core.founding.replicas(), int(resp.Replicas); here != 0 && there != 0 && there != here {
-		return ReplicasError{NodeID: node, Here: here, There: there}
-	}
-	return nil
-}
+// otherDirectoryError says that a peer has lost the data directory that is on record for it.
+type otherDirectoryError struct{ nodeID uint64 }
 
-// Who opens a stream to another node says in its metadata who it is.
-const (
-	callerNode        = "hawser-node"
-	callerIncarnation = "hawser-incarnation-bin"
-)
-
-// greet opens a stream to another node. First that is asked who it is: if it takes part with
-// another data directory than the one on record, this node ends.
-func (p *peering) greet(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	c := p.core
-	wait := slices.Contains(opts, grpc.WaitForReady(true))
-	if node, ok := p.transport.NodeOf(conn); ok {
-		resp, err := p.ask(ctx, node, wait)
-		if err != nil {
-			return nil, err
-		}
-		if p.isOther(node, resp.Incarnation) {
-			if resp.TakesPart {
-				p.n.fail(MadeAnewError{node})
-			}
-			return nil, errOtherDirectory(node)
-		}
-		if err := p.checkReplicas(node, resp); err != nil {
-			return nil, status.Error(codes.FailedPrecondition, err.Error())
-		}
-	}
-	return open(metadata.AppendToOutgoingContext(ctx, callerNode, placementpb.NodeID(c.NodeID).String(), callerIncarnation, string(c.incarnation)),
-		desc, conn, method, opts...)
-}
-
-// greeted refuses the streams of a node that was removed, or has another data directory than before.
-func (p *peering) greeted(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	md, _ := metadata.FromIncomingContext(s.Context())
-	if names, incarnations := md.Get(callerNode), md.Get(callerIncarnation); len(names) == 1 && len(incarnations) == 1 {
-		switch node, err := strconv.ParseUint(names[0], 16, 64); {
-		case err != nil:
-		case p.core.Members.List().Removed(node):
-			return status.Error(codes.FailedPrecondition, RemovedError{node}.Error())
-		case p.isOther(node, []byte(incarnations[0])):
-			return errOtherDirectory(node)
-		}
-	}
-	return handler(srv, s)
-}
-
-func errOtherDirectory(node uint64) error {
-	return status.Errorf(codes.FailedPrecondition, "node %x has a different data directory than before", node)
-}
-
-// ask asks a node who it is, and whether it knows this one.
-func (p *peering) ask(ctx context.Context, node uint64, wait bool) (*placementpb.IntroduceResponse, error) {
-	c := p.core
-	conn, err := p.conn(node)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := placementpb.NewNodesClient(conn).Introduce(ctx, &placementpb.IntroduceRequest{
-		ClusterId: c.ClusterID, NodeId: c.NodeID, Incarnation: c.incarnation, To: node, Members: c.Members.ifChanged(),
-	}, grpc.WaitForReady(wait))
-	c.Members.Learn(resp.GetMembers())
-	return resp, err
-}
-
-// admit opens the gate if this node may take part, and returns when it may talk to the
-// sequencer.
-//
-// Once the members have changed, the founders may be gone, so there is no fixed quorum to ask.
-// A node whose data directory is on record then takes part at once, and each peer checks it on
-// connection. Any other node waits for its registration (Node.join), so that two empty disks
-// never vote under one id.
-func (p *peering) admit(ctx context.Context) error {
-	c := p.core
-	if c.Members.List().Generation() == 0 {
-		if err := p.introduce(ctx); err != nil {
-			return err
-		}
-	}
-	if err := c.Members.Excluded(); err != nil {
-		return err
-	}
-	if list := c.Members.List(); list.Generation() == 0 || bytes.Equal(list.Get(c.NodeID).GetIncarnation(), c.incarnation) {
-		p.admitted.open()
-	}
-	return nil
-}
-
-// introduce returns when this node may take part. Errors are BootstrappedError, MadeAnewError,
-// ReplicasError, and the end of ctx.
-func (p *peering) introduce(ctx context.Context) error {
-	c := p.core
-	if p.isOther(c.NodeID, c.incarnation) {
-		return BootstrappedError{c.NodeID}
-	}
-	// What is on record, a majority of the meta group's voters knows. This node, if it is
-	// one of them, was perhaps one of that majority. To ask more of them would keep a new
-	// cluster waiting for nodes that it does not need.
-	others := slices.Clone(c.founding.metaVoters())
-	needed := len(others)/2 + 1
-	if at := slices.Index(others, c.NodeID); at >= 0 {
-		others = slices.Delete(others, at, at+1)
-		needed--
-	}
-	// But two that have both lost their disks do not know each other. So a node that is not on
-	// record listens to all that can be reached.
-	untried := len(others)
-	if p.onRecord() {
-		untried = 0
-	}
-	if len(others) == 0 {
-		return nil
-	}
-	c.log.Info("waiting for peers to verify this member's identity", zap.Int("needed", needed))
-	ctx, cancel := context.WithCancel(ctx)
-	var asking sync.WaitGroup
-	defer asking.Wait()
-	defer cancel()
-	tried, answers := make(chan struct{}, len(others)), make(chan error, len(others))
-	for _, node := range others {
-		asking.Go(func() {
-			if err := p.introduceTo(ctx, node, func() { tried <- struct{}{} }); ctx.Err() == nil {
-				answers <- err
-			}
-		})
-	}
-	patience := time.After(p.n.cfg.ElectionTimeout)
-	for needed > 0 || untried > 0 {
-		select {
-		case err := <-answers:
-			if err != nil {
-				return err
-			}
-			needed--
-		case <-tried:
-			untried--
-		case <-c.Members.changed:
-			return nil
-		case <-patience: // some node neither answers nor refuses a connection
-			untried = 0
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	return nil
-}
-
-// introduceTo asks a node until it answers for the cluster that this node knows, and returns
-// nil if this node may take part as far as the other knows. tried is called once, when the
-// node was asked for the first time, and could not be reached or has nothing against it.
-func (p *peering) introduceTo(ctx context.Context, node uint64, tried func()) error {
-	c := p.core
-	again := time.NewTicker(askAgainAfter)
-	defer again.Stop()
-	var failing episode
-	said := false
-	for first := true; ; first = false {
-		resp, err := p.ask(ctx, node, !first)
-		other := err == nil && p.isOther(node, resp.Incarnation)
-		switch {
-		case err == nil && resp.Other:
-			return BootstrappedError{c.NodeID}
-		case other && resp.TakesPart:
-			return MadeAnewError{node}
-		case err == nil:
-			if err = p.checkReplicas(node, resp); err != nil && resp.TakesPart && !p.onRecord() {
-				return fmt.Errorf("%w; if this node has never served, start it with the cluster's value and an empty --data-dir", err)
-			}
-		}
-		if first {
-			tried()
-		}
-		if err == nil && !other {
-			return nil
-		}
-		if !first && failing.begins(err) && ctx.Err() == nil {
-			c.log.Warn("peer has not accepted this member; retrying", zap.Stringer("node", placementpb.NodeID(node)), zap.Error(err))
-		}
-		if other && !said {
-			said = true
-			c.log.Warn("peer has lost its data and was rejected; waiting for another peer", zap.Stringer("node", placementpb.NodeID(node)))
-		}
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
+func (e otherDirectoryError) Error() string {
+	return fmt.Sprintf("node %x has a different data directory than before", e.nodeID)
 }

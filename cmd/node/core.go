@@ -110,7 +110,9 @@ type Core struct {
 	// Meta is the meta group, as this node knows it.
 	Meta metaStatus
 	// Members are the nodes of the cluster, as this one knows them.
-	Members   *members
+	Members *members
+	// Admission says whether this node may take part yet.
+	Admission *Admission
 	Frontier  *watch.Frontier
 	Watch     *watch.Service
 	Router    *router.Router

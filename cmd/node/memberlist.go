@@ -38,15 +38,13 @@ type members struct {
 	mu        sync.Mutex
 	observers []func(*placementpb.NodeList)
 
-	// changed is closed once the members are known to differ from the founders.
-	changed chan struct{}
 	// excluded ends when this node may no longer take part. Its cause says why.
 	excluded context.Context
 	exclude  context.CancelCauseFunc
 }
 
 func newMembers(nodeID uint64, incarnation []byte, initial *placementpb.NodeList) *members {
-	m := &members{nodeID: nodeID, incarnation: incarnation, changed: make(chan struct{})}
+	m := &members{nodeID: nodeID, incarnation: incarnation}
 	m.excluded, m.exclude = context.WithCancelCause(context.Background())
 	m.take(initial, true)
 	return m
@@ -108,9 +106,6 @@ func (m *members) take(l *placementpb.NodeList, current bool) {
 		m.exclude(RemovedError{m.nodeID})
 	case l.Generation() > 0 && self.Started() && !bytes.Equal(self.Incarnation, m.incarnation):
 		m.exclude(BootstrappedError{m.nodeID})
-	}
-	if before == 0 && l.Generation() > 0 {
-		close(m.changed)
 	}
 	for _, f := range m.observers {
 		f(l)

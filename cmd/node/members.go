@@ -107,7 +107,6 @@ func (n *Node) join(ctx context.Context) error {
 	if err := c.Members.Register(ctx, n.self()); err != nil {
 		return err
 	}
-	n.peering.admitted.open()
 	return c.Meta.awaitLeader(ctx, func(node uint64) bool { return node != 0 })
 }
 

@@ -16,7 +16,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/range/host"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/transport"
 )
 
@@ -30,7 +29,6 @@ type peering struct {
 	link      *placementremote.Link
 	server    *grpc.Server
 	others    *linkedNodes
-	admitted  *gate
 	listening struct {
 		sync.Mutex
 		done bool
@@ -47,14 +45,14 @@ type peering struct {
 // connect makes the peering of a node (CoreConfig.Connect). Nothing is sent
 // or taken before begin.
 func (n *Node) connect(c *Core) (*Peers, error) {
-	p := &peering{n: n, core: c, others: newLinkedNodes(c.NodeID, c.founding.metaVoters()), admitted: newGate()}
+	p := &peering{n: n, core: c, others: newLinkedNodes(c.NodeID, c.founding.metaVoters())}
 	n.peering = p
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.transport = transport.New(transport.Config{
 		ClusterID: c.ClusterID, NodeID: c.NodeID,
 		Receive:      p.receive,
 		Unreachable:  func(group, replica uint64) { c.Ranges.Unreachable(group, replica) },
-		Locate:       p.locate,
+		Locate:       c.Locate,
 		Snapshots:    p.takeSnapshot,
 		Link:         p.linked,
 		SnapshotRate: n.cfg.SnapshotRateBytes,
@@ -155,43 +153,23 @@ func (p *peering) conn(node uint64) (grpc.ClientConnInterface, error) {
 	return nil, errNoConn
 }
 
-// locate says where the replicas of a group are.
-func (p *peering) locate(group uint64) (replicas, nodes []uint64) {
-	c := p.core
-	if group == keys.MetaGroupID {
-		list := c.Members.List()
-		for _, m := range list.Nodes {
-			replicas, nodes = append(replicas, list.MetaReplica(m.NodeId)), append(nodes, m.NodeId)
-		}
-		return replicas, nodes
-	}
-	d := c.Ranges.Readers.Descriptor(group)
-	if d == nil {
-		return nil, nil
-	}
-	for _, r := range d.Replicas {
-		replicas, nodes = append(replicas, r.ReplicaId), append(nodes, r.NodeId)
-	}
-	return replicas, nodes
-}
-
 // begin listens to the others and connects to them. It returns when this node may take
 // part.
 func (p *peering) begin(ctx context.Context) error {
 	c := p.core
-	p.server = grpc.NewServer(append(append(transport.ServerOptions(), p.admitted.serverOptions()...),
+	p.server = grpc.NewServer(append(append(transport.ServerOptions(), p.admissionOptions()...),
 		grpc.ChainStreamInterceptor(p.greeted),
 		grpc.MaxRecvMsgSize(max(rangewire.MaxMessageBytes, transport.MaxFrameBytes)), grpc.MaxSendMsgSize(math.MaxInt32))...)
 	p.transport.Register(p.server)
 	c.Remote.Register(p.server)
-	placementpb.RegisterNodesServer(p.server, nodesServer{core: c, admitted: p.admitted})
+	placementpb.RegisterNodesServer(p.server, nodesServer{core: c})
 	placementremote.NewServer(placementremote.ServerConfig{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Logger: p.n.log,
 		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
 	}).Register(p.server)
 	p.n.metrics.Registry().MustRegister(memberCollector{c.Members})
 	c.Members.Observe(p.followMembers)
-	if err := p.admit(ctx); err != nil {
+	if err := p.introduce(ctx); err != nil {
 		return err
 	}
 	p.link.Begin(c.Client)

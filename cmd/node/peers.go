@@ -7,6 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/range/host"
+	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/store"
 )
 
@@ -33,4 +34,23 @@ type Peers struct {
 	// TuneKeyspace may change how the proxy reaches the other nodes, as the simulation does in
 	// place of Conn. May be nil.
 	TuneKeyspace func(*proxy.KeyspaceConfig)
+}
+
+// Locate says where the replicas of a group are.
+func (c *Core) Locate(group uint64) (replicas, nodes []uint64) {
+	if group == keys.MetaGroupID {
+		list := c.Members.List()
+		for _, m := range list.Nodes {
+			replicas, nodes = append(replicas, list.MetaReplica(m.NodeId)), append(nodes, m.NodeId)
+		}
+		return replicas, nodes
+	}
+	d := c.Ranges.Readers.Descriptor(group)
+	if d == nil {
+		return nil, nil
+	}
+	for _, r := range d.Replicas {
+		replicas, nodes = append(replicas, r.ReplicaId), append(nodes, r.NodeId)
+	}
+	return replicas, nodes
 }

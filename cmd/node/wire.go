@@ -79,6 +79,7 @@ func (c *Core) wirePlacement() (err error) {
 	if c.cfg.ForceNewCluster && len(c.Members.Known()) > 1 {
 		return errForceNewCluster
 	}
+	c.Admission = newAdmission(c)
 	c.Meta.nodeID, c.Meta.members, c.Meta.service = c.NodeID, c.Members, c.Placement
 	if c.peers != nil {
 		c.Meta.followed = c.peers.Followed

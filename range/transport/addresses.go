@@ -69,9 +69,9 @@ func (a *Addresses) Forget(group uint64) {
 	a.mu.Unlock()
 }
 
-// heard notes that a replica spoke from a node. It reports false if that replica is on
+// Heard notes that a replica spoke from a node. It reports false if that replica is on
 // another node: ids of replicas are never used again, so the message is a lie.
-func (a *Addresses) heard(group, replica, node uint64) bool {
+func (a *Addresses) Heard(group, replica, node uint64) bool {
 	if at := a.Node(group, replica); at != 0 {
 		return at == node
 	}

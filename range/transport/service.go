@@ -191,7 +191,7 @@ func (t *Transport) takeFrame(m *message, node *uint64) error {
 		if err := checkMessage(m); err != nil {
 			return fmt.Errorf("%w: node %x: group %d: %w", errFrame, e.from, group, err)
 		}
-		if !t.Addresses.heard(group, m.GetFrom(), e.from) {
+		if !t.Addresses.Heard(group, m.GetFrom(), e.from) {
 			return fmt.Errorf("%w: node %x speaks for replica %d of group %d, which is on node %x",
 				errRefused, e.from, m.GetFrom(), group, t.Addresses.Node(group, m.GetFrom()))
 		}

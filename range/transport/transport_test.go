@@ -470,18 +470,18 @@ func TestReplicasAreLocatedWhenTheyAreAskedFor(t *testing.T) {
 	if a.Node(1, 3) != 0 || a.Node(2, 1) != 0 {
 		t.Error("a replica that nobody knows has a node")
 	}
-	if a.heard(1, 2, 10) {
+	if a.Heard(1, 2, 10) {
 		t.Error("a replica speaks from the node of another")
 	}
 }
 
 func TestAddressesOfReplicas(t *testing.T) {
 	a := NewAddresses(nil)
-	if !a.heard(1, 5, 50) || a.heard(1, 5, 51) || a.Node(1, 5) != 50 {
+	if !a.Heard(1, 5, 50) || a.Heard(1, 5, 51) || a.Node(1, 5) != 50 {
 		t.Error("a replica is on one node")
 	}
 	for id := range uint64(100) {
-		a.heard(2, 1+id, 7)
+		a.Heard(2, 1+id, 7)
 	}
 	if len(a.groups[2]) != maxHeard {
 		t.Errorf("%d replicas were heard of", len(a.groups[2]))

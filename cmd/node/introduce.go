@@ -1,0 +1,163 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// This file carries the introductions of Admission over gRPC.
+
+// nodesServer answers what other nodes ask of this one.
+type nodesServer struct {
+	placementpb.UnimplementedNodesServer
+	core *Core
+}
+
+// Introduce implements placementpb.NodesServer.
+func (s nodesServer) Introduce(_ context.Context, r *placementpb.IntroduceRequest) (*placementpb.IntroduceResponse, error) {
+	return s.core.Admission.Answer(r)
+}
+
+// awaitAdmitted keeps other nodes from all services but Nodes until this one takes part.
+func (p *peering) awaitAdmitted(ctx context.Context, method string) error {
+	if strings.HasPrefix(method, "/"+placementpb.Nodes_ServiceDesc.ServiceName+"/") {
+		return nil
+	}
+	select {
+	case <-p.core.Admission.admitted:
+		return nil
+	case <-ctx.Done():
+		return status.FromContextError(ctx.Err()).Err()
+	}
+}
+
+func (p *peering) admissionOptions() []grpc.ServerOption {
+	return []grpc.ServerOption{
+		grpc.ChainUnaryInterceptor(func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+			if err := p.awaitAdmitted(ctx, info.FullMethod); err != nil {
+				return nil, err
+			}
+			return handler(ctx, req)
+		}),
+		grpc.ChainStreamInterceptor(func(srv any, s grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+			if err := p.awaitAdmitted(s.Context(), info.FullMethod); err != nil {
+				return err
+			}
+			return handler(srv, s)
+		}),
+	}
+}
+
+// Who opens a stream to another node says in its metadata who it is.
+const (
+	callerNode        = "hawser-node"
+	callerIncarnation = "hawser-incarnation-bin"
+)
+
+// greet opens a stream to another node. First that is asked who it is: if it takes part with
+// another data directory than the one on record, this node ends.
+func (p *peering) greet(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	c := p.core
+	if node, ok := p.transport.NodeOf(conn); ok {
+		if err := p.introduceTo(ctx, node, slices.Contains(opts, grpc.WaitForReady(true))); err != nil {
+			if _, isStatus := status.FromError(err); !isStatus {
+				err = status.Error(codes.FailedPrecondition, err.Error())
+			}
+			return nil, err
+		}
+	}
+	return open(metadata.AppendToOutgoingContext(ctx, callerNode, placementpb.NodeID(c.NodeID).String(), callerIncarnation, string(c.incarnation)),
+		desc, conn, method, opts...)
+}
+
+// greeted refuses the streams of a node that was removed, or has another data directory than before.
+func (p *peering) greeted(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	md, _ := metadata.FromIncomingContext(s.Context())
+	if names, incarnations := md.Get(callerNode), md.Get(callerIncarnation); len(names) == 1 && len(incarnations) == 1 {
+		if node, err := strconv.ParseUint(names[0], 16, 64); err == nil {
+			if err := p.core.Admission.CheckCaller(node, []byte(incarnations[0])); err != nil {
+				return status.Error(codes.FailedPrecondition, err.Error())
+			}
+		}
+	}
+	return handler(srv, s)
+}
+
+// introduceTo introduces this node to another, and returns nil if the two may talk.
+func (p *peering) introduceTo(ctx context.Context, node uint64, wait bool) error {
+	a := p.core.Admission
+	conn, err := p.conn(node)
+	if err != nil {
+		return err
+	}
+	resp, err := placementpb.NewNodesClient(conn).Introduce(ctx, a.Introduction(node), grpc.WaitForReady(wait))
+	if err != nil {
+		a.Unreachable(node)
+		return err
+	}
+	return a.Take(node, resp)
+}
+
+// introduce returns when this node may talk to the sequencer. Errors are those of
+// Members.Excluded, and the end of ctx.
+func (p *peering) introduce(ctx context.Context) error {
+	c := p.core
+	awaited := c.Admission.Awaited()
+	if len(awaited) > 0 {
+		c.log.Info("waiting for peers to verify this member's identity", zap.Int("peers", len(awaited)))
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	defer cancel()
+	for _, node := range awaited {
+		// It may neither answer nor refuse a connection.
+		defer time.AfterFunc(p.n.cfg.ElectionTimeout, func() { c.Admission.Unreachable(node) }).Stop()
+		asking.Go(func() { p.keepIntroducing(ctx, node) })
+	}
+	select {
+	case <-c.Admission.ready:
+	case <-c.Members.excluded.Done():
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return c.Members.Excluded()
+}
+
+// keepIntroducing asks a node until it accepts this one.
+func (p *peering) keepIntroducing(ctx context.Context, node uint64) {
+	log := p.core.log.With(zap.Stringer("node", placementpb.NodeID(node)))
+	again := time.NewTicker(askAgainAfter)
+	defer again.Stop()
+	var failing, wiped episode
+	for first := true; ; first = false {
+		switch err := p.introduceTo(ctx, node, !first); {
+		case err == nil, ctx.Err() != nil, p.core.Members.Excluded() != nil:
+			return
+		case errors.As(err, new(otherDirectoryError)):
+			if wiped.begins(err) {
+				log.Warn("peer has lost its data and was rejected; waiting for another peer")
+			}
+		case !first && failing.begins(err):
+			log.Warn("peer has not accepted this member; retrying", zap.Error(err))
+		}
+		select {
+		case <-again.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
