@@ -91,6 +91,9 @@ func (c *checker) node(n *simNode) error {
 	spans := map[uint64]rangepb.Span{}
 	for _, id := range append([]uint64{keys.MetaGroupID}, ids...) {
 		a, err := raftlog.ReadApplied(db, id)
+		if id == keys.MetaGroupID && n.joined != nil && errors.Is(err, raftlog.ErrNotFound) {
+			continue // it waits for its first snapshot
+		}
 		if err != nil {
 			return fmt.Errorf("group %d: %w", id, err)
 		}
@@ -234,7 +237,7 @@ func sameState(a, b []*mvccpb.KeyValue) error {
 // replicasEqual compares the rows of the nodes with data, at rest: the data and the descriptors are
 // the same to the last byte.
 func (c *checker) replicasEqual(w *world) error {
-	nodes := slices.DeleteFunc(w.remaining(), func(n *simNode) bool { return n.index >= w.replicas() })
+	nodes := slices.DeleteFunc(w.remaining(), func(n *simNode) bool { return !n.listedEverywhere() })
 	for _, n := range nodes {
 		if err := errors.Join(c.node(n), c.whole(n)); err != nil {
 			return fmt.Errorf("node %d: %w", n.index, err)

@@ -183,6 +183,9 @@ func (c *simClient) end(outcome history.Outcome, answer proto.Message, err error
 		w.stats.Refused++
 	default:
 		w.stats.Unknown++
+		if w.operator.removes(c.node) {
+			w.left++ // its server leaves the cluster
+		}
 		// It may still be applied, at any time.
 		op.Return = 1 << 62
 	}

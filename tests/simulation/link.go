@@ -6,7 +6,7 @@ import (
 )
 
 // link is a node's Transport: the Raft messages of a round to one node leave in one
-// frame. The replicas of a group are numbered as the nodes are, from 1.
+// frame.
 type link struct{ n *simNode }
 
 // frame is what the network carries.
@@ -20,7 +20,7 @@ type groupMessage struct {
 // Send implements store.Transport.
 func (l link) Send(group uint64, msgs []*raftpb.Message) {
 	for _, m := range msgs {
-		to := int(m.GetTo()) - 1
+		to := l.n.nodeOf(group, m.GetTo())
 		if to < 0 || to >= len(l.n.w.nodes) || to == l.n.index {
 			continue
 		}
@@ -44,7 +44,7 @@ func (n *simNode) sendFrames() {
 		if f := n.frames[to]; f != nil {
 			delete(n.frames, to)
 			for _, m := range f.messages {
-				if err := n.w.promises.said(m.group, m.Message); err != nil {
+				if err := n.w.promises.said(n, m.group, m.Message); err != nil {
 					n.w.failed(err)
 				}
 			}
@@ -76,6 +76,9 @@ func (n *simNode) receive(from int, msg any) {
 	for _, m := range msg.(*frame).messages {
 		if n.down {
 			return
+		}
+		if !n.accepts(from, m.group, m.GetFrom()) {
+			continue
 		}
 		if m := (groupMessage{m.group, proto.CloneOf(m.Message)}); n.corruptReceived(m.group, m.Message) {
 			n.core.Ranges.Receive(m.group, m.GetTo(), m.Message)

@@ -139,7 +139,7 @@ func (p *peers) corruptAsked(asked **placementpb.ToSequencer) bool {
 	if p.n.w.opt.Plant != RenewalIgnored || r == nil {
 		return true
 	}
-	p.hear(p.sequencer, &placementpb.FromSequencer{Epoch: p.epoch, Session: m.Session, Body: &placementpb.FromSequencer_Lease{
+	p.hear(p.sequencer, &placementpb.FromSequencer{ClusterId: m.ClusterId, Epoch: p.epoch, Session: m.Session, Body: &placementpb.FromSequencer_Lease{
 		Lease: &placementpb.LeaseAnswer{Id: r.Id, Granted: leaseTTL}}})
 	return false
 }
@@ -158,6 +158,15 @@ func (n *simNode) corruptHeard(m *placementpb.FromSequencer) *placementpb.FromSe
 	if n.w.opt.Plant == TermNotChecked && m.CheckTerm {
 		m = proto.CloneOf(m)
 		m.CheckTerm = false
+		return m
+	}
+	if in := m.GetReplicaPoll().GetIntent(); n.w.opt.Plant == ReportedOnPoll && in.GetChange().GetKind() == rangepb.ReplicaChange_KIND_PROMOTE {
+		if d := n.core.Ranges.Readers.Descriptor(in.RangeId); d != nil && d.ReplicaSetVersion == in.Version {
+			next, _ := d.After(in.Change) // the sequencer has checked it
+			n.core.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_ReplicaReport{ReplicaReport: &placementpb.ReplicaReport{Desc: next}}})
+			m = proto.CloneOf(m)
+			m.GetReplicaPoll().Intent = nil
+		}
 		return m
 	}
 	if n.w.opt.Plant == LeaseRangeMissed && len(m.GetLease().GetSpans()) > 1 {

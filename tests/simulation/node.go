@@ -25,6 +25,7 @@ import (
 	"github.com/hawser-kv/hawser/range/materialiser"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
+	"github.com/hawser-kv/hawser/range/transport"
 )
 
 // errCrash is what the engine commit before which the node crashes gets.
@@ -53,6 +54,12 @@ type simNode struct {
 	down bool
 	// wiped: it has lost its disk, and is down for good.
 	wiped bool
+	// joined are the members when it joined, nil for a founder. gone: it is down for good, because
+	// it was removed or lost.
+	joined *placementpb.NodeList
+	gone   bool
+	// addresses say where replicas are, in a world whose members change.
+	addresses *transport.Addresses
 	// transfers are the snapshots that it sends.
 	transfers []*transfer
 	// asked are the splits and compactions that have no answer yet.
@@ -78,6 +85,9 @@ type simNode struct {
 
 // start starts the node on what its disk holds.
 func (n *simNode) start() error {
+	if n.gone {
+		return nil
+	}
 	if n.wiped {
 		return n.startWiped()
 	}
@@ -85,7 +95,7 @@ func (n *simNode) start() error {
 	n.crashed, n.crashAfter, n.down = false, 0, false
 	n.asked, n.mistakes = 0, newMistakes()
 	n.committing, n.frames, n.paused = map[int]bool{}, map[int]*frame{}, map[int][]any{}
-	if len(n.w.nodes) > 1 {
+	if n.w.clustered() {
 		n.peers = newPeers(n)
 	}
 	cfg := n.config()
@@ -112,7 +122,11 @@ func (n *simNode) start() error {
 		n.peers.begin()
 	}
 	core.Begin()
-	if n.w.opt.Wipes {
+	if n.w.operator != nil {
+		n.addresses = transport.NewAddresses(core.Locate)
+		n.seekAdmission(0)
+	}
+	if n.w.opt.Wipes || n.w.operator != nil {
 		n.register()
 	}
 	if n.w.opt.Balance {
@@ -145,7 +159,7 @@ func (n *simNode) id() uint64 { return uint64(n.index + 1) }
 
 // newIDs gives the nodes of a cluster their ids, and one that is alone any.
 func (n *simNode) newIDs() func() (clusterID, nodeID uint64) {
-	if len(n.w.nodes) > 1 {
+	if n.w.clustered() {
 		return func() (uint64, uint64) { return n.w.opt.Seed | 1, n.id() }
 	}
 	ids := rand.New(rand.NewPCG(n.w.opt.Seed, uint64(1+n.index)))
@@ -157,8 +171,11 @@ func (n *simNode) founding() *placementpb.Founding {
 	if n.peers == nil {
 		return nil
 	}
-	f := &placementpb.Founding{Replicas: uint32(n.w.replicas())}
-	for _, other := range n.w.nodes {
+	if n.joined != nil {
+		return &placementpb.Founding{Joined: n.joined}
+	}
+	f := &placementpb.Founding{Replicas: uint32(min(n.w.replicas(), n.w.opt.Nodes))}
+	for _, other := range n.w.nodes[:n.w.opt.Nodes] {
 		f.Members = append(f.Members, &placementpb.FoundingMember{NodeId: other.id()})
 	}
 	return f
@@ -229,6 +246,7 @@ func (n *simNode) config() node.CoreConfig {
 		KeepEntries: w.opt.KeepEntries, MaxLogBytes: w.opt.MaxLogBytes,
 		Leaders:      planner.Config{Interval: time.Second, Pause: 200 * time.Millisecond, Calm: time.Second},
 		Founding:     n.founding(),
+		Replicas:     w.opt.Replicas,
 		Boundaries:   w.opt.Boundaries,
 		Connect:      n.connect,
 		Compactor:    compactor.Config{BatchLimit: 7},

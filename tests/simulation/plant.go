@@ -66,6 +66,12 @@ const (
 	OldPermitUsed
 	// TokenKept: a token outlives the password that it was given for (etcd/A3).
 	TokenKept
+	// RemovedEarly: a member's disk is wiped as soon as its removal has begun (R12).
+	RemovedEarly
+	// PromotedEarly: a learner counts as a voter as soon as its promotion has begun (R12).
+	PromotedEarly
+	// ReportedOnPoll: a leader reports a replica change that it has not committed (R12).
+	ReportedOnPoll
 	plants
 	// What follows is found by tests of its own.
 
@@ -95,6 +101,9 @@ func (p Plant) rare() bool {
 // ofSeveral says that the bug needs several nodes.
 func (p Plant) ofSeveral() bool { return p >= HandedOverUndrained }
 
+// ofMembers says that the bug needs changes of members.
+func (p Plant) ofMembers() bool { return p >= RemovedEarly && p < plants }
+
 func (p Plant) String() string {
 	return [...]string{"none", "acknowledged before the sync (14370)", "applied index without effects (13766)",
 		"progress ahead of events (15220)", "future watch too early (20221)", "watch back in time (15271)",
@@ -103,7 +112,7 @@ func (p Plant) String() string {
 		"old grant used", "vote before the sync", "append acknowledged before the sync",
 		"old rows kept by a snapshot", "served before m is resolved", "proposed again", "truncated for good",
 		"renewal ignored", "range missed by a revoke", "permission checked under an old auth revision",
-		"token kept over a change of the password",
+		"token kept over a change of the password", "removal answered early", "promotion answered early", "replica change reported on the poll",
 		plants:              "none of them",
 		ConfirmedByOldRound: "confirmed by an old round", TermNotChecked: "term not checked", LeaderNotForgotten: "a leader that is gone not forgotten",
 		NoRelay: "no relay"}[p]

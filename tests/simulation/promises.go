@@ -22,6 +22,8 @@ type promises struct {
 	entries map[[3]uint64]uint64
 	// given by group and replica.
 	given map[[2]uint64]promise
+	// holders are the nodes of replicas, by group and replica.
+	holders map[[2]uint64]*simNode
 }
 
 // promise is the newest of a replica.
@@ -35,11 +37,16 @@ type promise struct {
 var entrySeed = maphash.MakeSeed()
 
 func newPromises() promises {
-	return promises{map[[2]uint64]uint64{}, map[[3]uint64]uint64{}, map[[2]uint64]promise{}}
+	return promises{map[[2]uint64]uint64{}, map[[3]uint64]uint64{}, map[[2]uint64]promise{}, map[[2]uint64]*simNode{}}
 }
 
 // said is called for each message that leaves a replica for another.
-func (p *promises) said(group uint64, m *raftpb.Message) error {
+func (p *promises) said(n *simNode, group uint64, m *raftpb.Message) error {
+	replica := [2]uint64{group, m.GetFrom()}
+	if was := p.holders[replica]; was != nil && was != n {
+		return fmt.Errorf("replica %d of group %d speaks from nodes %d and %d", m.GetFrom(), group, was.index, n.index)
+	}
+	p.holders[replica] = n
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat:
 		at := [2]uint64{group, m.GetTerm()}
@@ -90,7 +97,7 @@ func (p *promises) promised(group uint64, m *raftpb.Message, vote, index uint64)
 // kept checks that a replica that begins again knows what it promised.
 func (p *promises) kept(n *simNode) error {
 	for _, at := range slices.SortedFunc(maps.Keys(p.given), func(a, b [2]uint64) int { return slices.Compare(a[:], b[:]) }) {
-		if at[1] != n.id() {
+		if p.holders[at] != n {
 			continue
 		}
 		now := p.given[at]

@@ -175,49 +175,12 @@ func simulate(t *testing.T, options func(seed uint64) Options, short, underRace 
 // TestSeedReplaysExactly: the whole run is a function of the seed.
 func TestSeedReplaysExactly(t *testing.T) {
 	for _, seed := range []uint64{3, 5, 8, 15} {
-		for _, opt := range []Options{options(seed), clusterOptions(seed)} {
+		for _, opt := range []Options{options(seed), clusterOptions(seed), memberOptions(seed)} {
 			a, errA := Simulate(opt)
 			b, errB := Simulate(opt)
 			if a != b || (errA == nil) != (errB == nil) {
 				t.Fatalf("seed %d, %d nodes:\n%v, %v\n%v, %v", seed, opt.Nodes, a, errA, b, errB)
 			}
 		}
-	}
-}
-
-// Within how many seeds a planted bug must be found: of one node, and of several, where most
-// are found within the first ten.
-const (
-	plantSeeds        = 12
-	clusterPlantSeeds = 100
-)
-
-// TestCheckersFindPlantedBugs: a checker that has never caught anything proves
-// nothing. Each class of bug in etcd's record that one node can have, and the classic
-// ones of several, are put into runs and must be flagged. Those that take hundreds of seeds are
-// looked for when many are asked for (make sim).
-func TestCheckersFindPlantedBugs(t *testing.T) {
-	for p := NoPlant + 1; p < plants; p++ {
-		t.Run(p.String(), func(t *testing.T) {
-			n, options := uint64(plantSeeds), options
-			if p.ofSeveral() {
-				n, options = clusterPlantSeeds, clusterOptions
-			}
-			if p.rare() {
-				if n = number(t, "HAWSER_SIM_SEEDS", 0); n == 0 {
-					t.Skip("it takes hundreds of seeds")
-				}
-			}
-			for seed := uint64(1); seed <= n; seed++ {
-				opt := options(seed)
-				opt.Plant = p
-				opt.Auth = opt.Auth || p == OldPermitUsed || p == TokenKept
-				if _, err := Simulate(opt); err != nil {
-					t.Logf("seed %d: %v", seed, err)
-					return
-				}
-			}
-			t.Fatalf("not found in %d seeds", n)
-		})
 	}
 }

@@ -35,11 +35,12 @@ var errDown = errors.New("simulation: the node is down")
 // sendSnapshot carries a snapshot for a node's group (node.Peers).
 func (n *simNode) sendSnapshot(o *host.OutgoingSnapshot) {
 	w := n.w
-	if w.opt.Plant == TruncatedForGood {
+	to := n.nodeOf(o.Group, o.Replica)
+	if w.opt.Plant == TruncatedForGood || to < 0 {
 		w.time.after(0, func() { o.Done(errDown) })
 		return
 	}
-	t := &transfer{w: w, from: n, to: w.nodes[o.Replica-1], out: o}
+	t := &transfer{w: w, from: n, to: w.nodes[to], out: o}
 	t.lives = [2]int{n.life, t.to.life}
 	o.ChunkBytes = minChunkBytes << w.rng.IntN(5)
 	w.stats.Snapshots++

@@ -43,6 +43,8 @@ type Stats struct {
 	SequencerCrashes, LeaderCrashes int
 	// Wiped nodes lost their disks; TurnedAway of them were refused when they came back.
 	Wiped, TurnedAway int
+	// Members were Added, Promoted and Removed. Lost ones died for good before their removal.
+	Added, Promoted, Removed, Lost int
 	// Skewed clocks had another rate than the first node's.
 	Skewed int
 	// Blackouts of all nodes, and SlowDisks, which ended no sync for a while.
@@ -78,6 +80,9 @@ func (s Stats) String() string {
 	}
 	if s.Wiped > 0 {
 		text += fmt.Sprintf("; %d wiped disks, %d refused", s.Wiped, s.TurnedAway)
+	}
+	if s.Added+s.Removed > 0 {
+		text += fmt.Sprintf("; %d members added, %d promoted, %d removed, %d of them lost", s.Added, s.Promoted, s.Removed, s.Lost)
 	}
 	if s.Leases > 0 {
 		text += fmt.Sprintf("; %d leases, of which %d ended with keys", s.Leases, s.Ended)
@@ -118,6 +123,7 @@ func (s *Stats) add(o Stats) {
 		{&s.Blackouts, o.Blackouts}, {&s.SlowDisks, o.SlowDisks}, {&s.Chunks, o.Chunks}, {&s.CutOff, o.CutOff},
 		{&s.FramesLate, o.FramesLate}, {&s.Skewed, o.Skewed}, {&s.Wiped, o.Wiped}, {&s.TurnedAway, o.TurnedAway},
 		{&s.Balanced, o.Balanced}, {&s.Left, o.Left}, {&s.RemoteReads, o.RemoteReads}, {&s.RemoteHistory, o.RemoteHistory}, {&s.Fed, o.Fed},
+		{&s.Added, o.Added}, {&s.Promoted, o.Promoted}, {&s.Removed, o.Removed}, {&s.Lost, o.Lost},
 		{&s.SequencerCrashes, o.SequencerCrashes}, {&s.LeaderCrashes, o.LeaderCrashes},
 	} {
 		*f.sum += f.n

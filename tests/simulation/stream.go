@@ -29,11 +29,16 @@ func (w *world) openStreams() {
 	w.streams = make(map[[2]int]*stream)
 	for b := range w.nodes {
 		for a := range b {
-			s := &stream{w: w, ends: streamKey(a, b)}
-			w.streams[s.ends] = s
-			s.connect()
+			w.newStream(a, b).connect()
 		}
 	}
+}
+
+// newStream makes the stream of a pair, which is not connected.
+func (w *world) newStream(a, b int) *stream {
+	s := &stream{w: w, ends: streamKey(a, b)}
+	w.streams[s.ends] = s
+	return s
 }
 
 // send has arrive called at the other end, if the connection holds until then.
@@ -113,7 +118,11 @@ const (
 
 func (s *stream) reconnectLater() {
 	s.w.time.after(s.w.upTo(reconnectWithin), func() {
-		if s.w.nodes[s.ends[0]].up() && s.w.nodes[s.ends[1]].up() && !s.blocked() {
+		a, b := s.w.nodes[s.ends[0]], s.w.nodes[s.ends[1]]
+		if a.gone || b.gone {
+			return
+		}
+		if a.up() && b.up() && !s.blocked() && a.meets(b) {
 			s.connect()
 			return
 		}

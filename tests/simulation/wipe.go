@@ -19,15 +19,16 @@ func (n *simNode) register() {
 		case n.life != life || err != nil || !res.Refused:
 		case res.Reason == placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING:
 			n.after(tickInterval, n.register)
+		case n.w.operator.removes(n):
 		default:
 			n.w.failed(fmt.Errorf("node %d is refused with its own disk: %v", n.index, res.Reason))
 		}
 	})
 }
 
-// remaining returns the nodes that have not lost their disks.
+// remaining returns the nodes that have neither lost their disks nor gone.
 func (w *world) remaining() []*simNode {
-	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *simNode) bool { return n.wiped })
+	return slices.DeleteFunc(slices.Clone(w.nodes), func(n *simNode) bool { return n.wiped || n.gone })
 }
 
 // wipe has a node crash and lose its disk, if every group keeps a majority and all other
@@ -55,27 +56,23 @@ func (n *simNode) startWiped() error {
 		return fmt.Errorf("start of node %d on an empty disk: %w", n.index, err)
 	}
 	n.core = core
-	return errors.Join(n.introduce(core.Incarnation(), map[int]bool{}), n.close())
+	n.introduceWiped(0)
+	return nil
 }
 
-// introduce asks the nodes that can be reached whether they know this one with another data
-// directory, again and again until one does. It is an error if before that so many have
-// agreed that a server would begin to vote (cmd/node/admission.go).
-func (n *simNode) introduce(incarnation []byte, agreed map[int]bool) error {
+// introduceWiped introduces the node to those that can be reached, on every tick until it is
+// turned away. It is an error if it would begin to vote instead.
+func (n *simNode) introduceWiped(ticks int) {
 	w := n.w
-	for _, at := range w.nodes {
-		if !at.up() || agreed[at.index] || w.stream(n.index, at.index).blocked() {
-			continue
-		}
-		if at.core.KnowsOther(n.id(), incarnation) {
-			w.stats.TurnedAway++
-			return nil
-		}
-		agreed[at.index] = true
+	n.introduce(ticks)
+	switch {
+	case n.core.Admission.Admitted():
+		w.failed(fmt.Errorf("node %d has lost its disk and is let in", n.index))
+	case errors.As(n.core.Members.Excluded(), new(node.BootstrappedError)):
+		w.stats.TurnedAway++
+	default:
+		w.time.after(tickInterval, func() { n.introduceWiped(ticks + 1) })
+		return
 	}
-	if len(agreed) >= len(w.nodes)/2 {
-		return fmt.Errorf("node %d has lost its disk and is let in by nodes %v", n.index, agreed)
-	}
-	w.time.after(tickInterval, func() { w.failedIf(n.introduce(incarnation, agreed)) })
-	return nil
+	w.failedIf(n.close())
 }

@@ -20,6 +20,9 @@ type Options struct {
 	Nodes int
 	// Replicas is how many nodes hold each range; 0: all. The others serve from those.
 	Replicas int
+	// MemberChanges is how many times an operator adds or removes a member at most. Nodes are then
+	// the founders, and Replicas is --replicas.
+	MemberChanges int
 	// Balance has the nodes move leaders by themselves, as servers do.
 	Balance bool
 	// Clients with one request in flight each.
@@ -82,10 +85,12 @@ type world struct {
 	leases leases
 	// authority is who may do what.
 	authority authority
-	run       history.Run
-	stats     Stats
-	trace     uint64
-	fail      error
+	// operator changes the members, nil if they are fixed.
+	operator *operator
+	run      history.Run
+	stats    Stats
+	trace    uint64
+	fail     error
 }
 
 func newWorld(opt Options) (*world, error) {
@@ -102,13 +107,16 @@ func newWorld(opt Options) (*world, error) {
 			w.stats.Skewed++
 		}
 	}
+	if opt.MemberChanges > 0 {
+		w.operator = newOperator(w)
+	}
 	for _, n := range w.nodes {
 		if err := n.start(); err != nil {
 			return nil, err
 		}
 	}
 	w.openStreams()
-	w.checker.calm = !opt.Faults && opt.Network.Lost+opt.Network.Broken == 0
+	w.checker.calm = !opt.Faults && w.operator == nil && opt.Network.Lost+opt.Network.Broken == 0
 	for i := range opt.Clients {
 		w.clients = append(w.clients, newClient(w, i))
 	}
@@ -116,11 +124,14 @@ func newWorld(opt Options) (*world, error) {
 }
 
 // replicas is how many nodes hold each range: the first ones.
-func (w *world) replicas() int { return cmp.Or(w.opt.Replicas, len(w.nodes)) }
+func (w *world) replicas() int { return cmp.Or(w.opt.Replicas, w.opt.Nodes, 1) }
+
+// clustered reports whether the world has a network.
+func (w *world) clustered() bool { return len(w.nodes) > 1 || w.operator != nil }
 
 // pick draws a node that is not down; nil if all are.
 func (w *world) pick() *simNode {
-	if len(w.nodes) == 1 {
+	if !w.clustered() {
 		return w.nodes[0]
 	}
 	first := w.rng.IntN(len(w.nodes))
@@ -163,7 +174,7 @@ func (w *world) step() error {
 	for _, n := range w.nodes {
 		w.authority.saw(n.core.Auth.View())
 	}
-	if len(w.nodes) > 1 {
+	if w.clustered() {
 		return w.clusterStep()
 	}
 	n := w.pick()
@@ -229,7 +240,7 @@ func (w *world) quiesce(done func() bool) error {
 			w.stats.Rest = max(w.stats.Rest, w.time.now-began)
 			return nil
 		}
-		if len(w.nodes) > 1 {
+		if w.clustered() {
 			if w.time.now-began > restWithin {
 				break
 			}
@@ -397,8 +408,11 @@ func (w *world) unknown() (errs []string) {
 
 // finish ends all requests, reads the truth to its end and closes the node.
 func (w *world) finish() error {
-	if len(w.nodes) > 1 && !w.opt.Faults && w.stats.Unknown > w.left {
+	if w.clustered() && !w.opt.Faults && w.stats.Unknown > w.left {
 		return fmt.Errorf("nothing has failed, and the fate of %d requests is not known: %q", w.stats.Unknown-w.left, w.unknown())
+	}
+	if err := w.operator.finish(); err != nil {
+		return err
 	}
 	// A fail-over of the sequencer, or of a range's leader, may leave a gap.
 	w.run.Dense = w.stats.Crashes+w.stats.CommitCrashes+w.stats.CompactionCrashes+w.stats.InstallCrashes+
@@ -467,6 +481,9 @@ func (w *world) finish() error {
 		if err := n.finish(last, compacted); err != nil {
 			return fmt.Errorf("node %d: %w", n.index, err)
 		}
+	}
+	if err := w.awaitReplicaSets(); err != nil {
+		return err
 	}
 	return w.checker.replicasEqual(w)
 }

@@ -1,0 +1,80 @@
+package simulation
+
+import (
+	"regexp"
+	"testing"
+)
+
+// violations says what the checkers must report for each planted bug.
+var violations = map[Plant]string{
+	AckBeforeSync:              `it changes something|was made by no request|: revision \d+, but client`,
+	AppliedIndexWithoutEffects: `it changes something|the answer is`,
+	ProgressAheadOfEvents:      `progress at \d+, but .* was not sent`,
+	FutureWatchTooEarly:        `from \d+: got \d+: .* want`,
+	WatchBackInTime:            `after revision \d+ \(history/W2\)`,
+	EventTwice:                 `in two responses`,
+	EventsLost:                 `from \d+: got .* want`,
+	DeleteLost:                 `want \d+: delete`,
+	StaleRead:                  `RangeRequest.*: revision \d+, but client`,
+	RevisionTwice:              `but the events of \d+ are`,
+	HandedOverUndrained:        `was made by no request`,
+	OldGrantUsed:               `a granted revision does not grow`,
+	VoteBeforeSync:             `a promise is forgotten|votes twice`,
+	AppendBeforeSync:           `a promise is forgotten`,
+	OldRowsKept:                `nodes \d+ and \d+`,
+	ServedUnresolved:           `RangeRequest.* the answer is`,
+	ProposedAgain:              `was made by no request`,
+	TruncatedForGood:           `does not come to rest`,
+	RenewalIgnored:             `^lease .*(not found|ended)`,
+	LeaseRangeMissed:           `leases that nobody renews do not end|was made by no request`,
+	OldPermitUsed:              `no state of authentication allows it`,
+	TokenKept:                  `with password p\d+ .* no state of authentication allows it`,
+	RemovedEarly:               `a change of members does not end`,
+	PromotedEarly:              `a change of members does not end: ACTION_REMOVE`,
+	ReportedOnPoll:             `replica sets differ: the directory has|a change of members does not end`,
+}
+
+// Within how many seeds a planted bug must be found: of one node, and of several, where most
+// are found within the first ten.
+const (
+	plantSeeds        = 12
+	clusterPlantSeeds = 100
+)
+
+// TestCheckersFindPlantedBugs: a checker that has never caught anything proves
+// nothing. Each class of bug in etcd's record that one node can have, and the classic
+// ones of several, are put into runs and must be flagged. Those that take hundreds of seeds are
+// looked for when many are asked for (make sim).
+func TestCheckersFindPlantedBugs(t *testing.T) {
+	for p := NoPlant + 1; p < plants; p++ {
+		t.Run(p.String(), func(t *testing.T) {
+			if violations[p] == "" {
+				t.Fatal("no violation is listed for it")
+			}
+			want := regexp.MustCompile(violations[p])
+			n, options := uint64(plantSeeds), options
+			if p.ofSeveral() {
+				n, options = clusterPlantSeeds, clusterOptions
+			}
+			if p.ofMembers() {
+				options = memberOptions
+			}
+			if p.rare() {
+				if n = number(t, "HAWSER_SIM_SEEDS", 0); n == 0 {
+					t.Skip("it takes hundreds of seeds")
+				}
+			}
+			for seed := uint64(1); seed <= n; seed++ {
+				opt := options(seed)
+				opt.Plant = p
+				opt.Auth = opt.Auth || p == OldPermitUsed || p == TokenKept
+				// The bug may break something else first. Only its own violation counts.
+				if _, err := Simulate(opt); err != nil && want.MatchString(err.Error()) {
+					t.Logf("seed %d: %.300v", seed, err)
+					return
+				}
+			}
+			t.Fatalf("no violation like %q in %d seeds", want, n)
+		})
+	}
+}

@@ -1,0 +1,75 @@
+package simulation
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/raftlog"
+	"github.com/hawser-kv/hawser/range/replica"
+)
+
+// awaitReplicaSets checks, after changes of members, that every group has as many voters as the
+// members call for, and that directory, descriptors and Raft configurations agree (R12).
+func (w *world) awaitReplicaSets() error {
+	if w.operator == nil {
+		return nil
+	}
+	var differs error
+	if err := w.quiesce(func() bool { differs = w.checkReplicaSets(); return differs == nil }); err != nil {
+		return fmt.Errorf("replica sets differ: %w: %w", differs, err)
+	}
+	return nil
+}
+
+func (w *world) checkReplicaSets() error {
+	members := w.remaining()
+	for _, n := range members {
+		voters, _, err := n.configuration(keys.MetaGroupID)
+		if err != nil || len(voters) != min(len(members), planner.MaxMetaVoters) {
+			return fmt.Errorf("node %d of %d has the meta voters %v: %v", n.index, len(members), voters, err)
+		}
+		for _, d := range n.core.Router.Directory().All() {
+			if len(d.Voters()) != min(len(members), cmp.Or(w.opt.Replicas, planner.MaxMetaVoters)) ||
+				slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool { return w.nodes[r.NodeId-1].gone }) {
+				return fmt.Errorf("%d members have %v", len(members), d)
+			}
+			if d.ReplicaOn(n.id()) == nil {
+				continue
+			}
+			if err := n.checkReplicaSet(d); err != nil {
+				// A replica that was down while its range quiesced catches up when it is needed.
+				n.core.Cluster.Ranges.Nudge(d.RangeId)
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (n *simNode) checkReplicaSet(want *rangepb.RangeDescriptor) error {
+	saved, err := replica.Load(n.core.DB, want.RangeId)
+	if err != nil || !proto.Equal(saved.Descriptor, want) {
+		return fmt.Errorf("the directory has %v, node %d has %v: %v", want, n.index, saved.Descriptor, err)
+	}
+	voters, learners, err := n.configuration(want.RangeId)
+	if v, l := want.ReplicaIDs(); err != nil || !slices.Equal(v, voters) || !slices.Equal(l, learners) {
+		return fmt.Errorf("node %d has %v with the voters %v and the learners %v: %v", n.index, want, voters, learners, err)
+	}
+	return nil
+}
+
+// configuration returns the Raft configuration of a group as the node's disk has it.
+func (n *simNode) configuration(group uint64) (voters, learners []uint64, err error) {
+	log, err := raftlog.Load(n.core.DB, group)
+	if err != nil {
+		return nil, nil, err
+	}
+	_, conf, err := log.InitialState()
+	return conf.GetVoters(), conf.GetLearners(), err
+}
