@@ -54,7 +54,8 @@ func (s *Sequencer) askMembers(n *node, r *placementpb.MemberRequest) {
 	if !result.Refused && r.Action == placementpb.MemberRequest_ACTION_LIST_JOBS {
 		result.Jobs = s.jobs()
 	}
-	s.speech.memberResult(n, result, s.speech.rounds.needed(), s.membership.barrier)
+	// Jobs rest on proposed replica changes too. The cut that shows them goes first.
+	s.speech.memberResult(n, result, s.speech.rounds.needed(), s.proposals.newest)
 }
 
 func (s *Sequencer) validateMemberRequest(r *placementpb.MemberRequest) verdict {
