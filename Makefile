@@ -119,6 +119,10 @@ bench-cluster: build ## the same load on three members of etcd and of bin/hawser
 bench-kube: build ## the load of a kube-apiserver on etcd and on bin/hawser in turn (three minutes)
 	go run ./tests/bench/kube
 
+.PHONY: bench-snapshot
+bench-snapshot: build ## save and restore of 0.5 GB and 5 GB, on etcd and on bin/hawser (needs 30 GB of disk)
+	go run ./tests/bench/snapshot
+
 # The first run downloads Kubernetes and compiles it, which takes some minutes.
 .PHONY: kube
 kube: build ## Kubernetes' own tests of its storage, on bin/hawser: one node, then three
