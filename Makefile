@@ -22,6 +22,7 @@ CRASH_FAULTS ?= 300
 CRASH_KEYS   ?= 100000
 BENCHCOUNT   ?= 6
 PLATFORMS    ?= linux/amd64 linux/arm64 darwin/arm64
+UNIT_TESTS   ?= ./mvcc/... ./range/... ./placement/... ./proxy/... ./cmd/config/... ./proto/...
 KUBE_TESTS   ?= $(addprefix k8s.io/apiserver/pkg/,storage/etcd3 storage/cacher registry/generic/registry)
 
 .DEFAULT_GOAL := help
@@ -63,7 +64,11 @@ test: ## all tests that a change must pass (about ten minutes at most)
 # has changed.
 .PHONY: unit
 unit: ## the tests beside the code, cached (about a minute when all is new)
-	go test -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./mvcc/... ./range/... ./placement/... ./proxy/... ./cmd/config/... ./proto/...
+	go test -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(UNIT_TESTS)
+
+.PHONY: race-unit
+race-unit: ## the tests beside the code under the race detector
+	go test -race -count=1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(UNIT_TESTS)
 
 .PHONY: race
 race: ## the same tests under the race detector
@@ -156,7 +161,7 @@ generate-check: $(TOOLS)/.generate
 	$(TOOLS)/protogen -check -plugins $(TOOLS) .
 
 .PHONY: ci
-ci: fmt-check lint generate-check build test ## what a commit must pass: format, lint, generated code, tests
+ci: fmt-check lint generate-check build test race-unit ## what a commit must pass: format, lint, generated code, tests, races
 
 $(TOOLS)/.generate: .ci/tools/go.mod .ci/tools/go.sum $(wildcard .ci/tools/protogen/*.go)
 	mkdir -p $(TOOLS)
