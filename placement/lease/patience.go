@@ -16,7 +16,10 @@ type slowRevoke struct {
 	patience, until int64
 }
 
-// Spare reports whether an attempt to revoke a lease may continue although a range wants it
+// Now is the table's clock, in milliseconds.
+func (t *Table) Now() int64 { return t.now }
+
+// Spare reports whether an attempt to revoke a lease may continue although it is due to be
 // aborted for being slow. The first such attempt may not. Each later one gets more extra time
 // than the one before, so that a revoke of any size succeeds in the end.
 func (t *Table) Spare(l *Lease, a Attempt) bool {

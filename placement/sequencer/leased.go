@@ -70,7 +70,7 @@ func (g *leasing) judgeCommit(t *placementpb.TxnCommit) (reason placementpb.Refu
 		}
 	}
 	for i, id := range t.Revokes {
-		if g.table.Get(id) == nil || g.closed[id] != owner(t.Owner) || slices.Contains(t.Revokes[:i], id) {
+		if g.table.Get(id) == nil || g.closed[id].by != owner(t.Owner) || slices.Contains(t.Revokes[:i], id) {
 			// It was opened since: with another S, or because the owner gave it up.
 			return placementpb.RefusalReason_REFUSAL_REASON_ABORTED, 0
 		}

@@ -27,7 +27,7 @@ type leasing struct {
 	alarms    *alarms
 
 	// closed are the leases that are being revoked, by id.
-	closed map[int64]ownerID
+	closed map[int64]closing
 	// renewals wait for the fate of a lease that is closed or has expired (etcd/L4).
 	renewals map[int64][]*leaseAsker
 	// gone are the leases whose revoke is proposed and not committed, with the number
@@ -51,7 +51,7 @@ type leaseAsker struct {
 func (g *leasing) init(s *Sequencer) {
 	*g = leasing{
 		table: lease.NewTable(s.cfg.Leases), speech: &s.speech, proposals: &s.proposals, directory: &s.directory, sessions: &s.sessions, alarms: &s.alarms,
-		closed: map[int64]ownerID{}, renewals: map[int64][]*leaseAsker{}, gone: map[int64]uint64{},
+		closed: map[int64]closing{}, renewals: map[int64][]*leaseAsker{}, gone: map[int64]uint64{},
 	}
 }
 
@@ -280,20 +280,20 @@ func (g *leasing) close(n *node, q *placementpb.LeaseClose) {
 	var pairs []lease.Pair
 	for _, leaseID := range q.Leases {
 		l := g.table.Get(leaseID)
-		by, closed := g.closed[leaseID]
+		c, closed := g.closed[leaseID]
 		// A lease that was granted again under the id has not expired.
 		missing := l == nil || q.Expired && !l.Expired()
 		switch {
 		case missing && len(q.Leases) == 1:
 			g.notFound(n, q.Id, leaseID)
 			return
-		case closed && by != id && len(q.Leases) == 1:
+		case closed && c.by != id && len(q.Leases) == 1:
 			g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_LEASE_CLOSED, 0)
 			return
-		case missing, closed && by != id:
+		case missing, closed && c.by != id:
 			continue
 		}
-		g.closed[leaseID] = id
+		g.closed[leaseID] = closing{by: id, since: g.table.Now()}
 		pairs = append(pairs, l.Pairs()...)
 		answer.Granted = l.TTL()
 		if len(q.Leases) > 1 {
@@ -307,7 +307,7 @@ func (g *leasing) close(n *node, q *placementpb.LeaseClose) {
 // open opens leases that the owner has closed.
 func (g *leasing) open(q *placementpb.LeaseOpen) {
 	for _, id := range q.Leases {
-		if by, ok := g.closed[id]; ok && by == owner(q.Owner) {
+		if c, ok := g.closed[id]; ok && c.by == owner(q.Owner) {
 			g.reopen(id)
 		}
 	}
@@ -328,8 +328,8 @@ func (g *leasing) reopen(id int64) {
 func (g *leasing) sessionOver(n *node) {
 	var over []int64
 	// In any order: sorted below.
-	for id, by := range g.closed {
-		if by.node == n.id && n.past(by.session) {
+	for id, c := range g.closed {
+		if c.by.node == n.id && n.past(c.by.session) {
 			over = append(over, id)
 		}
 	}
@@ -344,6 +344,7 @@ func (g *leasing) sessionOver(n *node) {
 func (g *leasing) tick(assigned int64) {
 	due := g.table.Tick(assigned - g.ended)
 	g.ended = 0
+	g.reopenOverdue()
 	g.expire(due.Expired)
 	for _, n := range due.Notes {
 		g.note(n)

@@ -1,14 +1,49 @@
 package sequencer
 
-import "github.com/hawser-kv/hawser/placement/lease"
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/placement/lease"
+)
+
+// closeMillis is how long a lease stays closed for the first attempt to revoke it. The session of
+// a node that never returns does not end, so only this limit lets another node revoke the lease.
+const closeMillis = 10_000
+
+// closing records which owner closed a lease, and when on the lease clock.
+type closing struct {
+	by    ownerID
+	since int64
+}
+
+func (id ownerID) attempt() lease.Attempt {
+	return lease.Attempt{Node: id.node, Session: id.session, Number: id.number}
+}
+
+// reopenOverdue opens the leases whose revoke has run out of time. A late commit is rejected,
+// and its node tries again.
+func (g *leasing) reopenOverdue() {
+	var overdue []int64
+	// In any order: sorted below.
+	for id, c := range g.closed {
+		if g.table.Now()-c.since >= closeMillis && !g.table.Spare(g.table.Get(id), c.by.attempt()) {
+			overdue = append(overdue, id)
+		}
+	}
+	slices.Sort(overdue)
+	for _, id := range overdue {
+		g.reopen(id)
+	}
+}
 
 // spares reports whether a range's request to abort an owner is ignored for now, because the
 // owner is revoking a lease and earlier attempts ran out of time. The range keeps the latch and
 // asks again. Leases that are revoked together have few keys, and get no extra time.
 func (g *leasing) spares(id ownerID) bool {
 	var closed []int64
-	for leaseID, by := range g.closed { // the order does not matter
-		if by == id {
+	// In any order: only a single match is used.
+	for leaseID, c := range g.closed {
+		if c.by == id {
 			closed = append(closed, leaseID)
 		}
 	}
@@ -16,5 +51,5 @@ func (g *leasing) spares(id ownerID) bool {
 		return false
 	}
 	l := g.table.Get(closed[0])
-	return l != nil && g.table.Spare(l, lease.Attempt{Node: id.node, Session: id.session, Number: id.number})
+	return l != nil && g.table.Spare(l, id.attempt())
 }
