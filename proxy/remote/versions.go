@@ -111,11 +111,11 @@ func (r *Ranges) pinOn(ctx context.Context, node uint64, rev, compacted int64, p
 
 func (p *remotePin) open(ctx context.Context, m *rangepb.VersionsRequest) error {
 	defer time.AfterFunc(p.r.cfg.ReadTimeout, p.cancel).Stop()
-	c, err := p.r.client(p.node)
+	conn, err := p.r.cfg.Conn(p.node) // A Peer has no server streams.
 	if err != nil {
 		return err
 	}
-	if p.stream, err = c.Versions(ctx, m); err != nil {
+	if p.stream, err = rangepb.NewRangesClient(conn).Versions(ctx, m); err != nil {
 		return err
 	}
 	first, err := p.receive()

@@ -2,6 +2,7 @@ package remote
 
 import (
 	"bytes"
+	"context"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -26,13 +27,16 @@ func (s *Server) Versions(m *rangepb.VersionsRequest, stream rangepb.Ranges_Vers
 	if err != nil {
 		return err
 	}
+	fail := func(err error) error {
+		return stream.Send(&rangepb.VersionsResponse{Failure: rangewire.FailureOf(pieces[0].RangeID, err)})
+	}
+	if err := s.awaitPieces(stream.Context(), pieces); err != nil {
+		return fail(err)
+	}
 	if err := s.beginReading(stream.Context()); err != nil {
 		return err
 	}
 	defer s.endReading()
-	fail := func(err error) error {
-		return stream.Send(&rangepb.VersionsResponse{Failure: rangewire.FailureOf(pieces[0].RangeID, err)})
-	}
 	pinned, err := pinner.PinVersions(m.GetRevision(), m.GetCompacted(), pieces)
 	if err != nil {
 		return fail(err)
@@ -55,4 +59,24 @@ func (s *Server) Versions(m *rangepb.VersionsRequest, stream rangepb.Ranges_Vers
 		return fail(err)
 	}
 	return stream.Send(chunk)
+}
+
+// awaitPieces waits until every piece has resolved its revision here. The caller may have seen that
+// on another replica, and under load some of many ranges always lag behind.
+func (s *Server) awaitPieces(ctx context.Context, pieces []rangepb.Piece) error {
+	resolved := make(chan error, len(pieces))
+	for _, p := range pieces {
+		s.cfg.Ranges.Await(p.RangeID, p.Epoch, p.Resolve, func(err error) { resolved <- err })
+	}
+	for range pieces {
+		select {
+		case err := <-resolved:
+			if err != nil {
+				return err
+			}
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
 }
