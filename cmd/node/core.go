@@ -202,7 +202,7 @@ func (c *Core) open() (err error) {
 		if c.peers, err = c.cfg.Connect(c); err != nil {
 			return err
 		}
-		c.Members.listen = c.peers.Listen
+		c.Members.canListen = c.peers.CanListen
 	case c.founding.several():
 		return fmt.Errorf("%s: the data is of a cluster of %d nodes, and there is no way to the others", c.engine.Dir(), len(c.Members.Known()))
 	}

@@ -147,6 +147,7 @@ func resolved(ctx context.Context, texts []string) (out []string) {
 func (n *Node) askPeer(ctx context.Context, urls []string) (*placementpb.DiscoverResponse, error) {
 	const peer = 1 // its real id is not known yet
 	network := peernet.New(n.peerNetwork())
+	defer network.Stop()
 	if err := network.SetPeers(map[uint64][]string{peer: urls}); err != nil {
 		return nil, err
 	}

@@ -102,10 +102,7 @@ func (n *Node) listenForPeers() error {
 	for _, u := range n.cfg.ListenPeerURLs {
 		l, err := n.bindForPeers(u, refused)
 		if err != nil {
-			for _, opened := range n.peerListeners {
-				_ = opened.Close() // given up
-			}
-			n.peerListeners = nil
+			n.closePeerListeners()
 			return fmt.Errorf("listen for other nodes on %s: %w", u.String(), err)
 		}
 		n.peerListeners = append(n.peerListeners, l)
@@ -135,4 +132,11 @@ func (n *Node) closeListeners() {
 	for _, l := range slices.Concat(n.listeners, n.webListeners, n.metricsListeners, n.peerListeners) {
 		_ = l.Close() // given up
 	}
+}
+
+func (n *Node) closePeerListeners() {
+	for _, l := range n.peerListeners {
+		_ = l.Close() // given up
+	}
+	n.peerListeners = nil
 }

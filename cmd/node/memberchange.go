@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/peernet"
 )
 
 // MemberPolicy says how this node has changes of members checked.
@@ -24,6 +25,9 @@ type MemberPolicy struct {
 // Change implements proxy.Members.
 func (m *members) Change(ctx context.Context, r *placementpb.MemberRequest) (*placementpb.MemberResult, error) {
 	r.Strict, r.MaxLearners = !m.policy.Lax, uint32(min(m.policy.MaxLearners, 1<<16))
+	if len(r.PeerUrls) > 0 && peernet.CheckURLs(r.PeerUrls) != nil {
+		return &placementpb.MemberResult{Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_INVALID}, nil
+	}
 	if r.Action == placementpb.MemberRequest_ACTION_ADD || r.Action == placementpb.MemberRequest_ACTION_ADD_LEARNER {
 		if err := m.prepareToGrow(r.PeerUrls); err != nil {
 			return nil, err
@@ -46,7 +50,7 @@ func (m *members) Change(ctx context.Context, r *placementpb.MemberRequest) (*pl
 // prepareToGrow makes sure that a new member could reach a node that has been alone so far.
 func (m *members) prepareToGrow(peerURLs []string) error {
 	nodes := m.Known()
-	if len(nodes) > 1 || m.listen == nil {
+	if len(nodes) > 1 || m.canListen == nil {
 		return nil
 	}
 	if own := nodes[0].PeerUrls; len(own) > 0 && allLocal(own) && !allLocal(peerURLs) {
@@ -55,7 +59,7 @@ func (m *members) prepareToGrow(peerURLs []string) error {
 				"on a reachable address, run `etcdctl member update %x --peer-urls=URL`, then add the member",
 			strings.Join(own, ","), m.nodeID)
 	}
-	if err := m.listen(); err != nil {
+	if err := m.canListen(); err != nil {
 		return status.Errorf(codes.FailedPrecondition, "hawser: this member cannot accept peers; correct --listen-peer-urls and restart it: %v", err)
 	}
 	return nil

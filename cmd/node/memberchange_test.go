@@ -21,7 +21,7 @@ func TestLoneNodeGrowsOnlyIfPeersCanReachIt(t *testing.T) {
 		{"http://localhost:2380", "http://localhost:2390", errors.New("address in use"), "address in use"},
 	} {
 		m := newMembers(42, nil, &placementpb.NodeList{Nodes: []*placementpb.Node{{NodeId: 42, PeerUrls: []string{tt.own}}}})
-		m.listen = func() error { return tt.listen }
+		m.canListen = func() error { return tt.listen }
 		err := m.prepareToGrow([]string{tt.added})
 		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s adds %s: %v, want %q", tt.own, tt.added, err, tt.want)

@@ -30,8 +30,8 @@ type members struct {
 	incarnation []byte
 	client      *client.Client
 	policy      MemberPolicy
-	// listen is Peers.Listen, or nil.
-	listen func() error
+	// canListen is Peers.CanListen, or nil.
+	canListen func() error
 
 	known atomic.Pointer[placementpb.NodeList]
 	// mu orders the changes of known, and the calls of observers.

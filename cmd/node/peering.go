@@ -64,7 +64,7 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 		Logger: n.log,
 	})
 	return &Peers{
-		Transport: p.transport, SendSnapshot: p.sendSnapshot, Background: p.snapshots.Go, Conn: p.conn, Sequencer: p.sequencer, Listen: p.listen,
+		Transport: p.transport, SendSnapshot: p.sendSnapshot, Background: p.snapshots.Go, Conn: p.conn, Sequencer: p.sequencer, CanListen: p.canListen,
 		Followed: func() (uint64, uint64) { return p.link.Followed() },
 	}, nil
 }

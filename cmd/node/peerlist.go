@@ -4,6 +4,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/peernet"
 )
 
 // listen opens the peer port, if that is not done yet. A node that has always been alone keeps
@@ -20,6 +21,18 @@ func (p *peering) listen() error {
 	p.listening.done = true
 	p.servePeers()
 	return nil
+}
+
+// canListen tries the peer port without serving it, so that a refused request leaves it closed.
+func (p *peering) canListen() error {
+	p.listening.Lock()
+	defer p.listening.Unlock()
+	if p.listening.done {
+		return nil
+	}
+	err := p.n.listenForPeers()
+	p.n.closePeerListeners()
+	return err
 }
 
 // followMembers connects to the members of a list, and to no other node.
@@ -40,13 +53,19 @@ func (p *peering) followMembers(l *placementpb.NodeList) {
 		if m.NodeId == self {
 			continue
 		}
+		if err := peernet.CheckURLs(m.PeerUrls); err != nil {
+			// The members are committed, so failing here would stop this node at every start.
+			p.n.log.Warn("cannot dial peer; correct its URLs with `etcdctl member update`",
+				zap.Stringer("node", placementpb.NodeID(m.NodeId)), zap.Error(err))
+			continue
+		}
 		peers[m.NodeId] = m.PeerUrls
 		if !founderWithoutVote {
 			sequencers = append(sequencers, m.NodeId)
 		}
 	}
 	var err error
-	if len(peers) > 0 || p.n.cfg.Several() {
+	if len(l.Nodes) > 1 || p.n.cfg.Several() {
 		err = p.listen()
 	}
 	if err == nil {

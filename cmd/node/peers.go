@@ -23,8 +23,8 @@ type Peers struct {
 	// its term in the meta group; 0 while there is none. Required where other nodes carry
 	// the meta group.
 	Followed func() (nodeID, epoch uint64)
-	// Listen makes a node that has been alone accept peers. May be nil.
-	Listen func() error
+	// CanListen returns why a node that has been alone could not accept peers. May be nil.
+	CanListen func() error
 	// SendSnapshot and Background are as in host.SnapshotConfig.
 	SendSnapshot func(*host.OutgoingSnapshot)
 	Background   func(func())

@@ -35,6 +35,12 @@ func parseEndpoint(text string) (endpoint, error) {
 	return endpoint{}, fmt.Errorf("peer URL %q must begin with http://, https:// or unix://", text)
 }
 
+// CheckURLs returns an error unless a peer with these URLs can be dialled.
+func CheckURLs(urls []string) error {
+	_, err := parseEndpoints(urls)
+	return err
+}
+
 func parseEndpoints(urls []string) ([]endpoint, error) {
 	if len(urls) == 0 {
 		return nil, errors.New("a member needs at least one peer URL")
