@@ -84,7 +84,7 @@ func (s *clusterServer) MemberUpdate(ctx context.Context, r *pb.MemberUpdateRequ
 	return &pb.MemberUpdateResponse{Header: s.header(), Members: members}, nil
 }
 
-// MemberPromote returns when the learner votes in all of its Raft groups (etcd/M3).
+// MemberPromote returns when the learner has all the votes that are due to it (etcd/M3).
 func (s *clusterServer) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
 	members, err := s.change(ctx, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_PROMOTE, NodeId: r.ID})
 	if err != nil {

@@ -95,7 +95,7 @@ func (r *reconciler) observe(list *placementpb.NodeList, replicas int, progress 
 			continue
 		}
 		p := progress[at]
-		m.Heard, m.Down = p.Heard, p.Down
+		m.Heard, m.Down = p.Heard, p.Down || m.Down && !p.Heard
 		r.metaGroup.Replicas = append(r.metaGroup.Replicas, &rangepb.Replica{NodeId: n.NodeId, ReplicaId: id, Learner: p.Learner})
 		if p.CaughtUp {
 			r.metaCaughtUp = append(r.metaCaughtUp, n.NodeId)

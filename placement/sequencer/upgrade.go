@@ -106,16 +106,33 @@ func (s *Sequencer) unprepared(version placementpb.Version, except uint64) []*pl
 		func(v versionSupport) bool { return v.stored < version })
 }
 
-// blockers returns the members that have the obstacle. except counts only if the others are a
-// majority without it: an old release stops at the entry that raises the version.
+// exempt returns the members that a removal need not wait for: the one that is removed and, if
+// that one is down, all others that are down, or two lost members would block each other's
+// removal. The rest must be a majority, because an old release stops at the entry that raises
+// the version.
+func (s *Sequencer) exempt(removed uint64) (ids []uint64) {
+	view, _ := s.reconciler.member(removed)
+	for _, m := range s.membership.proposed {
+		if other, _ := s.reconciler.member(m.NodeId); m.NodeId == removed || view.Down && other.Down {
+			ids = append(ids, m.NodeId)
+		}
+	}
+	if members := len(s.membership.proposed); members-len(ids) < quorum(members) {
+		return nil
+	}
+	return ids
+}
+
+// blockers returns the members that have the obstacle, unless the removal of except exempts them.
 func (s *Sequencer) blockers(except uint64, obstacle placementpb.UpgradeObstacle, has func(versionSupport) bool) (blockers []*placementpb.UpgradeBlocker) {
+	exempt := s.exempt(except)
 	members := s.membership.proposed
 	for _, m := range members {
 		var support versionSupport
 		if n := s.sessions.get(m.NodeId); n != nil {
 			support = n.support
 		}
-		if has(support) && (m.NodeId != except || len(members) < 3) {
+		if has(support) && !slices.Contains(exempt, m.NodeId) {
 			blockers = append(blockers, &placementpb.UpgradeBlocker{NodeId: m.NodeId, Name: m.Name, Obstacle: obstacle})
 		}
 	}

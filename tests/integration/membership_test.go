@@ -263,6 +263,10 @@ func TestBadMemberRequestsChangeNothing(t *testing.T) {
 	voter := idOf(e.Nodes[1])
 	want("no URL", add(false), rpctypes.ErrGRPCMemberBadURLs)
 	want("bad URL", add(false, "nonsense"), rpctypes.ErrGRPCMemberBadURLs)
+	for _, undialable := range []string{strings.Replace(e.PeerURL(4), "unix", "unixs", 1), "unix://", "unix:name"} {
+		want("add "+undialable, add(false, undialable), rpctypes.ErrGRPCMemberBadURLs)
+		want("update to "+undialable, second(c.MemberUpdate(ctx, &pb.MemberUpdateRequest{ID: voter, PeerURLs: []string{undialable}})), rpctypes.ErrGRPCMemberBadURLs)
+	}
 	want("huge URL", add(false, e.PeerURL(4)+strings.Repeat("x", 1<<20)), rpctypes.ErrGRPCMemberBadURLs)
 	want("URL in use", add(false, e.PeerURL(1)), rpctypes.ErrGRPCPeerURLExist)
 	want("second learner", add(true, e.PeerURL(4)), rpctypes.ErrGRPCTooManyLearners)
@@ -294,4 +298,35 @@ func TestBadMemberRequestsChangeNothing(t *testing.T) {
 	if err := stranger.TryRestart(); err == nil || !strings.Contains(err.Error(), "etcdctl member add n5") {
 		t.Errorf("a node that was not added: %v", err)
 	}
+}
+
+func TestRefusedAddLeavesThePeerPortClosed(t *testing.T) {
+	e := startElastic(t, 1, testcluster.Options{})
+	if _, err := e.via.MemberAdd(t.Context(), []string{e.PeerURL(0)}); !errors.Is(err, rpctypes.ErrPeerURLExist) {
+		t.Fatalf("add with the node's own URL: %v", err)
+	}
+	if _, err := os.Stat(strings.TrimPrefix(e.PeerURL(0), "unix://")); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the peer socket: %v", err)
+	}
+}
+
+// Founders that never started keep the cluster at version 1, and the first removal raises it.
+func TestTwoLostMembersDoNotBlockEachOthersRemoval(t *testing.T) {
+	e := &elastic{Cluster: testcluster.NewCluster(t, 5, testcluster.Options{}), t: t}
+	e.Each(func(n *testcluster.Node) {
+		if n != e.Nodes[3] && n != e.Nodes[4] {
+			n.Restart()
+		}
+	})
+	e.via = e.Nodes[0].Client()
+	list, err := e.via.MemberList(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range list.Members {
+		if len(m.ClientURLs) == 0 {
+			e.remove(m.ID)
+		}
+	}
+	e.wantReplicas(3, 0)
 }
