@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/hawser-kv/hawser/durable"
 )
@@ -110,6 +111,9 @@ func AppendEffects(dst []byte, effs []Effect) []byte {
 	format := effectsFormat
 	if HasSpan(effs) {
 		format = spanEffectsFormat
+	}
+	if len(effs) > 1024 {
+		dst = slices.Grow(dst, EffectsSize(effs)) // growing step by step copies it several times
 	}
 	dst = append(dst, format)
 	dst = binary.AppendUvarint(dst, uint64(len(effs)))

@@ -1,6 +1,10 @@
 package mvcc
 
-import "bytes"
+import (
+	"bytes"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+)
 
 // EvaluateRevoke returns the effects of the end of a lease: those of the keys that are
 // attached to it are deleted in one revision, in the order given, which ascends
@@ -15,6 +19,11 @@ func EvaluateRevoke(v View, lease int64, keys [][]byte, spanKeys int64) ([]Effec
 	if n := int64(len(keys)); spanKeys > 0 && n > spanKeys {
 		// Every read looks through the spans that are pending: they are few.
 		r.minSpan = max(minRevokedSpan, len(keys)/maxRevokedSpans)
+		size := 0
+		for _, key := range keys {
+			size += len(key)
+		}
+		r.minSpanBytes = max(minRevokedSpanBytes, size/maxLongKeySpans)
 	}
 	for _, key := range keys {
 		h, err := readHead(v, key)
@@ -26,7 +35,7 @@ func EvaluateRevoke(v View, lease int64, keys [][]byte, spanKeys int64) ([]Effec
 			r.heads = append(r.heads, h)
 		}
 	}
-	if err := r.delete(0, len(r.keys)); err != nil {
+	if err := r.deleteAll(); err != nil {
 		return nil, err
 	}
 	return r.result.Effects, nil
@@ -39,6 +48,13 @@ const (
 	maxRevokedSpans = 64
 )
 
+// Fewer keys are worth a span if they add up to minRevokedSpanBytes: copying a huge Raft entry
+// pauses every node. A revoke has at most maxLongKeySpans of these.
+const (
+	minRevokedSpanBytes = 256 << 10
+	maxLongKeySpans     = 1024
+)
+
 // revoking evaluates the end of a lease.
 type revoking struct {
 	evaluator
@@ -46,32 +62,68 @@ type revoking struct {
 	// keys are attached to the lease, heads what stands there.
 	keys  [][]byte
 	heads []head
-	// minSpan is the fewest keys that become a span, 0 if none do.
-	minSpan int
+	// Adjacent keys become a span from minSpan keys or minSpanBytes on; never if minSpan is 0.
+	minSpan, minSpanBytes int
 }
 
-// delete deletes the keys from i to j: as one span if no other key lives among them, else
-// in halves.
-func (r *revoking) delete(i, j int) error {
-	if r.minSpan == 0 || j-i < r.minSpan {
+// deleteAll deletes the keys, as spans where enough of them have no other key among them.
+func (r *revoking) deleteAll() error {
+	for i := 0; i < len(r.keys); {
+		j, enough := r.shortestSpan(i)
+		if enough {
+			end, err := r.adjacent(i)
+			if err != nil {
+				return err
+			}
+			if end >= j {
+				span := Effect{Key: r.keys[i], End: r.after(end - 1), Sub: r.sub, Tombstone: true, Count: int64(end - i)}
+				if err := r.add(span); err != nil {
+					return err
+				}
+				i = end
+				continue
+			}
+		}
+		// Going on to j bounds the number of scans, however the keys are interleaved.
 		for ; i < j; i++ {
 			if err := r.evaluator.delete(r.keys[i], r.heads[i]); err != nil {
 				return err
 			}
 		}
-		return nil
 	}
-	end := append(bytes.Clone(r.keys[j-1]), 0)
-	live, err := r.base.Count(r.keys[i], end)
-	if err != nil {
-		return err
-	}
-	if live == int64(j-i) {
-		return r.add(Effect{Key: r.keys[i], End: end, Sub: r.sub, Tombstone: true, Count: live})
-	}
-	middle := i + (j-i)/2
-	if err := r.delete(i, middle); err != nil {
-		return err
-	}
-	return r.delete(middle, j)
+	return nil
 }
+
+// shortestSpan returns the end of the fewest keys from i that are worth a span. If too few are
+// left, it returns the end of all keys and false.
+func (r *revoking) shortestSpan(i int) (end int, enough bool) {
+	size := 0
+	for j := i; r.minSpan > 0 && j < len(r.keys); j++ {
+		if size += len(r.keys[j]); j+1-i >= r.minSpan || size >= r.minSpanBytes {
+			return j + 1, true
+		}
+	}
+	return len(r.keys), false
+}
+
+// adjacent returns the end of the keys from i that have no other live key among them.
+func (r *revoking) adjacent(i int) (end int, err error) {
+	limit := r.after(len(r.keys) - 1)
+	if i == 0 { // usually all are, and a count shows that without reading them
+		if live, err := r.base.Count(r.keys[0], limit); err != nil || live == int64(len(r.keys)) {
+			return len(r.keys), err
+		}
+	}
+	end = i
+	err = r.base.Scan(r.keys[i], limit, ScanOptions{KeysOnly: true}, func(kv *mvccpb.KeyValue) (bool, error) {
+		if !bytes.Equal(kv.Key, r.keys[end]) {
+			return false, nil
+		}
+		end++
+		return end < len(r.keys), nil
+	})
+	return end, err
+}
+
+// after returns the smallest key above the one at i.
+func (r *revoking) after(i int) []byte { return append(bytes.Clone(r.keys[i]), 0) }

@@ -103,9 +103,9 @@ func (c *largeEntries) awaitCount(want int64) {
 	})
 }
 
-// startExpiry attaches long keys to a lease and stops renewing it. An unleased key after every
-// 500 prevents their deletion as a span. await waits until only those keys are left.
-func (c *largeEntries) startExpiry() (await func()) {
+// startExpiry attaches long keys to a lease and stops renewing it. An unleased key follows each
+// run of so many. await waits until only the unleased keys are left.
+func (c *largeEntries) startExpiry(run int) (await func()) {
 	keys := 2000
 	if fullSize {
 		keys = 110_000
@@ -129,7 +129,7 @@ func (c *largeEntries) startExpiry() (await func()) {
 	for i := 1; i <= keys; i++ {
 		key := fmt.Sprintf("k%07d%s", i, strings.Repeat("x", 992))
 		ops = append(ops, clientv3.OpPut(key, "", clientv3.WithLease(lease.ID)))
-		if i%500 == 0 {
+		if i%run == 0 {
 			ops = append(ops, clientv3.OpPut(key+"unleased", ""))
 			unleased++
 		}
@@ -162,9 +162,15 @@ func (c *largeEntries) noStreamBroke() {
 	}
 }
 
-func TestLeaseWithManyLongKeysExpires(t *testing.T) {
+// Runs of 500 long keys are deleted as spans, so the Raft entry is small.
+func TestLeaseWithManyLongKeysExpires(t *testing.T) { expireLongKeys(t, 500) }
+
+// Runs of 125 are too short for spans, so the Raft entry names every key.
+func TestScatteredLeaseWithManyLongKeysExpires(t *testing.T) { expireLongKeys(t, 125) }
+
+func expireLongKeys(t *testing.T, run int) {
 	c := startLargeEntries(t, compat.HawserBinary(t))
-	awaitExpiry := c.startExpiry()
+	awaitExpiry := c.startExpiry(run)
 	term := c.term()
 	awaitExpiry()
 	c.noStreamBroke()
@@ -227,7 +233,7 @@ func TestUpgradeFreesAClusterStuckOnALargeEntry(t *testing.T) {
 	}
 	install(filepath.Join(releases, "23f513a", "hawser"))
 	c := startLargeEntries(t, binary)
-	awaitExpiry := c.startExpiry()
+	awaitExpiry := c.startExpiry(500)
 	testcluster.Wait(t, func() string { return "an oversized frame" }, func() bool {
 
 		return slices.ContainsFunc(c.Members, func(m *processes.Member) bool { return strings.Contains(m.Log(8<<10), "a frame of") })
