@@ -21,9 +21,6 @@ func streamKey(a, b int) [2]int { return [2]int{min(a, b), max(a, b)} }
 // stream returns the stream between two nodes.
 func (w *world) stream(a, b int) *stream { return w.streams[streamKey(a, b)] }
 
-// holds says that the ends are connected. A node has no stream to itself.
-func (s *stream) holds() bool { return s == nil || s.up }
-
 // openStreams makes the streams of all pairs and connects them.
 func (w *world) openStreams() {
 	w.streams = make(map[[2]int]*stream)
