@@ -86,7 +86,9 @@ func TestThousandRanges(t *testing.T) {
 		})
 	t.Logf("asleep: 1 range %d KiB, %d goroutines; %d ranges %d KiB, %d goroutines",
 		heapOfOne/kib, goroutinesOfOne, ranges, heapOfAll/kib, goroutinesOfAll)
-	if goroutinesOfAll > goroutinesOfOne+10 {
+	// A node opens its streams to a peer when it first forwards a call, and keeps them.
+	links := testcluster.ClusterSize(t) * (testcluster.ClusterSize(t) - 1)
+	if goroutinesOfAll > goroutinesOfOne+10+10*links {
 		t.Errorf("%d goroutines with 1,000 ranges asleep, %d with one", goroutinesOfAll, goroutinesOfOne)
 	}
 	if s := core.Store.Stats(); s.Loaded != 1 {
