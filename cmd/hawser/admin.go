@@ -212,7 +212,7 @@ func (a *admin) explain(err error) error {
 	case codes.Unimplemented:
 		return failf(exitNotHawser, "%s has no admin service: it is not a Hawser server (a plain etcd?), or an older one", a.endpoint)
 	case codes.Unavailable, codes.DeadlineExceeded:
-		return failf(exitNoAnswer, "%s stopped responding: %s", a.endpoint, s.Message())
+		return failf(exitNoAnswer, "%s stopped responding, or its cluster has no quorum: %s", a.endpoint, s.Message())
 	case codes.NotFound:
 		return failf(exitNotFound, "%s", s.Message())
 	case codes.AlreadyExists:

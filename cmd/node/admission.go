@@ -128,7 +128,8 @@ func (a *Admission) Answer(r *placementpb.IntroduceRequest) (*placementpb.Introd
 	c := a.core
 	if r.ClusterId != c.ClusterID {
 		return nil, status.Errorf(codes.FailedPrecondition, "cluster ID mismatch: node %x is of cluster %x, node %x of cluster %x: "+
-			"their data directories were made with different values of --initial-cluster or --initial-cluster-token",
+			"their data directories were made with different values of --initial-cluster or --initial-cluster-token, "+
+			"or a joining node lacked --initial-cluster-state existing; correct the new node's flags and empty its data directory",
 			r.NodeId, r.ClusterId, c.NodeID, c.ClusterID)
 	}
 	if r.To != c.NodeID {

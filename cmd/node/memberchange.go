@@ -60,7 +60,7 @@ func (m *members) prepareToGrow(peerURLs []string) error {
 			strings.Join(own, ","), m.nodeID)
 	}
 	if err := m.canListen(); err != nil {
-		return status.Errorf(codes.FailedPrecondition, "hawser: this member cannot accept peers; correct --listen-peer-urls and restart it: %v", err)
+		return status.Errorf(codes.FailedPrecondition, "hawser: this member cannot accept peers; correct its peer flags and restart it: %v", err)
 	}
 	return nil
 }

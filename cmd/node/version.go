@@ -67,7 +67,7 @@ func (v *clusterVersion) warnOfWeakTokens() {
 	weak := v.hashOnly && v.core.Auth.View().Enabled()
 	if weak && !v.warned {
 		v.core.log.Warn("authentication is enabled at cluster version 1, where anyone who knows a user's password hash can forge " +
-			"that user's token; upgrade every member, then run 'hawser upgrade finish'")
+			"that user's token; upgrade every member, then run 'hawser upgrade finish' (a new cluster needs only all its members to start)")
 	}
 	v.warned = weak
 }
