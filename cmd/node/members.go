@@ -107,7 +107,8 @@ func (n *Node) join(ctx context.Context) error {
 	if err := c.Members.Register(ctx, n.self()); err != nil {
 		return err
 	}
-	return c.Meta.awaitLeader(ctx, func(node uint64) bool { return node != 0 })
+	// A node that has joined also waits for its meta replica, whose indexes Status reports.
+	return c.Meta.awaitLeader(ctx, func(node uint64) bool { return node != 0 && (c.founding.Joined == nil || !c.Meta.secondHand()) })
 }
 
 // watchMembership ends the node when it may no longer take part in the cluster.
