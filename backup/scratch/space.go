@@ -26,6 +26,9 @@ type Space struct {
 // Require returns ErrNoSpace unless size more bytes can be written.
 func (s Space) Require(size int64) error {
 	free, err := s.free()
+	if errors.Is(err, vfs.ErrUnsupported) {
+		return nil // a write that does not fit fails by itself
+	}
 	if err != nil {
 		return fmt.Errorf("check the free space in %s: %w", s.Dir, err)
 	}
