@@ -59,7 +59,8 @@ func parseFile(l *loader, path string, content []byte) {
 	})
 	for _, u := range f.ignored {
 		if u.protects != "" && !asksForSomething(f.values[u.protects].text) {
-			l.problems = append(l.problems, fmt.Errorf("%s: %s; correct or remove it, or the server would be less protected than the file asks", path, u.message))
+			l.problems = append(l.problems, fmt.Errorf("%s: %s; correct or remove it, or the server would be less protected than the file asks", path,
+				strings.Replace(u.message, " is ignored;", ";", 1)))
 		} else {
 			l.warnings = append(l.warnings, path+": "+u.message)
 		}
