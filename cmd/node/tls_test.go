@@ -190,7 +190,7 @@ func TestUnusableFilesEndTheStart(t *testing.T) {
 		{"the key of another", transport.TLSInfo{CertFile: a.Cert, KeyFile: b.Key}, "private key does not match public key"},
 		{"no permission", transport.TLSInfo{CertFile: secret.Cert, KeyFile: secret.Key}, "permission denied"},
 		{"a key alone", transport.TLSInfo{KeyFile: a.Key}, "KeyFile and CertFile must both be present"},
-		{"an authority that is none", transport.TLSInfo{CertFile: a.Cert, KeyFile: a.Key, TrustedCAFile: a.Key}, "--trusted-ca-file=" + a.Key + ": there is no certificate"},
+		{"an authority that is none", transport.TLSInfo{CertFile: a.Cert, KeyFile: a.Key, TrustedCAFile: a.Key}, "--trusted-ca-file=" + a.Key + ": the file holds no PEM certificate"},
 		{"a list in PEM", transport.TLSInfo{CertFile: a.Cert, KeyFile: a.Key, CRLFile: a.Cert}, "--client-crl-file=" + a.Cert + ": must be a list"},
 	} {
 		if c.what == "no permission" && os.Geteuid() == 0 {

@@ -32,8 +32,8 @@ func TestManySplitsAreOneLine(t *testing.T) {
 	for _, line := range logs.All() {
 		got += fmt.Sprintln(line.Message, line.ContextMap())
 	}
-	want := `split: a range begins map[at:"k5" epoch:2 range:5 revision:50]
-splits: ranges begin map[first-at:"k6" first-range:6 last-at:"k1000" last-range:1000 ranges:995 revision:10000]
+	want := `range split map[at:"k5" epoch:2 range:5 revision:50]
+ranges split map[first-at:"k6" first-range:6 last-at:"k1000" last-range:1000 ranges:995 revision:10000]
 `
 	if got != want {
 		t.Errorf("got\n%swant\n%s", got, want)

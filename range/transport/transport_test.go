@@ -253,7 +253,7 @@ func TestSlowNodeBlocksNobody(t *testing.T) {
 		t.Errorf("unreachable: %v", a.mu.unreachable)
 	}
 	a.mu.Unlock()
-	if n := a.logged("less than it is sent"); n != 1 {
+	if n := a.logged("send queue to peer is full"); n != 1 {
 		t.Errorf("logged %d times", n)
 	}
 	a.Send(1, []*raftpb.Message{app(1, 3, 1, nil)})
@@ -311,7 +311,7 @@ func TestStrangersAreRefused(t *testing.T) {
 		says    string
 	}{
 		{"another cluster", testCluster + 1, 1, 2, "is of cluster c2, this one of c1"},
-		{"no member", testCluster, 9, 2, "node 9 is no member"},
+		{"no member", testCluster, 9, 2, "node 9 is not a member"},
 		{"another node's address", testCluster, 1, 3, "means node 3, this is 2"},
 		{"the receiver's own id", testCluster, 2, 3, "means node 3, this is 2"},
 	} {

@@ -224,7 +224,7 @@ func (s *memberScript) login(user string) {
 
 // transcript returns the recorded answers in a form that can be compared.
 func (s *memberScript) transcript() (lines []string) {
-	local := []string{"cluster_id", "raft_term", "token", "version", "storageVersion", "dbSize", "dbSizeInUse", "raftIndex", "raftTerm", "raftAppliedIndex"}
+	local := []string{"cluster_id", "raft_term", "token", "version", "dbSize", "dbSizeInUse", "raftIndex", "raftTerm", "raftAppliedIndex"}
 	for _, line := range s.lines {
 		parts := strings.Split(strings.NewReplacer(s.names...).Replace(line), "\x00")
 		var value any
@@ -232,6 +232,7 @@ func (s *memberScript) transcript() (lines []string) {
 			value = parts[2]
 		}
 		if object, ok := value.(map[string]any); ok {
+			delete(object, "storageVersion")        // a new member of etcd sets it some time after its start
 			members, _ := object["members"].([]any) // in the order of their random IDs
 			slices.SortFunc(members, func(a, b any) int { return cmp.Compare(fmt.Sprint(a), fmt.Sprint(b)) })
 		}

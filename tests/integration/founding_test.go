@@ -32,8 +32,8 @@ func startAllButLast(t *testing.T, c *testcluster.Cluster) *testcluster.Node {
 func TestNodeWithOtherReplicasIsRefused(t *testing.T) {
 	forgotten := "n5"
 	c := testcluster.NewCluster(t, 5, testcluster.Options{Configure: func(cfg *config.Config) {
-		if cfg.Name != forgotten {
-			cfg.Replicas = 5
+		if cfg.Name == forgotten {
+			cfg.Replicas = 3
 		}
 	}})
 	odd := startAllButLast(t, c)

@@ -19,6 +19,8 @@ type operator struct {
 	doing string
 	// leaving is the member that is being removed, or was last.
 	leaving *simNode
+	// joining is the node that was added last. It may not have started yet.
+	joining *simNode
 }
 
 const (
@@ -99,12 +101,14 @@ func (o *operator) add(learner bool) {
 	if learner {
 		action = placementpb.MemberRequest_ACTION_ADD_LEARNER
 	}
-	o.ask(action, uint64(len(w.nodes)+1), func(r *placementpb.MemberResult) bool {
+	n := &simNode{w: w, index: len(w.nodes), disk: newDisk(), clock: clock{&w.time, 1000}}
+	o.joining = n
+	o.ask(action, n.id(), func(r *placementpb.MemberResult) bool {
 		if r.Refused {
 			return false
 		}
 		w.stats.Added++
-		n := w.join(r.Nodes)
+		w.join(n, r.Nodes)
 		if learner {
 			o.promote(n)
 		} else {
@@ -162,15 +166,22 @@ func (o *operator) finish() error {
 	return nil
 }
 
+// member returns the node with an id.
+func (w *world) member(id uint64) *simNode {
+	if id > uint64(len(w.nodes)) {
+		return w.operator.joining
+	}
+	return w.nodes[id-1]
+}
+
 // join starts the next node on an empty disk.
-func (w *world) join(members *placementpb.NodeList) *simNode {
-	n := &simNode{w: w, index: len(w.nodes), disk: newDisk(), clock: clock{&w.time, 1000}, joined: members}
+func (w *world) join(n *simNode, members *placementpb.NodeList) {
+	n.joined = members
 	w.nodes = append(w.nodes, n)
 	for other := range n.index {
 		w.newStream(other, n.index).reconnectLater()
 	}
 	w.failedIf(n.start())
-	return n
 }
 
 // stopForGood ends a node, whose disk is never read again.

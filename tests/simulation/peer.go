@@ -28,7 +28,7 @@ type peer struct {
 
 // dial implements remote.Config.Dial.
 func (p *peers) dial(nodeID uint64) remote.Peer {
-	return &peer{from: p, to: p.n.w.nodes[nodeID-1], open: map[int]*exchange{}}
+	return &peer{from: p, to: p.n.w.member(nodeID), open: map[int]*exchange{}}
 }
 
 func (p *peer) stream() *stream { return p.to.w.stream(p.from.n.index, p.to.index) }
