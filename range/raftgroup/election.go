@@ -117,7 +117,7 @@ func fromLeader(m *raftpb.Message) bool {
 // others are what a replica knows of the other replicas of its group.
 type others struct {
 	gone []uint64 // those whose nodes are gone
-	// countered are the requests for pre-votes that answer others' (counter), to be sent.
+	// countered are the answers to pre-votes that raft does not make (counter, hintCommit), to be sent.
 	countered []*raftpb.Message
 }
 

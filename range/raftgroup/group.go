@@ -267,6 +267,10 @@ func (g *Group) Step(m *raftpb.Message) error {
 	if err := g.checkMessage(m); err != nil {
 		return err
 	}
+	if isCommitHint(m) {
+		return g.takeCommitHint(m)
+	}
+	g.hintCommit(m)
 	if fromLeader(m) && m.GetTerm() >= g.term {
 		if g.others.late(&g.election, m) {
 			return nil

@@ -1,0 +1,49 @@
+package raftgroup
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// A replica that has applied its own demotion cannot campaign. A voter that has the demotion in
+// its log, but does not know that it is committed, may still need that replica's vote, and is
+// refused if the replica's log is longer. Neither would ever lead.
+//
+// So a replica without a vote answers a pre-vote with a commit hint: the index and term of its
+// last committed entry, in a MsgHeartbeatResp, whose Commit field raft does not use. A replica
+// that has the same entry has the same log up to it, and may apply all of that.
+
+// hintCommit queues a hint for a candidate, if this replica has no vote.
+func (g *Group) hintCommit(m *raftpb.Message) {
+	if m.GetType() != raftpb.MsgPreVote || !g.nonVoter || g.committed == 0 {
+		return
+	}
+	if term, err := g.log.Term(g.committed); err == nil {
+		g.others.countered = append(g.others.countered, &raftpb.Message{
+			Type: raftpb.MsgHeartbeatResp.Enum(), From: m.To, To: m.From, Term: new(g.term), Commit: new(g.committed), LogTerm: &term,
+		})
+		g.dirty = true
+	}
+}
+
+func isCommitHint(m *raftpb.Message) bool {
+	return m.GetType() == raftpb.MsgHeartbeatResp && m.GetCommit() != 0
+}
+
+// takeCommitHint advances the commit index of a replica without a leader. raft takes a commit
+// index only from a leader, so the sender poses as one and is forgotten at once.
+func (g *Group) takeCommitHint(m *raftpb.Message) error {
+	status := g.rn.BasicStatus()
+	if status.Lead != raft.None || g.restoring != nil || m.GetCommit() <= status.HardState.GetCommit() {
+		return nil
+	}
+	if term, err := g.log.Term(m.GetCommit()); err != nil || term != m.GetLogTerm() {
+		return nil
+	}
+	if err := g.step(&raftpb.Message{
+		Type: raftpb.MsgHeartbeat.Enum(), From: m.From, To: m.To, Term: new(status.HardState.GetTerm()), Commit: m.Commit, Context: unanswered,
+	}); err != nil {
+		return err
+	}
+	return g.ForgetLeader()
+}
