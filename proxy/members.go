@@ -128,7 +128,7 @@ func peerURLs(texts []string) ([]string, error) {
 func (s *clusterServer) change(ctx context.Context, r *placementpb.MemberRequest) ([]*pb.Member, error) {
 	began := time.Now()
 	for pending := false; ; pending = true {
-		result, err := askMembers(ctx, s.guard, s.members, s.requestTimeout, r)
+		result, err := s.ask(ctx, r, pending)
 		if err != nil {
 			return nil, err
 		}
@@ -149,6 +149,19 @@ func (s *clusterServer) change(ctx context.Context, r *placementpb.MemberRequest
 			return nil, toGRPC(ctx.Err())
 		}
 	}
+}
+
+// ask sends a request once. A pending removal is only being awaited, so the caller is not
+// authenticated again: the removal itself replaces the secret that signed the caller's token.
+func (s *clusterServer) ask(ctx context.Context, r *placementpb.MemberRequest, pending bool) (*placementpb.MemberResult, error) {
+	if !pending || r.Action != placementpb.MemberRequest_ACTION_REMOVE {
+		return askMembers(ctx, s.guard, s.members, s.requestTimeout, r)
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.requestTimeout)
+	defer cancel()
+	r.Permit = placementpb.Unchecked
+	result, err := s.members.Change(ctx, r)
+	return result, toGRPC(err)
 }
 
 // askMembers sends one request for root (etcd/M6). Its error is a gRPC status.

@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
@@ -329,4 +330,23 @@ func TestTwoLostMembersDoNotBlockEachOthersRemoval(t *testing.T) {
 		}
 	}
 	e.wantReplicas(3, 0)
+}
+
+// A removal replaces the token secret, which must not fail the call that asked for it.
+func TestRemovalSucceedsWithAuthentication(t *testing.T) {
+	e := startElastic(t, 3, testcluster.Options{})
+	ctx := t.Context()
+	must(t)(e.via.UserAdd(ctx, "root", "secret"))
+	must(t)(e.via.UserGrantRole(ctx, "root", "root"))
+	must(t)(e.via.AuthEnable(ctx))
+	root, err := clientv3.New(clientv3.Config{
+		Endpoints: []string{e.Nodes[0].Inside().ClientAddr()}, Username: "root", Password: "secret", Logger: zap.NewNop(),
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	e.via = root
+	e.retire(e.Nodes[2])
+	e.retire(e.Nodes[1])
 }
