@@ -13,9 +13,10 @@ import (
 // last committed entry, in a MsgHeartbeatResp, whose Commit field raft does not use. A replica
 // that has the same entry has the same log up to it, and may apply all of that.
 
-// hintCommit queues a hint for a candidate, if this replica has no vote.
+// hintCommit queues a hint for a candidate, if this replica has no vote. While a snapshot is being
+// installed, the commit index does not refer to the log.
 func (g *Group) hintCommit(m *raftpb.Message) {
-	if m.GetType() != raftpb.MsgPreVote || !g.nonVoter || g.committed == 0 {
+	if m.GetType() != raftpb.MsgPreVote || !g.nonVoter || g.committed == 0 || g.restoring != nil {
 		return
 	}
 	if term, err := g.log.Term(g.committed); err == nil {
@@ -31,17 +32,16 @@ func isCommitHint(m *raftpb.Message) bool {
 }
 
 // takeCommitHint advances the commit index of a replica without a leader. raft takes a commit
-// index only from a leader, so the sender poses as one and is forgotten at once.
+// index only from a leader, so the sender poses as one and is forgotten at once. The hint becomes
+// an empty append, which raft matches against its own log, including entries not yet written.
 func (g *Group) takeCommitHint(m *raftpb.Message) error {
 	status := g.rn.BasicStatus()
 	if status.Lead != raft.None || g.restoring != nil || m.GetCommit() <= status.HardState.GetCommit() {
 		return nil
 	}
-	if term, err := g.log.Term(m.GetCommit()); err != nil || term != m.GetLogTerm() {
-		return nil
-	}
 	if err := g.step(&raftpb.Message{
-		Type: raftpb.MsgHeartbeat.Enum(), From: m.From, To: m.To, Term: new(status.HardState.GetTerm()), Commit: m.Commit, Context: unanswered,
+		Type: raftpb.MsgApp.Enum(), From: m.From, To: m.To, Term: new(status.HardState.GetTerm()),
+		Index: m.Commit, LogTerm: m.LogTerm, Commit: m.Commit,
 	}); err != nil {
 		return err
 	}
