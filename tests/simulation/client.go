@@ -360,7 +360,7 @@ func (wt *simWatch) take() {
 	}
 	for _, r := range out {
 		resp, err := r.WatchResponse(func(key []byte, rev int64) (*mvccpb.KeyValue, error) {
-			kv, err := wt.node.core.Cluster.History.Previous(key, rev)
+			kv, err := watch.ReadPrevious(wt.node.core.Cluster.History.Previous)(key, rev)
 			if re := new(rangepb.Error); errors.As(err, &re) && (re.Kind == rangepb.Unresolved || re.Kind == rangepb.Stale) {
 				return nil, nil // a server would wait for a snapshot, a cut or another node
 			}
