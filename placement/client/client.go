@@ -77,6 +77,8 @@ type Config struct {
 	// LeasesExpired asks for the revoke of leases that have expired, together; S asks
 	// again. May be nil.
 	LeasesExpired func(leases []int64)
+	// SplitOrdered passes on the planner's order to split a range. May be nil.
+	SplitOrdered func(*placementpb.SplitOrder)
 	// MaxCalls bounds the requests that wait for S. Default 100,000.
 	MaxCalls int
 }
@@ -392,6 +394,8 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 		id = b.Node.Id
 	case *placementpb.FromSequencer_Member:
 		id = b.Member.Id
+	case *placementpb.FromSequencer_Placement:
+		id = b.Placement.Id
 	case *placementpb.FromSequencer_Lease:
 		id = b.Lease.Id
 	case *placementpb.FromSequencer_Leases:
@@ -425,6 +429,10 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 	case *placementpb.FromSequencer_LeaseExpired:
 		if c.cfg.LeasesExpired != nil {
 			c.cfg.LeasesExpired(b.LeaseExpired.Leases)
+		}
+	case *placementpb.FromSequencer_SplitOrder:
+		if c.cfg.SplitOrdered != nil {
+			c.cfg.SplitOrdered(b.SplitOrder)
 		}
 	default:
 		if k != nil {

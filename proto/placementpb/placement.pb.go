@@ -542,7 +542,7 @@ func (x MemberRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberRequest_Action.Descriptor instead.
 func (MemberRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62, 0}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63, 0}
 }
 
 type Job_Kind int32
@@ -595,7 +595,7 @@ func (x Job_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Job_Kind.Descriptor instead.
 func (Job_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64, 0}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65, 0}
 }
 
 // ToSequencer is one message of a node to S.
@@ -631,6 +631,8 @@ type ToSequencer struct {
 	//	*ToSequencer_Node
 	//	*ToSequencer_Member
 	//	*ToSequencer_ReplicaReport
+	//	*ToSequencer_Placement
+	//	*ToSequencer_StoreReport
 	Body          isToSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -901,6 +903,24 @@ func (x *ToSequencer) GetReplicaReport() *ReplicaReport {
 	return nil
 }
 
+func (x *ToSequencer) GetPlacement() *PlacementRequest {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_Placement); ok {
+			return x.Placement
+		}
+	}
+	return nil
+}
+
+func (x *ToSequencer) GetStoreReport() *StoreReport {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_StoreReport); ok {
+			return x.StoreReport
+		}
+	}
+	return nil
+}
+
 type isToSequencer_Body interface {
 	isToSequencer_Body()
 }
@@ -997,6 +1017,14 @@ type ToSequencer_ReplicaReport struct {
 	ReplicaReport *ReplicaReport `protobuf:"bytes,71,opt,name=replica_report,json=replicaReport,proto3,oneof"`
 }
 
+type ToSequencer_Placement struct {
+	Placement *PlacementRequest `protobuf:"bytes,80,opt,name=placement,proto3,oneof"`
+}
+
+type ToSequencer_StoreReport struct {
+	StoreReport *StoreReport `protobuf:"bytes,81,opt,name=store_report,json=storeReport,proto3,oneof"`
+}
+
 func (*ToSequencer_Subscribe) isToSequencer_Body() {}
 
 func (*ToSequencer_Register) isToSequencer_Body() {}
@@ -1043,6 +1071,10 @@ func (*ToSequencer_Member) isToSequencer_Body() {}
 
 func (*ToSequencer_ReplicaReport) isToSequencer_Body() {}
 
+func (*ToSequencer_Placement) isToSequencer_Body() {}
+
+func (*ToSequencer_StoreReport) isToSequencer_Body() {}
+
 // FromSequencer is one message of S to a node. Without a body it says that S of
 // this epoch does not know the node's session: the node subscribes with a new
 // one.
@@ -1083,6 +1115,8 @@ type FromSequencer struct {
 	//	*FromSequencer_Node
 	//	*FromSequencer_Member
 	//	*FromSequencer_ReplicaPoll
+	//	*FromSequencer_Placement
+	//	*FromSequencer_SplitOrder
 	Body          isFromSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1340,6 +1374,24 @@ func (x *FromSequencer) GetReplicaPoll() *ReplicaPoll {
 	return nil
 }
 
+func (x *FromSequencer) GetPlacement() *PlacementResult {
+	if x != nil {
+		if x, ok := x.Body.(*FromSequencer_Placement); ok {
+			return x.Placement
+		}
+	}
+	return nil
+}
+
+func (x *FromSequencer) GetSplitOrder() *SplitOrder {
+	if x != nil {
+		if x, ok := x.Body.(*FromSequencer_SplitOrder); ok {
+			return x.SplitOrder
+		}
+	}
+	return nil
+}
+
 type isFromSequencer_Body interface {
 	isFromSequencer_Body()
 }
@@ -1424,6 +1476,14 @@ type FromSequencer_ReplicaPoll struct {
 	ReplicaPoll *ReplicaPoll `protobuf:"bytes,71,opt,name=replica_poll,json=replicaPoll,proto3,oneof"`
 }
 
+type FromSequencer_Placement struct {
+	Placement *PlacementResult `protobuf:"bytes,80,opt,name=placement,proto3,oneof"`
+}
+
+type FromSequencer_SplitOrder struct {
+	SplitOrder *SplitOrder `protobuf:"bytes,81,opt,name=split_order,json=splitOrder,proto3,oneof"`
+}
+
 func (*FromSequencer_Cut) isFromSequencer_Body() {}
 
 func (*FromSequencer_Registered) isFromSequencer_Body() {}
@@ -1463,6 +1523,10 @@ func (*FromSequencer_Node) isFromSequencer_Body() {}
 func (*FromSequencer_Member) isFromSequencer_Body() {}
 
 func (*FromSequencer_ReplicaPoll) isFromSequencer_Body() {}
+
+func (*FromSequencer_Placement) isFromSequencer_Body() {}
+
+func (*FromSequencer_SplitOrder) isFromSequencer_Body() {}
 
 // Subscribe opens a session: S answers with a Cut that has the whole directory
 // and every m, then sends changes (R6).
@@ -3367,6 +3431,9 @@ type SplitRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Key   []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// automatic: no operator chose the boundary, so the planner may merge it away. The
+	// permit is not checked.
+	Automatic bool `protobuf:"varint,3,opt,name=automatic,proto3" json:"automatic,omitempty"`
 	// permit under which the request was checked (R9).
 	Permit        uint64 `protobuf:"varint,15,opt,name=permit,proto3" json:"permit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3415,6 +3482,13 @@ func (x *SplitRequest) GetKey() []byte {
 		return x.Key
 	}
 	return nil
+}
+
+func (x *SplitRequest) GetAutomatic() bool {
+	if x != nil {
+		return x.Automatic
+	}
+	return false
 }
 
 func (x *SplitRequest) GetPermit() uint64 {
@@ -5434,7 +5508,11 @@ type Node struct {
 	Role MemberRole `protobuf:"varint,70,opt,name=role,proto3,enum=hawser.placementpb.MemberRole" json:"role,omitempty"`
 	// meta_replica is the id of its replica of the meta group. It is 0 until the members
 	// first change; the id is then its position among the nodes, from 1.
-	MetaReplica   uint64 `protobuf:"varint,71,opt,name=meta_replica,json=metaReplica,proto3" json:"meta_replica,omitempty"`
+	MetaReplica uint64 `protobuf:"varint,71,opt,name=meta_replica,json=metaReplica,proto3" json:"meta_replica,omitempty"`
+	// zone is its --zone label. A range's replicas are spread over zones.
+	Zone string `protobuf:"bytes,80,opt,name=zone,proto3" json:"zone,omitempty"`
+	// draining: it gives up its replicas of ranges and receives none.
+	Draining      bool `protobuf:"varint,81,opt,name=draining,proto3" json:"draining,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5525,6 +5603,20 @@ func (x *Node) GetMetaReplica() uint64 {
 	return 0
 }
 
+func (x *Node) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *Node) GetDraining() bool {
+	if x != nil {
+		return x.Draining
+	}
+	return false
+}
+
 // NodeList is all nodes of the cluster, by id.
 type NodeList struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5588,7 +5680,8 @@ type MembershipHeader struct {
 	Replicas        uint32 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	NextMetaReplica uint64 `protobuf:"varint,3,opt,name=next_meta_replica,json=nextMetaReplica,proto3" json:"next_meta_replica,omitempty"`
 	// removed are the ids of former members, in the order of their removal.
-	Removed       []uint64 `protobuf:"varint,4,rep,packed,name=removed,proto3" json:"removed,omitempty"`
+	Removed       []uint64  `protobuf:"varint,4,rep,packed,name=removed,proto3" json:"removed,omitempty"`
+	Settings      *Settings `protobuf:"bytes,5,opt,name=settings,proto3" json:"settings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5651,6 +5744,128 @@ func (x *MembershipHeader) GetRemoved() []uint64 {
 	return nil
 }
 
+func (x *MembershipHeader) GetSettings() *Settings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+// PlacementResult answers PlacementRequest when what it proposed is committed.
+type PlacementResult struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	// refused: the sequencer did not consider the request.
+	Refused bool          `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"`
+	Reason  RefusalReason `protobuf:"varint,3,opt,name=reason,proto3,enum=hawser.placementpb.RefusalReason" json:"reason,omitempty"`
+	// blockers come with REFUSAL_REASON_CLUSTER_VERSION.
+	Blockers []*UpgradeBlocker `protobuf:"bytes,4,rep,name=blockers,proto3" json:"blockers,omitempty"`
+	Outcome  PlacementOutcome  `protobuf:"varint,5,opt,name=outcome,proto3,enum=hawser.placementpb.PlacementOutcome" json:"outcome,omitempty"`
+	// message explains an outcome other than DONE and PENDING to the operator.
+	Message string `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`
+	// job is the work that is PENDING.
+	Job *PlacementJob `protobuf:"bytes,7,opt,name=job,proto3" json:"job,omitempty"`
+	// plan answers ACTION_PLAN.
+	Plan []*PlacementJob `protobuf:"bytes,8,rep,name=plan,proto3" json:"plan,omitempty"`
+	// status answers ACTION_STATUS and ACTION_SET.
+	Status        *PlacementStatus `protobuf:"bytes,9,opt,name=status,proto3" json:"status,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlacementResult) Reset() {
+	*x = PlacementResult{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlacementResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlacementResult) ProtoMessage() {}
+
+func (x *PlacementResult) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlacementResult.ProtoReflect.Descriptor instead.
+func (*PlacementResult) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *PlacementResult) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *PlacementResult) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
+}
+
+func (x *PlacementResult) GetReason() RefusalReason {
+	if x != nil {
+		return x.Reason
+	}
+	return RefusalReason_REFUSAL_REASON_UNSPECIFIED
+}
+
+func (x *PlacementResult) GetBlockers() []*UpgradeBlocker {
+	if x != nil {
+		return x.Blockers
+	}
+	return nil
+}
+
+func (x *PlacementResult) GetOutcome() PlacementOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return PlacementOutcome_PLACEMENT_OUTCOME_DONE
+}
+
+func (x *PlacementResult) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *PlacementResult) GetJob() *PlacementJob {
+	if x != nil {
+		return x.Job
+	}
+	return nil
+}
+
+func (x *PlacementResult) GetPlan() []*PlacementJob {
+	if x != nil {
+		return x.Plan
+	}
+	return nil
+}
+
+func (x *PlacementResult) GetStatus() *PlacementStatus {
+	if x != nil {
+		return x.Status
+	}
+	return nil
+}
+
 // MemberRequest asks to change the members, or to list the jobs. Repeating a request
 // continues the change that the first one began.
 type MemberRequest struct {
@@ -5671,7 +5886,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5683,7 +5898,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5696,7 +5911,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *MemberRequest) GetId() uint64 {
@@ -5766,7 +5981,7 @@ type MemberResult struct {
 
 func (x *MemberResult) Reset() {
 	*x = MemberResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5778,7 +5993,7 @@ func (x *MemberResult) String() string {
 func (*MemberResult) ProtoMessage() {}
 
 func (x *MemberResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5791,7 +6006,7 @@ func (x *MemberResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberResult.ProtoReflect.Descriptor instead.
 func (*MemberResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *MemberResult) GetId() uint64 {
@@ -5860,7 +6075,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5872,7 +6087,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5885,7 +6100,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Job) GetKind() Job_Kind {
@@ -5945,7 +6160,7 @@ type ReplicaIntent struct {
 
 func (x *ReplicaIntent) Reset() {
 	*x = ReplicaIntent{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5957,7 +6172,7 @@ func (x *ReplicaIntent) String() string {
 func (*ReplicaIntent) ProtoMessage() {}
 
 func (x *ReplicaIntent) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5970,7 +6185,7 @@ func (x *ReplicaIntent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaIntent.ProtoReflect.Descriptor instead.
 func (*ReplicaIntent) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReplicaIntent) GetRangeId() uint64 {
@@ -6005,7 +6220,7 @@ type ReplicaPoll struct {
 
 func (x *ReplicaPoll) Reset() {
 	*x = ReplicaPoll{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6017,7 +6232,7 @@ func (x *ReplicaPoll) String() string {
 func (*ReplicaPoll) ProtoMessage() {}
 
 func (x *ReplicaPoll) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6030,7 +6245,7 @@ func (x *ReplicaPoll) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPoll.ProtoReflect.Descriptor instead.
 func (*ReplicaPoll) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ReplicaPoll) GetRangeId() uint64 {
@@ -6058,7 +6273,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6070,7 +6285,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6083,7 +6298,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReplicaReport) GetDesc() *rangepb.RangeDescriptor {
@@ -6112,7 +6327,7 @@ type ChangeReplicas struct {
 
 func (x *ChangeReplicas) Reset() {
 	*x = ChangeReplicas{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6124,7 +6339,7 @@ func (x *ChangeReplicas) String() string {
 func (*ChangeReplicas) ProtoMessage() {}
 
 func (x *ChangeReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6137,7 +6352,7 @@ func (x *ChangeReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicas.ProtoReflect.Descriptor instead.
 func (*ChangeReplicas) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ChangeReplicas) GetEnded() []*rangepb.RangeDescriptor {
@@ -6166,7 +6381,7 @@ type NodeRegister struct {
 
 func (x *NodeRegister) Reset() {
 	*x = NodeRegister{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6178,7 +6393,7 @@ func (x *NodeRegister) String() string {
 func (*NodeRegister) ProtoMessage() {}
 
 func (x *NodeRegister) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6191,7 +6406,7 @@ func (x *NodeRegister) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRegister.ProtoReflect.Descriptor instead.
 func (*NodeRegister) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *NodeRegister) GetId() uint64 {
@@ -6223,7 +6438,7 @@ type NodeResult struct {
 
 func (x *NodeResult) Reset() {
 	*x = NodeResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6235,7 +6450,7 @@ func (x *NodeResult) String() string {
 func (*NodeResult) ProtoMessage() {}
 
 func (x *NodeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6248,7 +6463,7 @@ func (x *NodeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResult.ProtoReflect.Descriptor instead.
 func (*NodeResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *NodeResult) GetId() uint64 {
@@ -6292,7 +6507,7 @@ type LeaseGrant struct {
 
 func (x *LeaseGrant) Reset() {
 	*x = LeaseGrant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6304,7 +6519,7 @@ func (x *LeaseGrant) String() string {
 func (*LeaseGrant) ProtoMessage() {}
 
 func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6317,7 +6532,7 @@ func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseGrant.ProtoReflect.Descriptor instead.
 func (*LeaseGrant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *LeaseGrant) GetId() uint64 {
@@ -6352,7 +6567,7 @@ type LeaseKeepAlive struct {
 
 func (x *LeaseKeepAlive) Reset() {
 	*x = LeaseKeepAlive{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6364,7 +6579,7 @@ func (x *LeaseKeepAlive) String() string {
 func (*LeaseKeepAlive) ProtoMessage() {}
 
 func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6377,7 +6592,7 @@ func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeepAlive.ProtoReflect.Descriptor instead.
 func (*LeaseKeepAlive) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *LeaseKeepAlive) GetId() uint64 {
@@ -6405,7 +6620,7 @@ type LeaseQuery struct {
 
 func (x *LeaseQuery) Reset() {
 	*x = LeaseQuery{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6417,7 +6632,7 @@ func (x *LeaseQuery) String() string {
 func (*LeaseQuery) ProtoMessage() {}
 
 func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6430,7 +6645,7 @@ func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseQuery.ProtoReflect.Descriptor instead.
 func (*LeaseQuery) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *LeaseQuery) GetId() uint64 {
@@ -6457,7 +6672,7 @@ type LeaseList struct {
 
 func (x *LeaseList) Reset() {
 	*x = LeaseList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6469,7 +6684,7 @@ func (x *LeaseList) String() string {
 func (*LeaseList) ProtoMessage() {}
 
 func (x *LeaseList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6482,7 +6697,7 @@ func (x *LeaseList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseList.ProtoReflect.Descriptor instead.
 func (*LeaseList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *LeaseList) GetId() uint64 {
@@ -6509,7 +6724,7 @@ type LeaseClose struct {
 
 func (x *LeaseClose) Reset() {
 	*x = LeaseClose{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6521,7 +6736,7 @@ func (x *LeaseClose) String() string {
 func (*LeaseClose) ProtoMessage() {}
 
 func (x *LeaseClose) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6534,7 +6749,7 @@ func (x *LeaseClose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseClose.ProtoReflect.Descriptor instead.
 func (*LeaseClose) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LeaseClose) GetId() uint64 {
@@ -6576,7 +6791,7 @@ type LeaseOpen struct {
 
 func (x *LeaseOpen) Reset() {
 	*x = LeaseOpen{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6588,7 +6803,7 @@ func (x *LeaseOpen) String() string {
 func (*LeaseOpen) ProtoMessage() {}
 
 func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6601,7 +6816,7 @@ func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseOpen.ProtoReflect.Descriptor instead.
 func (*LeaseOpen) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *LeaseOpen) GetLeases() []int64 {
@@ -6639,7 +6854,7 @@ type LeaseAnswer struct {
 
 func (x *LeaseAnswer) Reset() {
 	*x = LeaseAnswer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6651,7 +6866,7 @@ func (x *LeaseAnswer) String() string {
 func (*LeaseAnswer) ProtoMessage() {}
 
 func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6664,7 +6879,7 @@ func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseAnswer.ProtoReflect.Descriptor instead.
 func (*LeaseAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LeaseAnswer) GetId() uint64 {
@@ -6727,7 +6942,7 @@ type LeaseSpan struct {
 
 func (x *LeaseSpan) Reset() {
 	*x = LeaseSpan{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6739,7 +6954,7 @@ func (x *LeaseSpan) String() string {
 func (*LeaseSpan) ProtoMessage() {}
 
 func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6752,7 +6967,7 @@ func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseSpan.ProtoReflect.Descriptor instead.
 func (*LeaseSpan) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LeaseSpan) GetStart() []byte {
@@ -6782,7 +6997,7 @@ type LeaseListed struct {
 
 func (x *LeaseListed) Reset() {
 	*x = LeaseListed{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6794,7 +7009,7 @@ func (x *LeaseListed) String() string {
 func (*LeaseListed) ProtoMessage() {}
 
 func (x *LeaseListed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6807,7 +7022,7 @@ func (x *LeaseListed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseListed.ProtoReflect.Descriptor instead.
 func (*LeaseListed) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LeaseListed) GetId() uint64 {
@@ -6848,7 +7063,7 @@ type LeaseExpired struct {
 
 func (x *LeaseExpired) Reset() {
 	*x = LeaseExpired{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6860,7 +7075,7 @@ func (x *LeaseExpired) String() string {
 func (*LeaseExpired) ProtoMessage() {}
 
 func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6873,7 +7088,7 @@ func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseExpired.ProtoReflect.Descriptor instead.
 func (*LeaseExpired) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LeaseExpired) GetLeases() []int64 {
@@ -6918,7 +7133,7 @@ type MetaCommand struct {
 
 func (x *MetaCommand) Reset() {
 	*x = MetaCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6930,7 +7145,7 @@ func (x *MetaCommand) String() string {
 func (*MetaCommand) ProtoMessage() {}
 
 func (x *MetaCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6943,7 +7158,7 @@ func (x *MetaCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaCommand.ProtoReflect.Descriptor instead.
 func (*MetaCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *MetaCommand) GetFormat() uint32 {
@@ -7255,7 +7470,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7267,7 +7482,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7280,7 +7495,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Bootstrap) GetClusterId() uint64 {
@@ -7314,7 +7529,7 @@ type RaiseBound struct {
 
 func (x *RaiseBound) Reset() {
 	*x = RaiseBound{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7326,7 +7541,7 @@ func (x *RaiseBound) String() string {
 func (*RaiseBound) ProtoMessage() {}
 
 func (x *RaiseBound) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7339,7 +7554,7 @@ func (x *RaiseBound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseBound.ProtoReflect.Descriptor instead.
 func (*RaiseBound) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *RaiseBound) GetBound() int64 {
@@ -7359,7 +7574,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7371,7 +7586,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7384,7 +7599,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *HandOver) GetLast() int64 {
@@ -7404,7 +7619,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7416,7 +7631,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7429,7 +7644,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Activate) GetRangeIds() []uint64 {
@@ -7450,7 +7665,7 @@ type DeactivateRange struct {
 
 func (x *DeactivateRange) Reset() {
 	*x = DeactivateRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7462,7 +7677,7 @@ func (x *DeactivateRange) String() string {
 func (*DeactivateRange) ProtoMessage() {}
 
 func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7475,7 +7690,7 @@ func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeactivateRange.ProtoReflect.Descriptor instead.
 func (*DeactivateRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *DeactivateRange) GetRangeId() uint64 {
@@ -7509,7 +7724,7 @@ type Transaction struct {
 
 func (x *Transaction) Reset() {
 	*x = Transaction{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7521,7 +7736,7 @@ func (x *Transaction) String() string {
 func (*Transaction) ProtoMessage() {}
 
 func (x *Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7534,7 +7749,7 @@ func (x *Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transaction.ProtoReflect.Descriptor instead.
 func (*Transaction) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Transaction) GetOwner() *TxnID {
@@ -7578,7 +7793,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7590,7 +7805,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7603,7 +7818,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Split) GetLeft() *rangepb.RangeDescriptor {
@@ -7638,7 +7853,7 @@ type Reported struct {
 
 func (x *Reported) Reset() {
 	*x = Reported{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7650,7 +7865,7 @@ func (x *Reported) String() string {
 func (*Reported) ProtoMessage() {}
 
 func (x *Reported) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7663,7 +7878,7 @@ func (x *Reported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reported.ProtoReflect.Descriptor instead.
 func (*Reported) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Reported) GetRangeId() uint64 {
@@ -7690,7 +7905,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7702,7 +7917,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7715,7 +7930,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Compact) GetRevision() int64 {
@@ -7735,7 +7950,7 @@ type GrantLeases struct {
 
 func (x *GrantLeases) Reset() {
 	*x = GrantLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7747,7 +7962,7 @@ func (x *GrantLeases) String() string {
 func (*GrantLeases) ProtoMessage() {}
 
 func (x *GrantLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7760,7 +7975,7 @@ func (x *GrantLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeases.ProtoReflect.Descriptor instead.
 func (*GrantLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GrantLeases) GetLeases() []*MetaLease {
@@ -7780,7 +7995,7 @@ type RecordLeases struct {
 
 func (x *RecordLeases) Reset() {
 	*x = RecordLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7792,7 +8007,7 @@ func (x *RecordLeases) String() string {
 func (*RecordLeases) ProtoMessage() {}
 
 func (x *RecordLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7805,7 +8020,7 @@ func (x *RecordLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLeases.ProtoReflect.Descriptor instead.
 func (*RecordLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *RecordLeases) GetPairs() []*MetaLeasePair {
@@ -7825,7 +8040,7 @@ type CheckpointLeases struct {
 
 func (x *CheckpointLeases) Reset() {
 	*x = CheckpointLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7837,7 +8052,7 @@ func (x *CheckpointLeases) String() string {
 func (*CheckpointLeases) ProtoMessage() {}
 
 func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7850,7 +8065,7 @@ func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeases.ProtoReflect.Descriptor instead.
 func (*CheckpointLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *CheckpointLeases) GetLeases() []*LeaseCheckpoint {
@@ -7871,7 +8086,7 @@ type LeaseCheckpoint struct {
 
 func (x *LeaseCheckpoint) Reset() {
 	*x = LeaseCheckpoint{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7883,7 +8098,7 @@ func (x *LeaseCheckpoint) String() string {
 func (*LeaseCheckpoint) ProtoMessage() {}
 
 func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7896,7 +8111,7 @@ func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseCheckpoint.ProtoReflect.Descriptor instead.
 func (*LeaseCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *LeaseCheckpoint) GetLease() int64 {
@@ -7926,7 +8141,7 @@ type MetaLease struct {
 
 func (x *MetaLease) Reset() {
 	*x = MetaLease{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7938,7 +8153,7 @@ func (x *MetaLease) String() string {
 func (*MetaLease) ProtoMessage() {}
 
 func (x *MetaLease) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7951,7 +8166,7 @@ func (x *MetaLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLease.ProtoReflect.Descriptor instead.
 func (*MetaLease) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *MetaLease) GetLease() int64 {
@@ -7988,7 +8203,7 @@ type MetaLeasePair struct {
 
 func (x *MetaLeasePair) Reset() {
 	*x = MetaLeasePair{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8000,7 +8215,7 @@ func (x *MetaLeasePair) String() string {
 func (*MetaLeasePair) ProtoMessage() {}
 
 func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8013,7 +8228,7 @@ func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLeasePair.ProtoReflect.Descriptor instead.
 func (*MetaLeasePair) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *MetaLeasePair) GetLease() int64 {
@@ -8050,7 +8265,7 @@ type MetaFormerEnd struct {
 
 func (x *MetaFormerEnd) Reset() {
 	*x = MetaFormerEnd{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8062,7 +8277,7 @@ func (x *MetaFormerEnd) String() string {
 func (*MetaFormerEnd) ProtoMessage() {}
 
 func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8075,7 +8290,7 @@ func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaFormerEnd.ProtoReflect.Descriptor instead.
 func (*MetaFormerEnd) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *MetaFormerEnd) GetRangeId() uint64 {
@@ -8113,7 +8328,7 @@ type MetaRange struct {
 
 func (x *MetaRange) Reset() {
 	*x = MetaRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8125,7 +8340,7 @@ func (x *MetaRange) String() string {
 func (*MetaRange) ProtoMessage() {}
 
 func (x *MetaRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8138,7 +8353,7 @@ func (x *MetaRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaRange.ProtoReflect.Descriptor instead.
 func (*MetaRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *MetaRange) GetDesc() *rangepb.RangeDescriptor {
@@ -8183,7 +8398,7 @@ type MetaHeader struct {
 
 func (x *MetaHeader) Reset() {
 	*x = MetaHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8195,7 +8410,7 @@ func (x *MetaHeader) String() string {
 func (*MetaHeader) ProtoMessage() {}
 
 func (x *MetaHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8208,7 +8423,7 @@ func (x *MetaHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaHeader.ProtoReflect.Descriptor instead.
 func (*MetaHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *MetaHeader) GetFormat() uint32 {
@@ -8263,7 +8478,7 @@ type Founding struct {
 
 func (x *Founding) Reset() {
 	*x = Founding{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8275,7 +8490,7 @@ func (x *Founding) String() string {
 func (*Founding) ProtoMessage() {}
 
 func (x *Founding) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8288,7 +8503,7 @@ func (x *Founding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founding.ProtoReflect.Descriptor instead.
 func (*Founding) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Founding) GetMembers() []*FoundingMember {
@@ -8324,7 +8539,7 @@ type FoundingMember struct {
 
 func (x *FoundingMember) Reset() {
 	*x = FoundingMember{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8336,7 +8551,7 @@ func (x *FoundingMember) String() string {
 func (*FoundingMember) ProtoMessage() {}
 
 func (x *FoundingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8349,7 +8564,7 @@ func (x *FoundingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingMember.ProtoReflect.Descriptor instead.
 func (*FoundingMember) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *FoundingMember) GetNodeId() uint64 {
@@ -8377,7 +8592,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\x95\f\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a proto/placementpb/planning.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xa1\r\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -8414,9 +8629,10 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"lease_open\x18# \x01(\v2\x1d.hawser.placementpb.LeaseOpenH\x00R\tleaseOpen\x126\n" +
 	"\x04node\x182 \x01(\v2 .hawser.placementpb.NodeRegisterH\x00R\x04node\x12;\n" +
 	"\x06member\x18F \x01(\v2!.hawser.placementpb.MemberRequestH\x00R\x06member\x12J\n" +
-	"\x0ereplica_report\x18G \x01(\v2!.hawser.placementpb.ReplicaReportH\x00R\rreplicaReportB\x06\n" +
-	"\x04body\"\xb3\n" +
-	"\n" +
+	"\x0ereplica_report\x18G \x01(\v2!.hawser.placementpb.ReplicaReportH\x00R\rreplicaReport\x12D\n" +
+	"\tplacement\x18P \x01(\v2$.hawser.placementpb.PlacementRequestH\x00R\tplacement\x12D\n" +
+	"\fstore_report\x18Q \x01(\v2\x1f.hawser.placementpb.StoreReportH\x00R\vstoreReportB\x06\n" +
+	"\x04body\"\xbb\v\n" +
 	"\rFromSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -8447,7 +8663,10 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\rlease_expired\x18  \x01(\v2 .hawser.placementpb.LeaseExpiredH\x00R\fleaseExpired\x124\n" +
 	"\x04node\x182 \x01(\v2\x1e.hawser.placementpb.NodeResultH\x00R\x04node\x12:\n" +
 	"\x06member\x18F \x01(\v2 .hawser.placementpb.MemberResultH\x00R\x06member\x12D\n" +
-	"\freplica_poll\x18G \x01(\v2\x1f.hawser.placementpb.ReplicaPollH\x00R\vreplicaPollB\x06\n" +
+	"\freplica_poll\x18G \x01(\v2\x1f.hawser.placementpb.ReplicaPollH\x00R\vreplicaPoll\x12C\n" +
+	"\tplacement\x18P \x01(\v2#.hawser.placementpb.PlacementResultH\x00R\tplacement\x12A\n" +
+	"\vsplit_order\x18Q \x01(\v2\x1e.hawser.placementpb.SplitOrderH\x00R\n" +
+	"splitOrderB\x06\n" +
 	"\x04body\"\xbf\x01\n" +
 	"\tSubscribe\x12%\n" +
 	"\x0erevokes_leases\x18\x01 \x01(\bR\rrevokesLeases\x12 \n" +
@@ -8591,10 +8810,11 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x18\n" +
 	"\arefused\x18\x03 \x01(\bR\arefused\"!\n" +
 	"\x04Wake\x12\x19\n" +
-	"\brange_id\x18\x01 \x01(\x04R\arangeId\"H\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\"f\n" +
 	"\fSplitRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\x12\x16\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x1c\n" +
+	"\tautomatic\x18\x03 \x01(\bR\tautomatic\x12\x16\n" +
 	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\xde\x01\n" +
 	"\vSplitResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
@@ -8729,7 +8949,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06alarms\x18\x05 \x01(\v2\x1d.hawser.placementpb.AlarmListR\x06alarms\"V\n" +
 	"\vAlarmChange\x12/\n" +
 	"\x05alarm\x18\x01 \x01(\v2\x19.hawser.placementpb.AlarmR\x05alarm\x12\x16\n" +
-	"\x06disarm\x18\x02 \x01(\bR\x06disarm\"\x84\x02\n" +
+	"\x06disarm\x18\x02 \x01(\bR\x06disarm\"\xb4\x02\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -8739,17 +8959,30 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\tR\aversion\x12 \n" +
 	"\vincarnation\x18\x06 \x01(\fR\vincarnation\x122\n" +
 	"\x04role\x18F \x01(\x0e2\x1e.hawser.placementpb.MemberRoleR\x04role\x12!\n" +
-	"\fmeta_replica\x18G \x01(\x04R\vmetaReplica\"x\n" +
+	"\fmeta_replica\x18G \x01(\x04R\vmetaReplica\x12\x12\n" +
+	"\x04zone\x18P \x01(\tR\x04zone\x12\x1a\n" +
+	"\bdraining\x18Q \x01(\bR\bdraining\"x\n" +
 	"\bNodeList\x12.\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x18.hawser.placementpb.NodeR\x05nodes\x12<\n" +
-	"\x06header\x18F \x01(\v2$.hawser.placementpb.MembershipHeaderR\x06header\"\x94\x01\n" +
+	"\x06header\x18F \x01(\v2$.hawser.placementpb.MembershipHeaderR\x06header\"\xce\x01\n" +
 	"\x10MembershipHeader\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\x04R\n" +
 	"generation\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x12*\n" +
 	"\x11next_meta_replica\x18\x03 \x01(\x04R\x0fnextMetaReplica\x12\x18\n" +
-	"\aremoved\x18\x04 \x03(\x04R\aremoved\"\xed\x02\n" +
+	"\aremoved\x18\x04 \x03(\x04R\aremoved\x128\n" +
+	"\bsettings\x18\x05 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\"\xb7\x03\n" +
+	"\x0fPlacementResult\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
+	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
+	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x12>\n" +
+	"\bblockers\x18\x04 \x03(\v2\".hawser.placementpb.UpgradeBlockerR\bblockers\x12>\n" +
+	"\aoutcome\x18\x05 \x01(\x0e2$.hawser.placementpb.PlacementOutcomeR\aoutcome\x12\x18\n" +
+	"\amessage\x18\x06 \x01(\tR\amessage\x122\n" +
+	"\x03job\x18\a \x01(\v2 .hawser.placementpb.PlacementJobR\x03job\x124\n" +
+	"\x04plan\x18\b \x03(\v2 .hawser.placementpb.PlacementJobR\x04plan\x12;\n" +
+	"\x06status\x18\t \x01(\v2#.hawser.placementpb.PlacementStatusR\x06status\"\xed\x02\n" +
 	"\rMemberRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12@\n" +
 	"\x06action\x18\x02 \x01(\x0e2(.hawser.placementpb.MemberRequest.ActionR\x06action\x12\x17\n" +
@@ -9031,7 +9264,7 @@ func file_proto_placementpb_placement_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_placement_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 102)
+var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
 var file_proto_placementpb_placement_proto_goTypes = []any{
 	(RefusalReason)(0),              // 0: hawser.placementpb.RefusalReason
 	(AuthRefusal)(0),                // 1: hawser.placementpb.AuthRefusal
@@ -9103,53 +9336,61 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*Node)(nil),                    // 67: hawser.placementpb.Node
 	(*NodeList)(nil),                // 68: hawser.placementpb.NodeList
 	(*MembershipHeader)(nil),        // 69: hawser.placementpb.MembershipHeader
-	(*MemberRequest)(nil),           // 70: hawser.placementpb.MemberRequest
-	(*MemberResult)(nil),            // 71: hawser.placementpb.MemberResult
-	(*Job)(nil),                     // 72: hawser.placementpb.Job
-	(*ReplicaIntent)(nil),           // 73: hawser.placementpb.ReplicaIntent
-	(*ReplicaPoll)(nil),             // 74: hawser.placementpb.ReplicaPoll
-	(*ReplicaReport)(nil),           // 75: hawser.placementpb.ReplicaReport
-	(*ChangeReplicas)(nil),          // 76: hawser.placementpb.ChangeReplicas
-	(*NodeRegister)(nil),            // 77: hawser.placementpb.NodeRegister
-	(*NodeResult)(nil),              // 78: hawser.placementpb.NodeResult
-	(*LeaseGrant)(nil),              // 79: hawser.placementpb.LeaseGrant
-	(*LeaseKeepAlive)(nil),          // 80: hawser.placementpb.LeaseKeepAlive
-	(*LeaseQuery)(nil),              // 81: hawser.placementpb.LeaseQuery
-	(*LeaseList)(nil),               // 82: hawser.placementpb.LeaseList
-	(*LeaseClose)(nil),              // 83: hawser.placementpb.LeaseClose
-	(*LeaseOpen)(nil),               // 84: hawser.placementpb.LeaseOpen
-	(*LeaseAnswer)(nil),             // 85: hawser.placementpb.LeaseAnswer
-	(*LeaseSpan)(nil),               // 86: hawser.placementpb.LeaseSpan
-	(*LeaseListed)(nil),             // 87: hawser.placementpb.LeaseListed
-	(*LeaseExpired)(nil),            // 88: hawser.placementpb.LeaseExpired
-	(*MetaCommand)(nil),             // 89: hawser.placementpb.MetaCommand
-	(*Bootstrap)(nil),               // 90: hawser.placementpb.Bootstrap
-	(*RaiseBound)(nil),              // 91: hawser.placementpb.RaiseBound
-	(*HandOver)(nil),                // 92: hawser.placementpb.HandOver
-	(*Activate)(nil),                // 93: hawser.placementpb.Activate
-	(*DeactivateRange)(nil),         // 94: hawser.placementpb.DeactivateRange
-	(*Transaction)(nil),             // 95: hawser.placementpb.Transaction
-	(*Split)(nil),                   // 96: hawser.placementpb.Split
-	(*Reported)(nil),                // 97: hawser.placementpb.Reported
-	(*Compact)(nil),                 // 98: hawser.placementpb.Compact
-	(*GrantLeases)(nil),             // 99: hawser.placementpb.GrantLeases
-	(*RecordLeases)(nil),            // 100: hawser.placementpb.RecordLeases
-	(*CheckpointLeases)(nil),        // 101: hawser.placementpb.CheckpointLeases
-	(*LeaseCheckpoint)(nil),         // 102: hawser.placementpb.LeaseCheckpoint
-	(*MetaLease)(nil),               // 103: hawser.placementpb.MetaLease
-	(*MetaLeasePair)(nil),           // 104: hawser.placementpb.MetaLeasePair
-	(*MetaFormerEnd)(nil),           // 105: hawser.placementpb.MetaFormerEnd
-	(*MetaRange)(nil),               // 106: hawser.placementpb.MetaRange
-	(*MetaHeader)(nil),              // 107: hawser.placementpb.MetaHeader
-	(*Founding)(nil),                // 108: hawser.placementpb.Founding
-	(*FoundingMember)(nil),          // 109: hawser.placementpb.FoundingMember
-	(*VersionReport)(nil),           // 110: hawser.placementpb.VersionReport
-	(*rangepb.RangeDescriptor)(nil), // 111: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 112: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 113: hawser.placementpb.UpgradeStep
-	(*UpgradeBlocker)(nil),          // 114: hawser.placementpb.UpgradeBlocker
-	(*rangepb.ReplicaChange)(nil),   // 115: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 116: hawser.rangepb.ReplicaProgress
+	(*PlacementResult)(nil),         // 70: hawser.placementpb.PlacementResult
+	(*MemberRequest)(nil),           // 71: hawser.placementpb.MemberRequest
+	(*MemberResult)(nil),            // 72: hawser.placementpb.MemberResult
+	(*Job)(nil),                     // 73: hawser.placementpb.Job
+	(*ReplicaIntent)(nil),           // 74: hawser.placementpb.ReplicaIntent
+	(*ReplicaPoll)(nil),             // 75: hawser.placementpb.ReplicaPoll
+	(*ReplicaReport)(nil),           // 76: hawser.placementpb.ReplicaReport
+	(*ChangeReplicas)(nil),          // 77: hawser.placementpb.ChangeReplicas
+	(*NodeRegister)(nil),            // 78: hawser.placementpb.NodeRegister
+	(*NodeResult)(nil),              // 79: hawser.placementpb.NodeResult
+	(*LeaseGrant)(nil),              // 80: hawser.placementpb.LeaseGrant
+	(*LeaseKeepAlive)(nil),          // 81: hawser.placementpb.LeaseKeepAlive
+	(*LeaseQuery)(nil),              // 82: hawser.placementpb.LeaseQuery
+	(*LeaseList)(nil),               // 83: hawser.placementpb.LeaseList
+	(*LeaseClose)(nil),              // 84: hawser.placementpb.LeaseClose
+	(*LeaseOpen)(nil),               // 85: hawser.placementpb.LeaseOpen
+	(*LeaseAnswer)(nil),             // 86: hawser.placementpb.LeaseAnswer
+	(*LeaseSpan)(nil),               // 87: hawser.placementpb.LeaseSpan
+	(*LeaseListed)(nil),             // 88: hawser.placementpb.LeaseListed
+	(*LeaseExpired)(nil),            // 89: hawser.placementpb.LeaseExpired
+	(*MetaCommand)(nil),             // 90: hawser.placementpb.MetaCommand
+	(*Bootstrap)(nil),               // 91: hawser.placementpb.Bootstrap
+	(*RaiseBound)(nil),              // 92: hawser.placementpb.RaiseBound
+	(*HandOver)(nil),                // 93: hawser.placementpb.HandOver
+	(*Activate)(nil),                // 94: hawser.placementpb.Activate
+	(*DeactivateRange)(nil),         // 95: hawser.placementpb.DeactivateRange
+	(*Transaction)(nil),             // 96: hawser.placementpb.Transaction
+	(*Split)(nil),                   // 97: hawser.placementpb.Split
+	(*Reported)(nil),                // 98: hawser.placementpb.Reported
+	(*Compact)(nil),                 // 99: hawser.placementpb.Compact
+	(*GrantLeases)(nil),             // 100: hawser.placementpb.GrantLeases
+	(*RecordLeases)(nil),            // 101: hawser.placementpb.RecordLeases
+	(*CheckpointLeases)(nil),        // 102: hawser.placementpb.CheckpointLeases
+	(*LeaseCheckpoint)(nil),         // 103: hawser.placementpb.LeaseCheckpoint
+	(*MetaLease)(nil),               // 104: hawser.placementpb.MetaLease
+	(*MetaLeasePair)(nil),           // 105: hawser.placementpb.MetaLeasePair
+	(*MetaFormerEnd)(nil),           // 106: hawser.placementpb.MetaFormerEnd
+	(*MetaRange)(nil),               // 107: hawser.placementpb.MetaRange
+	(*MetaHeader)(nil),              // 108: hawser.placementpb.MetaHeader
+	(*Founding)(nil),                // 109: hawser.placementpb.Founding
+	(*FoundingMember)(nil),          // 110: hawser.placementpb.FoundingMember
+	(*VersionReport)(nil),           // 111: hawser.placementpb.VersionReport
+	(*PlacementRequest)(nil),        // 112: hawser.placementpb.PlacementRequest
+	(*StoreReport)(nil),             // 113: hawser.placementpb.StoreReport
+	(*SplitOrder)(nil),              // 114: hawser.placementpb.SplitOrder
+	(*rangepb.RangeDescriptor)(nil), // 115: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 116: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 117: hawser.placementpb.UpgradeStep
+	(*UpgradeBlocker)(nil),          // 118: hawser.placementpb.UpgradeBlocker
+	(*Settings)(nil),                // 119: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 120: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 121: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 122: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 123: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 124: hawser.rangepb.ReplicaProgress
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	10,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -9164,160 +9405,171 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	37,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
 	41,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
 	39,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
-	110, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
+	111, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
 	64,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
-	79,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
-	80,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
-	81,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
-	82,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
-	83,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
-	84,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
-	77,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
-	70,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
-	75,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
-	11,  // 23: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	15,  // 24: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	17,  // 25: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	20,  // 26: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	26,  // 27: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	27,  // 28: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	30,  // 29: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	33,  // 30: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	34,  // 31: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	36,  // 32: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	38,  // 33: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	42,  // 34: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	40,  // 35: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	65,  // 36: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	85,  // 37: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	87,  // 38: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	88,  // 39: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	78,  // 40: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	71,  // 41: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	74,  // 42: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	12,  // 43: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	111, // 44: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	56,  // 45: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	43,  // 46: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	112, // 47: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	113, // 48: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	63,  // 49: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	68,  // 50: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	27,  // 51: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 52: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	18,  // 53: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 54: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	13,  // 55: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 56: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	111, // 57: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	22,  // 58: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	23,  // 59: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	21,  // 60: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	23,  // 61: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 62: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 63: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	28,  // 64: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	29,  // 65: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	23,  // 66: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 67: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	111, // 68: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	111, // 69: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	23,  // 70: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 71: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	111, // 72: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	111, // 73: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	0,   // 74: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 75: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	114, // 76: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	43,  // 77: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 78: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 79: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	44,  // 80: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	45,  // 81: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	46,  // 82: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	47,  // 83: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	48,  // 84: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	49,  // 85: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	50,  // 86: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	51,  // 87: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	52,  // 88: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	53,  // 89: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	54,  // 90: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	55,  // 91: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 92: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	55,  // 93: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	57,  // 94: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	60,  // 95: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	61,  // 96: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	58,  // 97: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	59,  // 98: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	55,  // 99: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 100: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	62,  // 101: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 102: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	62,  // 103: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 104: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	63,  // 105: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	62,  // 106: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 107: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	67,  // 108: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	69,  // 109: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	6,   // 110: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 111: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	68,  // 112: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	72,  // 113: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	114, // 114: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 115: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	115, // 116: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	73,  // 117: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	111, // 118: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	116, // 119: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	111, // 120: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	73,  // 121: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	67,  // 122: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 123: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	68,  // 124: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	23,  // 125: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 126: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 127: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	86,  // 128: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 129: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	90,  // 130: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	91,  // 131: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	92,  // 132: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	93,  // 133: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	94,  // 134: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	95,  // 135: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	96,  // 136: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	97,  // 137: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	98,  // 138: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	43,  // 139: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	112, // 140: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	66,  // 141: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	99,  // 142: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	100, // 143: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	101, // 144: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	67,  // 145: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	68,  // 146: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	76,  // 147: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	111, // 148: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	67,  // 149: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	23,  // 150: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	21,  // 151: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	111, // 152: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	111, // 153: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	103, // 154: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	104, // 155: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	102, // 156: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	111, // 157: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	73,  // 158: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	109, // 159: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	68,  // 160: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	161, // [161:161] is the sub-list for method output_type
-	161, // [161:161] is the sub-list for method input_type
-	161, // [161:161] is the sub-list for extension type_name
-	161, // [161:161] is the sub-list for extension extendee
-	0,   // [0:161] is the sub-list for field type_name
+	80,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
+	81,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
+	82,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
+	83,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
+	84,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
+	85,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
+	78,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
+	71,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
+	76,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
+	112, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
+	113, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
+	11,  // 25: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	15,  // 26: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	17,  // 27: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	20,  // 28: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	26,  // 29: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	27,  // 30: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	30,  // 31: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	33,  // 32: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	34,  // 33: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	36,  // 34: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	38,  // 35: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	42,  // 36: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	40,  // 37: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	65,  // 38: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	86,  // 39: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	88,  // 40: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	89,  // 41: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	79,  // 42: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	72,  // 43: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	75,  // 44: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	70,  // 45: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	114, // 46: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	12,  // 47: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	115, // 48: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	56,  // 49: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	43,  // 50: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	116, // 51: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	117, // 52: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	63,  // 53: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	68,  // 54: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	27,  // 55: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 56: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	18,  // 57: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 58: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	13,  // 59: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 60: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	115, // 61: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	22,  // 62: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	23,  // 63: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	21,  // 64: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	23,  // 65: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 66: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 67: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	28,  // 68: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	29,  // 69: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	23,  // 70: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 71: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	115, // 72: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	115, // 73: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	23,  // 74: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 75: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	115, // 76: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	115, // 77: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	0,   // 78: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 79: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	118, // 80: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	43,  // 81: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 82: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 83: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	44,  // 84: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	45,  // 85: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	46,  // 86: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	47,  // 87: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	48,  // 88: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	49,  // 89: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	50,  // 90: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	51,  // 91: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	52,  // 92: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	53,  // 93: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	54,  // 94: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	55,  // 95: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 96: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	55,  // 97: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	57,  // 98: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	60,  // 99: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	61,  // 100: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	58,  // 101: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	59,  // 102: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	55,  // 103: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 104: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	62,  // 105: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 106: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	62,  // 107: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 108: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	63,  // 109: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	62,  // 110: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 111: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	67,  // 112: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	69,  // 113: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	119, // 114: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	0,   // 115: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	118, // 116: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	120, // 117: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	121, // 118: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	121, // 119: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	122, // 120: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 121: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 122: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	68,  // 123: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	73,  // 124: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	118, // 125: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 126: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	123, // 127: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	74,  // 128: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	115, // 129: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	124, // 130: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	115, // 131: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	74,  // 132: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	67,  // 133: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 134: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	68,  // 135: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	23,  // 136: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 137: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 138: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	87,  // 139: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 140: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	91,  // 141: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	92,  // 142: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	93,  // 143: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	94,  // 144: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	95,  // 145: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	96,  // 146: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	97,  // 147: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	98,  // 148: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	99,  // 149: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	43,  // 150: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	116, // 151: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	66,  // 152: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	100, // 153: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	101, // 154: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	102, // 155: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	67,  // 156: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	68,  // 157: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	77,  // 158: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	115, // 159: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	67,  // 160: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	23,  // 161: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	21,  // 162: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	115, // 163: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	115, // 164: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	104, // 165: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	105, // 166: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	103, // 167: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	115, // 168: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	74,  // 169: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	110, // 170: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	68,  // 171: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	172, // [172:172] is the sub-list for method output_type
+	172, // [172:172] is the sub-list for method input_type
+	172, // [172:172] is the sub-list for extension type_name
+	172, // [172:172] is the sub-list for extension extendee
+	0,   // [0:172] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -9325,6 +9577,7 @@ func file_proto_placementpb_placement_proto_init() {
 	if File_proto_placementpb_placement_proto != nil {
 		return
 	}
+	file_proto_placementpb_planning_proto_init()
 	file_proto_placementpb_version_proto_init()
 	file_proto_placementpb_placement_proto_msgTypes[0].OneofWrappers = []any{
 		(*ToSequencer_Subscribe)(nil),
@@ -9350,6 +9603,8 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_Node)(nil),
 		(*ToSequencer_Member)(nil),
 		(*ToSequencer_ReplicaReport)(nil),
+		(*ToSequencer_Placement)(nil),
+		(*ToSequencer_StoreReport)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[1].OneofWrappers = []any{
 		(*FromSequencer_Cut)(nil),
@@ -9372,6 +9627,8 @@ func file_proto_placementpb_placement_proto_init() {
 		(*FromSequencer_Node)(nil),
 		(*FromSequencer_Member)(nil),
 		(*FromSequencer_ReplicaPoll)(nil),
+		(*FromSequencer_Placement)(nil),
+		(*FromSequencer_SplitOrder)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[19].OneofWrappers = []any{
 		(*Decided_Txn)(nil),
@@ -9390,7 +9647,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*AuthChange_GrantPermission)(nil),
 		(*AuthChange_RevokePermission)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[81].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[82].OneofWrappers = []any{
 		(*MetaCommand_Bootstrap)(nil),
 		(*MetaCommand_RaiseBound)(nil),
 		(*MetaCommand_HandOver)(nil),
@@ -9416,7 +9673,7 @@ func file_proto_placementpb_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_placement_proto_rawDesc), len(file_proto_placementpb_placement_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   102,
+			NumMessages:   103,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -23,6 +23,80 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// MoveReason says why a replica moves, or why a range is split or merged.
+type MoveReason int32
+
+const (
+	MoveReason_MOVE_REASON_UNSPECIFIED    MoveReason = 0
+	MoveReason_MOVE_REASON_REQUESTED      MoveReason = 1
+	MoveReason_MOVE_REASON_NODE_DOWN      MoveReason = 2
+	MoveReason_MOVE_REASON_CORRUPT        MoveReason = 3
+	MoveReason_MOVE_REASON_DRAIN          MoveReason = 4
+	MoveReason_MOVE_REASON_REPLICA_TARGET MoveReason = 5
+	MoveReason_MOVE_REASON_ZONE           MoveReason = 6
+	MoveReason_MOVE_REASON_BYTES          MoveReason = 7
+	MoveReason_MOVE_REASON_LOAD           MoveReason = 8
+	MoveReason_MOVE_REASON_DISK_SPACE     MoveReason = 9
+	MoveReason_MOVE_REASON_MERGE          MoveReason = 10
+)
+
+// Enum value maps for MoveReason.
+var (
+	MoveReason_name = map[int32]string{
+		0:  "MOVE_REASON_UNSPECIFIED",
+		1:  "MOVE_REASON_REQUESTED",
+		2:  "MOVE_REASON_NODE_DOWN",
+		3:  "MOVE_REASON_CORRUPT",
+		4:  "MOVE_REASON_DRAIN",
+		5:  "MOVE_REASON_REPLICA_TARGET",
+		6:  "MOVE_REASON_ZONE",
+		7:  "MOVE_REASON_BYTES",
+		8:  "MOVE_REASON_LOAD",
+		9:  "MOVE_REASON_DISK_SPACE",
+		10: "MOVE_REASON_MERGE",
+	}
+	MoveReason_value = map[string]int32{
+		"MOVE_REASON_UNSPECIFIED":    0,
+		"MOVE_REASON_REQUESTED":      1,
+		"MOVE_REASON_NODE_DOWN":      2,
+		"MOVE_REASON_CORRUPT":        3,
+		"MOVE_REASON_DRAIN":          4,
+		"MOVE_REASON_REPLICA_TARGET": 5,
+		"MOVE_REASON_ZONE":           6,
+		"MOVE_REASON_BYTES":          7,
+		"MOVE_REASON_LOAD":           8,
+		"MOVE_REASON_DISK_SPACE":     9,
+		"MOVE_REASON_MERGE":          10,
+	}
+)
+
+func (x MoveReason) Enum() *MoveReason {
+	p := new(MoveReason)
+	*p = x
+	return p
+}
+
+func (x MoveReason) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MoveReason) Descriptor() protoreflect.EnumDescriptor {
+	return file_proto_rangepb_range_proto_enumTypes[0].Descriptor()
+}
+
+func (MoveReason) Type() protoreflect.EnumType {
+	return &file_proto_rangepb_range_proto_enumTypes[0]
+}
+
+func (x MoveReason) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MoveReason.Descriptor instead.
+func (MoveReason) EnumDescriptor() ([]byte, []int) {
+	return file_proto_rangepb_range_proto_rawDescGZIP(), []int{0}
+}
+
 type ReplicaChange_Kind int32
 
 const (
@@ -63,11 +137,11 @@ func (x ReplicaChange_Kind) String() string {
 }
 
 func (ReplicaChange_Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_proto_rangepb_range_proto_enumTypes[0].Descriptor()
+	return file_proto_rangepb_range_proto_enumTypes[1].Descriptor()
 }
 
 func (ReplicaChange_Kind) Type() protoreflect.EnumType {
-	return &file_proto_rangepb_range_proto_enumTypes[0]
+	return &file_proto_rangepb_range_proto_enumTypes[1]
 }
 
 func (x ReplicaChange_Kind) Number() protoreflect.EnumNumber {
@@ -98,8 +172,11 @@ type RangeDescriptor struct {
 	// next_replica_id is the lowest id that no replica of the range ever had. It is 0
 	// until the replica set first changes; the ids in use are then the only ones.
 	NextReplicaId uint64 `protobuf:"varint,7,opt,name=next_replica_id,json=nextReplicaId,proto3" json:"next_replica_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// automatic_start: no operator chose start, so the planner may merge the range into its
+	// left neighbour.
+	AutomaticStart bool `protobuf:"varint,8,opt,name=automatic_start,json=automaticStart,proto3" json:"automatic_start,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RangeDescriptor) Reset() {
@@ -181,6 +258,13 @@ func (x *RangeDescriptor) GetNextReplicaId() uint64 {
 	return 0
 }
 
+func (x *RangeDescriptor) GetAutomaticStart() bool {
+	if x != nil {
+		return x.AutomaticStart
+	}
+	return false
+}
+
 // Replica is one copy of a range on one node.
 type Replica struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -188,7 +272,11 @@ type Replica struct {
 	// replica_id is unique within the range; an id never returns.
 	ReplicaId uint64 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
 	// learner is set for a replica that receives the log but does not vote.
-	Learner       bool `protobuf:"varint,3,opt,name=learner,proto3" json:"learner,omitempty"`
+	Learner bool `protobuf:"varint,3,opt,name=learner,proto3" json:"learner,omitempty"`
+	// replaces is the id of the replica that this one was added to replace, or 0. The move is
+	// in progress for as long as both are listed.
+	Replaces      uint64     `protobuf:"varint,4,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	Reason        MoveReason `protobuf:"varint,5,opt,name=reason,proto3,enum=hawser.rangepb.MoveReason" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -244,13 +332,30 @@ func (x *Replica) GetLearner() bool {
 	return false
 }
 
+func (x *Replica) GetReplaces() uint64 {
+	if x != nil {
+		return x.Replaces
+	}
+	return 0
+}
+
+func (x *Replica) GetReason() MoveReason {
+	if x != nil {
+		return x.Reason
+	}
+	return MoveReason_MOVE_REASON_UNSPECIFIED
+}
+
 // ReplicaChange is one step in the reconfiguration of a Raft group. Each step changes
 // at most one vote, so the quorums before and after it intersect.
 type ReplicaChange struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          ReplicaChange_Kind     `protobuf:"varint,1,opt,name=kind,proto3,enum=hawser.rangepb.ReplicaChange_Kind" json:"kind,omitempty"`
-	NodeId        uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	ReplicaId     uint64                 `protobuf:"varint,3,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Kind      ReplicaChange_Kind     `protobuf:"varint,1,opt,name=kind,proto3,enum=hawser.rangepb.ReplicaChange_Kind" json:"kind,omitempty"`
+	NodeId    uint64                 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	ReplicaId uint64                 `protobuf:"varint,3,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	// replaces and reason are those of a new learner.
+	Replaces      uint64     `protobuf:"varint,4,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	Reason        MoveReason `protobuf:"varint,5,opt,name=reason,proto3,enum=hawser.rangepb.MoveReason" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -304,6 +409,20 @@ func (x *ReplicaChange) GetReplicaId() uint64 {
 		return x.ReplicaId
 	}
 	return 0
+}
+
+func (x *ReplicaChange) GetReplaces() uint64 {
+	if x != nil {
+		return x.Replaces
+	}
+	return 0
+}
+
+func (x *ReplicaChange) GetReason() MoveReason {
+	if x != nil {
+		return x.Reason
+	}
+	return MoveReason_MOVE_REASON_UNSPECIFIED
 }
 
 // ReplicaProgress is what a Raft leader knows of one replica of its group.
@@ -520,7 +639,7 @@ var File_proto_rangepb_range_proto protoreflect.FileDescriptor
 
 const file_proto_rangepb_range_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/rangepb/range.proto\x12\x0ehawser.rangepb\"\xf7\x01\n" +
+	"\x19proto/rangepb/range.proto\x12\x0ehawser.rangepb\"\xa0\x02\n" +
 	"\x0fRangeDescriptor\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -528,17 +647,22 @@ const file_proto_rangepb_range_proto_rawDesc = "" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x123\n" +
 	"\breplicas\x18\x05 \x03(\v2\x17.hawser.rangepb.ReplicaR\breplicas\x12.\n" +
 	"\x13replica_set_version\x18\x06 \x01(\x04R\x11replicaSetVersion\x12&\n" +
-	"\x0fnext_replica_id\x18\a \x01(\x04R\rnextReplicaId\"[\n" +
+	"\x0fnext_replica_id\x18\a \x01(\x04R\rnextReplicaId\x12'\n" +
+	"\x0fautomatic_start\x18\b \x01(\bR\x0eautomaticStart\"\xab\x01\n" +
 	"\aReplica\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x18\n" +
-	"\alearner\x18\x03 \x01(\bR\alearner\"\xe8\x01\n" +
+	"\alearner\x18\x03 \x01(\bR\alearner\x12\x1a\n" +
+	"\breplaces\x18\x04 \x01(\x04R\breplaces\x122\n" +
+	"\x06reason\x18\x05 \x01(\x0e2\x1a.hawser.rangepb.MoveReasonR\x06reason\"\xb8\x02\n" +
 	"\rReplicaChange\x126\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\".hawser.rangepb.ReplicaChange.KindR\x04kind\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x03 \x01(\x04R\treplicaId\"g\n" +
+	"replica_id\x18\x03 \x01(\x04R\treplicaId\x12\x1a\n" +
+	"\breplaces\x18\x04 \x01(\x04R\breplaces\x122\n" +
+	"\x06reason\x18\x05 \x01(\x0e2\x1a.hawser.rangepb.MoveReasonR\x06reason\"g\n" +
 	"\x04Kind\x12\r\n" +
 	"\tKIND_NONE\x10\x00\x12\x14\n" +
 	"\x10KIND_ADD_LEARNER\x10\x01\x12\x10\n" +
@@ -560,7 +684,21 @@ const file_proto_rangepb_range_proto_rawDesc = "" +
 	"\n" +
 	"RangeState\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1a\n" +
-	"\bresolved\x18\x02 \x01(\x03R\bresolvedB+Z)github.com/hawser-kv/hawser/proto/rangepbb\x06proto3"
+	"\bresolved\x18\x02 \x01(\x03R\bresolved*\xa5\x02\n" +
+	"\n" +
+	"MoveReason\x12\x1b\n" +
+	"\x17MOVE_REASON_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15MOVE_REASON_REQUESTED\x10\x01\x12\x19\n" +
+	"\x15MOVE_REASON_NODE_DOWN\x10\x02\x12\x17\n" +
+	"\x13MOVE_REASON_CORRUPT\x10\x03\x12\x15\n" +
+	"\x11MOVE_REASON_DRAIN\x10\x04\x12\x1e\n" +
+	"\x1aMOVE_REASON_REPLICA_TARGET\x10\x05\x12\x14\n" +
+	"\x10MOVE_REASON_ZONE\x10\x06\x12\x15\n" +
+	"\x11MOVE_REASON_BYTES\x10\a\x12\x14\n" +
+	"\x10MOVE_REASON_LOAD\x10\b\x12\x1a\n" +
+	"\x16MOVE_REASON_DISK_SPACE\x10\t\x12\x15\n" +
+	"\x11MOVE_REASON_MERGE\x10\n" +
+	"B+Z)github.com/hawser-kv/hawser/proto/rangepbb\x06proto3"
 
 var (
 	file_proto_rangepb_range_proto_rawDescOnce sync.Once
@@ -574,25 +712,28 @@ func file_proto_rangepb_range_proto_rawDescGZIP() []byte {
 	return file_proto_rangepb_range_proto_rawDescData
 }
 
-var file_proto_rangepb_range_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_proto_rangepb_range_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
 var file_proto_rangepb_range_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_proto_rangepb_range_proto_goTypes = []any{
-	(ReplicaChange_Kind)(0), // 0: hawser.rangepb.ReplicaChange.Kind
-	(*RangeDescriptor)(nil), // 1: hawser.rangepb.RangeDescriptor
-	(*Replica)(nil),         // 2: hawser.rangepb.Replica
-	(*ReplicaChange)(nil),   // 3: hawser.rangepb.ReplicaChange
-	(*ReplicaProgress)(nil), // 4: hawser.rangepb.ReplicaProgress
-	(*AppliedState)(nil),    // 5: hawser.rangepb.AppliedState
-	(*RangeState)(nil),      // 6: hawser.rangepb.RangeState
+	(MoveReason)(0),         // 0: hawser.rangepb.MoveReason
+	(ReplicaChange_Kind)(0), // 1: hawser.rangepb.ReplicaChange.Kind
+	(*RangeDescriptor)(nil), // 2: hawser.rangepb.RangeDescriptor
+	(*Replica)(nil),         // 3: hawser.rangepb.Replica
+	(*ReplicaChange)(nil),   // 4: hawser.rangepb.ReplicaChange
+	(*ReplicaProgress)(nil), // 5: hawser.rangepb.ReplicaProgress
+	(*AppliedState)(nil),    // 6: hawser.rangepb.AppliedState
+	(*RangeState)(nil),      // 7: hawser.rangepb.RangeState
 }
 var file_proto_rangepb_range_proto_depIdxs = []int32{
-	2, // 0: hawser.rangepb.RangeDescriptor.replicas:type_name -> hawser.rangepb.Replica
-	0, // 1: hawser.rangepb.ReplicaChange.kind:type_name -> hawser.rangepb.ReplicaChange.Kind
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	3, // 0: hawser.rangepb.RangeDescriptor.replicas:type_name -> hawser.rangepb.Replica
+	0, // 1: hawser.rangepb.Replica.reason:type_name -> hawser.rangepb.MoveReason
+	1, // 2: hawser.rangepb.ReplicaChange.kind:type_name -> hawser.rangepb.ReplicaChange.Kind
+	0, // 3: hawser.rangepb.ReplicaChange.reason:type_name -> hawser.rangepb.MoveReason
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_proto_rangepb_range_proto_init() }
@@ -605,7 +746,7 @@ func file_proto_rangepb_range_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_rangepb_range_proto_rawDesc), len(file_proto_rangepb_range_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      2,
 			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,

@@ -64,7 +64,7 @@ func (d *RangeDescriptor) After(c *ReplicaChange) (*RangeDescriptor, error) {
 	switch kind := c.GetKind(); {
 	case kind == ReplicaChange_KIND_NONE:
 	case kind == ReplicaChange_KIND_ADD_LEARNER && r == nil && c.NodeId != 0 && c.ReplicaId == next.NextReplicaId:
-		next.Replicas = append(next.Replicas, &Replica{NodeId: c.NodeId, ReplicaId: c.ReplicaId, Learner: true})
+		next.Replicas = append(next.Replicas, &Replica{NodeId: c.NodeId, ReplicaId: c.ReplicaId, Learner: true, Replaces: c.Replaces, Reason: c.Reason})
 		next.NextReplicaId++
 	case kind == ReplicaChange_KIND_PROMOTE && named && r.Learner:
 		r.Learner = false
