@@ -32,6 +32,8 @@ type adminServer struct {
 	transferLeader      func(ctx context.Context, rangeID, node uint64) error
 	clusterID, memberID uint64
 	version             string
+	storage             Storage
+	draining            <-chan struct{}
 }
 
 func (s *adminServer) directory() (*router.Directory, error) {

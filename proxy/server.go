@@ -155,6 +155,7 @@ func (s *Server) register() (*etcdServices, error) {
 	adminpb.RegisterAdminServer(s.grpc, &adminServer{
 		router: c.Router, guard: c.Guard, replicas: c.Replicas, members: c.Members, nodeLoads: c.NodeLoads, transferLeader: c.TransferLeader,
 		clusterID: c.ClusterID, memberID: c.MemberID, version: c.Version, clusterVersion: c.ClusterVersion, requestTimeout: c.RequestTimeout,
+		storage: c.Storage, draining: s.draining,
 	})
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(s.grpc, s.health)

@@ -15,19 +15,14 @@ import (
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
-	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 const (
 	// saveAttempts bounds how often a save starts over because a node that sent data failed.
 	saveAttempts = 3
-	// pinAttempts bounds the request timeouts that a save waits for large deletions to be
-	// materialised.
-	pinAttempts = 20
 	// leaseReaders is the number of lease queries that a save has in flight.
 	leaseReaders = 64
 	// scratchMarginBytes keeps scratch files clear of the reserve at which puts are refused.
@@ -67,10 +62,11 @@ func (c *Core) SaveSnapshot(ctx context.Context) (proxy.SnapshotFile, error) {
 
 // openSource pins the keyspace at the current revision and then reads leases and authentication.
 func (c *Core) openSource(ctx context.Context) (*backup.Source, error) {
-	source, err := c.pinKeyspace(ctx)
+	at, pinned, err := c.Cluster.Pin(ctx, c.Ranges.PinVersions)
 	if err != nil {
 		return nil, err
 	}
+	source := &backup.Source{Revision: at.Revision, Compacted: at.Compacted, Versions: pinned}
 	if source.Auth, err = c.currentAuth(ctx); err == nil {
 		source.Leases, err = c.leaseTTLs(ctx)
 	}
@@ -78,24 +74,6 @@ func (c *Core) openSource(ctx context.Context) (*backup.Source, error) {
 		return nil, errors.Join(err, source.Versions.Close())
 	}
 	return source, nil
-}
-
-func (c *Core) pinKeyspace(ctx context.Context) (*backup.Source, error) {
-	source := &backup.Source{}
-	for attempt := 1; ; attempt++ {
-		resolved := false
-		err := c.Router.OpenKeyspace(ctx, func(p router.Point, pieces []rangepb.Piece) (err error) {
-			resolved, source.Revision, source.Compacted = true, p.Revision, p.Compacted
-			source.Versions, err = c.Cluster.Ranges.PinVersions(ctx, c.Ranges.PinVersions, p.Revision, p.Compacted, pieces)
-			return err
-		})
-		switch {
-		case source.Versions != nil: // The router's timeout may have raced with the pin.
-			return source, nil
-		case !resolved || !errors.Is(err, router.ErrTimeout) || ctx.Err() != nil || attempt == pinAttempts:
-			return nil, err
-		}
-	}
 }
 
 // currentAuth returns a state of authentication that has every change acknowledged before the call.

@@ -1411,7 +1411,7 @@ var File_proto_adminpb_admin_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/adminpb/admin.proto\x12\x0ehawser.adminpb\x1a\x19proto/rangepb/range.proto\"\x13\n" +
+	"\x19proto/adminpb/admin.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/backup.proto\x1a\x19proto/rangepb/range.proto\"\x13\n" +
 	"\x11ListRangesRequest\"\xe2\x01\n" +
 	"\x12ListRangesResponse\x121\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x19.hawser.adminpb.RangeInfoR\x06ranges\x12\x1a\n" +
@@ -1507,7 +1507,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x16\n" +
 	"\x06ranges\x18\x04 \x01(\x04R\x06ranges\x12'\n" +
-	"\x0floaded_replicas\x18\x05 \x01(\x04R\x0eloadedReplicas2\xa2\x06\n" +
+	"\x0floaded_replicas\x18\x05 \x01(\x04R\x0eloadedReplicas2\xed\x06\n" +
 	"\x05Admin\x12S\n" +
 	"\n" +
 	"ListRanges\x12!.hawser.adminpb.ListRangesRequest\x1a\".hawser.adminpb.ListRangesResponse\x12\\\n" +
@@ -1518,7 +1518,8 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\tListNodes\x12 .hawser.adminpb.ListNodesRequest\x1a!.hawser.adminpb.ListNodesResponse\x12\\\n" +
 	"\rUpgradeStatus\x12$.hawser.adminpb.UpgradeStatusRequest\x1a%.hawser.adminpb.UpgradeStatusResponse\x12\\\n" +
 	"\rFinishUpgrade\x12$.hawser.adminpb.FinishUpgradeRequest\x1a%.hawser.adminpb.FinishUpgradeResponse\x12M\n" +
-	"\bListJobs\x12\x1f.hawser.adminpb.ListJobsRequest\x1a .hawser.adminpb.ListJobsResponse\x12S\n" +
+	"\bListJobs\x12\x1f.hawser.adminpb.ListJobsRequest\x1a .hawser.adminpb.ListJobsResponse\x12I\n" +
+	"\x06Backup\x12\x1d.hawser.adminpb.BackupRequest\x1a\x1e.hawser.adminpb.BackupResponse0\x01\x12S\n" +
 	"\n" +
 	"ServerInfo\x12!.hawser.adminpb.ServerInfoRequest\x1a\".hawser.adminpb.ServerInfoResponseB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
 
@@ -1561,6 +1562,8 @@ var file_proto_adminpb_admin_proto_goTypes = []any{
 	(*ServerInfoResponse)(nil),      // 22: hawser.adminpb.ServerInfoResponse
 	nil,                             // 23: hawser.adminpb.ListRangesResponse.NodesEntry
 	(*rangepb.RangeDescriptor)(nil), // 24: hawser.rangepb.RangeDescriptor
+	(*BackupRequest)(nil),           // 25: hawser.adminpb.BackupRequest
+	(*BackupResponse)(nil),          // 26: hawser.adminpb.BackupResponse
 }
 var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ListRangesResponse.ranges:type_name -> hawser.adminpb.RangeInfo
@@ -1581,18 +1584,20 @@ var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	13, // 15: hawser.adminpb.Admin.UpgradeStatus:input_type -> hawser.adminpb.UpgradeStatusRequest
 	16, // 16: hawser.adminpb.Admin.FinishUpgrade:input_type -> hawser.adminpb.FinishUpgradeRequest
 	18, // 17: hawser.adminpb.Admin.ListJobs:input_type -> hawser.adminpb.ListJobsRequest
-	21, // 18: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
-	1,  // 19: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
-	4,  // 20: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
-	7,  // 21: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
-	9,  // 22: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
-	11, // 23: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
-	14, // 24: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
-	17, // 25: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
-	19, // 26: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
-	22, // 27: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
-	19, // [19:28] is the sub-list for method output_type
-	10, // [10:19] is the sub-list for method input_type
+	25, // 18: hawser.adminpb.Admin.Backup:input_type -> hawser.adminpb.BackupRequest
+	21, // 19: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
+	1,  // 20: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
+	4,  // 21: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
+	7,  // 22: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
+	9,  // 23: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
+	11, // 24: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
+	14, // 25: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
+	17, // 26: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
+	19, // 27: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
+	26, // 28: hawser.adminpb.Admin.Backup:output_type -> hawser.adminpb.BackupResponse
+	22, // 29: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
+	20, // [20:30] is the sub-list for method output_type
+	10, // [10:20] is the sub-list for method input_type
 	10, // [10:10] is the sub-list for extension type_name
 	10, // [10:10] is the sub-list for extension extendee
 	0,  // [0:10] is the sub-list for field type_name
@@ -1603,6 +1608,7 @@ func file_proto_adminpb_admin_proto_init() {
 	if File_proto_adminpb_admin_proto != nil {
 		return
 	}
+	file_proto_adminpb_backup_proto_init()
 	file_proto_adminpb_admin_proto_msgTypes[6].OneofWrappers = []any{
 		(*SplitRangeRequest_Key)(nil),
 		(*SplitRangeRequest_RangeId)(nil),

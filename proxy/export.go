@@ -1,0 +1,77 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/remote"
+	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/watch"
+)
+
+const (
+	// pinAttempts bounds the request timeouts that a pin waits for large deletions to be
+	// materialised.
+	pinAttempts = 20
+	// changesPatience is how long a read of changes may make no progress, for the same reason.
+	changesPatience = 10 * time.Minute
+)
+
+// Pin pins all versions that are not compacted, at the current revision. local is not called for a
+// keyspace without replicas.
+func (k *Keyspace) Pin(ctx context.Context, local remote.LocalPin) (at router.Point, pinned mvcc.PinnedVersions, _ error) {
+	for attempt := 1; ; attempt++ {
+		resolved := false
+		err := k.Router.OpenKeyspace(ctx, func(p router.Point, pieces []rangepb.Piece) (err error) {
+			resolved, at = true, p
+			pinned, err = k.Ranges.PinVersions(ctx, local, p.Revision, p.Compacted, pieces)
+			return err
+		})
+		switch {
+		case pinned != nil: // The router's timeout may have raced with the pin.
+			return at, pinned, nil
+		case !resolved || !errors.Is(err, router.ErrTimeout) || ctx.Err() != nil || attempt == pinAttempts:
+			return at, nil, err
+		}
+	}
+}
+
+// resolveAll returns the current revision, and the ranges as a read at that revision needs them.
+func (k *Keyspace) resolveAll(ctx context.Context) (at router.Point, all []rangepb.Piece, err error) {
+	err = k.Router.OpenKeyspace(ctx, func(p router.Point, pieces []rangepb.Piece) error {
+		at, all = p, pieces
+		return nil
+	})
+	return at, all, err
+}
+
+// changes visits the events with after < revision <= upTo, starting with the pieces of resolveAll.
+// When ranges split, merge or move, it continues after the last event with the new ones.
+func (k *Keyspace) changes(ctx context.Context, pieces []rangepb.Piece, after, upTo int64, visit func(*mvcc.Event) error) error {
+	next, progressed := mvcc.Place{Revision: after + 1}, time.Now()
+	for {
+		from := next
+		err := k.History.Changes(pieces, from, upTo, func(e *mvcc.Event) error {
+			next = mvcc.Place{Revision: e.Revision, Sub: e.Sub + 1}
+			return visit(e)
+		})
+		if next != from {
+			progressed = time.Now()
+		}
+		if !errors.Is(err, watch.ErrLater) {
+			return err
+		}
+		if time.Since(progressed) > changesPatience {
+			return router.ErrTimeout
+		}
+		if _, pieces, err = k.resolveAll(ctx); err != nil {
+			return err
+		}
+		for i := range pieces {
+			pieces[i].Resolve = min(pieces[i].Resolve, upTo)
+		}
+	}
+}
