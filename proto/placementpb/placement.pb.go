@@ -633,6 +633,7 @@ type ToSequencer struct {
 	//	*ToSequencer_ReplicaReport
 	//	*ToSequencer_Placement
 	//	*ToSequencer_StoreReport
+	//	*ToSequencer_MergeReport
 	Body          isToSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -921,6 +922,15 @@ func (x *ToSequencer) GetStoreReport() *StoreReport {
 	return nil
 }
 
+func (x *ToSequencer) GetMergeReport() *ReplicaPosition {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_MergeReport); ok {
+			return x.MergeReport
+		}
+	}
+	return nil
+}
+
 type isToSequencer_Body interface {
 	isToSequencer_Body()
 }
@@ -1025,6 +1035,10 @@ type ToSequencer_StoreReport struct {
 	StoreReport *StoreReport `protobuf:"bytes,81,opt,name=store_report,json=storeReport,proto3,oneof"`
 }
 
+type ToSequencer_MergeReport struct {
+	MergeReport *ReplicaPosition `protobuf:"bytes,90,opt,name=merge_report,json=mergeReport,proto3,oneof"`
+}
+
 func (*ToSequencer_Subscribe) isToSequencer_Body() {}
 
 func (*ToSequencer_Register) isToSequencer_Body() {}
@@ -1075,6 +1089,8 @@ func (*ToSequencer_Placement) isToSequencer_Body() {}
 
 func (*ToSequencer_StoreReport) isToSequencer_Body() {}
 
+func (*ToSequencer_MergeReport) isToSequencer_Body() {}
+
 // FromSequencer is one message of S to a node. Without a body it says that S of
 // this epoch does not know the node's session: the node subscribes with a new
 // one.
@@ -1117,6 +1133,7 @@ type FromSequencer struct {
 	//	*FromSequencer_ReplicaPoll
 	//	*FromSequencer_Placement
 	//	*FromSequencer_SplitOrder
+	//	*FromSequencer_MergePoll
 	Body          isFromSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1392,6 +1409,15 @@ func (x *FromSequencer) GetSplitOrder() *SplitOrder {
 	return nil
 }
 
+func (x *FromSequencer) GetMergePoll() *ReplicaPosition {
+	if x != nil {
+		if x, ok := x.Body.(*FromSequencer_MergePoll); ok {
+			return x.MergePoll
+		}
+	}
+	return nil
+}
+
 type isFromSequencer_Body interface {
 	isFromSequencer_Body()
 }
@@ -1484,6 +1510,10 @@ type FromSequencer_SplitOrder struct {
 	SplitOrder *SplitOrder `protobuf:"bytes,81,opt,name=split_order,json=splitOrder,proto3,oneof"`
 }
 
+type FromSequencer_MergePoll struct {
+	MergePoll *ReplicaPosition `protobuf:"bytes,90,opt,name=merge_poll,json=mergePoll,proto3,oneof"`
+}
+
 func (*FromSequencer_Cut) isFromSequencer_Body() {}
 
 func (*FromSequencer_Registered) isFromSequencer_Body() {}
@@ -1527,6 +1557,8 @@ func (*FromSequencer_ReplicaPoll) isFromSequencer_Body() {}
 func (*FromSequencer_Placement) isFromSequencer_Body() {}
 
 func (*FromSequencer_SplitOrder) isFromSequencer_Body() {}
+
+func (*FromSequencer_MergePoll) isFromSequencer_Body() {}
 
 // Subscribe opens a session: S answers with a Cut that has the whole directory
 // and every m, then sends changes (R6).
@@ -2922,7 +2954,7 @@ func (x *TxnResult) GetReason() RefusalReason {
 type Decided struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	RangeId uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
-	// revision of a transaction, the last one that it has here; s of a split.
+	// revision of a transaction, the last one that it has here; s of a split or a merge.
 	Revision int64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	// meta_index is the index of the deciding entry in the meta log.
 	MetaIndex uint64 `protobuf:"varint,3,opt,name=meta_index,json=metaIndex,proto3" json:"meta_index,omitempty"`
@@ -2930,6 +2962,7 @@ type Decided struct {
 	//
 	//	*Decided_Txn
 	//	*Decided_Split
+	//	*Decided_Merge
 	Entry         isDecided_Entry `protobuf_oneof:"entry"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3011,6 +3044,15 @@ func (x *Decided) GetSplit() *DecidedSplit {
 	return nil
 }
 
+func (x *Decided) GetMerge() *Merge {
+	if x != nil {
+		if x, ok := x.Entry.(*Decided_Merge); ok {
+			return x.Merge
+		}
+	}
+	return nil
+}
+
 type isDecided_Entry interface {
 	isDecided_Entry()
 }
@@ -3023,9 +3065,15 @@ type Decided_Split struct {
 	Split *DecidedSplit `protobuf:"bytes,5,opt,name=split,proto3,oneof"`
 }
 
+type Decided_Merge struct {
+	Merge *Merge `protobuf:"bytes,6,opt,name=merge,proto3,oneof"`
+}
+
 func (*Decided_Txn) isDecided_Entry() {}
 
 func (*Decided_Split) isDecided_Entry() {}
+
+func (*Decided_Merge) isDecided_Entry() {}
 
 // DecidedTxn is what one participant writes at the revision.
 type DecidedTxn struct {
@@ -7126,6 +7174,7 @@ type MetaCommand struct {
 	//	*MetaCommand_RegisterNode
 	//	*MetaCommand_ChangeMembers
 	//	*MetaCommand_ChangeReplicas
+	//	*MetaCommand_Merge
 	Command       isMetaCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7344,6 +7393,15 @@ func (x *MetaCommand) GetChangeReplicas() *ChangeReplicas {
 	return nil
 }
 
+func (x *MetaCommand) GetMerge() *Merge {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_Merge); ok {
+			return x.Merge
+		}
+	}
+	return nil
+}
+
 type isMetaCommand_Command interface {
 	isMetaCommand_Command()
 }
@@ -7421,6 +7479,10 @@ type MetaCommand_ChangeReplicas struct {
 	ChangeReplicas *ChangeReplicas `protobuf:"bytes,71,opt,name=change_replicas,json=changeReplicas,proto3,oneof"`
 }
 
+type MetaCommand_Merge struct {
+	Merge *Merge `protobuf:"bytes,90,opt,name=merge,proto3,oneof"`
+}
+
 func (*MetaCommand_Bootstrap) isMetaCommand_Command() {}
 
 func (*MetaCommand_RaiseBound) isMetaCommand_Command() {}
@@ -7456,6 +7518,8 @@ func (*MetaCommand_RegisterNode) isMetaCommand_Command() {}
 func (*MetaCommand_ChangeMembers) isMetaCommand_Command() {}
 
 func (*MetaCommand_ChangeReplicas) isMetaCommand_Command() {}
+
+func (*MetaCommand_Merge) isMetaCommand_Command() {}
 
 // Bootstrap makes the first state of a cluster.
 type Bootstrap struct {
@@ -8592,7 +8656,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a proto/placementpb/planning.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xa1\r\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xeb\r\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -8631,8 +8695,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06member\x18F \x01(\v2!.hawser.placementpb.MemberRequestH\x00R\x06member\x12J\n" +
 	"\x0ereplica_report\x18G \x01(\v2!.hawser.placementpb.ReplicaReportH\x00R\rreplicaReport\x12D\n" +
 	"\tplacement\x18P \x01(\v2$.hawser.placementpb.PlacementRequestH\x00R\tplacement\x12D\n" +
-	"\fstore_report\x18Q \x01(\v2\x1f.hawser.placementpb.StoreReportH\x00R\vstoreReportB\x06\n" +
-	"\x04body\"\xbb\v\n" +
+	"\fstore_report\x18Q \x01(\v2\x1f.hawser.placementpb.StoreReportH\x00R\vstoreReport\x12H\n" +
+	"\fmerge_report\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\vmergeReportB\x06\n" +
+	"\x04body\"\x81\f\n" +
 	"\rFromSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -8666,7 +8731,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\freplica_poll\x18G \x01(\v2\x1f.hawser.placementpb.ReplicaPollH\x00R\vreplicaPoll\x12C\n" +
 	"\tplacement\x18P \x01(\v2#.hawser.placementpb.PlacementResultH\x00R\tplacement\x12A\n" +
 	"\vsplit_order\x18Q \x01(\v2\x1e.hawser.placementpb.SplitOrderH\x00R\n" +
-	"splitOrderB\x06\n" +
+	"splitOrder\x12D\n" +
+	"\n" +
+	"merge_poll\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\tmergePollB\x06\n" +
 	"\x04body\"\xbf\x01\n" +
 	"\tSubscribe\x12%\n" +
 	"\x0erevokes_leases\x18\x01 \x01(\bR\rrevokesLeases\x12 \n" +
@@ -8775,14 +8842,15 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05owner\x18\x01 \x01(\v2\x19.hawser.placementpb.TxnIDR\x05owner\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x18\n" +
 	"\arefused\x18\x03 \x01(\bR\arefused\x129\n" +
-	"\x06reason\x18\x04 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\"\xd6\x01\n" +
+	"\x06reason\x18\x04 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\"\x89\x02\n" +
 	"\aDecided\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x1d\n" +
 	"\n" +
 	"meta_index\x18\x03 \x01(\x04R\tmetaIndex\x122\n" +
 	"\x03txn\x18\x04 \x01(\v2\x1e.hawser.placementpb.DecidedTxnH\x00R\x03txn\x128\n" +
-	"\x05split\x18\x05 \x01(\v2 .hawser.placementpb.DecidedSplitH\x00R\x05splitB\a\n" +
+	"\x05split\x18\x05 \x01(\v2 .hawser.placementpb.DecidedSplitH\x00R\x05split\x121\n" +
+	"\x05merge\x18\x06 \x01(\v2\x19.hawser.placementpb.MergeH\x00R\x05mergeB\a\n" +
 	"\x05entry\"\x87\x01\n" +
 	"\n" +
 	"DecidedTxn\x12/\n" +
@@ -9081,7 +9149,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\arefused\x18\x03 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x04 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\"*\n" +
 	"\fLeaseExpired\x12\x1a\n" +
-	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xee\t\n" +
+	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xa1\n" +
+	"\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -9106,7 +9175,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x11checkpoint_leases\x18  \x01(\v2$.hawser.placementpb.CheckpointLeasesH\x00R\x10checkpointLeases\x12?\n" +
 	"\rregister_node\x182 \x01(\v2\x18.hawser.placementpb.NodeH\x00R\fregisterNode\x12E\n" +
 	"\x0echange_members\x18F \x01(\v2\x1c.hawser.placementpb.NodeListH\x00R\rchangeMembers\x12M\n" +
-	"\x0fchange_replicas\x18G \x01(\v2\".hawser.placementpb.ChangeReplicasH\x00R\x0echangeReplicasB\t\n" +
+	"\x0fchange_replicas\x18G \x01(\v2\".hawser.placementpb.ChangeReplicasH\x00R\x0echangeReplicas\x121\n" +
+	"\x05merge\x18Z \x01(\v2\x19.hawser.placementpb.MergeH\x00R\x05mergeB\t\n" +
 	"\acommand\"\x93\x01\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -9380,17 +9450,19 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*VersionReport)(nil),           // 111: hawser.placementpb.VersionReport
 	(*PlacementRequest)(nil),        // 112: hawser.placementpb.PlacementRequest
 	(*StoreReport)(nil),             // 113: hawser.placementpb.StoreReport
-	(*SplitOrder)(nil),              // 114: hawser.placementpb.SplitOrder
-	(*rangepb.RangeDescriptor)(nil), // 115: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 116: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 117: hawser.placementpb.UpgradeStep
-	(*UpgradeBlocker)(nil),          // 118: hawser.placementpb.UpgradeBlocker
-	(*Settings)(nil),                // 119: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 120: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 121: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 122: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 123: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 124: hawser.rangepb.ReplicaProgress
+	(*ReplicaPosition)(nil),         // 114: hawser.placementpb.ReplicaPosition
+	(*SplitOrder)(nil),              // 115: hawser.placementpb.SplitOrder
+	(*rangepb.RangeDescriptor)(nil), // 116: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 117: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 118: hawser.placementpb.UpgradeStep
+	(*Merge)(nil),                   // 119: hawser.placementpb.Merge
+	(*UpgradeBlocker)(nil),          // 120: hawser.placementpb.UpgradeBlocker
+	(*Settings)(nil),                // 121: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 122: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 123: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 124: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 125: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 126: hawser.rangepb.ReplicaProgress
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	10,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -9418,158 +9490,162 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	76,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
 	112, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
 	113, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
-	11,  // 25: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	15,  // 26: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	17,  // 27: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	20,  // 28: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	26,  // 29: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	27,  // 30: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	30,  // 31: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	33,  // 32: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	34,  // 33: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	36,  // 34: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	38,  // 35: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	42,  // 36: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	40,  // 37: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	65,  // 38: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	86,  // 39: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	88,  // 40: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	89,  // 41: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	79,  // 42: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	72,  // 43: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	75,  // 44: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	70,  // 45: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	114, // 46: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	12,  // 47: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	115, // 48: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	56,  // 49: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	43,  // 50: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	116, // 51: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	117, // 52: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	63,  // 53: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	68,  // 54: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	27,  // 55: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 56: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	18,  // 57: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 58: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	13,  // 59: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 60: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	115, // 61: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	22,  // 62: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	23,  // 63: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	21,  // 64: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	23,  // 65: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 66: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 67: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	28,  // 68: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	29,  // 69: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	23,  // 70: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 71: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	115, // 72: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	115, // 73: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	23,  // 74: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 75: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	115, // 76: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	115, // 77: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	0,   // 78: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 79: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	118, // 80: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	43,  // 81: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 82: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 83: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	44,  // 84: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	45,  // 85: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	46,  // 86: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	47,  // 87: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	48,  // 88: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	49,  // 89: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	50,  // 90: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	51,  // 91: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	52,  // 92: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	53,  // 93: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	54,  // 94: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	55,  // 95: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 96: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	55,  // 97: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	57,  // 98: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	60,  // 99: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	61,  // 100: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	58,  // 101: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	59,  // 102: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	55,  // 103: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 104: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	62,  // 105: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 106: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	62,  // 107: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 108: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	63,  // 109: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	62,  // 110: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 111: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	67,  // 112: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	69,  // 113: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	119, // 114: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	0,   // 115: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	118, // 116: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	120, // 117: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	121, // 118: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	121, // 119: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	122, // 120: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 121: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 122: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	68,  // 123: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	73,  // 124: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	118, // 125: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 126: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	123, // 127: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	74,  // 128: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	115, // 129: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	124, // 130: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	115, // 131: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	74,  // 132: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	67,  // 133: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 134: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	68,  // 135: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	23,  // 136: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 137: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 138: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	87,  // 139: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 140: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	91,  // 141: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	92,  // 142: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	93,  // 143: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	94,  // 144: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	95,  // 145: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	96,  // 146: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	97,  // 147: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	98,  // 148: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	99,  // 149: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	43,  // 150: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	116, // 151: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	66,  // 152: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	100, // 153: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	101, // 154: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	102, // 155: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	67,  // 156: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	68,  // 157: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	77,  // 158: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	115, // 159: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	67,  // 160: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	23,  // 161: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	21,  // 162: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	115, // 163: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	115, // 164: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	104, // 165: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	105, // 166: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	103, // 167: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	115, // 168: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	74,  // 169: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	110, // 170: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	68,  // 171: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	172, // [172:172] is the sub-list for method output_type
-	172, // [172:172] is the sub-list for method input_type
-	172, // [172:172] is the sub-list for extension type_name
-	172, // [172:172] is the sub-list for extension extendee
-	0,   // [0:172] is the sub-list for field type_name
+	114, // 25: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
+	11,  // 26: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	15,  // 27: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	17,  // 28: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	20,  // 29: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	26,  // 30: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	27,  // 31: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	30,  // 32: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	33,  // 33: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	34,  // 34: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	36,  // 35: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	38,  // 36: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	42,  // 37: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	40,  // 38: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	65,  // 39: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	86,  // 40: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	88,  // 41: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	89,  // 42: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	79,  // 43: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	72,  // 44: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	75,  // 45: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	70,  // 46: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	115, // 47: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	114, // 48: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	12,  // 49: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	116, // 50: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	56,  // 51: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	43,  // 52: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	117, // 53: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	118, // 54: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	63,  // 55: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	68,  // 56: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	27,  // 57: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 58: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	18,  // 59: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 60: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	13,  // 61: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 62: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	116, // 63: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	22,  // 64: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	23,  // 65: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	21,  // 66: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	23,  // 67: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 68: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 69: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	28,  // 70: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	29,  // 71: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	119, // 72: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	23,  // 73: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 74: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	116, // 75: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	116, // 76: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	23,  // 77: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 78: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	116, // 79: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	116, // 80: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	0,   // 81: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 82: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	120, // 83: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	43,  // 84: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 85: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 86: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	44,  // 87: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	45,  // 88: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	46,  // 89: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	47,  // 90: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	48,  // 91: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	49,  // 92: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	50,  // 93: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	51,  // 94: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	52,  // 95: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	53,  // 96: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	54,  // 97: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	55,  // 98: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 99: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	55,  // 100: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	57,  // 101: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	60,  // 102: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	61,  // 103: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	58,  // 104: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	59,  // 105: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	55,  // 106: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 107: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	62,  // 108: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 109: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	62,  // 110: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 111: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	63,  // 112: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	62,  // 113: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 114: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	67,  // 115: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	69,  // 116: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	121, // 117: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	0,   // 118: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	120, // 119: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	122, // 120: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	123, // 121: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	123, // 122: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	124, // 123: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 124: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 125: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	68,  // 126: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	73,  // 127: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	120, // 128: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 129: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	125, // 130: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	74,  // 131: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	116, // 132: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	126, // 133: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	116, // 134: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	74,  // 135: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	67,  // 136: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 137: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	68,  // 138: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	23,  // 139: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 140: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 141: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	87,  // 142: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 143: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	91,  // 144: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	92,  // 145: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	93,  // 146: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	94,  // 147: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	95,  // 148: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	96,  // 149: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	97,  // 150: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	98,  // 151: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	99,  // 152: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	43,  // 153: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	117, // 154: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	66,  // 155: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	100, // 156: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	101, // 157: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	102, // 158: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	67,  // 159: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	68,  // 160: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	77,  // 161: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	119, // 162: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	116, // 163: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	67,  // 164: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	23,  // 165: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	21,  // 166: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	116, // 167: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	116, // 168: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	104, // 169: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	105, // 170: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	103, // 171: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	116, // 172: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	74,  // 173: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	110, // 174: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	68,  // 175: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	176, // [176:176] is the sub-list for method output_type
+	176, // [176:176] is the sub-list for method input_type
+	176, // [176:176] is the sub-list for extension type_name
+	176, // [176:176] is the sub-list for extension extendee
+	0,   // [0:176] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -9577,6 +9653,7 @@ func file_proto_placementpb_placement_proto_init() {
 	if File_proto_placementpb_placement_proto != nil {
 		return
 	}
+	file_proto_placementpb_merge_proto_init()
 	file_proto_placementpb_planning_proto_init()
 	file_proto_placementpb_version_proto_init()
 	file_proto_placementpb_placement_proto_msgTypes[0].OneofWrappers = []any{
@@ -9605,6 +9682,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_ReplicaReport)(nil),
 		(*ToSequencer_Placement)(nil),
 		(*ToSequencer_StoreReport)(nil),
+		(*ToSequencer_MergeReport)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[1].OneofWrappers = []any{
 		(*FromSequencer_Cut)(nil),
@@ -9629,10 +9707,12 @@ func file_proto_placementpb_placement_proto_init() {
 		(*FromSequencer_ReplicaPoll)(nil),
 		(*FromSequencer_Placement)(nil),
 		(*FromSequencer_SplitOrder)(nil),
+		(*FromSequencer_MergePoll)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[19].OneofWrappers = []any{
 		(*Decided_Txn)(nil),
 		(*Decided_Split)(nil),
+		(*Decided_Merge)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[35].OneofWrappers = []any{
 		(*AuthChange_Enable)(nil),
@@ -9666,6 +9746,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_RegisterNode)(nil),
 		(*MetaCommand_ChangeMembers)(nil),
 		(*MetaCommand_ChangeReplicas)(nil),
+		(*MetaCommand_Merge)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
