@@ -28,6 +28,9 @@ type adminServer struct {
 	replicas            Replicas
 	members             Members
 	clusterVersion      VersionGate
+	placement           Placement
+	meta                Meta
+	warnings            *warnings
 	nodeLoads           func(context.Context) map[uint64]*placementpb.NodeLoad
 	transferLeader      func(ctx context.Context, rangeID, node uint64) error
 	clusterID, memberID uint64
@@ -45,7 +48,10 @@ func (s *adminServer) directory() (*router.Directory, error) {
 
 func (s *adminServer) info(d *rangepb.RangeDescriptor) *adminpb.RangeInfo {
 	info := &adminpb.RangeInfo{Desc: d}
-	s.replicas.Info(d.RangeId, info)
+	if d.ReplicaOn(s.memberID) != nil {
+		s.replicas.Info(d.RangeId, info)
+		info.FiguresNodeId = s.memberID
+	}
 	return info
 }
 
@@ -89,7 +95,14 @@ func (s *adminServer) DescribeRange(ctx context.Context, r *adminpb.DescribeRang
 	if desc == nil {
 		return nil, unknownRange(r.RangeId)
 	}
-	return &adminpb.DescribeRangeResponse{Range: s.info(desc), Raft: s.replicas.Raft(ctx, r.RangeId)}, nil
+	resp := &adminpb.DescribeRangeResponse{Range: s.info(desc), Raft: s.replicas.Raft(ctx, r.RangeId)}
+	if len(desc.End) > 0 {
+		resp.RightRangeId = d.Lookup(desc.End).GetRangeId()
+	}
+	if !desc.HasVoterOn(s.memberID) {
+		s.addRemoteFigures(ctx, []*adminpb.RangeInfo{resp.Range}, s.loads(ctx))
+	}
+	return resp, nil
 }
 
 // SplitRange splits at a key, or halves a range by size.

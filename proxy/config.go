@@ -175,6 +175,8 @@ type Config struct {
 	// TransferLeader has whichever node leads a range hand it over to another, and waits
 	// until that one leads or ctx ends. nil: it cannot be asked for.
 	TransferLeader func(ctx context.Context, rangeID, node uint64) error
+	// Placement may be nil: the admin calls that need it fail.
+	Placement Placement
 	// Stats is called for a scrape of the metrics. nil: they are left out.
 	Stats func() Stats
 	// BusiestRanges returns the ranges that have metrics of their own, if they are

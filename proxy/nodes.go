@@ -23,11 +23,7 @@ func (s *adminServer) loads(ctx context.Context) map[uint64]*placementpb.NodeLoa
 	if s.nodeLoads == nil {
 		return nil
 	}
-	timeout := answerTimeout
-	if end, ok := ctx.Deadline(); ok {
-		timeout = time.Until(end) / 2
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := halfDeadline(ctx)
 	defer cancel()
 	return s.nodeLoads(ctx)
 }
@@ -56,6 +52,9 @@ func (s *adminServer) ListNodes(ctx context.Context, _ *adminpb.ListNodesRequest
 		info := &adminpb.NodeInfo{
 			NodeId: m.ID, Name: m.Name, PeerUrls: m.PeerURLs, ClientUrls: m.ClientURLs, Version: m.Version,
 			Replicas: replicas[m.ID],
+		}
+		if n := s.nodeList().Get(m.ID); n != nil {
+			info.Zone, info.Role, info.Draining = n.Zone, roleWord(n.Role), n.Draining
 		}
 		if load := loads[m.ID]; load != nil {
 			info.Alive, info.Leaders, info.DiskUsed, info.DiskFree = true, uint64(len(load.Leads)), load.DiskUsed, load.DiskFree
@@ -107,7 +106,8 @@ func (s *adminServer) TransferLeader(ctx context.Context, r *adminpb.TransferLea
 	return nil, toGRPC(err)
 }
 
-// addLeaders fills in who leads the ranges, and the names of the nodes.
+// addLeaders fills in who leads the ranges, the names of the nodes, and the figures of ranges
+// that other nodes hold.
 func (s *adminServer) addLeaders(ctx context.Context, resp *adminpb.ListRangesResponse) error {
 	members, err := s.members.Members(ctx, false)
 	if err != nil {
@@ -119,7 +119,8 @@ func (s *adminServer) addLeaders(ctx context.Context, resp *adminpb.ListRangesRe
 	}
 	type leader struct{ node, term uint64 }
 	leaders := make(map[uint64]leader)
-	for node, load := range s.loads(ctx) { // in any order: no two lead a range in one term
+	loads := s.loads(ctx)
+	for node, load := range loads { // in any order: no two lead a range in one term
 		for _, l := range load.Leads {
 			if l.Term > leaders[l.RangeId].term { // another may not know yet that it leads no more
 				leaders[l.RangeId] = leader{node, l.Term}
@@ -129,5 +130,6 @@ func (s *adminServer) addLeaders(ctx context.Context, resp *adminpb.ListRangesRe
 	for _, r := range resp.Ranges {
 		r.LeaderNodeId = leaders[r.Desc.RangeId].node
 	}
+	s.addRemoteFigures(ctx, resp.Ranges, loads)
 	return nil
 }

@@ -154,6 +154,7 @@ func (s *Server) register() (*etcdServices, error) {
 	lease := &leaseServer{fallback: c.Fallback, leases: c.Router.Leasing(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
 	adminpb.RegisterAdminServer(s.grpc, &adminServer{
 		router: c.Router, guard: c.Guard, replicas: c.Replicas, members: c.Members, nodeLoads: c.NodeLoads, transferLeader: c.TransferLeader,
+		placement: c.Placement, meta: c.Meta, warnings: c.warnings(),
 		clusterID: c.ClusterID, memberID: c.MemberID, version: c.Version, clusterVersion: c.ClusterVersion, requestTimeout: c.RequestTimeout,
 		storage: c.Storage, draining: s.draining,
 	})

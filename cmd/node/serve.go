@@ -37,7 +37,7 @@ func (n *Node) serve(ready <-chan struct{}) error {
 			Stopping:      n.draining,
 		}),
 		Meta: &c.Meta, Storage: c, Alarms: c.Alarms, Replicas: c.Ranges, Awaited: c.awaited, Metrics: n.metrics, Stats: c.Stats, BusiestRanges: c.busiestRanges,
-		NodeLoads: c.NodeLoads, TransferLeader: remote.Leaders{Ranges: c.Cluster.Ranges}.Transfer,
+		Placement: placementAdmin{c}, NodeLoads: c.NodeLoads, TransferLeader: remote.Leaders{Ranges: c.Cluster.Ranges}.Transfer,
 		MaxRequestBytes: n.cfg.MaxRequestBytes, MaxTxnOps: n.cfg.MaxTxnOps,
 		MaxConcurrentStreams: n.cfg.MaxConcurrentStreams,
 		KeepaliveMinTime:     n.cfg.GRPCKeepAliveMinTime,

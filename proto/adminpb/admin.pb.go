@@ -139,7 +139,10 @@ type RangeInfo struct {
 	Damaged bool `protobuf:"varint,6,opt,name=damaged,proto3" json:"damaged,omitempty"`
 	// leader_node_id is the node that leads the range; 0 if no node says so that answers:
 	// nobody leads a range that sleeps. Only in ListRanges.
-	LeaderNodeId  uint64 `protobuf:"varint,7,opt,name=leader_node_id,json=leaderNodeId,proto3" json:"leader_node_id,omitempty"`
+	LeaderNodeId uint64 `protobuf:"varint,7,opt,name=leader_node_id,json=leaderNodeId,proto3" json:"leader_node_id,omitempty"`
+	// figures_node_id is the node whose replica fields 2 to 6 describe: this node if it has a
+	// voting replica, otherwise another. It is 0 if no node supplied them.
+	FiguresNodeId uint64 `protobuf:"varint,8,opt,name=figures_node_id,json=figuresNodeId,proto3" json:"figures_node_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -223,6 +226,13 @@ func (x *RangeInfo) GetLeaderNodeId() uint64 {
 	return 0
 }
 
+func (x *RangeInfo) GetFiguresNodeId() uint64 {
+	if x != nil {
+		return x.FiguresNodeId
+	}
+	return 0
+}
+
 type DescribeRangeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
@@ -271,7 +281,9 @@ type DescribeRangeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Range *RangeInfo             `protobuf:"bytes,1,opt,name=range,proto3" json:"range,omitempty"`
 	// raft is absent while the replica is not loaded.
-	Raft          *RaftInfo `protobuf:"bytes,2,opt,name=raft,proto3" json:"raft,omitempty"`
+	Raft *RaftInfo `protobuf:"bytes,2,opt,name=raft,proto3" json:"raft,omitempty"`
+	// right_range_id is the right neighbour, or 0 for the last range.
+	RightRangeId  uint64 `protobuf:"varint,3,opt,name=right_range_id,json=rightRangeId,proto3" json:"right_range_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -318,6 +330,13 @@ func (x *DescribeRangeResponse) GetRaft() *RaftInfo {
 		return x.Raft
 	}
 	return nil
+}
+
+func (x *DescribeRangeResponse) GetRightRangeId() uint64 {
+	if x != nil {
+		return x.RightRangeId
+	}
+	return 0
 }
 
 // RaftInfo is the Raft state of the node's replica.
@@ -744,8 +763,13 @@ type NodeInfo struct {
 	// leaders are the ranges that it leads.
 	Leaders uint64 `protobuf:"varint,8,opt,name=leaders,proto3" json:"leaders,omitempty"`
 	// disk_used is what its data takes, disk_free the room that is left on its disk; bytes.
-	DiskUsed      uint64 `protobuf:"varint,9,opt,name=disk_used,json=diskUsed,proto3" json:"disk_used,omitempty"`
-	DiskFree      uint64 `protobuf:"varint,10,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`
+	DiskUsed uint64 `protobuf:"varint,9,opt,name=disk_used,json=diskUsed,proto3" json:"disk_used,omitempty"`
+	DiskFree uint64 `protobuf:"varint,10,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`
+	// zone is its --zone label.
+	Zone string `protobuf:"bytes,11,opt,name=zone,proto3" json:"zone,omitempty"`
+	// role is "voter", "learner" or "leaving".
+	Role          string `protobuf:"bytes,12,opt,name=role,proto3" json:"role,omitempty"`
+	Draining      bool   `protobuf:"varint,13,opt,name=draining,proto3" json:"draining,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -848,6 +872,27 @@ func (x *NodeInfo) GetDiskFree() uint64 {
 		return x.DiskFree
 	}
 	return 0
+}
+
+func (x *NodeInfo) GetZone() string {
+	if x != nil {
+		return x.Zone
+	}
+	return ""
+}
+
+func (x *NodeInfo) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *NodeInfo) GetDraining() bool {
+	if x != nil {
+		return x.Draining
+	}
+	return false
 }
 
 type UpgradeStatusRequest struct {
@@ -1164,7 +1209,11 @@ func (*ListJobsRequest) Descriptor() ([]byte, []int) {
 type ListJobsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// jobs by node id. A finished job is not listed.
-	Jobs          []*JobInfo `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	Jobs []*JobInfo `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
+	// planner_jobs are moves, merges, drains and repairs.
+	PlannerJobs []*PlannerJob `protobuf:"bytes,2,rep,name=planner_jobs,json=plannerJobs,proto3" json:"planner_jobs,omitempty"`
+	// nodes are the names of the nodes by their ids.
+	Nodes         map[uint64]string `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1202,6 +1251,20 @@ func (*ListJobsResponse) Descriptor() ([]byte, []int) {
 func (x *ListJobsResponse) GetJobs() []*JobInfo {
 	if x != nil {
 		return x.Jobs
+	}
+	return nil
+}
+
+func (x *ListJobsResponse) GetPlannerJobs() []*PlannerJob {
+	if x != nil {
+		return x.PlannerJobs
+	}
+	return nil
+}
+
+func (x *ListJobsResponse) GetNodes() map[uint64]string {
+	if x != nil {
+		return x.Nodes
 	}
 	return nil
 }
@@ -1411,7 +1474,7 @@ var File_proto_adminpb_admin_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/adminpb/admin.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/backup.proto\x1a\x19proto/rangepb/range.proto\"\x13\n" +
+	"\x19proto/adminpb/admin.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/backup.proto\x1a\x1bproto/adminpb/cluster.proto\x1a\x19proto/rangepb/range.proto\"\x13\n" +
 	"\x11ListRangesRequest\"\xe2\x01\n" +
 	"\x12ListRangesResponse\x121\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x19.hawser.adminpb.RangeInfoR\x06ranges\x12\x1a\n" +
@@ -1420,7 +1483,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"NodesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xfe\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x02\n" +
 	"\tRangeInfo\x123\n" +
 	"\x04desc\x18\x01 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x04desc\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\bR\x06active\x12\x1b\n" +
@@ -1428,12 +1491,14 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\x11approximate_bytes\x18\x04 \x01(\x04R\x10approximateBytes\x12\x1a\n" +
 	"\bresolved\x18\x05 \x01(\x03R\bresolved\x12\x18\n" +
 	"\adamaged\x18\x06 \x01(\bR\adamaged\x12$\n" +
-	"\x0eleader_node_id\x18\a \x01(\x04R\fleaderNodeId\"1\n" +
+	"\x0eleader_node_id\x18\a \x01(\x04R\fleaderNodeId\x12&\n" +
+	"\x0ffigures_node_id\x18\b \x01(\x04R\rfiguresNodeId\"1\n" +
 	"\x14DescribeRangeRequest\x12\x19\n" +
-	"\brange_id\x18\x01 \x01(\x04R\arangeId\"v\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\"\x9c\x01\n" +
 	"\x15DescribeRangeResponse\x12/\n" +
 	"\x05range\x18\x01 \x01(\v2\x19.hawser.adminpb.RangeInfoR\x05range\x12,\n" +
-	"\x04raft\x18\x02 \x01(\v2\x18.hawser.adminpb.RaftInfoR\x04raft\"\x84\x02\n" +
+	"\x04raft\x18\x02 \x01(\v2\x18.hawser.adminpb.RaftInfoR\x04raft\x12$\n" +
+	"\x0eright_range_id\x18\x03 \x01(\x04R\frightRangeId\"\x84\x02\n" +
 	"\bRaftInfo\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12*\n" +
 	"\x11leader_replica_id\x18\x02 \x01(\x04R\x0fleaderReplicaId\x12!\n" +
@@ -1458,7 +1523,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\x16TransferLeaderResponse\"\x12\n" +
 	"\x10ListNodesRequest\"C\n" +
 	"\x11ListNodesResponse\x12.\n" +
-	"\x05nodes\x18\x01 \x03(\v2\x18.hawser.adminpb.NodeInfoR\x05nodes\"\x95\x02\n" +
+	"\x05nodes\x18\x01 \x03(\v2\x18.hawser.adminpb.NodeInfoR\x05nodes\"\xd9\x02\n" +
 	"\bNodeInfo\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -1471,7 +1536,10 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\aleaders\x18\b \x01(\x04R\aleaders\x12\x1b\n" +
 	"\tdisk_used\x18\t \x01(\x04R\bdiskUsed\x12\x1b\n" +
 	"\tdisk_free\x18\n" +
-	" \x01(\x04R\bdiskFree\"\x16\n" +
+	" \x01(\x04R\bdiskFree\x12\x12\n" +
+	"\x04zone\x18\v \x01(\tR\x04zone\x12\x12\n" +
+	"\x04role\x18\f \x01(\tR\x04role\x12\x1a\n" +
+	"\bdraining\x18\r \x01(\bR\bdraining\"\x16\n" +
 	"\x14UpgradeStatusRequest\"\xa0\x01\n" +
 	"\x15UpgradeStatusResponse\x12'\n" +
 	"\x0fcluster_version\x18\x01 \x01(\rR\x0eclusterVersion\x12%\n" +
@@ -1489,9 +1557,15 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\x15FinishUpgradeResponse\x12)\n" +
 	"\x10previous_version\x18\x01 \x01(\rR\x0fpreviousVersion\x12'\n" +
 	"\x0fcluster_version\x18\x02 \x01(\rR\x0eclusterVersion\"\x11\n" +
-	"\x0fListJobsRequest\"?\n" +
+	"\x0fListJobsRequest\"\xfb\x01\n" +
 	"\x10ListJobsResponse\x12+\n" +
-	"\x04jobs\x18\x01 \x03(\v2\x17.hawser.adminpb.JobInfoR\x04jobs\"\xad\x01\n" +
+	"\x04jobs\x18\x01 \x03(\v2\x17.hawser.adminpb.JobInfoR\x04jobs\x12=\n" +
+	"\fplanner_jobs\x18\x02 \x03(\v2\x1a.hawser.adminpb.PlannerJobR\vplannerJobs\x12A\n" +
+	"\x05nodes\x18\x03 \x03(\v2+.hawser.adminpb.ListJobsResponse.NodesEntryR\x05nodes\x1a8\n" +
+	"\n" +
+	"NodesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xad\x01\n" +
 	"\aJobInfo\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x1b\n" +
@@ -1507,7 +1581,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x16\n" +
 	"\x06ranges\x18\x04 \x01(\x04R\x06ranges\x12'\n" +
-	"\x0floaded_replicas\x18\x05 \x01(\x04R\x0eloadedReplicas2\xed\x06\n" +
+	"\x0floaded_replicas\x18\x05 \x01(\x04R\x0eloadedReplicas2\xaf\r\n" +
 	"\x05Admin\x12S\n" +
 	"\n" +
 	"ListRanges\x12!.hawser.adminpb.ListRangesRequest\x1a\".hawser.adminpb.ListRangesResponse\x12\\\n" +
@@ -1519,7 +1593,18 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\rUpgradeStatus\x12$.hawser.adminpb.UpgradeStatusRequest\x1a%.hawser.adminpb.UpgradeStatusResponse\x12\\\n" +
 	"\rFinishUpgrade\x12$.hawser.adminpb.FinishUpgradeRequest\x1a%.hawser.adminpb.FinishUpgradeResponse\x12M\n" +
 	"\bListJobs\x12\x1f.hawser.adminpb.ListJobsRequest\x1a .hawser.adminpb.ListJobsResponse\x12I\n" +
-	"\x06Backup\x12\x1d.hawser.adminpb.BackupRequest\x1a\x1e.hawser.adminpb.BackupResponse0\x01\x12S\n" +
+	"\x06Backup\x12\x1d.hawser.adminpb.BackupRequest\x1a\x1e.hawser.adminpb.BackupResponse0\x01\x12\\\n" +
+	"\rClusterStatus\x12$.hawser.adminpb.ClusterStatusRequest\x1a%.hawser.adminpb.ClusterStatusResponse\x12S\n" +
+	"\vGetSettings\x12\".hawser.adminpb.GetSettingsRequest\x1a .hawser.adminpb.SettingsResponse\x12S\n" +
+	"\vSetSettings\x12\".hawser.adminpb.SetSettingsRequest\x1a .hawser.adminpb.SettingsResponse\x12J\n" +
+	"\tMoveRange\x12 .hawser.adminpb.MoveRangeRequest\x1a\x1b.hawser.adminpb.JobProgress\x12L\n" +
+	"\n" +
+	"MergeRange\x12!.hawser.adminpb.MergeRangeRequest\x1a\x1b.hawser.adminpb.JobProgress\x12J\n" +
+	"\tDrainNode\x12 .hawser.adminpb.DrainNodeRequest\x1a\x1b.hawser.adminpb.JobProgress\x12J\n" +
+	"\tRebalance\x12 .hawser.adminpb.RebalanceRequest\x1a\x1b.hawser.adminpb.JobProgress\x12\\\n" +
+	"\rPlanRebalance\x12$.hawser.adminpb.PlanRebalanceRequest\x1a%.hawser.adminpb.PlanRebalanceResponse\x12V\n" +
+	"\vUndrainNode\x12\".hawser.adminpb.UndrainNodeRequest\x1a#.hawser.adminpb.UndrainNodeResponse\x12P\n" +
+	"\tCancelJob\x12 .hawser.adminpb.CancelJobRequest\x1a!.hawser.adminpb.CancelJobResponse\x12S\n" +
 	"\n" +
 	"ServerInfo\x12!.hawser.adminpb.ServerInfoRequest\x1a\".hawser.adminpb.ServerInfoResponseB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
 
@@ -1535,7 +1620,7 @@ func file_proto_adminpb_admin_proto_rawDescGZIP() []byte {
 	return file_proto_adminpb_admin_proto_rawDescData
 }
 
-var file_proto_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_proto_adminpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_proto_adminpb_admin_proto_goTypes = []any{
 	(*ListRangesRequest)(nil),       // 0: hawser.adminpb.ListRangesRequest
 	(*ListRangesResponse)(nil),      // 1: hawser.adminpb.ListRangesResponse
@@ -1561,46 +1646,86 @@ var file_proto_adminpb_admin_proto_goTypes = []any{
 	(*ServerInfoRequest)(nil),       // 21: hawser.adminpb.ServerInfoRequest
 	(*ServerInfoResponse)(nil),      // 22: hawser.adminpb.ServerInfoResponse
 	nil,                             // 23: hawser.adminpb.ListRangesResponse.NodesEntry
-	(*rangepb.RangeDescriptor)(nil), // 24: hawser.rangepb.RangeDescriptor
-	(*BackupRequest)(nil),           // 25: hawser.adminpb.BackupRequest
-	(*BackupResponse)(nil),          // 26: hawser.adminpb.BackupResponse
+	nil,                             // 24: hawser.adminpb.ListJobsResponse.NodesEntry
+	(*rangepb.RangeDescriptor)(nil), // 25: hawser.rangepb.RangeDescriptor
+	(*PlannerJob)(nil),              // 26: hawser.adminpb.PlannerJob
+	(*BackupRequest)(nil),           // 27: hawser.adminpb.BackupRequest
+	(*ClusterStatusRequest)(nil),    // 28: hawser.adminpb.ClusterStatusRequest
+	(*GetSettingsRequest)(nil),      // 29: hawser.adminpb.GetSettingsRequest
+	(*SetSettingsRequest)(nil),      // 30: hawser.adminpb.SetSettingsRequest
+	(*MoveRangeRequest)(nil),        // 31: hawser.adminpb.MoveRangeRequest
+	(*MergeRangeRequest)(nil),       // 32: hawser.adminpb.MergeRangeRequest
+	(*DrainNodeRequest)(nil),        // 33: hawser.adminpb.DrainNodeRequest
+	(*RebalanceRequest)(nil),        // 34: hawser.adminpb.RebalanceRequest
+	(*PlanRebalanceRequest)(nil),    // 35: hawser.adminpb.PlanRebalanceRequest
+	(*UndrainNodeRequest)(nil),      // 36: hawser.adminpb.UndrainNodeRequest
+	(*CancelJobRequest)(nil),        // 37: hawser.adminpb.CancelJobRequest
+	(*BackupResponse)(nil),          // 38: hawser.adminpb.BackupResponse
+	(*ClusterStatusResponse)(nil),   // 39: hawser.adminpb.ClusterStatusResponse
+	(*SettingsResponse)(nil),        // 40: hawser.adminpb.SettingsResponse
+	(*JobProgress)(nil),             // 41: hawser.adminpb.JobProgress
+	(*PlanRebalanceResponse)(nil),   // 42: hawser.adminpb.PlanRebalanceResponse
+	(*UndrainNodeResponse)(nil),     // 43: hawser.adminpb.UndrainNodeResponse
+	(*CancelJobResponse)(nil),       // 44: hawser.adminpb.CancelJobResponse
 }
 var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ListRangesResponse.ranges:type_name -> hawser.adminpb.RangeInfo
 	23, // 1: hawser.adminpb.ListRangesResponse.nodes:type_name -> hawser.adminpb.ListRangesResponse.NodesEntry
-	24, // 2: hawser.adminpb.RangeInfo.desc:type_name -> hawser.rangepb.RangeDescriptor
+	25, // 2: hawser.adminpb.RangeInfo.desc:type_name -> hawser.rangepb.RangeDescriptor
 	2,  // 3: hawser.adminpb.DescribeRangeResponse.range:type_name -> hawser.adminpb.RangeInfo
 	5,  // 4: hawser.adminpb.DescribeRangeResponse.raft:type_name -> hawser.adminpb.RaftInfo
-	24, // 5: hawser.adminpb.SplitRangeResponse.left:type_name -> hawser.rangepb.RangeDescriptor
-	24, // 6: hawser.adminpb.SplitRangeResponse.right:type_name -> hawser.rangepb.RangeDescriptor
+	25, // 5: hawser.adminpb.SplitRangeResponse.left:type_name -> hawser.rangepb.RangeDescriptor
+	25, // 6: hawser.adminpb.SplitRangeResponse.right:type_name -> hawser.rangepb.RangeDescriptor
 	12, // 7: hawser.adminpb.ListNodesResponse.nodes:type_name -> hawser.adminpb.NodeInfo
 	15, // 8: hawser.adminpb.UpgradeStatusResponse.members:type_name -> hawser.adminpb.MemberVersion
 	20, // 9: hawser.adminpb.ListJobsResponse.jobs:type_name -> hawser.adminpb.JobInfo
-	0,  // 10: hawser.adminpb.Admin.ListRanges:input_type -> hawser.adminpb.ListRangesRequest
-	3,  // 11: hawser.adminpb.Admin.DescribeRange:input_type -> hawser.adminpb.DescribeRangeRequest
-	6,  // 12: hawser.adminpb.Admin.SplitRange:input_type -> hawser.adminpb.SplitRangeRequest
-	8,  // 13: hawser.adminpb.Admin.TransferLeader:input_type -> hawser.adminpb.TransferLeaderRequest
-	10, // 14: hawser.adminpb.Admin.ListNodes:input_type -> hawser.adminpb.ListNodesRequest
-	13, // 15: hawser.adminpb.Admin.UpgradeStatus:input_type -> hawser.adminpb.UpgradeStatusRequest
-	16, // 16: hawser.adminpb.Admin.FinishUpgrade:input_type -> hawser.adminpb.FinishUpgradeRequest
-	18, // 17: hawser.adminpb.Admin.ListJobs:input_type -> hawser.adminpb.ListJobsRequest
-	25, // 18: hawser.adminpb.Admin.Backup:input_type -> hawser.adminpb.BackupRequest
-	21, // 19: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
-	1,  // 20: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
-	4,  // 21: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
-	7,  // 22: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
-	9,  // 23: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
-	11, // 24: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
-	14, // 25: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
-	17, // 26: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
-	19, // 27: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
-	26, // 28: hawser.adminpb.Admin.Backup:output_type -> hawser.adminpb.BackupResponse
-	22, // 29: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
-	20, // [20:30] is the sub-list for method output_type
-	10, // [10:20] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	26, // 10: hawser.adminpb.ListJobsResponse.planner_jobs:type_name -> hawser.adminpb.PlannerJob
+	24, // 11: hawser.adminpb.ListJobsResponse.nodes:type_name -> hawser.adminpb.ListJobsResponse.NodesEntry
+	0,  // 12: hawser.adminpb.Admin.ListRanges:input_type -> hawser.adminpb.ListRangesRequest
+	3,  // 13: hawser.adminpb.Admin.DescribeRange:input_type -> hawser.adminpb.DescribeRangeRequest
+	6,  // 14: hawser.adminpb.Admin.SplitRange:input_type -> hawser.adminpb.SplitRangeRequest
+	8,  // 15: hawser.adminpb.Admin.TransferLeader:input_type -> hawser.adminpb.TransferLeaderRequest
+	10, // 16: hawser.adminpb.Admin.ListNodes:input_type -> hawser.adminpb.ListNodesRequest
+	13, // 17: hawser.adminpb.Admin.UpgradeStatus:input_type -> hawser.adminpb.UpgradeStatusRequest
+	16, // 18: hawser.adminpb.Admin.FinishUpgrade:input_type -> hawser.adminpb.FinishUpgradeRequest
+	18, // 19: hawser.adminpb.Admin.ListJobs:input_type -> hawser.adminpb.ListJobsRequest
+	27, // 20: hawser.adminpb.Admin.Backup:input_type -> hawser.adminpb.BackupRequest
+	28, // 21: hawser.adminpb.Admin.ClusterStatus:input_type -> hawser.adminpb.ClusterStatusRequest
+	29, // 22: hawser.adminpb.Admin.GetSettings:input_type -> hawser.adminpb.GetSettingsRequest
+	30, // 23: hawser.adminpb.Admin.SetSettings:input_type -> hawser.adminpb.SetSettingsRequest
+	31, // 24: hawser.adminpb.Admin.MoveRange:input_type -> hawser.adminpb.MoveRangeRequest
+	32, // 25: hawser.adminpb.Admin.MergeRange:input_type -> hawser.adminpb.MergeRangeRequest
+	33, // 26: hawser.adminpb.Admin.DrainNode:input_type -> hawser.adminpb.DrainNodeRequest
+	34, // 27: hawser.adminpb.Admin.Rebalance:input_type -> hawser.adminpb.RebalanceRequest
+	35, // 28: hawser.adminpb.Admin.PlanRebalance:input_type -> hawser.adminpb.PlanRebalanceRequest
+	36, // 29: hawser.adminpb.Admin.UndrainNode:input_type -> hawser.adminpb.UndrainNodeRequest
+	37, // 30: hawser.adminpb.Admin.CancelJob:input_type -> hawser.adminpb.CancelJobRequest
+	21, // 31: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
+	1,  // 32: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
+	4,  // 33: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
+	7,  // 34: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
+	9,  // 35: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
+	11, // 36: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
+	14, // 37: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
+	17, // 38: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
+	19, // 39: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
+	38, // 40: hawser.adminpb.Admin.Backup:output_type -> hawser.adminpb.BackupResponse
+	39, // 41: hawser.adminpb.Admin.ClusterStatus:output_type -> hawser.adminpb.ClusterStatusResponse
+	40, // 42: hawser.adminpb.Admin.GetSettings:output_type -> hawser.adminpb.SettingsResponse
+	40, // 43: hawser.adminpb.Admin.SetSettings:output_type -> hawser.adminpb.SettingsResponse
+	41, // 44: hawser.adminpb.Admin.MoveRange:output_type -> hawser.adminpb.JobProgress
+	41, // 45: hawser.adminpb.Admin.MergeRange:output_type -> hawser.adminpb.JobProgress
+	41, // 46: hawser.adminpb.Admin.DrainNode:output_type -> hawser.adminpb.JobProgress
+	41, // 47: hawser.adminpb.Admin.Rebalance:output_type -> hawser.adminpb.JobProgress
+	42, // 48: hawser.adminpb.Admin.PlanRebalance:output_type -> hawser.adminpb.PlanRebalanceResponse
+	43, // 49: hawser.adminpb.Admin.UndrainNode:output_type -> hawser.adminpb.UndrainNodeResponse
+	44, // 50: hawser.adminpb.Admin.CancelJob:output_type -> hawser.adminpb.CancelJobResponse
+	22, // 51: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
+	32, // [32:52] is the sub-list for method output_type
+	12, // [12:32] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_admin_proto_init() }
@@ -1609,6 +1734,7 @@ func file_proto_adminpb_admin_proto_init() {
 		return
 	}
 	file_proto_adminpb_backup_proto_init()
+	file_proto_adminpb_cluster_proto_init()
 	file_proto_adminpb_admin_proto_msgTypes[6].OneofWrappers = []any{
 		(*SplitRangeRequest_Key)(nil),
 		(*SplitRangeRequest_RangeId)(nil),
@@ -1619,7 +1745,7 @@ func file_proto_adminpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_admin_proto_rawDesc), len(file_proto_adminpb_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -575,7 +575,7 @@ var File_proto_placementpb_nodes_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a!proto/placementpb/placement.proto\"\xb4\x01\n" +
+	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a\x1fproto/placementpb/figures.proto\x1a!proto/placementpb/placement.proto\"\xb4\x01\n" +
 	"\x10IntroduceRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -616,10 +616,11 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\tcompacted\x18\x03 \x01(\x03R\tcompacted\"H\n" +
 	"\x16CompactionHashResponse\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\rR\x04hash\x12\x1a\n" +
-	"\bprevious\x18\x02 \x01(\x03R\bprevious2\xe8\x02\n" +
+	"\bprevious\x18\x02 \x01(\x03R\bprevious2\xd1\x03\n" +
 	"\x05Nodes\x12X\n" +
 	"\tIntroduce\x12$.hawser.placementpb.IntroduceRequest\x1a%.hawser.placementpb.IntroduceResponse\x12E\n" +
-	"\x04Load\x12\x1f.hawser.placementpb.LoadRequest\x1a\x1c.hawser.placementpb.NodeLoad\x12U\n" +
+	"\x04Load\x12\x1f.hawser.placementpb.LoadRequest\x1a\x1c.hawser.placementpb.NodeLoad\x12g\n" +
+	"\x0eReplicaFigures\x12).hawser.placementpb.ReplicaFiguresRequest\x1a*.hawser.placementpb.ReplicaFiguresResponse\x12U\n" +
 	"\bDiscover\x12#.hawser.placementpb.DiscoverRequest\x1a$.hawser.placementpb.DiscoverResponse\x12g\n" +
 	"\x0eCompactionHash\x12).hawser.placementpb.CompactionHashRequest\x1a*.hawser.placementpb.CompactionHashResponseB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
@@ -647,25 +648,29 @@ var file_proto_placementpb_nodes_proto_goTypes = []any{
 	(*CompactionHashRequest)(nil),  // 7: hawser.placementpb.CompactionHashRequest
 	(*CompactionHashResponse)(nil), // 8: hawser.placementpb.CompactionHashResponse
 	(*NodeList)(nil),               // 9: hawser.placementpb.NodeList
+	(*ReplicaFiguresRequest)(nil),  // 10: hawser.placementpb.ReplicaFiguresRequest
+	(*ReplicaFiguresResponse)(nil), // 11: hawser.placementpb.ReplicaFiguresResponse
 }
 var file_proto_placementpb_nodes_proto_depIdxs = []int32{
-	9, // 0: hawser.placementpb.IntroduceRequest.members:type_name -> hawser.placementpb.NodeList
-	9, // 1: hawser.placementpb.IntroduceResponse.members:type_name -> hawser.placementpb.NodeList
-	9, // 2: hawser.placementpb.DiscoverResponse.members:type_name -> hawser.placementpb.NodeList
-	6, // 3: hawser.placementpb.NodeLoad.leads:type_name -> hawser.placementpb.LedRange
-	0, // 4: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
-	4, // 5: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
-	2, // 6: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
-	7, // 7: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
-	1, // 8: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
-	5, // 9: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
-	3, // 10: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
-	8, // 11: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
-	8, // [8:12] is the sub-list for method output_type
-	4, // [4:8] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	9,  // 0: hawser.placementpb.IntroduceRequest.members:type_name -> hawser.placementpb.NodeList
+	9,  // 1: hawser.placementpb.IntroduceResponse.members:type_name -> hawser.placementpb.NodeList
+	9,  // 2: hawser.placementpb.DiscoverResponse.members:type_name -> hawser.placementpb.NodeList
+	6,  // 3: hawser.placementpb.NodeLoad.leads:type_name -> hawser.placementpb.LedRange
+	0,  // 4: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
+	4,  // 5: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
+	10, // 6: hawser.placementpb.Nodes.ReplicaFigures:input_type -> hawser.placementpb.ReplicaFiguresRequest
+	2,  // 7: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
+	7,  // 8: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
+	1,  // 9: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
+	5,  // 10: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
+	11, // 11: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
+	3,  // 12: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
+	8,  // 13: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
+	9,  // [9:14] is the sub-list for method output_type
+	4,  // [4:9] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_nodes_proto_init() }
@@ -673,6 +678,7 @@ func file_proto_placementpb_nodes_proto_init() {
 	if File_proto_placementpb_nodes_proto != nil {
 		return
 	}
+	file_proto_placementpb_figures_proto_init()
 	file_proto_placementpb_placement_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -23,6 +23,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Nodes_Introduce_FullMethodName      = "/hawser.placementpb.Nodes/Introduce"
 	Nodes_Load_FullMethodName           = "/hawser.placementpb.Nodes/Load"
+	Nodes_ReplicaFigures_FullMethodName = "/hawser.placementpb.Nodes/ReplicaFigures"
 	Nodes_Discover_FullMethodName       = "/hawser.placementpb.Nodes/Discover"
 	Nodes_CompactionHash_FullMethodName = "/hawser.placementpb.Nodes/CompactionHash"
 )
@@ -38,6 +39,8 @@ type NodesClient interface {
 	Introduce(ctx context.Context, in *IntroduceRequest, opts ...grpc.CallOption) (*IntroduceResponse, error)
 	// Load says how busy the node is.
 	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*NodeLoad, error)
+	// ReplicaFigures returns the size and state of some of the node's replicas.
+	ReplicaFigures(ctx context.Context, in *ReplicaFiguresRequest, opts ...grpc.CallOption) (*ReplicaFiguresResponse, error)
 	// Discover tells a node without data which cluster this is and who its members are.
 	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error)
 	// CompactionHash returns the hash that the node took before the compaction at a revision.
@@ -67,6 +70,16 @@ func (c *nodesClient) Load(ctx context.Context, in *LoadRequest, opts ...grpc.Ca
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(NodeLoad)
 	err := c.cc.Invoke(ctx, Nodes_Load_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodesClient) ReplicaFigures(ctx context.Context, in *ReplicaFiguresRequest, opts ...grpc.CallOption) (*ReplicaFiguresResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReplicaFiguresResponse)
+	err := c.cc.Invoke(ctx, Nodes_ReplicaFigures_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -104,6 +117,8 @@ type NodesServer interface {
 	Introduce(context.Context, *IntroduceRequest) (*IntroduceResponse, error)
 	// Load says how busy the node is.
 	Load(context.Context, *LoadRequest) (*NodeLoad, error)
+	// ReplicaFigures returns the size and state of some of the node's replicas.
+	ReplicaFigures(context.Context, *ReplicaFiguresRequest) (*ReplicaFiguresResponse, error)
 	// Discover tells a node without data which cluster this is and who its members are.
 	Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error)
 	// CompactionHash returns the hash that the node took before the compaction at a revision.
@@ -124,6 +139,9 @@ func (UnimplementedNodesServer) Introduce(context.Context, *IntroduceRequest) (*
 }
 func (UnimplementedNodesServer) Load(context.Context, *LoadRequest) (*NodeLoad, error) {
 	return nil, status.Error(codes.Unimplemented, "method Load not implemented")
+}
+func (UnimplementedNodesServer) ReplicaFigures(context.Context, *ReplicaFiguresRequest) (*ReplicaFiguresResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReplicaFigures not implemented")
 }
 func (UnimplementedNodesServer) Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Discover not implemented")
@@ -188,6 +206,24 @@ func _Nodes_Load_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Nodes_ReplicaFigures_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReplicaFiguresRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodesServer).ReplicaFigures(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Nodes_ReplicaFigures_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodesServer).ReplicaFigures(ctx, req.(*ReplicaFiguresRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Nodes_Discover_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DiscoverRequest)
 	if err := dec(in); err != nil {
@@ -238,6 +274,10 @@ var Nodes_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Load",
 			Handler:    _Nodes_Load_Handler,
+		},
+		{
+			MethodName: "ReplicaFigures",
+			Handler:    _Nodes_ReplicaFigures_Handler,
 		},
 		{
 			MethodName: "Discover",

@@ -1,0 +1,71 @@
+package node
+
+import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// placementAdmin implements proxy.Placement.
+type placementAdmin struct{ core *Core }
+
+func (p placementAdmin) Ask(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {
+	return ask(ctx, func(done func(*placementpb.PlacementResult, error)) func() {
+		return p.core.Members.client.Placement(r, done)
+	})
+}
+
+func (p placementAdmin) Nodes() *placementpb.NodeList { return p.core.Members.List() }
+
+func (p placementAdmin) MetaVoters() (nodes []uint64) {
+	if voters := p.core.Meta.voters.Load(); voters != nil {
+		list := p.Nodes()
+		for _, replica := range *voters {
+			nodes = append(nodes, list.MetaNode(replica))
+		}
+	}
+	return nodes
+}
+
+func (p placementAdmin) ReplicaFigures(ctx context.Context, node uint64, rangeIDs []uint64) ([]*placementpb.ReplicaFigures, error) {
+	resp, answered := &placementpb.ReplicaFiguresResponse{}, make(chan error, 1)
+	cancel := p.core.Cluster.Ranges.Call(node, placementpb.Nodes_ReplicaFigures_FullMethodName,
+		&placementpb.ReplicaFiguresRequest{ClusterId: p.core.ClusterID, RangeIds: rangeIDs}, resp, awaitFor, func(err error) { answered <- err })
+	defer context.AfterFunc(ctx, cancel)()
+	if err := <-answered; err != nil {
+		return nil, err
+	}
+	return resp.Replicas, nil
+}
+
+// ReplicaFigures implements placementpb.NodesServer.
+func (s nodesServer) ReplicaFigures(ctx context.Context, r *placementpb.ReplicaFiguresRequest) (*placementpb.ReplicaFiguresResponse, error) {
+	c := s.core
+	if r.ClusterId != c.ClusterID {
+		return nil, status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", c.ClusterID, r.ClusterId)
+	}
+	resp := &placementpb.ReplicaFiguresResponse{}
+	directory := c.Router.Directory()
+	if directory == nil {
+		return resp, nil
+	}
+	for _, id := range r.RangeIds {
+		if err := ctx.Err(); err != nil {
+			return nil, status.FromContextError(err).Err()
+		}
+		info := &adminpb.RangeInfo{Desc: directory.ByID(id)}
+		if !info.Desc.HasVoterOn(c.NodeID) {
+			continue
+		}
+		c.Ranges.Info(id, info)
+		resp.Replicas = append(resp.Replicas, &placementpb.ReplicaFigures{
+			RangeId: id, Active: info.Active, LiveKeys: info.LiveKeys, ApproximateBytes: info.ApproximateBytes,
+			Resolved: info.Resolved, Damaged: info.Damaged,
+		})
+	}
+	return resp, nil
+}

@@ -1,0 +1,232 @@
+package proxy
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// maxMetaVoters is the most voters that the meta group has.
+const maxMetaVoters = 5
+
+// clusterView is everything that a server could find out about the cluster.
+type clusterView struct {
+	nodes      *placementpb.NodeList
+	ranges     []*rangepb.RangeDescriptor
+	metaVoters []uint64
+	alarms     []*pb.AlarmMember
+	version    placementpb.Version
+	// loads has the nodes that answered.
+	loads     map[uint64]*placementpb.NodeLoad
+	quorum    bool
+	sequencer uint64
+	// planner and memberJobs are nil if the sequencer did not supply them.
+	planner    *placementpb.PlacementStatus
+	memberJobs *placementpb.MemberResult
+}
+
+// ClusterStatus summarizes the cluster. It needs no quorum: it asks the sequencer and all nodes
+// at once, and reports what it knows when half of the caller's time has passed.
+func (s *adminServer) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatusRequest) (*adminpb.ClusterStatusResponse, error) {
+	if _, err := s.guard.admin(ctx); err != nil {
+		return nil, toGRPC(err)
+	}
+	if s.placement == nil {
+		return nil, errNoPlacement
+	}
+	asking, cancel := halfDeadline(ctx)
+	defer cancel()
+	var v clusterView
+	var calls sync.WaitGroup
+	calls.Go(func() { v.loads = s.loads(ctx) })
+	calls.Go(func() {
+		_, err := s.router.Confirm(asking, placementpb.Unchecked)
+		v.quorum = err == nil
+	})
+	calls.Go(func() {
+		if result, err := askMembers(asking, s.guard, s.members, s.requestTimeout, &placementpb.MemberRequest{}); err == nil && !result.Refused {
+			v.memberJobs = result
+		}
+	})
+	if s.hasPlanner() {
+		calls.Go(func() {
+			if result, err := s.askPlanner(asking, &placementpb.PlacementRequest{}); err == nil {
+				v.planner = result.Status
+			}
+		})
+	}
+	calls.Wait()
+	d, err := s.directory()
+	if err != nil {
+		return nil, err
+	}
+	v.ranges, v.nodes, v.metaVoters, v.alarms = d.All(), s.placement.Nodes(), s.placement.MetaVoters(), s.warnings.on()
+	if v.quorum {
+		v.sequencer = s.meta.Leader()
+	}
+	if s.clusterVersion != nil {
+		v.version = s.clusterVersion.Current()
+	}
+	resp := v.status()
+	resp.ClusterId = s.clusterID
+	return resp, nil
+}
+
+func (v *clusterView) status() *adminpb.ClusterStatusResponse {
+	resp := &adminpb.ClusterStatusResponse{
+		Health: "healthy", ClusterVersion: uint32(v.version), Quorum: v.quorum, SequencerNodeId: v.sequencer,
+		Ranges: uint64(len(v.ranges)), Nodes: v.nodeStatuses(),
+		Settings: clusterSettings(v.nodes.GetHeader().GetReplicas(), v.nodes.GetHeader().GetSettings()),
+	}
+	if v.planner != nil {
+		resp.Settings = clusterSettings(v.planner.Replicas, v.planner.Settings)
+		resp.Bytes, resp.Imbalance = &v.planner.Bytes, new(imbalance(resp.Nodes))
+	}
+	if v.quorum && v.memberJobs != nil && (v.planner != nil || v.version == placementpb.Version1) {
+		resp.Jobs = new(uint64(len(v.memberJobs.Jobs) + len(v.planner.GetJobs())))
+	}
+	r := v.replication(int(resp.Settings.GetReplicas()))
+	resp.UnavailableRanges, resp.UnderReplicatedRanges = uint64(len(r.unavailable)), uint64(len(r.underReplicated))
+	if v.quorum {
+		resp.FailuresSurvived = uint32(max(0, r.margin))
+	}
+	resp.Problems = v.problems(resp, r)
+	if len(resp.Problems) > 0 {
+		resp.Health = "degraded"
+		if resp.Problems[0].Critical {
+			resp.Health = "unavailable"
+		}
+	}
+	switch {
+	case !v.quorum:
+		resp.Unknown = []string{
+			"Sizes, balance and jobs are unknown without a quorum.",
+			"Members, ranges and settings are the last that this server has seen. If it is cut off, the other nodes may be working.",
+		}
+	case v.version == placementpb.Version1:
+		resp.Unknown = []string{"Sizes and balance are unknown until the cluster version is 2."}
+	case resp.Jobs == nil:
+		resp.Unknown = []string{"The sequencer did not report sizes or jobs in time."}
+	}
+	return resp
+}
+
+// store returns the planner's view of a node, or nil.
+func (v *clusterView) store(node uint64) *placementpb.StoreStatus {
+	for _, store := range v.planner.GetStores() {
+		if store.NodeId == node {
+			return store
+		}
+	}
+	return nil
+}
+
+func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
+	replicas := make(map[uint64]uint64)
+	for _, r := range v.ranges {
+		for _, replica := range r.Replicas {
+			replicas[replica.NodeId]++
+		}
+	}
+	for _, m := range v.nodes.GetNodes() {
+		n := &adminpb.NodeStatus{NodeId: m.NodeId, Name: m.Name, Zone: m.Zone, Role: roleWord(m.Role), Draining: m.Draining, Replicas: replicas[m.NodeId]}
+		if load := v.loads[m.NodeId]; load != nil {
+			n.Alive, n.Leaders, n.DiskUsed, n.DiskFree = true, new(uint64(len(load.Leads))), &load.DiskUsed, &load.DiskFree
+		}
+		if store := v.store(m.NodeId); store != nil {
+			n.Bytes, n.WritesPerSecond = &store.Bytes, &store.WritesPerSecond
+		}
+		nodes = append(nodes, n)
+	}
+	return nodes
+}
+
+// roleWord names a role for operators.
+func roleWord(role placementpb.MemberRole) string {
+	switch {
+	case role.Leaving():
+		return "leaving"
+	case role.IsLearner():
+		return "learner"
+	}
+	return "voter"
+}
+
+func imbalance(nodes []*adminpb.NodeStatus) float64 {
+	var sizes []float64
+	total := 0.0
+	for _, n := range nodes {
+		if n.Alive && !n.Draining && n.Role == "voter" {
+			sizes = append(sizes, float64(n.GetBytes()))
+			total += float64(n.GetBytes())
+		}
+	}
+	if total == 0 {
+		return 0
+	}
+	mean := total / float64(len(sizes))
+	return max(slices.Max(sizes)-mean, mean-slices.Min(sizes)) / mean
+}
+
+// replication is the state of all Raft groups.
+type replication struct {
+	// target is the number of voters that each range should have, or 0 if it is unknown.
+	target                       int
+	unavailable, underReplicated []uint64
+	// margin is the least number of working voters above a majority in any group.
+	margin int
+}
+
+// replication counts the voters that answer and are not corrupt. replicas is the configured
+// number, or 0 if it is unknown: each range's own voters are then its target.
+func (v *clusterView) replication(replicas int) replication {
+	var voting []uint64
+	for _, n := range v.nodes.GetNodes() {
+		if !n.Role.IsLearner() {
+			voting = append(voting, n.NodeId)
+		}
+	}
+	type replicaID struct{ rangeID, id uint64 }
+	corrupt := make(map[replicaID]bool)
+	for _, store := range v.planner.GetStores() {
+		for _, c := range store.Corrupt {
+			corrupt[replicaID{c.RangeId, c.ReplicaId}] = true
+		}
+	}
+	r := replication{target: min(replicas, len(voting)), margin: math.MaxInt}
+	for _, d := range v.ranges {
+		voters, working := d.Voters(), 0
+		for _, voter := range voters {
+			if v.loads[voter.NodeId] != nil && !corrupt[replicaID{d.RangeId, voter.ReplicaId}] {
+				working++
+			}
+		}
+		margin := working - (len(voters)/2 + 1)
+		r.margin = min(r.margin, margin)
+		if margin < 0 {
+			r.unavailable = append(r.unavailable, d.RangeId)
+		} else if working < r.target || r.target == 0 && working < len(voters) {
+			r.underReplicated = append(r.underReplicated, d.RangeId)
+		}
+	}
+	// If the meta group's voters are unknown, every silent member is taken to be one of them.
+	if len(v.metaVoters) > 0 {
+		voting = v.metaVoters
+	}
+	size := min(len(voting), max(maxMetaVoters, len(v.metaVoters)))
+	margin := size - (size/2 + 1)
+	for _, node := range voting {
+		if v.loads[node] == nil {
+			margin--
+		}
+	}
+	r.margin = min(r.margin, margin)
+	return r
+}

@@ -1,0 +1,263 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// Placement is what the admin service needs to show and change where ranges are. It is safe for
+// concurrent use.
+type Placement interface {
+	// Ask sends one request to the planner. A refusal is a result, not an error.
+	Ask(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error)
+	// Nodes returns the members as this server knows them. The result is immutable.
+	Nodes() *placementpb.NodeList
+	// MetaVoters returns the nodes that vote in the meta group, or nil if they are unknown.
+	MetaVoters() []uint64
+	// ReplicaFigures asks another node about its replicas of some ranges.
+	ReplicaFigures(ctx context.Context, node uint64, rangeIDs []uint64) ([]*placementpb.ReplicaFigures, error)
+}
+
+var (
+	errNoPlacement  = status.Error(codes.Unimplemented, "hawser: this server cannot reach the planner")
+	errNeedsUpgrade = status.Error(codes.FailedPrecondition, "hawser: the planner needs cluster version 2: upgrade every member, then run `hawser upgrade finish`")
+)
+
+// outcomeCodes are the gRPC codes of the outcomes that reject a request.
+var outcomeCodes = map[placementpb.PlacementOutcome]codes.Code{
+	placementpb.PlacementOutcome_PLACEMENT_OUTCOME_NOT_FOUND:  codes.NotFound,
+	placementpb.PlacementOutcome_PLACEMENT_OUTCOME_INVALID:    codes.InvalidArgument,
+	placementpb.PlacementOutcome_PLACEMENT_OUTCOME_IMPOSSIBLE: codes.FailedPrecondition,
+}
+
+// nodeList returns the members as this server knows them, or nil.
+func (s *adminServer) nodeList() *placementpb.NodeList {
+	if s.placement == nil {
+		return nil
+	}
+	return s.placement.Nodes()
+}
+
+// hasPlanner reports whether the cluster is known to run the planner.
+func (s *adminServer) hasPlanner() bool {
+	return s.placement != nil && (s.clusterVersion == nil || s.clusterVersion.Current() >= placementpb.Version2)
+}
+
+// sequencerIsOld reports whether the sequencer runs a release that ignores placement requests.
+func (s *adminServer) sequencerIsOld(ctx context.Context) bool {
+	if s.hasPlanner() {
+		return false
+	}
+	load := s.loads(ctx)[s.meta.Leader()]
+	return load != nil && placementpb.VersionOf(load.MaxVersion) < placementpb.Version2
+}
+
+// askPlanner sends one request for root. Its error is a gRPC status, and includes every outcome
+// that rejects the request.
+func (s *adminServer) askPlanner(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {
+	for {
+		c, err := s.guard.admin(ctx)
+		switch {
+		case err != nil:
+			return nil, toGRPC(err)
+		case s.placement == nil:
+			return nil, errNoPlacement
+		case s.sequencerIsOld(ctx):
+			return nil, errNeedsUpgrade
+		}
+		r.Permit = c.view.Permit()
+		asking, cancel := context.WithTimeout(ctx, s.requestTimeout)
+		result, err := s.placement.Ask(asking, r)
+		cancel()
+		if err != nil {
+			return nil, toGRPC(err)
+		}
+		if !s.guard.again(ctx, &c, memberErrors[result.Reason]) {
+			return result, placementError(result)
+		}
+	}
+}
+
+func placementError(result *placementpb.PlacementResult) error {
+	if result.Reason == placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION && len(result.Blockers) == 0 {
+		return errNeedsUpgrade
+	}
+	if result.Refused {
+		return memberError(&placementpb.MemberResult{Reason: result.Reason, Blockers: result.Blockers})
+	}
+	if code, rejected := outcomeCodes[result.Outcome]; rejected {
+		return status.Error(code, "hawser: "+result.Message)
+	}
+	return nil
+}
+
+// progress starts or polls a job. If a new sequencer has lost the job, it is started again.
+func (s *adminServer) progress(ctx context.Context, r *placementpb.PlacementRequest) (*adminpb.JobProgress, error) {
+	result, err := s.askPlanner(ctx, r)
+	if err == nil && result.Outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_UNKNOWN {
+		r.Poll = false
+		result, err = s.askPlanner(ctx, r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	switch result.Outcome {
+	case placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE:
+		return &adminpb.JobProgress{State: adminpb.JobProgress_STATE_DONE}, nil
+	case placementpb.PlacementOutcome_PLACEMENT_OUTCOME_PENDING:
+		return &adminpb.JobProgress{State: adminpb.JobProgress_STATE_RUNNING, Job: plannerJob(result.Job)}, nil
+	case placementpb.PlacementOutcome_PLACEMENT_OUTCOME_CANCELLED:
+		return &adminpb.JobProgress{State: adminpb.JobProgress_STATE_CANCELLED, Message: result.Message}, nil
+	}
+	return nil, status.Errorf(codes.Internal, "hawser: unexpected answer from the planner: %s", result.Outcome)
+}
+
+// MoveRange moves one replica of a range to another node.
+func (s *adminServer) MoveRange(ctx context.Context, r *adminpb.MoveRangeRequest) (*adminpb.JobProgress, error) {
+	return s.progress(ctx, &placementpb.PlacementRequest{
+		Action: placementpb.PlacementRequest_ACTION_MOVE, RangeId: r.RangeId, NodeId: r.FromNodeId, TargetNodeId: r.ToNodeId, Poll: r.Poll,
+	})
+}
+
+// MergeRange merges a range with its right neighbour.
+func (s *adminServer) MergeRange(ctx context.Context, r *adminpb.MergeRangeRequest) (*adminpb.JobProgress, error) {
+	if _, err := s.guard.admin(ctx); err != nil {
+		return nil, toGRPC(err)
+	}
+	if r.RightRangeId == 0 {
+		return nil, status.Error(codes.InvalidArgument, "hawser: right_range_id is required; DescribeRange returns it")
+	}
+	return s.progress(ctx, &placementpb.PlacementRequest{
+		Action: placementpb.PlacementRequest_ACTION_MERGE, RangeId: r.RangeId, RightRangeId: r.RightRangeId, Poll: r.Poll,
+	})
+}
+
+// DrainNode moves all replicas of ranges off a node.
+func (s *adminServer) DrainNode(ctx context.Context, r *adminpb.DrainNodeRequest) (*adminpb.JobProgress, error) {
+	return s.progress(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_DRAIN, NodeId: r.NodeId, Poll: r.Poll})
+}
+
+// Rebalance runs the planner until it has nothing to do.
+func (s *adminServer) Rebalance(ctx context.Context, r *adminpb.RebalanceRequest) (*adminpb.JobProgress, error) {
+	return s.progress(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_REBALANCE, Poll: r.Poll})
+}
+
+// UndrainNode lets a node hold replicas again.
+func (s *adminServer) UndrainNode(ctx context.Context, r *adminpb.UndrainNodeRequest) (*adminpb.UndrainNodeResponse, error) {
+	if _, err := s.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_UNDRAIN, NodeId: r.NodeId}); err != nil {
+		return nil, err
+	}
+	return &adminpb.UndrainNodeResponse{}, nil
+}
+
+// CancelJob cancels a job of the planner.
+func (s *adminServer) CancelJob(ctx context.Context, r *adminpb.CancelJobRequest) (*adminpb.CancelJobResponse, error) {
+	if _, err := s.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_CANCEL, JobId: r.Id}); err != nil {
+		return nil, err
+	}
+	return &adminpb.CancelJobResponse{}, nil
+}
+
+// PlanRebalance returns what Rebalance would do.
+func (s *adminServer) PlanRebalance(ctx context.Context, _ *adminpb.PlanRebalanceRequest) (*adminpb.PlanRebalanceResponse, error) {
+	result, err := s.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_PLAN})
+	if err != nil {
+		return nil, err
+	}
+	resp := &adminpb.PlanRebalanceResponse{Nodes: nodeNames(s.nodeList())}
+	for _, step := range result.Plan {
+		resp.Steps = append(resp.Steps, plannerJob(step))
+	}
+	return resp, nil
+}
+
+// GetSettings returns the cluster settings. Without a sequencer it returns the last known.
+func (s *adminServer) GetSettings(ctx context.Context, _ *adminpb.GetSettingsRequest) (*adminpb.SettingsResponse, error) {
+	asking, cancel := halfDeadline(ctx)
+	defer cancel()
+	result, err := s.askPlanner(asking, &placementpb.PlacementRequest{})
+	switch status.Code(err) {
+	case codes.OK:
+		return &adminpb.SettingsResponse{Settings: clusterSettings(result.Status.GetReplicas(), result.Status.GetSettings())}, nil
+	case codes.Unavailable, codes.DeadlineExceeded:
+		header := s.nodeList().GetHeader()
+		return &adminpb.SettingsResponse{Settings: clusterSettings(header.GetReplicas(), header.GetSettings()), Stale: true}, nil
+	}
+	return nil, err
+}
+
+// SetSettings changes all the given settings, or none.
+func (s *adminServer) SetSettings(ctx context.Context, r *adminpb.SetSettingsRequest) (*adminpb.SettingsResponse, error) {
+	if _, err := s.guard.admin(ctx); err != nil {
+		return nil, toGRPC(err)
+	}
+	given := cmp.Or(r.Settings, &adminpb.ClusterSettings{})
+	if given.Replicas != nil && *given.Replicas == 0 {
+		return nil, status.Error(codes.InvalidArgument, "hawser: replicas must be at least 1")
+	}
+	settings := &placementpb.Settings{RangeMaxBytes: given.RangeMaxBytes, MergeAfterMs: given.MergeAfterMs, RepairAfterMs: given.RepairAfterMs}
+	if given.Planner != nil {
+		settings.PlannerOff = new(!*given.Planner)
+	}
+	result, err := s.askPlanner(ctx, &placementpb.PlacementRequest{
+		Action: placementpb.PlacementRequest_ACTION_SET, Replicas: given.GetReplicas(), Settings: settings,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return &adminpb.SettingsResponse{Settings: clusterSettings(result.Status.GetReplicas(), result.Status.GetSettings())}, nil
+}
+
+// clusterSettings fills in the defaults. replicas is 0 if it is unknown.
+func clusterSettings(replicas uint32, stored *placementpb.Settings) *adminpb.ClusterSettings {
+	all := stored.WithDefaults()
+	settings := &adminpb.ClusterSettings{
+		RangeMaxBytes: all.RangeMaxBytes, MergeAfterMs: all.MergeAfterMs, RepairAfterMs: all.RepairAfterMs, Planner: new(!all.GetPlannerOff()),
+	}
+	if replicas != 0 {
+		settings.Replicas = &replicas
+	}
+	return settings
+}
+
+func plannerJob(j *placementpb.PlacementJob) *adminpb.PlannerJob {
+	job := &adminpb.PlannerJob{
+		Id: j.GetId(), Kind: enumWord(j.GetKind(), "KIND_"), RangeId: j.GetRangeId(), NodeId: j.GetNodeId(), TargetNodeId: j.GetTargetNodeId(),
+		RemainingBytes: j.GetRemainingBytes(), RemainingRanges: j.GetRemainingRanges(), Blocked: j.GetBlocked(),
+	}
+	if j.GetReason() != rangepb.MoveReason_MOVE_REASON_UNSPECIFIED {
+		job.Reason = enumWord(j.GetReason(), "MOVE_REASON_")
+	}
+	return job
+}
+
+// enumWord turns MOVE_REASON_NODE_DOWN into node-down.
+func enumWord(value fmt.Stringer, prefix string) string {
+	return strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(value.String(), prefix)), "_", "-")
+}
+
+func nodeNames(list *placementpb.NodeList) map[uint64]string {
+	names := make(map[uint64]string, len(list.GetNodes()))
+	for _, n := range list.GetNodes() {
+		names[n.NodeId] = n.Name
+	}
+	return names
+}
+
+// halfDeadline bounds a call whose answer is optional, so that there is time to respond without it.
+func halfDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+	if end, ok := ctx.Deadline(); ok {
+		return context.WithTimeout(ctx, time.Until(end)/2)
+	}
+	return context.WithTimeout(ctx, answerTimeout)
+}

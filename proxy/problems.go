@@ -1,0 +1,127 @@
+package proxy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	// listedRanges and listedJobs bound what a status names one by one.
+	listedRanges = 10
+	listedJobs   = 3
+)
+
+// problems returns what needs attention, the critical problems first.
+func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication) []*adminpb.Problem {
+	var found []*adminpb.Problem
+	if !v.quorum {
+		found = append(found, &adminpb.Problem{
+			Kind: "no-quorum", Critical: true, Command: "hawser node list",
+			Message: "This server cannot reach a sequencer. Start the nodes that are down, or repair the network.",
+		})
+	}
+	if len(r.unavailable) > 0 {
+		found = append(found, &adminpb.Problem{
+			Kind: "ranges-unavailable", Critical: true, RangeIds: firstRanges(r.unavailable),
+			Message: fmt.Sprintf("A majority of voters is missing in %d of %d ranges. Start the nodes that hold them.", len(r.unavailable), st.Ranges),
+			Command: fmt.Sprintf("hawser range describe %d", r.unavailable[0]),
+		})
+	}
+	for _, alarm := range v.alarms {
+		found = append(found, v.alarmProblem(alarm))
+	}
+	for _, n := range st.Nodes {
+		found = append(found, v.nodeProblems(n, st.Settings)...)
+	}
+	if len(r.underReplicated) > 0 {
+		found = append(found, &adminpb.Problem{
+			Kind: "ranges-under-replicated", RangeIds: firstRanges(r.underReplicated), Command: "hawser job list",
+			Message: fmt.Sprintf("Working voters are below the target in %d of %d ranges.", len(r.underReplicated), st.Ranges),
+		})
+	}
+	blocked := slices.DeleteFunc(slices.Clone(v.planner.GetJobs()), func(j *placementpb.PlacementJob) bool { return j.Blocked == "" })
+	for _, j := range blocked[:min(len(blocked), listedJobs)] {
+		found = append(found, &adminpb.Problem{
+			Kind: "job-blocked", NodeId: j.NodeId, Message: fmt.Sprintf("Job %s is blocked: %s", j.Id, j.Blocked), Command: "hawser job list",
+		})
+	}
+	if !st.Settings.GetPlanner() {
+		found = append(found, &adminpb.Problem{
+			Kind: "planner-off", Message: "The planner is off, so ranges are not repaired, split or balanced.", Command: "hawser cluster set planner=on",
+		})
+	}
+	if v.version == placementpb.Version1 {
+		found = append(found, &adminpb.Problem{
+			Kind: "upgrade-unfinished", Message: "The cluster version is 1, so ranges are not repaired, split or balanced.", Command: "hawser upgrade finish",
+		})
+	}
+	slices.SortStableFunc(found, func(a, b *adminpb.Problem) int { return cmp.Compare(urgency(b), urgency(a)) })
+	return found
+}
+
+func urgency(p *adminpb.Problem) int {
+	if p.Critical {
+		return 1
+	}
+	return 0
+}
+
+func firstRanges(ids []uint64) []uint64 { return ids[:min(len(ids), listedRanges)] }
+
+// nodeLabel names a node in a sentence.
+func (v *clusterView) nodeLabel(id uint64) string {
+	if name := v.nodes.Get(id).GetName(); name != "" {
+		return fmt.Sprintf("%q", name)
+	}
+	return fmt.Sprintf("%x", id)
+}
+
+func (v *clusterView) alarmProblem(alarm *pb.AlarmMember) *adminpb.Problem {
+	p := &adminpb.Problem{NodeId: alarm.MemberID, Command: "etcdctl alarm disarm"}
+	if alarm.Alarm == pb.AlarmType_NOSPACE {
+		p.Kind, p.Critical = "alarm-nospace", true
+		p.Message = fmt.Sprintf("Node %s has the NOSPACE alarm, so puts fail. Free space first; see docs/disk-space.md.", v.nodeLabel(alarm.MemberID))
+	} else {
+		p.Kind, p.Command = "alarm-corrupt", "etcdctl alarm list"
+		p.Message = fmt.Sprintf("Node %s has the CORRUPT alarm; see docs/corruption.md.", v.nodeLabel(alarm.MemberID))
+	}
+	return p
+}
+
+func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.ClusterSettings) (found []*adminpb.Problem) {
+	add := func(kind, command, format string, args ...any) *adminpb.Problem {
+		p := &adminpb.Problem{Kind: kind, NodeId: n.NodeId, Command: command, Message: "Node " + v.nodeLabel(n.NodeId) + " " + fmt.Sprintf(format, args...)}
+		found = append(found, p)
+		return p
+	}
+	remove, store := fmt.Sprintf("etcdctl member remove %x", n.NodeId), v.store(n.NodeId)
+	repairAfter := time.Duration(settings.GetRepairAfterMs()) * time.Millisecond
+	switch {
+	case n.Alive:
+	case !v.quorum: // nothing can be removed now
+		add("node-down", "hawser node list", "does not answer. Start it.")
+	case !v.nodes.Get(n.NodeId).Started():
+		add("node-not-started", remove, "was added but has never started. Start it, or remove it.")
+	case n.Replicas > 0 && repairAfter > 0 && settings.GetPlanner() && v.planner != nil:
+		add("node-down", remove, "does not answer. After %s its replicas are rebuilt, if there is a spare node. Start it, or remove it if it is lost.", repairAfter)
+	default:
+		add("node-down", remove, "does not answer. Start it, or remove it if it is lost.")
+	}
+	if store.GetFull() {
+		add("disk-full", "hawser rebalance --dry-run", "has too little space to receive replicas. Enlarge its disk or quota, or add a node.")
+	}
+	if corrupt := store.GetCorrupt(); len(corrupt) > 0 {
+		p := add("replicas-corrupt", "hawser job list", "has corrupt replicas: %d. The planner replaces them while their ranges have a quorum.", len(corrupt))
+		for _, c := range corrupt[:min(len(corrupt), listedRanges)] {
+			p.RangeIds = append(p.RangeIds, c.RangeId)
+		}
+	}
+	return found
+}
