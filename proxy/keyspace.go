@@ -14,10 +14,10 @@ import (
 type KeyspaceConfig struct {
 	// Ranges says how nodes are reached. Descriptor, Lookup and After are filled in.
 	Ranges remote.Config
-	// Router has the way to the sequencer, and the clock. Ranges, Frontier and PendingSpans are
-	// filled in.
+	// Router has the way to the sequencer, and the clock. Ranges, Frontier, PendingSpans and
+	// DeletingSpan are filled in.
 	Router router.Config
-	// Watch has the limits of watchers. History and EventsComplete are filled in.
+	// Watch has the limits of watchers. History, EventsComplete and DemandChanged are filled in.
 	Watch watch.Config
 	// History has the readers of this node's history. Feeds is filled in. nil: there are none.
 	History *remote.History
@@ -49,7 +49,13 @@ type Keyspace struct {
 	Watch    *watch.Service
 
 	damaged func(rangeID uint64) bool
+	// ticks counts the calls of Tick.
+	ticks int
 }
+
+// releaseTimeouts is the number of election timeouts between two searches for feeds that no
+// watcher needs. A client that reconnects meanwhile finds its feeds running.
+const releaseTimeouts = 2
 
 // NewKeyspace returns a keyspace that serves from the first cut on. The caller starts and stops
 // Watch, stops Router and closes Ranges.
@@ -69,14 +75,17 @@ func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 		}
 		return complete
 	}
+	cfg.Watch.DemandChanged = func(ids []uint64) { k.Feeds.DemandChanged(ids) }
 	k.Watch = watch.NewService(k.Frontier, cfg.Watch)
 	k.Feeds = remote.NewFeeds(k.Ranges, k.Watch, cfg.Logger)
-	k.History.Feeds = k.Feeds
+	k.History.Feeds, k.Feeds.Wanted = k.Feeds, k.Frontier.Follows
+	k.Frontier.OnDemand(k.Ranges.IsRemote)
 
-	cfg.Router.Ranges, cfg.Router.Frontier, cfg.Router.Logger = k.Ranges, routerFrontier{k.Frontier}, cfg.Logger
+	cfg.Router.Ranges, cfg.Router.Frontier, cfg.Router.Logger = k.Ranges, routerFrontier{k.Frontier, k.Ranges}, cfg.Logger
 	if cfg.WrapRanges != nil {
 		cfg.Router.Ranges = cfg.WrapRanges(k.Ranges)
 	}
+	cfg.Router.DeletingSpan = k.Watch.Follow
 	cfg.Router.PendingSpans = func() int {
 		n := k.Feeds.PendingSpans()
 		if cfg.Deletions != nil {
@@ -122,6 +131,9 @@ func (k *Keyspace) Cut(c *placementpb.Cut) error {
 // patience ticks, and returns them.
 func (k *Keyspace) Tick(patience int) (nudged []uint64) {
 	k.Feeds.Tick(patience)
+	if k.ticks++; k.ticks%(releaseTimeouts*patience) == 0 {
+		k.Watch.Release(k.Feeds.HasPending)
+	}
 	for _, id := range k.Frontier.Tick(patience) {
 		if k.damaged != nil && k.damaged(id) && k.Ranges.IsHere(id) {
 			continue // no other node has it, so nothing would come of it
@@ -139,7 +151,26 @@ func (k *Keyspace) Nudge(rangeID uint64) {
 }
 
 // routerFrontier implements router.Frontier.
-type routerFrontier struct{ *watch.Frontier }
+type routerFrontier struct {
+	*watch.Frontier
+	ranges *remote.Ranges
+}
+
+// Confirm implements router.Confirmer.
+func (f routerFrontier) Confirm(rev int64, pieces []rangepb.Piece) (int64, error) {
+	for i := range pieces {
+		p := &pieces[i]
+		if f.ranges.IsHere(p.RangeID) {
+			continue
+		}
+		resolved, err := f.ranges.Resolved(*p)
+		if err != nil {
+			return 0, err
+		}
+		rev, p.Resolve = min(rev, f.CompleteAt(p.RangeID, resolved)), resolved
+	}
+	return rev, nil
+}
 
 func (f routerFrontier) Complete(start, end []byte) (rev, compacted int64, ok bool) {
 	rev = f.Frontier.Complete(start, end)

@@ -37,6 +37,9 @@ type Watch interface {
 // where the next one comes from, nor whether some come twice (R6). All methods are safe for
 // concurrent use, and none blocks but Close.
 type Feeds struct {
+	// Wanted reports whether a remote range needs its feed. nil: all do. Set it before the first cut.
+	Wanted func(rangeID uint64) bool
+
 	r     *Ranges
 	watch Watch
 	log   *zap.Logger
@@ -55,6 +58,9 @@ func NewFeeds(r *Ranges, watch Watch, logger *zap.Logger) *Feeds {
 		logger = zap.NewNop()
 	}
 	r.watch = watch
+	if watch != nil {
+		r.places.taken = watch.Taken
+	}
 	f := &Feeds{r: r, watch: watch, log: logger}
 	f.mu.feeds, f.mu.streams = make(map[uint64]*feed), make(map[uint64]*feedStream)
 	return f
@@ -111,7 +117,7 @@ func (f *Feeds) Tick(patience int) {
 }
 
 func (f *Feeds) followLocked(d *rangepb.RangeDescriptor) {
-	if !f.r.needsFeed(d.RangeId) {
+	if !f.r.needsFeed(d.RangeId) || f.Wanted != nil && !f.Wanted(d.RangeId) {
 		f.dropLocked(d.RangeId)
 		return
 	}

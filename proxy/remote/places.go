@@ -48,6 +48,8 @@ type place struct {
 // Local.Check under its lock, because a replica that finds damage calls Lose.
 type places struct {
 	cfg *Config
+	// taken is Watch.Taken, or nil. It includes what was skipped while a range had no feed.
+	taken func(rangepb.Span) int64
 	// elsewhere counts the ranges that are not here, and shared those with a replica on another
 	// node. While they are zero, calls skip the lookup.
 	elsewhere, shared atomic.Int64
@@ -334,6 +336,9 @@ func (p *places) advance(id uint64, from, to presence) *rangepb.RangeDescriptor 
 	}
 	p.mu.RUnlock()
 	span := d.Span()
+	if to == here && p.taken != nil {
+		target = max(target, p.taken(span))
+	}
 	// Have comes first, because Check reads the engine for a range without a replica.
 	if !p.cfg.Local.Have(span) ||
 		p.cfg.Local.Check([]rangepb.Piece{{RangeID: id, Epoch: d.Epoch, Start: span.Start, End: span.End, Resolve: target}}) != nil {

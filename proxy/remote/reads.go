@@ -100,6 +100,9 @@ func (r *Ranges) HashVersions(rev, compacted int64, pieces []rangepb.Piece, h *m
 			here = append(here, p)
 			continue
 		}
+		if p.Resolve == 0 && r.watch != nil { // a serializable read: see View
+			p.Resolve = min(rev, r.watch.Taken(p.Span()))
+		}
 		if err := r.hashPiece(rev, compacted, p, h); err != nil {
 			return err
 		}

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // localRead is a serializable read: served from the newest revision that is
@@ -27,7 +28,11 @@ type localRead struct {
 		fromS *read
 		// served: the local state was tried; S has the last word.
 		served bool
-		stop   func()
+		// waited: S or a range was silent for serializableWait.
+		waited bool
+		// evaluating: the read through S has its view.
+		evaluating bool
+		stop       func()
 	}
 }
 
@@ -76,6 +81,14 @@ func (o *localRead) askS(bounded bool) {
 		r: o.r, spans: o.plan.spans, rev: o.plan.rev, permit: o.plan.permit, exec: o.exec, noView: o.plan.noView,
 		share: o.plan.share, eval: o.plan.eval,
 	}
+	if bounded {
+		// Only the wait is bounded: a long evaluation would be done twice.
+		rd.eval = func(p Point, v mvcc.OpenView, pieces []rangepb.Piece) error {
+			o.setEvaluating(true)
+			defer o.setEvaluating(false)
+			return o.plan.eval(p, v, pieces)
+		}
+	}
 	rd.done = func(err error) {
 		o.mu.Lock()
 		counts := o.mu.fromS == rd
@@ -98,6 +111,12 @@ func (o *localRead) askS(bounded bool) {
 	rd.begin()
 }
 
+func (o *localRead) setEvaluating(is bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.mu.evaluating = is
+}
+
 // silent gives up on S.
 func (o *localRead) silent() {
 	o.mu.Lock()
@@ -106,7 +125,13 @@ func (o *localRead) silent() {
 		o.mu.Unlock()
 		return
 	}
+	if o.mu.evaluating {
+		o.mu.stop = o.r.cfg.After(serializableWait, o.silent)
+		o.mu.Unlock()
+		return
+	}
 	o.mu.fromS = nil // from here only serve ends the request
+	o.mu.waited = true
 	o.mu.Unlock()
 	rd.cancel()
 	o.exec(o.serve)
@@ -125,7 +150,19 @@ func (o *localRead) serve() {
 }
 
 func (o *localRead) tryHere() {
-	err := o.evaluate()
+	err := o.evaluate(nil)
+	if c, ok := o.r.cfg.Frontier.(Confirmer); ok && passes(err) {
+		// The frontier of a range without a feed includes writes in flight.
+		o.mu.Lock()
+		waited := o.mu.waited
+		o.mu.served = waited
+		o.mu.Unlock()
+		if !waited {
+			o.askS(true)
+			return
+		}
+		err = o.evaluate(c)
+	}
 	switch {
 	case errors.Is(err, errAskAgain), passes(err): // a piece on another node is refused only when it is read
 		o.askS(false)
@@ -142,18 +179,24 @@ func (o *localRead) tryHere() {
 	}
 }
 
-// evaluate serves the read; errAskAgain when this node cannot.
-func (o *localRead) evaluate() error {
+// evaluate serves the read; errAskAgain when this node cannot. With c it reads an older state if
+// remote replicas are behind the frontier.
+func (o *localRead) evaluate(c Confirmer) error {
 	p, ok := o.r.localPoint(o.plan.spans)
 	dir := o.r.dir.Load()
 	if !ok || dir == nil {
 		return errAskAgain
 	}
 	var err error
+	pieces := dir.Pieces(o.plan.spans)
+	if c != nil {
+		if p.Revision, err = c.Confirm(p.Revision, pieces); err != nil || p.Revision < max(p.Compacted, 1) {
+			return errAskAgain
+		}
+	}
 	if p.At, err = p.resolve(o.plan.rev); err != nil {
 		return err
 	}
-	pieces := dir.Pieces(o.plan.spans)
 	v, err := o.r.cfg.Ranges.View(p.At, pieces)
 	if err != nil {
 		return errAskAgain

@@ -122,6 +122,13 @@ type Leases interface {
 	OpenLeases(leases []int64, owner *placementpb.TxnID)
 }
 
+// Confirmer is a Frontier that may be ahead of the replicas on other nodes.
+type Confirmer interface {
+	// Confirm asks those replicas. It returns the newest revision up to rev at which they can
+	// serve the pieces, and sets what each remote piece must have resolved. It blocks.
+	Confirm(rev int64, pieces []rangepb.Piece) (int64, error)
+}
+
 // Frontier says what this node can serve without asking S (R5, R6).
 type Frontier interface {
 	// Complete returns the newest revision at which this node has every change

@@ -59,6 +59,9 @@ type Config struct {
 	// PendingSpans returns how many deletions of spans this node has not written out
 	// yet. nil: none.
 	PendingSpans func() int
+	// DeletingSpan is told of each span before it is deleted, so that PendingSpans can include it
+	// even if it is on other nodes. May be nil.
+	DeletingSpan func(rangepb.Span)
 	// MaxPendingSpans bounds them: while there are as many, a request that would delete
 	// spans waits, for half of RequestTimeout at most; then the answer is
 	// ErrTooManyRequests. Every read of a version looks through them all, and a

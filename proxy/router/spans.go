@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // errManySpans: a request would delete spans, and as many as there may be are not
@@ -22,6 +23,9 @@ func (r *Router) takeSpans(steps [][]mvcc.Effect) (n int64, err error) {
 		for i := range effs {
 			if effs[i].IsSpan() {
 				n++
+				if f := r.cfg.DeletingSpan; f != nil {
+					f(rangepb.Span{Start: effs[i].Key, End: effs[i].End})
+				}
 			}
 		}
 	}

@@ -46,6 +46,8 @@ type Frontier struct {
 		tiles tiling
 		// news is what the hub was not told yet.
 		news frontierNews
+		// demand has the ranges that need no feed.
+		demand demand
 	}
 }
 
@@ -67,6 +69,7 @@ type mark struct {
 	patience         patience // with it
 	// stalled counts the ticks for which that cut has been the oldest.
 	stalled int
+	markDemand
 }
 
 // NewFrontier returns a frontier that has seen no cut.
@@ -77,6 +80,7 @@ func NewFrontier() *Frontier {
 	f.mu.covered = newCoverage()
 	f.mu.pending = make(map[uint64]*mark)
 	f.mu.tiles = newTiling()
+	f.mu.demand.reset()
 	return f
 }
 
@@ -104,6 +108,9 @@ func (f *Frontier) Cut(c *placementpb.Cut) {
 		if !ok {
 			continue // removed in the same cut
 		}
+		if cm.Revision > x.m {
+			f.mu.demand.raising(x, before)
+		}
 		if cm.Revision > x.m || c.First {
 			x.m = cm.Revision
 		}
@@ -120,6 +127,7 @@ func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before int64) {
 		ms[cm.RangeId] = cm.Revision
 	}
 	named := make([]*mark, len(c.Descriptors))
+	remote, unwatched := make([]bool, len(named)), make([]bool, len(named))
 	for i, d := range c.Descriptors {
 		x := &mark{id: d.RangeId, start: d.Start, end: d.End}
 		// The keys of the span stay complete up to where they were.
@@ -130,6 +138,14 @@ func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before int64) {
 		if m, ok := ms[x.id]; ok {
 			x.m = m
 		}
+		if prior := f.mu.byID[x.id]; prior != nil && sameSpan(prior.span(), x.span()) {
+			if x.m > prior.m {
+				f.mu.demand.raising(prior, before)
+			}
+			x.quietR, x.quietM, x.changed = prior.quietR, prior.quietM, prior.changed
+		}
+		remote[i] = f.mu.demand.remote != nil && f.mu.demand.remote(d)
+		unwatched[i] = remote[i] && f.unwatchedLocked(x.span())
 		named[i] = x
 	}
 	if c.First {
@@ -137,6 +153,7 @@ func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before int64) {
 		f.mu.pending = make(map[uint64]*mark)
 		f.mu.tiles = newTiling()
 		f.mu.news.reset()
+		f.mu.demand.reset()
 	}
 	for _, d := range c.Descriptors {
 		f.removeLocked(d.RangeId)
@@ -144,7 +161,13 @@ func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before int64) {
 	for _, id := range c.Removed {
 		f.removeLocked(id)
 	}
-	for _, x := range named {
+	for i, x := range named {
+		switch {
+		case unwatched[i]:
+			f.mu.demand.unfollow(x)
+		case remote[i]:
+			f.mu.demand.followed[x.id] = x
+		}
 		x.tile = f.mu.tiles.add(x.id, x.start, x.end)
 		f.mu.byID[x.id] = x
 		f.mu.news.layout = append(f.mu.news.layout, layoutNews{id: x.id, start: x.start, end: x.end})
@@ -176,6 +199,7 @@ func (f *Frontier) removeLocked(id uint64) {
 		return
 	}
 	f.mu.tiles.tiles.Remove(x.tile)
+	f.mu.demand.remove(x)
 	delete(f.mu.byID, id)
 	delete(f.mu.pending, id)
 	f.mu.news.layout = append(f.mu.news.layout, layoutNews{id: id, gone: true})
@@ -203,6 +227,9 @@ func (f *Frontier) takenLocked(x *mark) int64 {
 // settleLocked brings x's completeness up to date after its m or what was taken of it
 // moved. before is up to where x is complete if it was not pending.
 func (f *Frontier) settleLocked(x *mark, before int64) {
+	if x.unfollowed != nil {
+		f.skipUnfollowedLocked(x)
+	}
 	resolved := f.takenLocked(x)
 	_, pending := f.mu.pending[x.id]
 	switch {

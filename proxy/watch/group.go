@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"container/heap"
 	"math"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // group is the set of the watchers of one span, and the events of the span that wait
@@ -44,11 +46,12 @@ func (h *Hub) groupOf(start, end []byte) *group {
 	g := &group{start: start, end: end, at: len(h.groups)}
 	h.groups = append(h.groups, g)
 	h.match.add(start, end, g)
+	g.floor = h.follow(rangepb.Span{Start: start, End: end})
 	if h.buffer.n > h.lookThrough {
-		g.floor = h.buffer.newest
+		g.floor = max(g.floor, h.buffer.newest)
 		return g
 	}
-	for events := range h.buffer.between(h.complete(g)+1, math.MaxInt64) {
+	for events := range h.buffer.between(max(h.complete(g), g.floor)+1, math.MaxInt64) {
 		for _, e := range events {
 			if g.concerns(e) {
 				h.hold(g, e)

@@ -70,6 +70,8 @@ type Hub struct {
 	queued int
 	// eventsComplete is Config.EventsComplete.
 	eventsComplete func(start, end []byte, after int64) int64
+	// demandChanged is Config.DemandChanged.
+	demandChanged func(rangeIDs []uint64)
 }
 
 // Limits bound what the hub holds in memory. Zero means the default.

@@ -36,6 +36,7 @@ func (p patience) overdue(after int) int { return p.waited - after<<min(p.nudges
 func (f *Frontier) Tick(after int) []uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.mu.demand.ticks++
 	var due []*mark
 	for _, x := range f.mu.pending {
 		x.stalled++

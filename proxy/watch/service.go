@@ -39,6 +39,9 @@ type Config struct {
 	// after of the keys of [start, end), end empty for the end of the keyspace, that
 	// were applied; see HistoryGrew. Nil: it always has.
 	EventsComplete func(start, end []byte, after int64) int64
+	// DemandChanged is told for which ranges Frontier.Follows has changed, other than by a cut. It
+	// must not block or call the service. Required with Frontier.OnDemand.
+	DemandChanged func(rangeIDs []uint64)
 	// ProgressInterval is the time between progress notifications of the
 	// watchers that asked for them (etcd/W15). Default 10 minutes.
 	ProgressInterval time.Duration
@@ -70,6 +73,7 @@ func NewService(frontier *Frontier, cfg Config) *Service {
 	if cfg.EventsComplete != nil {
 		s.hub.eventsComplete = cfg.EventsComplete
 	}
+	s.hub.demandChanged = cfg.DemandChanged
 	s.mu.streams = make(map[*Stream]struct{})
 	return s
 }

@@ -1,0 +1,55 @@
+package remote
+
+import (
+	"context"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// IsRemote reports whether a descriptor has replicas only on other nodes.
+func (r *Ranges) IsRemote(d *rangepb.RangeDescriptor) bool {
+	return r.cfg.Local == nil || r.HasOthers(d) && !hasReplica(d, r.cfg.NodeID)
+}
+
+// Resolved asks a replica on another node what it has resolved of a piece's range. It blocks.
+func (r *Ranges) Resolved(p rangepb.Piece) (int64, error) {
+	p.Resolve = 0
+	r.mu.Lock()
+	if k := r.mu.known[p.RangeID]; k != nil {
+		p.Resolve = k.resolved // no replica that is behind the one that was read last
+	}
+	r.mu.Unlock()
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
+	out, err := r.read(ctx, &p, newest, []*rangepb.ReadOp{{Span: pointOf(p.Start), KeysOnly: true}})
+	if err != nil {
+		return 0, err
+	}
+	return out.GetResolved(), nil
+}
+
+// DemandChanged starts or ends the feeds of ranges for which Wanted has changed.
+func (f *Feeds) DemandChanged(rangeIDs []uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, id := range rangeIDs {
+		if d := f.r.cfg.Descriptor(id); d != nil {
+			f.followLocked(d)
+		}
+	}
+}
+
+// Count returns the number of ranges whose feed comes from another node.
+func (f *Feeds) Count() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.mu.feeds)
+}
+
+// HasPending reports whether the feed of a range has announced deletions that are not written out.
+func (f *Feeds) HasPending(rangeID uint64) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	x := f.mu.feeds[rangeID]
+	return x != nil && len(x.pending) > 0
+}
