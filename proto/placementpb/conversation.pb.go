@@ -33,7 +33,9 @@ type ConverseRequest struct {
 	NodeId uint64 `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	To     uint64 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
 	// messages are ToSequencer, encoded.
-	Messages      [][]byte `protobuf:"bytes,5,rep,name=messages,proto3" json:"messages,omitempty"`
+	Messages [][]byte `protobuf:"bytes,5,rep,name=messages,proto3" json:"messages,omitempty"`
+	// In the first message: the caller is a standalone proxy, not a member.
+	Proxy         bool `protobuf:"varint,6,opt,name=proxy,proto3" json:"proxy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -101,6 +103,13 @@ func (x *ConverseRequest) GetMessages() [][]byte {
 		return x.Messages
 	}
 	return nil
+}
+
+func (x *ConverseRequest) GetProxy() bool {
+	if x != nil {
+		return x.Proxy
+	}
+	return false
 }
 
 // ConverseResponse has messages of the sequencer. The first one has none and says who
@@ -179,14 +188,15 @@ var File_proto_placementpb_conversation_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_conversation_proto_rawDesc = "" +
 	"\n" +
-	"$proto/placementpb/conversation.proto\x12\x12hawser.placementpb\"\x8f\x01\n" +
+	"$proto/placementpb/conversation.proto\x12\x12hawser.placementpb\"\xa5\x01\n" +
 	"\x0fConverseRequest\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x0e\n" +
 	"\x02to\x18\x04 \x01(\x04R\x02to\x12\x1a\n" +
-	"\bmessages\x18\x05 \x03(\fR\bmessages\"\x80\x01\n" +
+	"\bmessages\x18\x05 \x03(\fR\bmessages\x12\x14\n" +
+	"\x05proxy\x18\x06 \x01(\bR\x05proxy\"\x80\x01\n" +
 	"\x10ConverseResponse\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1d\n" +
 	"\n" +

@@ -542,7 +542,7 @@ func (x MemberRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberRequest_Action.Descriptor instead.
 func (MemberRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63, 0}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64, 0}
 }
 
 type Job_Kind int32
@@ -595,7 +595,7 @@ func (x Job_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Job_Kind.Descriptor instead.
 func (Job_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65, 0}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66, 0}
 }
 
 // ToSequencer is one message of a node to S.
@@ -633,6 +633,7 @@ type ToSequencer struct {
 	//	*ToSequencer_ReplicaReport
 	//	*ToSequencer_Placement
 	//	*ToSequencer_StoreReport
+	//	*ToSequencer_CutPace
 	//	*ToSequencer_MergeReport
 	Body          isToSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
@@ -922,6 +923,15 @@ func (x *ToSequencer) GetStoreReport() *StoreReport {
 	return nil
 }
 
+func (x *ToSequencer) GetCutPace() *CutPace {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_CutPace); ok {
+			return x.CutPace
+		}
+	}
+	return nil
+}
+
 func (x *ToSequencer) GetMergeReport() *ReplicaPosition {
 	if x != nil {
 		if x, ok := x.Body.(*ToSequencer_MergeReport); ok {
@@ -1035,6 +1045,10 @@ type ToSequencer_StoreReport struct {
 	StoreReport *StoreReport `protobuf:"bytes,81,opt,name=store_report,json=storeReport,proto3,oneof"`
 }
 
+type ToSequencer_CutPace struct {
+	CutPace *CutPace `protobuf:"bytes,110,opt,name=cut_pace,json=cutPace,proto3,oneof"`
+}
+
 type ToSequencer_MergeReport struct {
 	MergeReport *ReplicaPosition `protobuf:"bytes,90,opt,name=merge_report,json=mergeReport,proto3,oneof"`
 }
@@ -1088,6 +1102,8 @@ func (*ToSequencer_ReplicaReport) isToSequencer_Body() {}
 func (*ToSequencer_Placement) isToSequencer_Body() {}
 
 func (*ToSequencer_StoreReport) isToSequencer_Body() {}
+
+func (*ToSequencer_CutPace) isToSequencer_Body() {}
 
 func (*ToSequencer_MergeReport) isToSequencer_Body() {}
 
@@ -1560,6 +1576,53 @@ func (*FromSequencer_SplitOrder) isFromSequencer_Body() {}
 
 func (*FromSequencer_MergePoll) isFromSequencer_Body() {}
 
+// CutPace says how soon the node needs the cuts of this session (cluster version 2). A session
+// begins with prompt cuts.
+type CutPace struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Cuts that only raise R and m may be merged until the sequencer's next tick.
+	Relaxed       bool `protobuf:"varint,1,opt,name=relaxed,proto3" json:"relaxed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CutPace) Reset() {
+	*x = CutPace{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CutPace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CutPace) ProtoMessage() {}
+
+func (x *CutPace) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CutPace.ProtoReflect.Descriptor instead.
+func (*CutPace) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *CutPace) GetRelaxed() bool {
+	if x != nil {
+		return x.Relaxed
+	}
+	return false
+}
+
 // Subscribe opens a session: S answers with a Cut that has the whole directory
 // and every m, then sends changes (R6).
 type Subscribe struct {
@@ -1582,7 +1645,7 @@ type Subscribe struct {
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[2]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1594,7 +1657,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[2]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1607,7 +1670,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{2}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Subscribe) GetRevokesLeases() bool {
@@ -1681,7 +1744,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1693,7 +1756,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1706,7 +1769,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{3}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Cut) GetRevision() int64 {
@@ -1804,7 +1867,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +1879,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +1892,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{4}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Mark) GetRangeId() uint64 {
@@ -1857,7 +1920,7 @@ type RangeEpoch struct {
 
 func (x *RangeEpoch) Reset() {
 	*x = RangeEpoch{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1869,7 +1932,7 @@ func (x *RangeEpoch) String() string {
 func (*RangeEpoch) ProtoMessage() {}
 
 func (x *RangeEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1882,7 +1945,7 @@ func (x *RangeEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeEpoch.ProtoReflect.Descriptor instead.
 func (*RangeEpoch) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{5}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *RangeEpoch) GetRangeId() uint64 {
@@ -1913,7 +1976,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1925,7 +1988,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1938,7 +2001,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{6}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Register) GetRangeId() uint64 {
@@ -1994,7 +2057,7 @@ type Registered struct {
 
 func (x *Registered) Reset() {
 	*x = Registered{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2006,7 +2069,7 @@ func (x *Registered) String() string {
 func (*Registered) ProtoMessage() {}
 
 func (x *Registered) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2019,7 +2082,7 @@ func (x *Registered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registered.ProtoReflect.Descriptor instead.
 func (*Registered) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{7}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Registered) GetRangeId() uint64 {
@@ -2104,7 +2167,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2116,7 +2179,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2129,7 +2192,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{8}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GrantRequest) GetRangeId() uint64 {
@@ -2216,7 +2279,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2228,7 +2291,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2241,7 +2304,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{9}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Grant) GetRangeId() uint64 {
@@ -2313,7 +2376,7 @@ type WriteRefusal struct {
 
 func (x *WriteRefusal) Reset() {
 	*x = WriteRefusal{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2325,7 +2388,7 @@ func (x *WriteRefusal) String() string {
 func (*WriteRefusal) ProtoMessage() {}
 
 func (x *WriteRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2338,7 +2401,7 @@ func (x *WriteRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRefusal.ProtoReflect.Descriptor instead.
 func (*WriteRefusal) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{10}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WriteRefusal) GetWrite() uint32 {
@@ -2370,7 +2433,7 @@ type Query struct {
 
 func (x *Query) Reset() {
 	*x = Query{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2382,7 +2445,7 @@ func (x *Query) String() string {
 func (*Query) ProtoMessage() {}
 
 func (x *Query) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2395,7 +2458,7 @@ func (x *Query) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Query.ProtoReflect.Descriptor instead.
 func (*Query) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{11}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Query) GetId() uint64 {
@@ -2446,7 +2509,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2458,7 +2521,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2471,7 +2534,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{12}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *QueryAnswer) GetId() uint64 {
@@ -2551,7 +2614,7 @@ type Participant struct {
 
 func (x *Participant) Reset() {
 	*x = Participant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2563,7 +2626,7 @@ func (x *Participant) String() string {
 func (*Participant) ProtoMessage() {}
 
 func (x *Participant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2576,7 +2639,7 @@ func (x *Participant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Participant.ProtoReflect.Descriptor instead.
 func (*Participant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{13}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Participant) GetRangeId() uint64 {
@@ -2640,7 +2703,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2652,7 +2715,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2665,7 +2728,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{14}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Step) GetRevision() int64 {
@@ -2694,7 +2757,7 @@ type TxnID struct {
 
 func (x *TxnID) Reset() {
 	*x = TxnID{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2706,7 +2769,7 @@ func (x *TxnID) String() string {
 func (*TxnID) ProtoMessage() {}
 
 func (x *TxnID) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2719,7 +2782,7 @@ func (x *TxnID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnID.ProtoReflect.Descriptor instead.
 func (*TxnID) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{15}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TxnID) GetNodeId() uint64 {
@@ -2763,7 +2826,7 @@ type TxnCommit struct {
 
 func (x *TxnCommit) Reset() {
 	*x = TxnCommit{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2775,7 +2838,7 @@ func (x *TxnCommit) String() string {
 func (*TxnCommit) ProtoMessage() {}
 
 func (x *TxnCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2788,7 +2851,7 @@ func (x *TxnCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnCommit.ProtoReflect.Descriptor instead.
 func (*TxnCommit) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{16}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TxnCommit) GetOwner() *TxnID {
@@ -2839,7 +2902,7 @@ type TxnAbort struct {
 
 func (x *TxnAbort) Reset() {
 	*x = TxnAbort{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2851,7 +2914,7 @@ func (x *TxnAbort) String() string {
 func (*TxnAbort) ProtoMessage() {}
 
 func (x *TxnAbort) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2864,7 +2927,7 @@ func (x *TxnAbort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnAbort.ProtoReflect.Descriptor instead.
 func (*TxnAbort) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{17}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TxnAbort) GetOwner() *TxnID {
@@ -2894,7 +2957,7 @@ type TxnResult struct {
 
 func (x *TxnResult) Reset() {
 	*x = TxnResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2906,7 +2969,7 @@ func (x *TxnResult) String() string {
 func (*TxnResult) ProtoMessage() {}
 
 func (x *TxnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2919,7 +2982,7 @@ func (x *TxnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResult.ProtoReflect.Descriptor instead.
 func (*TxnResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{18}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TxnResult) GetOwner() *TxnID {
@@ -2970,7 +3033,7 @@ type Decided struct {
 
 func (x *Decided) Reset() {
 	*x = Decided{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2982,7 +3045,7 @@ func (x *Decided) String() string {
 func (*Decided) ProtoMessage() {}
 
 func (x *Decided) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2995,7 +3058,7 @@ func (x *Decided) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decided.ProtoReflect.Descriptor instead.
 func (*Decided) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{19}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Decided) GetRangeId() uint64 {
@@ -3089,7 +3152,7 @@ type DecidedTxn struct {
 
 func (x *DecidedTxn) Reset() {
 	*x = DecidedTxn{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3101,7 +3164,7 @@ func (x *DecidedTxn) String() string {
 func (*DecidedTxn) ProtoMessage() {}
 
 func (x *DecidedTxn) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3114,7 +3177,7 @@ func (x *DecidedTxn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecidedTxn.ProtoReflect.Descriptor instead.
 func (*DecidedTxn) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{20}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DecidedTxn) GetOwner() *TxnID {
@@ -3150,7 +3213,7 @@ type DecidedSplit struct {
 
 func (x *DecidedSplit) Reset() {
 	*x = DecidedSplit{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3162,7 +3225,7 @@ func (x *DecidedSplit) String() string {
 func (*DecidedSplit) ProtoMessage() {}
 
 func (x *DecidedSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3175,7 +3238,7 @@ func (x *DecidedSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecidedSplit.ProtoReflect.Descriptor instead.
 func (*DecidedSplit) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{21}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DecidedSplit) GetKey() []byte {
@@ -3211,7 +3274,7 @@ type Unlatch struct {
 
 func (x *Unlatch) Reset() {
 	*x = Unlatch{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3223,7 +3286,7 @@ func (x *Unlatch) String() string {
 func (*Unlatch) ProtoMessage() {}
 
 func (x *Unlatch) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3236,7 +3299,7 @@ func (x *Unlatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unlatch.ProtoReflect.Descriptor instead.
 func (*Unlatch) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{22}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Unlatch) GetRangeId() uint64 {
@@ -3265,7 +3328,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3277,7 +3340,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3290,7 +3353,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{23}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Report) GetRangeId() uint64 {
@@ -3319,7 +3382,7 @@ type Deactivate struct {
 
 func (x *Deactivate) Reset() {
 	*x = Deactivate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3331,7 +3394,7 @@ func (x *Deactivate) String() string {
 func (*Deactivate) ProtoMessage() {}
 
 func (x *Deactivate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3344,7 +3407,7 @@ func (x *Deactivate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deactivate.ProtoReflect.Descriptor instead.
 func (*Deactivate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{24}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Deactivate) GetRangeId() uint64 {
@@ -3380,7 +3443,7 @@ type Deactivated struct {
 
 func (x *Deactivated) Reset() {
 	*x = Deactivated{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3392,7 +3455,7 @@ func (x *Deactivated) String() string {
 func (*Deactivated) ProtoMessage() {}
 
 func (x *Deactivated) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3405,7 +3468,7 @@ func (x *Deactivated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deactivated.ProtoReflect.Descriptor instead.
 func (*Deactivated) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{25}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Deactivated) GetRangeId() uint64 {
@@ -3439,7 +3502,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3451,7 +3514,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3464,7 +3527,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{26}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Wake) GetRangeId() uint64 {
@@ -3490,7 +3553,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3502,7 +3565,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3515,7 +3578,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{27}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SplitRequest) GetId() uint64 {
@@ -3560,7 +3623,7 @@ type SplitResult struct {
 
 func (x *SplitResult) Reset() {
 	*x = SplitResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3572,7 +3635,7 @@ func (x *SplitResult) String() string {
 func (*SplitResult) ProtoMessage() {}
 
 func (x *SplitResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3585,7 +3648,7 @@ func (x *SplitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitResult.ProtoReflect.Descriptor instead.
 func (*SplitResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{28}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SplitResult) GetId() uint64 {
@@ -3636,7 +3699,7 @@ type CompactRequest struct {
 
 func (x *CompactRequest) Reset() {
 	*x = CompactRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3648,7 +3711,7 @@ func (x *CompactRequest) String() string {
 func (*CompactRequest) ProtoMessage() {}
 
 func (x *CompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3661,7 +3724,7 @@ func (x *CompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactRequest.ProtoReflect.Descriptor instead.
 func (*CompactRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{29}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CompactRequest) GetId() uint64 {
@@ -3699,7 +3762,7 @@ type CompactResult struct {
 
 func (x *CompactResult) Reset() {
 	*x = CompactResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3711,7 +3774,7 @@ func (x *CompactResult) String() string {
 func (*CompactResult) ProtoMessage() {}
 
 func (x *CompactResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3724,7 +3787,7 @@ func (x *CompactResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactResult.ProtoReflect.Descriptor instead.
 func (*CompactResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{30}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CompactResult) GetId() uint64 {
@@ -3767,7 +3830,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3779,7 +3842,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3792,7 +3855,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{31}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *UpgradeRequest) GetId() uint64 {
@@ -3823,7 +3886,7 @@ type UpgradeResult struct {
 
 func (x *UpgradeResult) Reset() {
 	*x = UpgradeResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3835,7 +3898,7 @@ func (x *UpgradeResult) String() string {
 func (*UpgradeResult) ProtoMessage() {}
 
 func (x *UpgradeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3848,7 +3911,7 @@ func (x *UpgradeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResult.ProtoReflect.Descriptor instead.
 func (*UpgradeResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{32}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *UpgradeResult) GetId() uint64 {
@@ -3894,7 +3957,7 @@ type AuthRequest struct {
 
 func (x *AuthRequest) Reset() {
 	*x = AuthRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3906,7 +3969,7 @@ func (x *AuthRequest) String() string {
 func (*AuthRequest) ProtoMessage() {}
 
 func (x *AuthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3919,7 +3982,7 @@ func (x *AuthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRequest.ProtoReflect.Descriptor instead.
 func (*AuthRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{33}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AuthRequest) GetId() uint64 {
@@ -3964,7 +4027,7 @@ type AuthResult struct {
 
 func (x *AuthResult) Reset() {
 	*x = AuthResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3976,7 +4039,7 @@ func (x *AuthResult) String() string {
 func (*AuthResult) ProtoMessage() {}
 
 func (x *AuthResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3989,7 +4052,7 @@ func (x *AuthResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthResult.ProtoReflect.Descriptor instead.
 func (*AuthResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{34}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AuthResult) GetId() uint64 {
@@ -4064,7 +4127,7 @@ type AuthChange struct {
 
 func (x *AuthChange) Reset() {
 	*x = AuthChange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4076,7 +4139,7 @@ func (x *AuthChange) String() string {
 func (*AuthChange) ProtoMessage() {}
 
 func (x *AuthChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4089,7 +4152,7 @@ func (x *AuthChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthChange.ProtoReflect.Descriptor instead.
 func (*AuthChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{35}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AuthChange) GetChange() isAuthChange_Change {
@@ -4276,7 +4339,7 @@ type AuthEnable struct {
 
 func (x *AuthEnable) Reset() {
 	*x = AuthEnable{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4288,7 +4351,7 @@ func (x *AuthEnable) String() string {
 func (*AuthEnable) ProtoMessage() {}
 
 func (x *AuthEnable) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4301,7 +4364,7 @@ func (x *AuthEnable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthEnable.ProtoReflect.Descriptor instead.
 func (*AuthEnable) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{36}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{37}
 }
 
 type AuthDisable struct {
@@ -4312,7 +4375,7 @@ type AuthDisable struct {
 
 func (x *AuthDisable) Reset() {
 	*x = AuthDisable{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4324,7 +4387,7 @@ func (x *AuthDisable) String() string {
 func (*AuthDisable) ProtoMessage() {}
 
 func (x *AuthDisable) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4337,7 +4400,7 @@ func (x *AuthDisable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDisable.ProtoReflect.Descriptor instead.
 func (*AuthDisable) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{37}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{38}
 }
 
 type AuthAddUser struct {
@@ -4353,7 +4416,7 @@ type AuthAddUser struct {
 
 func (x *AuthAddUser) Reset() {
 	*x = AuthAddUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4365,7 +4428,7 @@ func (x *AuthAddUser) String() string {
 func (*AuthAddUser) ProtoMessage() {}
 
 func (x *AuthAddUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4378,7 +4441,7 @@ func (x *AuthAddUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthAddUser.ProtoReflect.Descriptor instead.
 func (*AuthAddUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{38}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *AuthAddUser) GetName() string {
@@ -4411,7 +4474,7 @@ type AuthDeleteUser struct {
 
 func (x *AuthDeleteUser) Reset() {
 	*x = AuthDeleteUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4423,7 +4486,7 @@ func (x *AuthDeleteUser) String() string {
 func (*AuthDeleteUser) ProtoMessage() {}
 
 func (x *AuthDeleteUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4436,7 +4499,7 @@ func (x *AuthDeleteUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDeleteUser.ProtoReflect.Descriptor instead.
 func (*AuthDeleteUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{39}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AuthDeleteUser) GetName() string {
@@ -4457,7 +4520,7 @@ type AuthSetPassword struct {
 
 func (x *AuthSetPassword) Reset() {
 	*x = AuthSetPassword{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4469,7 +4532,7 @@ func (x *AuthSetPassword) String() string {
 func (*AuthSetPassword) ProtoMessage() {}
 
 func (x *AuthSetPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4482,7 +4545,7 @@ func (x *AuthSetPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthSetPassword.ProtoReflect.Descriptor instead.
 func (*AuthSetPassword) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{40}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AuthSetPassword) GetName() string {
@@ -4509,7 +4572,7 @@ type AuthGrantRole struct {
 
 func (x *AuthGrantRole) Reset() {
 	*x = AuthGrantRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4521,7 +4584,7 @@ func (x *AuthGrantRole) String() string {
 func (*AuthGrantRole) ProtoMessage() {}
 
 func (x *AuthGrantRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4534,7 +4597,7 @@ func (x *AuthGrantRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthGrantRole.ProtoReflect.Descriptor instead.
 func (*AuthGrantRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{41}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AuthGrantRole) GetUser() string {
@@ -4561,7 +4624,7 @@ type AuthRevokeRole struct {
 
 func (x *AuthRevokeRole) Reset() {
 	*x = AuthRevokeRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4573,7 +4636,7 @@ func (x *AuthRevokeRole) String() string {
 func (*AuthRevokeRole) ProtoMessage() {}
 
 func (x *AuthRevokeRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4586,7 +4649,7 @@ func (x *AuthRevokeRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRevokeRole.ProtoReflect.Descriptor instead.
 func (*AuthRevokeRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{42}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AuthRevokeRole) GetUser() string {
@@ -4612,7 +4675,7 @@ type AuthAddRole struct {
 
 func (x *AuthAddRole) Reset() {
 	*x = AuthAddRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4624,7 +4687,7 @@ func (x *AuthAddRole) String() string {
 func (*AuthAddRole) ProtoMessage() {}
 
 func (x *AuthAddRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4637,7 +4700,7 @@ func (x *AuthAddRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthAddRole.ProtoReflect.Descriptor instead.
 func (*AuthAddRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{43}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AuthAddRole) GetName() string {
@@ -4656,7 +4719,7 @@ type AuthDeleteRole struct {
 
 func (x *AuthDeleteRole) Reset() {
 	*x = AuthDeleteRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4668,7 +4731,7 @@ func (x *AuthDeleteRole) String() string {
 func (*AuthDeleteRole) ProtoMessage() {}
 
 func (x *AuthDeleteRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4681,7 +4744,7 @@ func (x *AuthDeleteRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDeleteRole.ProtoReflect.Descriptor instead.
 func (*AuthDeleteRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{44}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AuthDeleteRole) GetName() string {
@@ -4702,7 +4765,7 @@ type AuthGrantPermission struct {
 
 func (x *AuthGrantPermission) Reset() {
 	*x = AuthGrantPermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4714,7 +4777,7 @@ func (x *AuthGrantPermission) String() string {
 func (*AuthGrantPermission) ProtoMessage() {}
 
 func (x *AuthGrantPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4727,7 +4790,7 @@ func (x *AuthGrantPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthGrantPermission.ProtoReflect.Descriptor instead.
 func (*AuthGrantPermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{45}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AuthGrantPermission) GetRole() string {
@@ -4761,7 +4824,7 @@ type AuthRevokePermission struct {
 
 func (x *AuthRevokePermission) Reset() {
 	*x = AuthRevokePermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4773,7 +4836,7 @@ func (x *AuthRevokePermission) String() string {
 func (*AuthRevokePermission) ProtoMessage() {}
 
 func (x *AuthRevokePermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4786,7 +4849,7 @@ func (x *AuthRevokePermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRevokePermission.ProtoReflect.Descriptor instead.
 func (*AuthRevokePermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{46}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AuthRevokePermission) GetRole() string {
@@ -4815,7 +4878,7 @@ type AuthInterval struct {
 
 func (x *AuthInterval) Reset() {
 	*x = AuthInterval{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4827,7 +4890,7 @@ func (x *AuthInterval) String() string {
 func (*AuthInterval) ProtoMessage() {}
 
 func (x *AuthInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4840,7 +4903,7 @@ func (x *AuthInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthInterval.ProtoReflect.Descriptor instead.
 func (*AuthInterval) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{47}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AuthInterval) GetKey() []byte {
@@ -4870,7 +4933,7 @@ type AuthSnapshot struct {
 
 func (x *AuthSnapshot) Reset() {
 	*x = AuthSnapshot{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4882,7 +4945,7 @@ func (x *AuthSnapshot) String() string {
 func (*AuthSnapshot) ProtoMessage() {}
 
 func (x *AuthSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4895,7 +4958,7 @@ func (x *AuthSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthSnapshot.ProtoReflect.Descriptor instead.
 func (*AuthSnapshot) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{48}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AuthSnapshot) GetHeader() *AuthHeader {
@@ -4940,7 +5003,7 @@ type AuthHeader struct {
 
 func (x *AuthHeader) Reset() {
 	*x = AuthHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4952,7 +5015,7 @@ func (x *AuthHeader) String() string {
 func (*AuthHeader) ProtoMessage() {}
 
 func (x *AuthHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4965,7 +5028,7 @@ func (x *AuthHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthHeader.ProtoReflect.Descriptor instead.
 func (*AuthHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{49}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AuthHeader) GetEnabled() bool {
@@ -5006,7 +5069,7 @@ type AuthUser struct {
 
 func (x *AuthUser) Reset() {
 	*x = AuthUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5018,7 +5081,7 @@ func (x *AuthUser) String() string {
 func (*AuthUser) ProtoMessage() {}
 
 func (x *AuthUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5031,7 +5094,7 @@ func (x *AuthUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthUser.ProtoReflect.Descriptor instead.
 func (*AuthUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{50}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AuthUser) GetId() uint64 {
@@ -5079,7 +5142,7 @@ type AuthHeldRole struct {
 
 func (x *AuthHeldRole) Reset() {
 	*x = AuthHeldRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5091,7 +5154,7 @@ func (x *AuthHeldRole) String() string {
 func (*AuthHeldRole) ProtoMessage() {}
 
 func (x *AuthHeldRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5104,7 +5167,7 @@ func (x *AuthHeldRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthHeldRole.ProtoReflect.Descriptor instead.
 func (*AuthHeldRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{51}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AuthHeldRole) GetName() string {
@@ -5133,7 +5196,7 @@ type AuthRole struct {
 
 func (x *AuthRole) Reset() {
 	*x = AuthRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5145,7 +5208,7 @@ func (x *AuthRole) String() string {
 func (*AuthRole) ProtoMessage() {}
 
 func (x *AuthRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5158,7 +5221,7 @@ func (x *AuthRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRole.ProtoReflect.Descriptor instead.
 func (*AuthRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{52}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AuthRole) GetId() uint64 {
@@ -5189,7 +5252,7 @@ type AuthPermission struct {
 
 func (x *AuthPermission) Reset() {
 	*x = AuthPermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5201,7 +5264,7 @@ func (x *AuthPermission) String() string {
 func (*AuthPermission) ProtoMessage() {}
 
 func (x *AuthPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5214,7 +5277,7 @@ func (x *AuthPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthPermission.ProtoReflect.Descriptor instead.
 func (*AuthPermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{53}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AuthPermission) GetRoleId() uint64 {
@@ -5258,7 +5321,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5270,7 +5333,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5283,7 +5346,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{54}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Alarm) GetKind() int32 {
@@ -5310,7 +5373,7 @@ type AlarmList struct {
 
 func (x *AlarmList) Reset() {
 	*x = AlarmList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5322,7 +5385,7 @@ func (x *AlarmList) String() string {
 func (*AlarmList) ProtoMessage() {}
 
 func (x *AlarmList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5335,7 +5398,7 @@ func (x *AlarmList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmList.ProtoReflect.Descriptor instead.
 func (*AlarmList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{55}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AlarmList) GetAlarms() []*Alarm {
@@ -5357,7 +5420,7 @@ type AlarmRequest struct {
 
 func (x *AlarmRequest) Reset() {
 	*x = AlarmRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5369,7 +5432,7 @@ func (x *AlarmRequest) String() string {
 func (*AlarmRequest) ProtoMessage() {}
 
 func (x *AlarmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5382,7 +5445,7 @@ func (x *AlarmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmRequest.ProtoReflect.Descriptor instead.
 func (*AlarmRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{56}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AlarmRequest) GetId() uint64 {
@@ -5422,7 +5485,7 @@ type AlarmResult struct {
 
 func (x *AlarmResult) Reset() {
 	*x = AlarmResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5434,7 +5497,7 @@ func (x *AlarmResult) String() string {
 func (*AlarmResult) ProtoMessage() {}
 
 func (x *AlarmResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5447,7 +5510,7 @@ func (x *AlarmResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmResult.ProtoReflect.Descriptor instead.
 func (*AlarmResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{57}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AlarmResult) GetId() uint64 {
@@ -5496,7 +5559,7 @@ type AlarmChange struct {
 
 func (x *AlarmChange) Reset() {
 	*x = AlarmChange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5508,7 +5571,7 @@ func (x *AlarmChange) String() string {
 func (*AlarmChange) ProtoMessage() {}
 
 func (x *AlarmChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5521,7 +5584,7 @@ func (x *AlarmChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmChange.ProtoReflect.Descriptor instead.
 func (*AlarmChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{58}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AlarmChange) GetAlarm() *Alarm {
@@ -5567,7 +5630,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5579,7 +5642,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5592,7 +5655,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{59}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Node) GetNodeId() uint64 {
@@ -5677,7 +5740,7 @@ type NodeList struct {
 
 func (x *NodeList) Reset() {
 	*x = NodeList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5689,7 +5752,7 @@ func (x *NodeList) String() string {
 func (*NodeList) ProtoMessage() {}
 
 func (x *NodeList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5702,7 +5765,7 @@ func (x *NodeList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeList.ProtoReflect.Descriptor instead.
 func (*NodeList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{60}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *NodeList) GetNodes() []*Node {
@@ -5736,7 +5799,7 @@ type MembershipHeader struct {
 
 func (x *MembershipHeader) Reset() {
 	*x = MembershipHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5748,7 +5811,7 @@ func (x *MembershipHeader) String() string {
 func (*MembershipHeader) ProtoMessage() {}
 
 func (x *MembershipHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5761,7 +5824,7 @@ func (x *MembershipHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipHeader.ProtoReflect.Descriptor instead.
 func (*MembershipHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{61}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MembershipHeader) GetGeneration() uint64 {
@@ -5823,7 +5886,7 @@ type PlacementResult struct {
 
 func (x *PlacementResult) Reset() {
 	*x = PlacementResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5835,7 +5898,7 @@ func (x *PlacementResult) String() string {
 func (*PlacementResult) ProtoMessage() {}
 
 func (x *PlacementResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5848,7 +5911,7 @@ func (x *PlacementResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementResult.ProtoReflect.Descriptor instead.
 func (*PlacementResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PlacementResult) GetId() uint64 {
@@ -5934,7 +5997,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5946,7 +6009,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5959,7 +6022,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *MemberRequest) GetId() uint64 {
@@ -6029,7 +6092,7 @@ type MemberResult struct {
 
 func (x *MemberResult) Reset() {
 	*x = MemberResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6041,7 +6104,7 @@ func (x *MemberResult) String() string {
 func (*MemberResult) ProtoMessage() {}
 
 func (x *MemberResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6054,7 +6117,7 @@ func (x *MemberResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberResult.ProtoReflect.Descriptor instead.
 func (*MemberResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *MemberResult) GetId() uint64 {
@@ -6123,7 +6186,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6135,7 +6198,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6148,7 +6211,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Job) GetKind() Job_Kind {
@@ -6208,7 +6271,7 @@ type ReplicaIntent struct {
 
 func (x *ReplicaIntent) Reset() {
 	*x = ReplicaIntent{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6220,7 +6283,7 @@ func (x *ReplicaIntent) String() string {
 func (*ReplicaIntent) ProtoMessage() {}
 
 func (x *ReplicaIntent) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6233,7 +6296,7 @@ func (x *ReplicaIntent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaIntent.ProtoReflect.Descriptor instead.
 func (*ReplicaIntent) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ReplicaIntent) GetRangeId() uint64 {
@@ -6268,7 +6331,7 @@ type ReplicaPoll struct {
 
 func (x *ReplicaPoll) Reset() {
 	*x = ReplicaPoll{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6280,7 +6343,7 @@ func (x *ReplicaPoll) String() string {
 func (*ReplicaPoll) ProtoMessage() {}
 
 func (x *ReplicaPoll) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6293,7 +6356,7 @@ func (x *ReplicaPoll) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPoll.ProtoReflect.Descriptor instead.
 func (*ReplicaPoll) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReplicaPoll) GetRangeId() uint64 {
@@ -6321,7 +6384,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6333,7 +6396,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6346,7 +6409,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReplicaReport) GetDesc() *rangepb.RangeDescriptor {
@@ -6375,7 +6438,7 @@ type ChangeReplicas struct {
 
 func (x *ChangeReplicas) Reset() {
 	*x = ChangeReplicas{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6387,7 +6450,7 @@ func (x *ChangeReplicas) String() string {
 func (*ChangeReplicas) ProtoMessage() {}
 
 func (x *ChangeReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6400,7 +6463,7 @@ func (x *ChangeReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicas.ProtoReflect.Descriptor instead.
 func (*ChangeReplicas) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ChangeReplicas) GetEnded() []*rangepb.RangeDescriptor {
@@ -6429,7 +6492,7 @@ type NodeRegister struct {
 
 func (x *NodeRegister) Reset() {
 	*x = NodeRegister{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6441,7 +6504,7 @@ func (x *NodeRegister) String() string {
 func (*NodeRegister) ProtoMessage() {}
 
 func (x *NodeRegister) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6454,7 +6517,7 @@ func (x *NodeRegister) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRegister.ProtoReflect.Descriptor instead.
 func (*NodeRegister) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *NodeRegister) GetId() uint64 {
@@ -6486,7 +6549,7 @@ type NodeResult struct {
 
 func (x *NodeResult) Reset() {
 	*x = NodeResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6498,7 +6561,7 @@ func (x *NodeResult) String() string {
 func (*NodeResult) ProtoMessage() {}
 
 func (x *NodeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6511,7 +6574,7 @@ func (x *NodeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResult.ProtoReflect.Descriptor instead.
 func (*NodeResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *NodeResult) GetId() uint64 {
@@ -6555,7 +6618,7 @@ type LeaseGrant struct {
 
 func (x *LeaseGrant) Reset() {
 	*x = LeaseGrant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6567,7 +6630,7 @@ func (x *LeaseGrant) String() string {
 func (*LeaseGrant) ProtoMessage() {}
 
 func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6580,7 +6643,7 @@ func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseGrant.ProtoReflect.Descriptor instead.
 func (*LeaseGrant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *LeaseGrant) GetId() uint64 {
@@ -6615,7 +6678,7 @@ type LeaseKeepAlive struct {
 
 func (x *LeaseKeepAlive) Reset() {
 	*x = LeaseKeepAlive{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6627,7 +6690,7 @@ func (x *LeaseKeepAlive) String() string {
 func (*LeaseKeepAlive) ProtoMessage() {}
 
 func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6640,7 +6703,7 @@ func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeepAlive.ProtoReflect.Descriptor instead.
 func (*LeaseKeepAlive) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *LeaseKeepAlive) GetId() uint64 {
@@ -6668,7 +6731,7 @@ type LeaseQuery struct {
 
 func (x *LeaseQuery) Reset() {
 	*x = LeaseQuery{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6680,7 +6743,7 @@ func (x *LeaseQuery) String() string {
 func (*LeaseQuery) ProtoMessage() {}
 
 func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6693,7 +6756,7 @@ func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseQuery.ProtoReflect.Descriptor instead.
 func (*LeaseQuery) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *LeaseQuery) GetId() uint64 {
@@ -6720,7 +6783,7 @@ type LeaseList struct {
 
 func (x *LeaseList) Reset() {
 	*x = LeaseList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6732,7 +6795,7 @@ func (x *LeaseList) String() string {
 func (*LeaseList) ProtoMessage() {}
 
 func (x *LeaseList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6745,7 +6808,7 @@ func (x *LeaseList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseList.ProtoReflect.Descriptor instead.
 func (*LeaseList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LeaseList) GetId() uint64 {
@@ -6772,7 +6835,7 @@ type LeaseClose struct {
 
 func (x *LeaseClose) Reset() {
 	*x = LeaseClose{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6784,7 +6847,7 @@ func (x *LeaseClose) String() string {
 func (*LeaseClose) ProtoMessage() {}
 
 func (x *LeaseClose) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6797,7 +6860,7 @@ func (x *LeaseClose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseClose.ProtoReflect.Descriptor instead.
 func (*LeaseClose) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *LeaseClose) GetId() uint64 {
@@ -6839,7 +6902,7 @@ type LeaseOpen struct {
 
 func (x *LeaseOpen) Reset() {
 	*x = LeaseOpen{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6851,7 +6914,7 @@ func (x *LeaseOpen) String() string {
 func (*LeaseOpen) ProtoMessage() {}
 
 func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6864,7 +6927,7 @@ func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseOpen.ProtoReflect.Descriptor instead.
 func (*LeaseOpen) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LeaseOpen) GetLeases() []int64 {
@@ -6902,7 +6965,7 @@ type LeaseAnswer struct {
 
 func (x *LeaseAnswer) Reset() {
 	*x = LeaseAnswer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6914,7 +6977,7 @@ func (x *LeaseAnswer) String() string {
 func (*LeaseAnswer) ProtoMessage() {}
 
 func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6927,7 +6990,7 @@ func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseAnswer.ProtoReflect.Descriptor instead.
 func (*LeaseAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LeaseAnswer) GetId() uint64 {
@@ -6990,7 +7053,7 @@ type LeaseSpan struct {
 
 func (x *LeaseSpan) Reset() {
 	*x = LeaseSpan{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7002,7 +7065,7 @@ func (x *LeaseSpan) String() string {
 func (*LeaseSpan) ProtoMessage() {}
 
 func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7015,7 +7078,7 @@ func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseSpan.ProtoReflect.Descriptor instead.
 func (*LeaseSpan) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LeaseSpan) GetStart() []byte {
@@ -7045,7 +7108,7 @@ type LeaseListed struct {
 
 func (x *LeaseListed) Reset() {
 	*x = LeaseListed{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7057,7 +7120,7 @@ func (x *LeaseListed) String() string {
 func (*LeaseListed) ProtoMessage() {}
 
 func (x *LeaseListed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7070,7 +7133,7 @@ func (x *LeaseListed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseListed.ProtoReflect.Descriptor instead.
 func (*LeaseListed) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LeaseListed) GetId() uint64 {
@@ -7111,7 +7174,7 @@ type LeaseExpired struct {
 
 func (x *LeaseExpired) Reset() {
 	*x = LeaseExpired{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7123,7 +7186,7 @@ func (x *LeaseExpired) String() string {
 func (*LeaseExpired) ProtoMessage() {}
 
 func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7136,7 +7199,7 @@ func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseExpired.ProtoReflect.Descriptor instead.
 func (*LeaseExpired) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *LeaseExpired) GetLeases() []int64 {
@@ -7182,7 +7245,7 @@ type MetaCommand struct {
 
 func (x *MetaCommand) Reset() {
 	*x = MetaCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7194,7 +7257,7 @@ func (x *MetaCommand) String() string {
 func (*MetaCommand) ProtoMessage() {}
 
 func (x *MetaCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7207,7 +7270,7 @@ func (x *MetaCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaCommand.ProtoReflect.Descriptor instead.
 func (*MetaCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *MetaCommand) GetFormat() uint32 {
@@ -7534,7 +7597,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7546,7 +7609,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7559,7 +7622,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *Bootstrap) GetClusterId() uint64 {
@@ -7593,7 +7656,7 @@ type RaiseBound struct {
 
 func (x *RaiseBound) Reset() {
 	*x = RaiseBound{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7605,7 +7668,7 @@ func (x *RaiseBound) String() string {
 func (*RaiseBound) ProtoMessage() {}
 
 func (x *RaiseBound) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7618,7 +7681,7 @@ func (x *RaiseBound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseBound.ProtoReflect.Descriptor instead.
 func (*RaiseBound) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *RaiseBound) GetBound() int64 {
@@ -7638,7 +7701,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7650,7 +7713,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7663,7 +7726,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *HandOver) GetLast() int64 {
@@ -7683,7 +7746,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7695,7 +7758,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7708,7 +7771,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Activate) GetRangeIds() []uint64 {
@@ -7729,7 +7792,7 @@ type DeactivateRange struct {
 
 func (x *DeactivateRange) Reset() {
 	*x = DeactivateRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7741,7 +7804,7 @@ func (x *DeactivateRange) String() string {
 func (*DeactivateRange) ProtoMessage() {}
 
 func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7754,7 +7817,7 @@ func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeactivateRange.ProtoReflect.Descriptor instead.
 func (*DeactivateRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DeactivateRange) GetRangeId() uint64 {
@@ -7788,7 +7851,7 @@ type Transaction struct {
 
 func (x *Transaction) Reset() {
 	*x = Transaction{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7800,7 +7863,7 @@ func (x *Transaction) String() string {
 func (*Transaction) ProtoMessage() {}
 
 func (x *Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7813,7 +7876,7 @@ func (x *Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transaction.ProtoReflect.Descriptor instead.
 func (*Transaction) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Transaction) GetOwner() *TxnID {
@@ -7857,7 +7920,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7869,7 +7932,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7882,7 +7945,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Split) GetLeft() *rangepb.RangeDescriptor {
@@ -7917,7 +7980,7 @@ type Reported struct {
 
 func (x *Reported) Reset() {
 	*x = Reported{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7929,7 +7992,7 @@ func (x *Reported) String() string {
 func (*Reported) ProtoMessage() {}
 
 func (x *Reported) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7942,7 +8005,7 @@ func (x *Reported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reported.ProtoReflect.Descriptor instead.
 func (*Reported) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Reported) GetRangeId() uint64 {
@@ -7969,7 +8032,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7981,7 +8044,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7994,7 +8057,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Compact) GetRevision() int64 {
@@ -8014,7 +8077,7 @@ type GrantLeases struct {
 
 func (x *GrantLeases) Reset() {
 	*x = GrantLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8026,7 +8089,7 @@ func (x *GrantLeases) String() string {
 func (*GrantLeases) ProtoMessage() {}
 
 func (x *GrantLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8039,7 +8102,7 @@ func (x *GrantLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeases.ProtoReflect.Descriptor instead.
 func (*GrantLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *GrantLeases) GetLeases() []*MetaLease {
@@ -8059,7 +8122,7 @@ type RecordLeases struct {
 
 func (x *RecordLeases) Reset() {
 	*x = RecordLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8071,7 +8134,7 @@ func (x *RecordLeases) String() string {
 func (*RecordLeases) ProtoMessage() {}
 
 func (x *RecordLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8084,7 +8147,7 @@ func (x *RecordLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLeases.ProtoReflect.Descriptor instead.
 func (*RecordLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RecordLeases) GetPairs() []*MetaLeasePair {
@@ -8104,7 +8167,7 @@ type CheckpointLeases struct {
 
 func (x *CheckpointLeases) Reset() {
 	*x = CheckpointLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8116,7 +8179,7 @@ func (x *CheckpointLeases) String() string {
 func (*CheckpointLeases) ProtoMessage() {}
 
 func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8129,7 +8192,7 @@ func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeases.ProtoReflect.Descriptor instead.
 func (*CheckpointLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *CheckpointLeases) GetLeases() []*LeaseCheckpoint {
@@ -8150,7 +8213,7 @@ type LeaseCheckpoint struct {
 
 func (x *LeaseCheckpoint) Reset() {
 	*x = LeaseCheckpoint{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8162,7 +8225,7 @@ func (x *LeaseCheckpoint) String() string {
 func (*LeaseCheckpoint) ProtoMessage() {}
 
 func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8175,7 +8238,7 @@ func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseCheckpoint.ProtoReflect.Descriptor instead.
 func (*LeaseCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *LeaseCheckpoint) GetLease() int64 {
@@ -8205,7 +8268,7 @@ type MetaLease struct {
 
 func (x *MetaLease) Reset() {
 	*x = MetaLease{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8217,7 +8280,7 @@ func (x *MetaLease) String() string {
 func (*MetaLease) ProtoMessage() {}
 
 func (x *MetaLease) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8230,7 +8293,7 @@ func (x *MetaLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLease.ProtoReflect.Descriptor instead.
 func (*MetaLease) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *MetaLease) GetLease() int64 {
@@ -8267,7 +8330,7 @@ type MetaLeasePair struct {
 
 func (x *MetaLeasePair) Reset() {
 	*x = MetaLeasePair{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8279,7 +8342,7 @@ func (x *MetaLeasePair) String() string {
 func (*MetaLeasePair) ProtoMessage() {}
 
 func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8292,7 +8355,7 @@ func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLeasePair.ProtoReflect.Descriptor instead.
 func (*MetaLeasePair) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *MetaLeasePair) GetLease() int64 {
@@ -8329,7 +8392,7 @@ type MetaFormerEnd struct {
 
 func (x *MetaFormerEnd) Reset() {
 	*x = MetaFormerEnd{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8341,7 +8404,7 @@ func (x *MetaFormerEnd) String() string {
 func (*MetaFormerEnd) ProtoMessage() {}
 
 func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8354,7 +8417,7 @@ func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaFormerEnd.ProtoReflect.Descriptor instead.
 func (*MetaFormerEnd) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *MetaFormerEnd) GetRangeId() uint64 {
@@ -8392,7 +8455,7 @@ type MetaRange struct {
 
 func (x *MetaRange) Reset() {
 	*x = MetaRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8404,7 +8467,7 @@ func (x *MetaRange) String() string {
 func (*MetaRange) ProtoMessage() {}
 
 func (x *MetaRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8417,7 +8480,7 @@ func (x *MetaRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaRange.ProtoReflect.Descriptor instead.
 func (*MetaRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *MetaRange) GetDesc() *rangepb.RangeDescriptor {
@@ -8462,7 +8525,7 @@ type MetaHeader struct {
 
 func (x *MetaHeader) Reset() {
 	*x = MetaHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8474,7 +8537,7 @@ func (x *MetaHeader) String() string {
 func (*MetaHeader) ProtoMessage() {}
 
 func (x *MetaHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8487,7 +8550,7 @@ func (x *MetaHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaHeader.ProtoReflect.Descriptor instead.
 func (*MetaHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *MetaHeader) GetFormat() uint32 {
@@ -8542,7 +8605,7 @@ type Founding struct {
 
 func (x *Founding) Reset() {
 	*x = Founding{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8554,7 +8617,7 @@ func (x *Founding) String() string {
 func (*Founding) ProtoMessage() {}
 
 func (x *Founding) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8567,7 +8630,7 @@ func (x *Founding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founding.ProtoReflect.Descriptor instead.
 func (*Founding) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *Founding) GetMembers() []*FoundingMember {
@@ -8603,7 +8666,7 @@ type FoundingMember struct {
 
 func (x *FoundingMember) Reset() {
 	*x = FoundingMember{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8615,7 +8678,7 @@ func (x *FoundingMember) String() string {
 func (*FoundingMember) ProtoMessage() {}
 
 func (x *FoundingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8628,7 +8691,7 @@ func (x *FoundingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingMember.ProtoReflect.Descriptor instead.
 func (*FoundingMember) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *FoundingMember) GetNodeId() uint64 {
@@ -8656,7 +8719,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xeb\r\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xa5\x0e\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -8695,7 +8758,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06member\x18F \x01(\v2!.hawser.placementpb.MemberRequestH\x00R\x06member\x12J\n" +
 	"\x0ereplica_report\x18G \x01(\v2!.hawser.placementpb.ReplicaReportH\x00R\rreplicaReport\x12D\n" +
 	"\tplacement\x18P \x01(\v2$.hawser.placementpb.PlacementRequestH\x00R\tplacement\x12D\n" +
-	"\fstore_report\x18Q \x01(\v2\x1f.hawser.placementpb.StoreReportH\x00R\vstoreReport\x12H\n" +
+	"\fstore_report\x18Q \x01(\v2\x1f.hawser.placementpb.StoreReportH\x00R\vstoreReport\x128\n" +
+	"\bcut_pace\x18n \x01(\v2\x1b.hawser.placementpb.CutPaceH\x00R\acutPace\x12H\n" +
 	"\fmerge_report\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\vmergeReportB\x06\n" +
 	"\x04body\"\x81\f\n" +
 	"\rFromSequencer\x12\x1d\n" +
@@ -8734,7 +8798,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"splitOrder\x12D\n" +
 	"\n" +
 	"merge_poll\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\tmergePollB\x06\n" +
-	"\x04body\"\xbf\x01\n" +
+	"\x04body\"#\n" +
+	"\aCutPace\x12\x18\n" +
+	"\arelaxed\x18\x01 \x01(\bR\arelaxed\"\xbf\x01\n" +
 	"\tSubscribe\x12%\n" +
 	"\x0erevokes_leases\x18\x01 \x01(\bR\rrevokesLeases\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\fR\vincarnation\x12!\n" +
@@ -9334,7 +9400,7 @@ func file_proto_placementpb_placement_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_placement_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 103)
+var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
 var file_proto_placementpb_placement_proto_goTypes = []any{
 	(RefusalReason)(0),              // 0: hawser.placementpb.RefusalReason
 	(AuthRefusal)(0),                // 1: hawser.placementpb.AuthRefusal
@@ -9346,306 +9412,308 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(Job_Kind)(0),                   // 7: hawser.placementpb.Job.Kind
 	(*ToSequencer)(nil),             // 8: hawser.placementpb.ToSequencer
 	(*FromSequencer)(nil),           // 9: hawser.placementpb.FromSequencer
-	(*Subscribe)(nil),               // 10: hawser.placementpb.Subscribe
-	(*Cut)(nil),                     // 11: hawser.placementpb.Cut
-	(*Mark)(nil),                    // 12: hawser.placementpb.Mark
-	(*RangeEpoch)(nil),              // 13: hawser.placementpb.RangeEpoch
-	(*Register)(nil),                // 14: hawser.placementpb.Register
-	(*Registered)(nil),              // 15: hawser.placementpb.Registered
-	(*GrantRequest)(nil),            // 16: hawser.placementpb.GrantRequest
-	(*Grant)(nil),                   // 17: hawser.placementpb.Grant
-	(*WriteRefusal)(nil),            // 18: hawser.placementpb.WriteRefusal
-	(*Query)(nil),                   // 19: hawser.placementpb.Query
-	(*QueryAnswer)(nil),             // 20: hawser.placementpb.QueryAnswer
-	(*Participant)(nil),             // 21: hawser.placementpb.Participant
-	(*Step)(nil),                    // 22: hawser.placementpb.Step
-	(*TxnID)(nil),                   // 23: hawser.placementpb.TxnID
-	(*TxnCommit)(nil),               // 24: hawser.placementpb.TxnCommit
-	(*TxnAbort)(nil),                // 25: hawser.placementpb.TxnAbort
-	(*TxnResult)(nil),               // 26: hawser.placementpb.TxnResult
-	(*Decided)(nil),                 // 27: hawser.placementpb.Decided
-	(*DecidedTxn)(nil),              // 28: hawser.placementpb.DecidedTxn
-	(*DecidedSplit)(nil),            // 29: hawser.placementpb.DecidedSplit
-	(*Unlatch)(nil),                 // 30: hawser.placementpb.Unlatch
-	(*Report)(nil),                  // 31: hawser.placementpb.Report
-	(*Deactivate)(nil),              // 32: hawser.placementpb.Deactivate
-	(*Deactivated)(nil),             // 33: hawser.placementpb.Deactivated
-	(*Wake)(nil),                    // 34: hawser.placementpb.Wake
-	(*SplitRequest)(nil),            // 35: hawser.placementpb.SplitRequest
-	(*SplitResult)(nil),             // 36: hawser.placementpb.SplitResult
-	(*CompactRequest)(nil),          // 37: hawser.placementpb.CompactRequest
-	(*CompactResult)(nil),           // 38: hawser.placementpb.CompactResult
-	(*UpgradeRequest)(nil),          // 39: hawser.placementpb.UpgradeRequest
-	(*UpgradeResult)(nil),           // 40: hawser.placementpb.UpgradeResult
-	(*AuthRequest)(nil),             // 41: hawser.placementpb.AuthRequest
-	(*AuthResult)(nil),              // 42: hawser.placementpb.AuthResult
-	(*AuthChange)(nil),              // 43: hawser.placementpb.AuthChange
-	(*AuthEnable)(nil),              // 44: hawser.placementpb.AuthEnable
-	(*AuthDisable)(nil),             // 45: hawser.placementpb.AuthDisable
-	(*AuthAddUser)(nil),             // 46: hawser.placementpb.AuthAddUser
-	(*AuthDeleteUser)(nil),          // 47: hawser.placementpb.AuthDeleteUser
-	(*AuthSetPassword)(nil),         // 48: hawser.placementpb.AuthSetPassword
-	(*AuthGrantRole)(nil),           // 49: hawser.placementpb.AuthGrantRole
-	(*AuthRevokeRole)(nil),          // 50: hawser.placementpb.AuthRevokeRole
-	(*AuthAddRole)(nil),             // 51: hawser.placementpb.AuthAddRole
-	(*AuthDeleteRole)(nil),          // 52: hawser.placementpb.AuthDeleteRole
-	(*AuthGrantPermission)(nil),     // 53: hawser.placementpb.AuthGrantPermission
-	(*AuthRevokePermission)(nil),    // 54: hawser.placementpb.AuthRevokePermission
-	(*AuthInterval)(nil),            // 55: hawser.placementpb.AuthInterval
-	(*AuthSnapshot)(nil),            // 56: hawser.placementpb.AuthSnapshot
-	(*AuthHeader)(nil),              // 57: hawser.placementpb.AuthHeader
-	(*AuthUser)(nil),                // 58: hawser.placementpb.AuthUser
-	(*AuthHeldRole)(nil),            // 59: hawser.placementpb.AuthHeldRole
-	(*AuthRole)(nil),                // 60: hawser.placementpb.AuthRole
-	(*AuthPermission)(nil),          // 61: hawser.placementpb.AuthPermission
-	(*Alarm)(nil),                   // 62: hawser.placementpb.Alarm
-	(*AlarmList)(nil),               // 63: hawser.placementpb.AlarmList
-	(*AlarmRequest)(nil),            // 64: hawser.placementpb.AlarmRequest
-	(*AlarmResult)(nil),             // 65: hawser.placementpb.AlarmResult
-	(*AlarmChange)(nil),             // 66: hawser.placementpb.AlarmChange
-	(*Node)(nil),                    // 67: hawser.placementpb.Node
-	(*NodeList)(nil),                // 68: hawser.placementpb.NodeList
-	(*MembershipHeader)(nil),        // 69: hawser.placementpb.MembershipHeader
-	(*PlacementResult)(nil),         // 70: hawser.placementpb.PlacementResult
-	(*MemberRequest)(nil),           // 71: hawser.placementpb.MemberRequest
-	(*MemberResult)(nil),            // 72: hawser.placementpb.MemberResult
-	(*Job)(nil),                     // 73: hawser.placementpb.Job
-	(*ReplicaIntent)(nil),           // 74: hawser.placementpb.ReplicaIntent
-	(*ReplicaPoll)(nil),             // 75: hawser.placementpb.ReplicaPoll
-	(*ReplicaReport)(nil),           // 76: hawser.placementpb.ReplicaReport
-	(*ChangeReplicas)(nil),          // 77: hawser.placementpb.ChangeReplicas
-	(*NodeRegister)(nil),            // 78: hawser.placementpb.NodeRegister
-	(*NodeResult)(nil),              // 79: hawser.placementpb.NodeResult
-	(*LeaseGrant)(nil),              // 80: hawser.placementpb.LeaseGrant
-	(*LeaseKeepAlive)(nil),          // 81: hawser.placementpb.LeaseKeepAlive
-	(*LeaseQuery)(nil),              // 82: hawser.placementpb.LeaseQuery
-	(*LeaseList)(nil),               // 83: hawser.placementpb.LeaseList
-	(*LeaseClose)(nil),              // 84: hawser.placementpb.LeaseClose
-	(*LeaseOpen)(nil),               // 85: hawser.placementpb.LeaseOpen
-	(*LeaseAnswer)(nil),             // 86: hawser.placementpb.LeaseAnswer
-	(*LeaseSpan)(nil),               // 87: hawser.placementpb.LeaseSpan
-	(*LeaseListed)(nil),             // 88: hawser.placementpb.LeaseListed
-	(*LeaseExpired)(nil),            // 89: hawser.placementpb.LeaseExpired
-	(*MetaCommand)(nil),             // 90: hawser.placementpb.MetaCommand
-	(*Bootstrap)(nil),               // 91: hawser.placementpb.Bootstrap
-	(*RaiseBound)(nil),              // 92: hawser.placementpb.RaiseBound
-	(*HandOver)(nil),                // 93: hawser.placementpb.HandOver
-	(*Activate)(nil),                // 94: hawser.placementpb.Activate
-	(*DeactivateRange)(nil),         // 95: hawser.placementpb.DeactivateRange
-	(*Transaction)(nil),             // 96: hawser.placementpb.Transaction
-	(*Split)(nil),                   // 97: hawser.placementpb.Split
-	(*Reported)(nil),                // 98: hawser.placementpb.Reported
-	(*Compact)(nil),                 // 99: hawser.placementpb.Compact
-	(*GrantLeases)(nil),             // 100: hawser.placementpb.GrantLeases
-	(*RecordLeases)(nil),            // 101: hawser.placementpb.RecordLeases
-	(*CheckpointLeases)(nil),        // 102: hawser.placementpb.CheckpointLeases
-	(*LeaseCheckpoint)(nil),         // 103: hawser.placementpb.LeaseCheckpoint
-	(*MetaLease)(nil),               // 104: hawser.placementpb.MetaLease
-	(*MetaLeasePair)(nil),           // 105: hawser.placementpb.MetaLeasePair
-	(*MetaFormerEnd)(nil),           // 106: hawser.placementpb.MetaFormerEnd
-	(*MetaRange)(nil),               // 107: hawser.placementpb.MetaRange
-	(*MetaHeader)(nil),              // 108: hawser.placementpb.MetaHeader
-	(*Founding)(nil),                // 109: hawser.placementpb.Founding
-	(*FoundingMember)(nil),          // 110: hawser.placementpb.FoundingMember
-	(*VersionReport)(nil),           // 111: hawser.placementpb.VersionReport
-	(*PlacementRequest)(nil),        // 112: hawser.placementpb.PlacementRequest
-	(*StoreReport)(nil),             // 113: hawser.placementpb.StoreReport
-	(*ReplicaPosition)(nil),         // 114: hawser.placementpb.ReplicaPosition
-	(*SplitOrder)(nil),              // 115: hawser.placementpb.SplitOrder
-	(*rangepb.RangeDescriptor)(nil), // 116: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 117: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 118: hawser.placementpb.UpgradeStep
-	(*Merge)(nil),                   // 119: hawser.placementpb.Merge
-	(*UpgradeBlocker)(nil),          // 120: hawser.placementpb.UpgradeBlocker
-	(*Settings)(nil),                // 121: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 122: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 123: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 124: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 125: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 126: hawser.rangepb.ReplicaProgress
+	(*CutPace)(nil),                 // 10: hawser.placementpb.CutPace
+	(*Subscribe)(nil),               // 11: hawser.placementpb.Subscribe
+	(*Cut)(nil),                     // 12: hawser.placementpb.Cut
+	(*Mark)(nil),                    // 13: hawser.placementpb.Mark
+	(*RangeEpoch)(nil),              // 14: hawser.placementpb.RangeEpoch
+	(*Register)(nil),                // 15: hawser.placementpb.Register
+	(*Registered)(nil),              // 16: hawser.placementpb.Registered
+	(*GrantRequest)(nil),            // 17: hawser.placementpb.GrantRequest
+	(*Grant)(nil),                   // 18: hawser.placementpb.Grant
+	(*WriteRefusal)(nil),            // 19: hawser.placementpb.WriteRefusal
+	(*Query)(nil),                   // 20: hawser.placementpb.Query
+	(*QueryAnswer)(nil),             // 21: hawser.placementpb.QueryAnswer
+	(*Participant)(nil),             // 22: hawser.placementpb.Participant
+	(*Step)(nil),                    // 23: hawser.placementpb.Step
+	(*TxnID)(nil),                   // 24: hawser.placementpb.TxnID
+	(*TxnCommit)(nil),               // 25: hawser.placementpb.TxnCommit
+	(*TxnAbort)(nil),                // 26: hawser.placementpb.TxnAbort
+	(*TxnResult)(nil),               // 27: hawser.placementpb.TxnResult
+	(*Decided)(nil),                 // 28: hawser.placementpb.Decided
+	(*DecidedTxn)(nil),              // 29: hawser.placementpb.DecidedTxn
+	(*DecidedSplit)(nil),            // 30: hawser.placementpb.DecidedSplit
+	(*Unlatch)(nil),                 // 31: hawser.placementpb.Unlatch
+	(*Report)(nil),                  // 32: hawser.placementpb.Report
+	(*Deactivate)(nil),              // 33: hawser.placementpb.Deactivate
+	(*Deactivated)(nil),             // 34: hawser.placementpb.Deactivated
+	(*Wake)(nil),                    // 35: hawser.placementpb.Wake
+	(*SplitRequest)(nil),            // 36: hawser.placementpb.SplitRequest
+	(*SplitResult)(nil),             // 37: hawser.placementpb.SplitResult
+	(*CompactRequest)(nil),          // 38: hawser.placementpb.CompactRequest
+	(*CompactResult)(nil),           // 39: hawser.placementpb.CompactResult
+	(*UpgradeRequest)(nil),          // 40: hawser.placementpb.UpgradeRequest
+	(*UpgradeResult)(nil),           // 41: hawser.placementpb.UpgradeResult
+	(*AuthRequest)(nil),             // 42: hawser.placementpb.AuthRequest
+	(*AuthResult)(nil),              // 43: hawser.placementpb.AuthResult
+	(*AuthChange)(nil),              // 44: hawser.placementpb.AuthChange
+	(*AuthEnable)(nil),              // 45: hawser.placementpb.AuthEnable
+	(*AuthDisable)(nil),             // 46: hawser.placementpb.AuthDisable
+	(*AuthAddUser)(nil),             // 47: hawser.placementpb.AuthAddUser
+	(*AuthDeleteUser)(nil),          // 48: hawser.placementpb.AuthDeleteUser
+	(*AuthSetPassword)(nil),         // 49: hawser.placementpb.AuthSetPassword
+	(*AuthGrantRole)(nil),           // 50: hawser.placementpb.AuthGrantRole
+	(*AuthRevokeRole)(nil),          // 51: hawser.placementpb.AuthRevokeRole
+	(*AuthAddRole)(nil),             // 52: hawser.placementpb.AuthAddRole
+	(*AuthDeleteRole)(nil),          // 53: hawser.placementpb.AuthDeleteRole
+	(*AuthGrantPermission)(nil),     // 54: hawser.placementpb.AuthGrantPermission
+	(*AuthRevokePermission)(nil),    // 55: hawser.placementpb.AuthRevokePermission
+	(*AuthInterval)(nil),            // 56: hawser.placementpb.AuthInterval
+	(*AuthSnapshot)(nil),            // 57: hawser.placementpb.AuthSnapshot
+	(*AuthHeader)(nil),              // 58: hawser.placementpb.AuthHeader
+	(*AuthUser)(nil),                // 59: hawser.placementpb.AuthUser
+	(*AuthHeldRole)(nil),            // 60: hawser.placementpb.AuthHeldRole
+	(*AuthRole)(nil),                // 61: hawser.placementpb.AuthRole
+	(*AuthPermission)(nil),          // 62: hawser.placementpb.AuthPermission
+	(*Alarm)(nil),                   // 63: hawser.placementpb.Alarm
+	(*AlarmList)(nil),               // 64: hawser.placementpb.AlarmList
+	(*AlarmRequest)(nil),            // 65: hawser.placementpb.AlarmRequest
+	(*AlarmResult)(nil),             // 66: hawser.placementpb.AlarmResult
+	(*AlarmChange)(nil),             // 67: hawser.placementpb.AlarmChange
+	(*Node)(nil),                    // 68: hawser.placementpb.Node
+	(*NodeList)(nil),                // 69: hawser.placementpb.NodeList
+	(*MembershipHeader)(nil),        // 70: hawser.placementpb.MembershipHeader
+	(*PlacementResult)(nil),         // 71: hawser.placementpb.PlacementResult
+	(*MemberRequest)(nil),           // 72: hawser.placementpb.MemberRequest
+	(*MemberResult)(nil),            // 73: hawser.placementpb.MemberResult
+	(*Job)(nil),                     // 74: hawser.placementpb.Job
+	(*ReplicaIntent)(nil),           // 75: hawser.placementpb.ReplicaIntent
+	(*ReplicaPoll)(nil),             // 76: hawser.placementpb.ReplicaPoll
+	(*ReplicaReport)(nil),           // 77: hawser.placementpb.ReplicaReport
+	(*ChangeReplicas)(nil),          // 78: hawser.placementpb.ChangeReplicas
+	(*NodeRegister)(nil),            // 79: hawser.placementpb.NodeRegister
+	(*NodeResult)(nil),              // 80: hawser.placementpb.NodeResult
+	(*LeaseGrant)(nil),              // 81: hawser.placementpb.LeaseGrant
+	(*LeaseKeepAlive)(nil),          // 82: hawser.placementpb.LeaseKeepAlive
+	(*LeaseQuery)(nil),              // 83: hawser.placementpb.LeaseQuery
+	(*LeaseList)(nil),               // 84: hawser.placementpb.LeaseList
+	(*LeaseClose)(nil),              // 85: hawser.placementpb.LeaseClose
+	(*LeaseOpen)(nil),               // 86: hawser.placementpb.LeaseOpen
+	(*LeaseAnswer)(nil),             // 87: hawser.placementpb.LeaseAnswer
+	(*LeaseSpan)(nil),               // 88: hawser.placementpb.LeaseSpan
+	(*LeaseListed)(nil),             // 89: hawser.placementpb.LeaseListed
+	(*LeaseExpired)(nil),            // 90: hawser.placementpb.LeaseExpired
+	(*MetaCommand)(nil),             // 91: hawser.placementpb.MetaCommand
+	(*Bootstrap)(nil),               // 92: hawser.placementpb.Bootstrap
+	(*RaiseBound)(nil),              // 93: hawser.placementpb.RaiseBound
+	(*HandOver)(nil),                // 94: hawser.placementpb.HandOver
+	(*Activate)(nil),                // 95: hawser.placementpb.Activate
+	(*DeactivateRange)(nil),         // 96: hawser.placementpb.DeactivateRange
+	(*Transaction)(nil),             // 97: hawser.placementpb.Transaction
+	(*Split)(nil),                   // 98: hawser.placementpb.Split
+	(*Reported)(nil),                // 99: hawser.placementpb.Reported
+	(*Compact)(nil),                 // 100: hawser.placementpb.Compact
+	(*GrantLeases)(nil),             // 101: hawser.placementpb.GrantLeases
+	(*RecordLeases)(nil),            // 102: hawser.placementpb.RecordLeases
+	(*CheckpointLeases)(nil),        // 103: hawser.placementpb.CheckpointLeases
+	(*LeaseCheckpoint)(nil),         // 104: hawser.placementpb.LeaseCheckpoint
+	(*MetaLease)(nil),               // 105: hawser.placementpb.MetaLease
+	(*MetaLeasePair)(nil),           // 106: hawser.placementpb.MetaLeasePair
+	(*MetaFormerEnd)(nil),           // 107: hawser.placementpb.MetaFormerEnd
+	(*MetaRange)(nil),               // 108: hawser.placementpb.MetaRange
+	(*MetaHeader)(nil),              // 109: hawser.placementpb.MetaHeader
+	(*Founding)(nil),                // 110: hawser.placementpb.Founding
+	(*FoundingMember)(nil),          // 111: hawser.placementpb.FoundingMember
+	(*VersionReport)(nil),           // 112: hawser.placementpb.VersionReport
+	(*PlacementRequest)(nil),        // 113: hawser.placementpb.PlacementRequest
+	(*StoreReport)(nil),             // 114: hawser.placementpb.StoreReport
+	(*ReplicaPosition)(nil),         // 115: hawser.placementpb.ReplicaPosition
+	(*SplitOrder)(nil),              // 116: hawser.placementpb.SplitOrder
+	(*rangepb.RangeDescriptor)(nil), // 117: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 118: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 119: hawser.placementpb.UpgradeStep
+	(*Merge)(nil),                   // 120: hawser.placementpb.Merge
+	(*UpgradeBlocker)(nil),          // 121: hawser.placementpb.UpgradeBlocker
+	(*Settings)(nil),                // 122: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 123: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 124: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 125: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 126: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 127: hawser.rangepb.ReplicaProgress
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
-	10,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
-	14,  // 1: hawser.placementpb.ToSequencer.register:type_name -> hawser.placementpb.Register
-	16,  // 2: hawser.placementpb.ToSequencer.grant:type_name -> hawser.placementpb.GrantRequest
-	19,  // 3: hawser.placementpb.ToSequencer.query:type_name -> hawser.placementpb.Query
-	24,  // 4: hawser.placementpb.ToSequencer.txn_commit:type_name -> hawser.placementpb.TxnCommit
-	25,  // 5: hawser.placementpb.ToSequencer.txn_abort:type_name -> hawser.placementpb.TxnAbort
-	31,  // 6: hawser.placementpb.ToSequencer.report:type_name -> hawser.placementpb.Report
-	32,  // 7: hawser.placementpb.ToSequencer.deactivate:type_name -> hawser.placementpb.Deactivate
-	35,  // 8: hawser.placementpb.ToSequencer.split:type_name -> hawser.placementpb.SplitRequest
-	37,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
-	41,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
-	39,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
-	111, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
-	64,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
-	80,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
-	81,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
-	82,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
-	83,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
-	84,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
-	85,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
-	78,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
-	71,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
-	76,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
-	112, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
-	113, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
-	114, // 25: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
-	11,  // 26: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	15,  // 27: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	17,  // 28: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	20,  // 29: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	26,  // 30: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	27,  // 31: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	30,  // 32: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	33,  // 33: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	34,  // 34: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	36,  // 35: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	38,  // 36: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	42,  // 37: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	40,  // 38: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	65,  // 39: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	86,  // 40: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	88,  // 41: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	89,  // 42: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	79,  // 43: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	72,  // 44: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	75,  // 45: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	70,  // 46: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	115, // 47: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	114, // 48: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	12,  // 49: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	116, // 50: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	56,  // 51: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	43,  // 52: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	117, // 53: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	118, // 54: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	63,  // 55: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	68,  // 56: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	27,  // 57: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 58: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	18,  // 59: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 60: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	13,  // 61: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 62: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	116, // 63: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	22,  // 64: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	23,  // 65: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	21,  // 66: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	23,  // 67: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 68: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 69: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	28,  // 70: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	29,  // 71: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	119, // 72: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	23,  // 73: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 74: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	116, // 75: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	116, // 76: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	23,  // 77: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 78: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	116, // 79: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	116, // 80: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	0,   // 81: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 82: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	120, // 83: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	43,  // 84: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 85: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 86: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	44,  // 87: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	45,  // 88: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	46,  // 89: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	47,  // 90: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	48,  // 91: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	49,  // 92: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	50,  // 93: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	51,  // 94: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	52,  // 95: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	53,  // 96: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	54,  // 97: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	55,  // 98: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 99: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	55,  // 100: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	57,  // 101: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	60,  // 102: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	61,  // 103: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	58,  // 104: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	59,  // 105: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	55,  // 106: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 107: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	62,  // 108: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 109: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	62,  // 110: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 111: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	63,  // 112: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	62,  // 113: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 114: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	67,  // 115: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	69,  // 116: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	121, // 117: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	0,   // 118: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	120, // 119: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	122, // 120: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	123, // 121: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	123, // 122: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	124, // 123: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 124: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 125: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	68,  // 126: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	73,  // 127: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	120, // 128: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 129: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	125, // 130: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	74,  // 131: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	116, // 132: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	126, // 133: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	116, // 134: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	74,  // 135: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	67,  // 136: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 137: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	68,  // 138: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	23,  // 139: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 140: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 141: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	87,  // 142: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 143: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	91,  // 144: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	92,  // 145: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	93,  // 146: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	94,  // 147: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	95,  // 148: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	96,  // 149: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	97,  // 150: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	98,  // 151: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	99,  // 152: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	43,  // 153: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	117, // 154: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	66,  // 155: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	100, // 156: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	101, // 157: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	102, // 158: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	67,  // 159: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	68,  // 160: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	77,  // 161: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	119, // 162: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	116, // 163: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	67,  // 164: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	23,  // 165: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	21,  // 166: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	116, // 167: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	116, // 168: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	104, // 169: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	105, // 170: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	103, // 171: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	116, // 172: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	74,  // 173: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	110, // 174: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	68,  // 175: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	176, // [176:176] is the sub-list for method output_type
-	176, // [176:176] is the sub-list for method input_type
-	176, // [176:176] is the sub-list for extension type_name
-	176, // [176:176] is the sub-list for extension extendee
-	0,   // [0:176] is the sub-list for field type_name
+	11,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
+	15,  // 1: hawser.placementpb.ToSequencer.register:type_name -> hawser.placementpb.Register
+	17,  // 2: hawser.placementpb.ToSequencer.grant:type_name -> hawser.placementpb.GrantRequest
+	20,  // 3: hawser.placementpb.ToSequencer.query:type_name -> hawser.placementpb.Query
+	25,  // 4: hawser.placementpb.ToSequencer.txn_commit:type_name -> hawser.placementpb.TxnCommit
+	26,  // 5: hawser.placementpb.ToSequencer.txn_abort:type_name -> hawser.placementpb.TxnAbort
+	32,  // 6: hawser.placementpb.ToSequencer.report:type_name -> hawser.placementpb.Report
+	33,  // 7: hawser.placementpb.ToSequencer.deactivate:type_name -> hawser.placementpb.Deactivate
+	36,  // 8: hawser.placementpb.ToSequencer.split:type_name -> hawser.placementpb.SplitRequest
+	38,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
+	42,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
+	40,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
+	112, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
+	65,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
+	81,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
+	82,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
+	83,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
+	84,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
+	85,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
+	86,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
+	79,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
+	72,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
+	77,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
+	113, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
+	114, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
+	10,  // 25: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
+	115, // 26: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
+	12,  // 27: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	16,  // 28: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	18,  // 29: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	21,  // 30: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	27,  // 31: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	28,  // 32: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	31,  // 33: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	34,  // 34: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	35,  // 35: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	37,  // 36: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	39,  // 37: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	43,  // 38: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	41,  // 39: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	66,  // 40: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	87,  // 41: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	89,  // 42: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	90,  // 43: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	80,  // 44: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	73,  // 45: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	76,  // 46: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	71,  // 47: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	116, // 48: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	115, // 49: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	13,  // 50: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	117, // 51: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	57,  // 52: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	44,  // 53: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	118, // 54: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	119, // 55: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	64,  // 56: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	69,  // 57: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	28,  // 58: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 59: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	19,  // 60: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 61: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	14,  // 62: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 63: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	117, // 64: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	23,  // 65: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	24,  // 66: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 67: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	24,  // 68: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 69: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 70: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	29,  // 71: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	30,  // 72: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	120, // 73: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	24,  // 74: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 75: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	117, // 76: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	117, // 77: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	24,  // 78: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 79: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	117, // 80: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	117, // 81: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	0,   // 82: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 83: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	121, // 84: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	44,  // 85: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 86: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 87: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	45,  // 88: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	46,  // 89: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	47,  // 90: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	48,  // 91: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	49,  // 92: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	50,  // 93: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	51,  // 94: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	52,  // 95: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	53,  // 96: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	54,  // 97: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	55,  // 98: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	56,  // 99: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 100: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	56,  // 101: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	58,  // 102: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	61,  // 103: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	62,  // 104: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	59,  // 105: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	60,  // 106: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	56,  // 107: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 108: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	63,  // 109: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 110: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	63,  // 111: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 112: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	64,  // 113: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	63,  // 114: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 115: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	68,  // 116: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	70,  // 117: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	122, // 118: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	0,   // 119: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	121, // 120: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	123, // 121: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	124, // 122: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	124, // 123: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	125, // 124: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 125: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 126: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 127: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	74,  // 128: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	121, // 129: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 130: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	126, // 131: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	75,  // 132: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	117, // 133: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	127, // 134: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	117, // 135: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	75,  // 136: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	68,  // 137: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 138: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 139: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	24,  // 140: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 141: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 142: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	88,  // 143: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 144: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	92,  // 145: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	93,  // 146: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	94,  // 147: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	95,  // 148: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	96,  // 149: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	97,  // 150: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	98,  // 151: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	99,  // 152: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	100, // 153: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	44,  // 154: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	118, // 155: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	67,  // 156: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	101, // 157: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	102, // 158: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	103, // 159: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	68,  // 160: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	69,  // 161: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	78,  // 162: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	120, // 163: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	117, // 164: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	68,  // 165: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	24,  // 166: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 167: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	117, // 168: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	117, // 169: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	105, // 170: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	106, // 171: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	104, // 172: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	117, // 173: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	75,  // 174: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	111, // 175: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	69,  // 176: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	177, // [177:177] is the sub-list for method output_type
+	177, // [177:177] is the sub-list for method input_type
+	177, // [177:177] is the sub-list for extension type_name
+	177, // [177:177] is the sub-list for extension extendee
+	0,   // [0:177] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -9682,6 +9750,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_ReplicaReport)(nil),
 		(*ToSequencer_Placement)(nil),
 		(*ToSequencer_StoreReport)(nil),
+		(*ToSequencer_CutPace)(nil),
 		(*ToSequencer_MergeReport)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[1].OneofWrappers = []any{
@@ -9709,12 +9778,12 @@ func file_proto_placementpb_placement_proto_init() {
 		(*FromSequencer_SplitOrder)(nil),
 		(*FromSequencer_MergePoll)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[19].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[20].OneofWrappers = []any{
 		(*Decided_Txn)(nil),
 		(*Decided_Split)(nil),
 		(*Decided_Merge)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[35].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[36].OneofWrappers = []any{
 		(*AuthChange_Enable)(nil),
 		(*AuthChange_Disable)(nil),
 		(*AuthChange_AddUser)(nil),
@@ -9727,7 +9796,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*AuthChange_GrantPermission)(nil),
 		(*AuthChange_RevokePermission)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[82].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[83].OneofWrappers = []any{
 		(*MetaCommand_Bootstrap)(nil),
 		(*MetaCommand_RaiseBound)(nil),
 		(*MetaCommand_HandOver)(nil),
@@ -9754,7 +9823,7 @@ func file_proto_placementpb_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_placement_proto_rawDesc), len(file_proto_placementpb_placement_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   103,
+			NumMessages:   104,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
