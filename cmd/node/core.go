@@ -119,6 +119,8 @@ type Core struct {
 	Compactor *compactor.Compactor
 	// Materialiser writes out large deletions.
 	Materialiser *materialiser.Materialiser
+	// Statistics measures the local replicas for the planner.
+	Statistics statistics
 	// expirer revokes leases that have expired.
 	expirer expirer
 

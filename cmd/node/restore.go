@@ -175,6 +175,9 @@ func fillEngine(ctx context.Context, e *engine.Engine, f founding, r *backup.Res
 // stageRestoredFounder is Core.begin for a cluster that starts at a snapshot's revision.
 func stageRestoredFounder(e *engine.Engine, b *pebble.Batch, f founding, r *backup.Restore) error {
 	first := f.firstRanges(e.Identity.ClusterID, r.Boundaries)
+	for _, d := range first.Ranges[1:] {
+		d.AutomaticStart = true
+	}
 	if f.bootstrapsMeta(e.Identity.NodeID) {
 		if err := errors.Join(raftlog.Bootstrap(e.DB, b, keys.MetaGroupID, f.metaReplicas(), nil), meta.StageRestored(b, first, &r.Meta)); err != nil {
 			return err

@@ -27,6 +27,7 @@ func (c *Core) wire() error {
 	if err != nil {
 		return c.explain("list of the replicas", err)
 	}
+	c.wireStatistics()
 	// The meta group is read first, as the node cannot be without it: if it is damaged,
 	// the node has written nothing yet.
 	if err := c.wirePlacement(); err != nil {
@@ -102,7 +103,7 @@ func (c *Core) wirePlacement() (err error) {
 		MetaReplica: c.founding.metaReplica(c.NodeID), MetaTerm: c.Meta.Term,
 		Range:      func(id uint64, m *placementpb.FromSequencer) { c.Store.Post(id, m) },
 		NewSession: func(_, _ uint64) { c.Ranges.SessionBegan() },
-		Cut:        c.takeCut,
+		Cut:        c.takeCut, SplitOrdered: c.Statistics.SplitOrdered,
 		// Called for what S says to this node, which it does when the router is there.
 		LeasesExpired: func(leases []int64) { c.expirer.expired(leases) },
 	})
@@ -129,7 +130,7 @@ func (c *Core) hostConfig() host.Config {
 		hc.Silent = func(node uint64) bool { return c.Cluster.Ranges.Silent(node) }
 		hc.Snapshots = &host.SnapshotConfig{
 			Engine: c.engine, Send: c.peers.SendSnapshot, Background: c.peers.Background,
-			Installing: func(id uint64) func() { return c.Cluster.installing(id) },
+			Installing: c.installing,
 			Installed:  func() { c.Compactor.Again() },
 		}
 	}

@@ -34,6 +34,14 @@ func (c *Client) Split(permit uint64, key []byte, done func(*placementpb.SplitRe
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetSplit(), err) })
 }
 
+// SplitAutomatically requests a split that the planner has ordered, and may later merge away.
+func (c *Client) SplitAutomatically(key []byte, done func(*placementpb.SplitResult, error)) (withdraw func()) {
+	return c.call(false, func(id uint64) *placementpb.ToSequencer {
+		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Split{
+			Split: &placementpb.SplitRequest{Id: id, Key: key, Permit: placementpb.Unchecked, Automatic: true}}}
+	}, func(m *placementpb.FromSequencer, err error) { done(m.GetSplit(), err) })
+}
+
 // Compact asks S to raise the compacted revision (R9, etcd/C1).
 func (c *Client) Compact(permit uint64, rev int64, done func(*placementpb.CompactResult, error)) (withdraw func()) {
 	return c.call(false, func(id uint64) *placementpb.ToSequencer {

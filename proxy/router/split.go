@@ -33,7 +33,7 @@ func (r *Router) Split(ctx context.Context, permit uint64, key []byte) (left, ri
 		r.cfg.Ranges.PrepareSplit(key)
 	}
 	res, err := wait(ctx, r, true, func(_ Exec, done func(*placementpb.SplitResult, error)) func() {
-		return r.startSplit(permit, key, done)
+		return r.startSplit(r.requestedSplit(permit), key, done)
 	})
 	if err != nil {
 		return nil, nil, err
@@ -54,14 +54,29 @@ func (r *Router) Split(ctx context.Context, permit uint64, key []byte) (left, ri
 // StartSplit is Split for callers that do not wait: done is called once, on any
 // goroutine, with S's answer as it is, unless cancel was called before.
 func (r *Router) StartSplit(permit uint64, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
-	r.cfg.Ranges.PrepareSplit(key)
-	return r.startSplit(permit, key, done)
+	return r.StartSplitWith(r.requestedSplit(permit), key, done)
 }
 
-func (r *Router) startSplit(permit uint64, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
+// SplitRequester sends one request for a split to the sequencer, as Sequencer.Split does.
+type SplitRequester func(key []byte, done func(*placementpb.SplitResult, error)) (withdraw func())
+
+// StartSplitWith is StartSplit for a caller that makes its own requests to the sequencer.
+func (r *Router) StartSplitWith(request SplitRequester, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
+	r.cfg.Ranges.PrepareSplit(key)
+	return r.startSplit(request, key, done)
+}
+
+// requestedSplit requests a client's split under the permit that allowed it (R9).
+func (r *Router) requestedSplit(permit uint64) SplitRequester {
+	return func(key []byte, done func(*placementpb.SplitResult, error)) func() {
+		return r.cfg.Sequencer.Split(permit, key, done)
+	}
+}
+
+func (r *Router) startSplit(request SplitRequester, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
 	o := &ask[*placementpb.SplitResult]{r: r, done: done}
 	o.send = func(attempt int, f func(*placementpb.SplitResult, error)) func() {
-		s := &latchedSplit{r: r, permit: permit, key: key, done: f, left: &o.ended}
+		s := &latchedSplit{r: r, request: request, key: key, done: f, left: &o.ended}
 		s.start(attempt)
 		return s.call.abandon
 	}
@@ -82,11 +97,10 @@ func (r *Router) startSplit(permit uint64, key []byte, done func(*placementpb.Sp
 // The owner of the latch never commits, so the latch protects nothing but this
 // order: whatever becomes of it, the split is right (R11).
 type latchedSplit struct {
-	r *Router
-	// permit under which the split was allowed (R9).
-	permit uint64
-	key    []byte
-	done   func(*placementpb.SplitResult, error)
+	r       *Router
+	request SplitRequester
+	key     []byte
+	done    func(*placementpb.SplitResult, error)
 	// left: the caller has left. S is not asked any more.
 	left *atomic.Bool
 	call sequencerCall
@@ -185,7 +199,7 @@ func (s *latchedSplit) ask() {
 		return
 	}
 	try := s.call.begin()
-	withdraw := s.r.cfg.Sequencer.Split(s.permit, s.key, func(res *placementpb.SplitResult, err error) {
+	withdraw := s.request(s.key, func(res *placementpb.SplitResult, err error) {
 		// When S has decided the split, the entry is on its way to the leader, which ends
 		// the latch when it applies it. Released now, the latch would let another of the
 		// old epoch pass before the split.

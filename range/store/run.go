@@ -72,7 +72,7 @@ func (s *shard) work(ctx context.Context) {
 			return // run has shut the shard
 		}
 		if worked {
-			s.took(s.store.cfg.Timings.Round, began)
+			s.took(s.roundEnded, began)
 		}
 		if ctx.Err() != nil {
 			s.drain()

@@ -144,6 +144,8 @@ func (c *Config) validate() error {
 type Store struct {
 	cfg    Config
 	shards []*shard
+	// busy has the nanoseconds that each shard has spent in rounds.
+	busy []atomic.Int64
 
 	// low: see LowSpace. Only PollSpace changes it.
 	low atomic.Bool
@@ -162,7 +164,7 @@ func Open(cfg Config) (*Store, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	s := &Store{cfg: cfg}
+	s := &Store{cfg: cfg, busy: make([]atomic.Int64, cfg.workers())}
 	for i := range cfg.workers() {
 		s.shards = append(s.shards, newShard(s, i))
 	}

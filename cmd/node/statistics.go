@@ -1,0 +1,123 @@
+package node
+
+import (
+	"runtime"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/stats"
+)
+
+// statistics connects the node's stats.Monitor to its other parts.
+type statistics struct {
+	*stats.Monitor
+	// Corrupt lists the corrupt local replicas for each report. Set it before ReportStatistics.
+	Corrupt func() []*placementpb.ReplicaRef
+}
+
+func (c *Core) wireStatistics() {
+	c.Statistics.Monitor = stats.New(stats.Config{
+		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log,
+		After: func(d time.Duration, f func()) func() { return c.cfg.Router.After(d, f) },
+	})
+}
+
+// installing prepares for a range's snapshot. done has the range measured again.
+func (c *Core) installing(rangeID uint64) (done func()) {
+	release := c.Cluster.installing(rangeID)
+	return func() {
+		release()
+		if d := c.Ranges.Readers.Descriptor(rangeID); d != nil {
+			c.Statistics.Replaced(d.Span())
+		}
+	}
+}
+
+// ReportStatistics starts to measure the replicas, report them and execute split orders, on the
+// core's clock. stop waits for the step in progress.
+func (c *Core) ReportStatistics() (stop func()) {
+	c.Statistics.Start()
+	return c.Statistics.Stop
+}
+
+// reportStatistics runs the monitor until the node stops.
+func (n *Node) reportStatistics() {
+	defer n.core.ReportStatistics()()
+	<-n.stopping
+}
+
+// monitoredNode implements stats.Node.
+type monitoredNode struct {
+	c *Core
+	// removed is the number of versions that had been removed when the compactor was last idle.
+	removed uint64
+}
+
+func (n *monitoredNode) Replicas(dst []*rangepb.RangeDescriptor) []*rangepb.RangeDescriptor {
+	return n.c.Ranges.Readers.AppendServed(dst)
+}
+
+func (n *monitoredNode) Reads(rangeID uint64) int64 {
+	if n.c.measures == nil {
+		return 0
+	}
+	return n.c.measures.loads.of(rangeID).reads.Load()
+}
+
+func (n *monitoredNode) Leads(rangeID uint64) bool { return n.c.Ranges.Readers.LedIn(rangeID) != 0 }
+
+func (n *monitoredNode) WorkerOf(rangeID uint64) int { return n.c.Store.WorkerOf(rangeID) }
+
+func (n *monitoredNode) Members() int { return len(n.c.Members.Known()) }
+
+var processStart = time.Now()
+
+func (n *monitoredNode) Usage() stats.Usage {
+	if n.c.measures == nil {
+		return stats.Usage{}
+	}
+	return stats.Usage{
+		Elapsed: time.Since(processStart), CPU: cpuTime() / time.Duration(runtime.GOMAXPROCS(0)), Workers: n.c.Store.Busy(),
+	}
+}
+
+// Compaction also counts removed versions, because a snapshot repeats a compaction at the same
+// revision.
+func (n *monitoredNode) Compaction() uint64 {
+	if removed := n.c.MVCC.Removed(); removed != n.removed && n.c.MVCC.Backlog() == 0 {
+		n.removed = removed
+	}
+	return n.removed + uint64(n.c.Compactor.Removed())
+}
+
+func (n *monitoredNode) Session() ([2]uint64, bool) {
+	epoch, session, ok := n.c.Client.Session()
+	return [2]uint64{epoch, session}, ok && n.c.Version.Current() >= placementpb.Version2
+}
+
+func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
+	c := n.c
+	free, _ := c.freeBytes() // 0 keeps replicas away from a disk that cannot be read
+	report := &placementpb.StoreReport{
+		DiskUsed: uint64(c.engine.Size().Total), DiskFree: free, Quota: uint64(max(c.cfg.QuotaBytes, 0)), Ranges: ranges,
+	}
+	if report.Quota > 0 { // the quota counts uncompressed bytes
+		report.DiskUsed = uint64(max(c.quota.base.Load()+c.quota.ended.Load(), 0))
+	}
+	if c.Statistics.Corrupt != nil {
+		report.Corrupt = c.Statistics.Corrupt()
+	}
+	c.Client.ReportStore(report)
+}
+
+func (n *monitoredNode) Split(key []byte, done func()) (cancel func()) {
+	return n.c.Router.StartSplitWith(n.c.Client.SplitAutomatically, key, func(res *placementpb.SplitResult, err error) {
+		if err != nil || res.Refused {
+			n.c.log.Debug("automatic split failed", zap.Stringer("reason", res.GetReason()), zap.Error(err))
+		}
+		done()
+	})
+}

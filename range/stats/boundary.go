@@ -1,0 +1,89 @@
+package stats
+
+import (
+	"bytes"
+	"math"
+
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+const (
+	// windowPercent is how far from the middle a boundary may lie for the sake of a '/'.
+	windowPercent = 15
+	// maxWindowBytes bounds that distance, and with it the scan for a boundary.
+	maxWindowBytes = 16 << 20
+	// minSideShare is the least part of a range, one in so many, that a split must cut off. Less
+	// would shave a few keys at a time off one key with a long history.
+	minSideShare = 32
+	// maxBoundaryBytes is the limit that manual boundaries have, too.
+	maxBoundaryBytes = 4 << 10
+)
+
+// chooser picks a boundary among weighted keys, which it is given in order. Within a window around
+// the middle it prefers boundaries that end in '/', and of those the one with the fewest.
+type chooser struct {
+	total, window int64
+	// before is the weight of the keys up to previous.
+	before   int64
+	previous []byte
+
+	best []byte
+	// depth and distance rank best. Lower is better, and depth counts first.
+	depth    int
+	distance int64
+}
+
+// Depths of boundaries that do not end in '/', and of those outside the window.
+const (
+	plainDepth   = math.MaxInt - 1
+	outsideDepth = math.MaxInt
+)
+
+// add takes the next key, and reports whether a later one could be better.
+func (c *chooser) add(key []byte, weight int64) (more bool) {
+	if n := commonPrefix(c.previous, key); n < len(key) && c.previous != nil {
+		if slash := bytes.IndexByte(key[n:], '/'); slash >= 0 && n+slash < maxBoundaryBytes {
+			c.consider(key[:n+slash+1], bytes.Count(key[:n], []byte{'/'}))
+		} else {
+			c.consider(key[:n+1], plainDepth)
+		}
+	}
+	more = c.before <= c.total/2+c.window
+	c.previous, c.before = append(c.previous[:0], key...), c.before+weight
+	return more
+}
+
+// consider offers a boundary that has the weight c.before on its left.
+func (c *chooser) consider(boundary []byte, depth int) {
+	if smaller := min(c.before, c.total-c.before); smaller <= 0 || smaller < c.total/minSideShare || len(boundary) > maxBoundaryBytes {
+		return
+	}
+	distance := max(c.before-c.total/2, c.total/2-c.before)
+	if distance > c.window {
+		depth = outsideDepth
+	}
+	if c.best == nil || depth < c.depth || depth == c.depth && distance < c.distance {
+		c.best, c.depth, c.distance = append(c.best[:0], boundary...), depth, distance
+	}
+}
+
+// middle returns a boundary near the middle of a measured range, or nil if none divides it.
+func (s *sizes) middle(start, end []byte) ([]byte, error) {
+	var c chooser
+	s.mu.Lock()
+	buckets := overlapping(s.mu.buckets, start, end)
+	for _, b := range buckets {
+		c.total += b.bytes
+	}
+	c.window = min(c.total*windowPercent/100, maxWindowBytes)
+	for _, b := range buckets {
+		if start = b.start; c.before+b.bytes >= c.total/2-c.window {
+			break
+		}
+		c.before += b.bytes
+	}
+	s.mu.Unlock()
+	c.consider(start, plainDepth)
+	err := s.data.ScanFootprints(start, end, func(key []byte, f mvcc.Footprint) bool { return c.add(key, f.Bytes) })
+	return c.best, err
+}

@@ -1,0 +1,387 @@
+// Package stats measures the size and load of a node's replicas, reports them to the planner, and
+// chooses the boundaries of automatic splits. It has no goroutine or clock of its own, and it
+// never scans on a worker. See DESIGN.md.
+package stats
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// Node is what a Monitor needs from its node. The Monitor calls one method at a time.
+type Node interface {
+	// Replicas appends the descriptors of the readable local replicas, in any order.
+	Replicas(dst []*rangepb.RangeDescriptor) []*rangepb.RangeDescriptor
+	// Reads counts the reads of a local replica since the node started.
+	Reads(rangeID uint64) int64
+	Leads(rangeID uint64) bool
+	// WorkerOf returns the index of a range's worker in Usage.
+	WorkerOf(rangeID uint64) int
+	// Usage is zero if the node does not measure time.
+	Usage() Usage
+	// Members is the number of nodes in the cluster.
+	Members() int
+	// Compaction returns a number that grows whenever a compaction has removed its garbage.
+	Compaction() uint64
+	// Session identifies the session with the sequencer. ok is false if no report may be sent.
+	Session() (id [2]uint64, ok bool)
+	// Report completes a report and sends it.
+	Report(ranges []*placementpb.RangeStats)
+	// Split requests an automatic split. done may run on any goroutine.
+	Split(key []byte, done func()) (cancel func())
+}
+
+// Config is what a Monitor is made of.
+type Config struct {
+	Data Data
+	Node Node
+	// After calls f once, d from now, and never before it returns.
+	After func(d time.Duration, f func()) (stop func())
+	// BucketBytes is the granularity of sizes. Default 2 MiB.
+	BucketBytes int64
+	// Logger may be nil.
+	Logger *zap.Logger
+}
+
+const (
+	tickInterval = time.Second
+	// stepPause separates the steps of pending work.
+	stepPause = 20 * time.Millisecond
+	// stepCost is the cost after which a step starts no further scan.
+	stepCost = 4 << 20
+	// Scans after compactions may cost rescanRate per tick, and save up to rescanBurst.
+	rescanRate  = 8 << 20
+	rescanBurst = 512 << 20
+	// retryTicks is how long a bucket that cannot be read is left alone.
+	retryTicks = 60
+)
+
+// Monitor keeps the statistics of one node. All methods are safe for concurrent use.
+type Monitor struct {
+	cfg   Config
+	sizes *sizes
+
+	// inbox is written by other goroutines. Its lock is held only briefly.
+	inbox struct {
+		sync.Mutex
+		// writes has the ranges that applied anything since the last tick.
+		writes   map[uint64]*writes
+		probes   map[uint64]*probe
+		replaced []rangepb.Span
+		orders   []*placementpb.SplitOrder
+		// running is set between Start and Stop, and scheduled while a step is due. outdated
+		// asks that step to look at the replicas again.
+		running, scheduled, outdated bool
+	}
+
+	// turn is held during a tick or step, and guards the remaining fields.
+	turn  sync.Mutex
+	ticks int
+	// replicas are in key order.
+	replicas []*replica
+	byID     map[uint64]*replica
+	// urgent and compacted are the buckets that wait for a scan.
+	urgent, compacted []*bucket
+	compaction        uint64
+	rescanBudget      int64
+	// unreadable has the tick at which a scan failed, by the start of its bucket.
+	unreadable map[string]int
+	usage      Usage
+	durations  [windowTicks]time.Duration
+	reporter   reporter
+
+	descriptors []*rangepb.RangeDescriptor // scratch
+	segments    []segment                  // scratch
+}
+
+// writes is what a range applied during one tick.
+type writes struct{ revisions, versions, bytes int64 }
+
+// replica is what is known of one local replica.
+type replica struct {
+	desc *rangepb.RangeDescriptor
+	// Its span consists of the segments [from, to).
+	from, to int
+	size     segment
+	// measuredAt is the last tick at which size was measured, or at which desc changed.
+	measuredAt int
+	// diskBytes stands in for a size that takes long to measure. It is -1 until then.
+	diskBytes int64
+
+	load       window
+	reads      int64
+	overloaded bool
+	// reported is nil until the replica is reported in the current session.
+	reported *placementpb.RangeStats
+	split    splitState
+}
+
+// New returns a Monitor that counts events, but does nothing else before Start.
+func New(cfg Config) *Monitor {
+	if cfg.Logger == nil {
+		cfg.Logger = zap.NewNop()
+	}
+	m := &Monitor{
+		cfg: cfg, sizes: newSizes(cfg.Data, cmp.Or(cfg.BucketBytes, 2<<20)),
+		rescanBudget: rescanBurst, unreadable: map[string]int{},
+	}
+	m.inbox.writes, m.inbox.probes = map[uint64]*writes{}, map[uint64]*probe{}
+	return m
+}
+
+// Start begins to measure and report. Call it once.
+func (m *Monitor) Start() {
+	m.inbox.Lock()
+	m.inbox.running = true
+	m.inbox.Unlock()
+	m.after(tickInterval, m.tick)
+	m.wake(true)
+}
+
+// Stop waits for the step in progress, and starts no other.
+func (m *Monitor) Stop() {
+	m.turn.Lock()
+	defer m.turn.Unlock()
+	m.inbox.Lock()
+	defer m.inbox.Unlock()
+	m.inbox.running = false
+}
+
+// Applied counts the events of a range, once their batch is committed.
+func (m *Monitor) Applied(rangeID uint64, events []mvcc.Event) {
+	if len(events) == 0 {
+		return
+	}
+	m.sizes.apply(events)
+	m.inbox.Lock()
+	defer m.inbox.Unlock()
+	w := m.inbox.writes[rangeID]
+	if w == nil {
+		w = &writes{}
+		m.inbox.writes[rangeID] = w
+	}
+	w.versions += int64(len(events))
+	for i := range events {
+		w.bytes += int64(len(events[i].Kv.Key) + len(events[i].Kv.Value))
+		if i == 0 || events[i].Revision != events[i-1].Revision {
+			w.revisions++
+		}
+	}
+	if p := m.inbox.probes[rangeID]; p != nil {
+		p.observe(events)
+	}
+}
+
+// Replaced says that a snapshot has replaced the versions of a span.
+func (m *Monitor) Replaced(span rangepb.Span) {
+	m.inbox.Lock()
+	m.inbox.replaced = append(m.inbox.replaced, span)
+	m.inbox.Unlock()
+	m.wake(true)
+}
+
+// after schedules a tick or step.
+func (m *Monitor) after(d time.Duration, f func()) {
+	m.cfg.After(d, func() {
+		m.turn.Lock()
+		defer m.turn.Unlock()
+		m.inbox.Lock()
+		running := m.inbox.running
+		m.inbox.Unlock()
+		if running {
+			f()
+		}
+	})
+}
+
+// wake schedules a step, unless one is due. outdated says that the replicas may have changed.
+func (m *Monitor) wake(outdated bool) {
+	m.inbox.Lock()
+	schedule := m.inbox.running && !m.inbox.scheduled
+	m.inbox.scheduled, m.inbox.outdated = m.inbox.scheduled || schedule, m.inbox.outdated || outdated
+	m.inbox.Unlock()
+	if schedule {
+		m.after(stepPause, m.step)
+	}
+}
+
+func (m *Monitor) tick() {
+	m.after(tickInterval, m.tick)
+	m.ticks++
+	m.rescanBudget = min(m.rescanBudget+rescanRate, rescanBurst)
+	m.refresh()
+	m.measureLoad()
+	m.report(true)
+	if m.hasScans() {
+		m.wake(false)
+	}
+}
+
+// step does a bounded amount of pending work.
+func (m *Monitor) step() {
+	m.inbox.Lock()
+	outdated := m.inbox.outdated
+	m.inbox.scheduled, m.inbox.outdated = false, false
+	m.inbox.Unlock()
+	if outdated {
+		m.refresh()
+	}
+	scanned := m.hasScans()
+	m.scanSome()
+	if (outdated || scanned) && !m.hasScans() {
+		m.report(false)
+	}
+	if m.obeyOrder() || m.hasScans() {
+		m.wake(false)
+	}
+}
+
+// refresh catches up with splits, merges, snapshots and compactions, and plans the scans.
+func (m *Monitor) refresh() {
+	m.descriptors = m.cfg.Node.Replicas(m.descriptors[:0])
+	changed := len(m.descriptors) != len(m.replicas) || slices.ContainsFunc(m.descriptors, func(d *rangepb.RangeDescriptor) bool {
+		r := m.byID[d.RangeId]
+		return r == nil || r.desc != d
+	})
+	if changed {
+		m.setReplicas(m.descriptors)
+	}
+	m.inbox.Lock()
+	replaced := m.inbox.replaced
+	m.inbox.replaced = nil
+	m.inbox.Unlock()
+	for _, s := range replaced {
+		m.sizes.invalidate(s.Start, s.End)
+		clear(m.unreadable)
+	}
+	m.compaction = m.cfg.Node.Compaction()
+	m.urgent, m.compacted = m.sizes.due(m.compaction)
+}
+
+func (m *Monitor) setReplicas(descriptors []*rangepb.RangeDescriptor) {
+	slices.SortFunc(descriptors, func(a, b *rangepb.RangeDescriptor) int {
+		return cmp.Or(bytes.Compare(a.Start, b.Start), cmp.Compare(a.RangeId, b.RangeId))
+	})
+	old := m.byID
+	m.replicas, m.byID = make([]*replica, len(descriptors)), make(map[uint64]*replica, len(descriptors))
+	boundaries := [][]byte{{}}
+	for i, d := range descriptors {
+		r := old[d.RangeId]
+		if r == nil {
+			r = &replica{reads: m.cfg.Node.Reads(d.RangeId)}
+		}
+		if r.desc == nil || r.desc.Epoch != d.Epoch {
+			r.measuredAt, r.diskBytes, r.overloaded, r.split = m.ticks, -1, false, splitState{}
+			m.inbox.Lock()
+			delete(m.inbox.probes, d.RangeId)
+			m.inbox.Unlock()
+		}
+		r.desc, m.replicas[i], m.byID[d.RangeId] = d, r, r
+		boundaries = append(boundaries, d.Start, d.End) // an empty End repeats the first
+	}
+	slices.SortFunc(boundaries, bytes.Compare)
+	boundaries = slices.CompactFunc(boundaries, bytes.Equal)
+	m.sizes.pin(boundaries)
+	for _, r := range m.replicas {
+		r.from, _ = slices.BinarySearchFunc(boundaries, r.desc.Start, bytes.Compare)
+		if r.to = len(boundaries); len(r.desc.End) > 0 {
+			r.to, _ = slices.BinarySearchFunc(boundaries, r.desc.End, bytes.Compare)
+		}
+	}
+}
+
+func (m *Monitor) hasScans() bool {
+	return len(m.urgent) > 0 || len(m.compacted) > 0 && m.rescanBudget > 0
+}
+
+func (m *Monitor) scanSome() {
+	for spent := int64(0); spent < stepCost && m.hasScans(); {
+		queue := &m.urgent
+		if len(m.urgent) == 0 {
+			queue = &m.compacted
+		}
+		rest, cost := m.scan((*queue)[0])
+		if (*queue)[0] = rest; rest == nil {
+			*queue = (*queue)[1:]
+		}
+		if spent += cost; queue == &m.compacted {
+			m.rescanBudget -= cost
+		}
+	}
+}
+
+func (m *Monitor) scan(b *bucket) (rest *bucket, cost int64) {
+	start := string(b.start)
+	failedAt, failed := m.unreadable[start]
+	if failed && m.ticks < failedAt+retryTicks {
+		return nil, 0
+	}
+	rest, cost, err := m.sizes.scan(b, m.compaction)
+	if err == nil {
+		delete(m.unreadable, start)
+		return rest, cost
+	}
+	if len(m.unreadable) == 0 {
+		m.cfg.Logger.Warn("failed to measure range sizes; retrying in a minute", zap.Error(err))
+	}
+	m.unreadable[start] = m.ticks
+	return nil, cost
+}
+
+// measureLoad ends the current tick of every replica's load.
+func (m *Monitor) measureLoad() {
+	node := m.cfg.Node
+	usage := node.Usage()
+	p := pressureBetween(m.usage, usage)
+	m.durations[m.ticks%windowTicks] = tickInterval
+	if m.usage.Elapsed > 0 {
+		m.durations[m.ticks%windowTicks] = usage.Elapsed - m.usage.Elapsed
+	}
+	m.usage = usage
+
+	m.inbox.Lock()
+	written := m.inbox.writes
+	m.inbox.writes = make(map[uint64]*writes, len(written))
+	m.inbox.Unlock()
+	var busy []*replica
+	for _, r := range m.replicas {
+		id := r.desc.RangeId
+		reads := node.Reads(id)
+		load := Load{Reads: reads - r.reads}
+		if w := written[id]; w != nil {
+			load.Writes, load.WriteBytes = w.revisions, w.bytes
+			p.writes += w.versions
+			if worker := node.WorkerOf(id); worker < len(p.workerWrites) {
+				p.workerWrites[worker] += w.versions
+			}
+			busy = append(busy, r)
+		}
+		r.reads, r.overloaded = reads, false
+		r.load.record(m.ticks, load)
+	}
+	members := node.Members()
+	busy = slices.DeleteFunc(busy, func(r *replica) bool {
+		id := r.desc.RangeId
+		return !p.saturates(node.WorkerOf(id), written[id].versions, members > len(r.desc.Replicas)) || !node.Leads(id)
+	})
+
+	m.inbox.Lock()
+	defer m.inbox.Unlock()
+	probes := make(map[uint64]*probe, len(busy))
+	for _, r := range busy {
+		id := r.desc.RangeId
+		probes[id] = cmp.Or(m.inbox.probes[id], &probe{})
+		probes[id].tick(written[id].versions)
+		r.overloaded = probes[id].divides()
+	}
+	m.inbox.probes = probes
+}

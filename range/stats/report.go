@@ -1,0 +1,97 @@
+package stats
+
+import (
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	// maxReportRanges bounds the ranges of one report.
+	maxReportRanges = 2000
+	// A range that is not measured within patienceTicks is reported with the engine's estimate of
+	// its compressed size. One report makes at most maxEstimates of those.
+	patienceTicks = 10
+	maxEstimates  = 100
+	// rateShare is the change of a rate, one part in so many, that is worth a report.
+	rateShare = 10
+)
+
+// reporter is the progress of the reports in one session.
+type reporter struct {
+	session [2]uint64
+	// next is the position of the replica at which a full report stopped.
+	next int
+}
+
+// updateSizes brings the size of every replica up to date.
+func (m *Monitor) updateSizes() {
+	m.segments = m.sizes.segments(m.segments[:0])
+	for _, r := range m.replicas {
+		r.size = segment{measured: true}
+		for _, s := range m.segments[r.from:r.to] {
+			r.size = segment{r.size.bytes + s.bytes, r.size.measured && s.measured}
+		}
+		if r.size.measured {
+			r.measuredAt, r.diskBytes = m.ticks, -1
+		}
+	}
+}
+
+// report sends the replicas that have changed. A periodic report is sent even without any.
+func (m *Monitor) report(periodic bool) {
+	m.updateSizes()
+	session, ok := m.cfg.Node.Session()
+	if !ok {
+		return
+	}
+	if session != m.reporter.session {
+		m.reporter = reporter{session: session}
+		for _, r := range m.replicas {
+			r.reported = nil
+		}
+	}
+	var elapsed time.Duration
+	for _, d := range m.durations {
+		if d <= 0 {
+			d = tickInterval
+		}
+		elapsed += d
+	}
+	rate := func(n int64) float32 { return float32(float64(n) / elapsed.Seconds()) }
+	var ranges []*placementpb.RangeStats
+	estimates := 0
+	for i := range m.replicas {
+		at := (m.reporter.next + i) % len(m.replicas)
+		if len(ranges) == maxReportRanges {
+			m.reporter.next = at
+			break
+		}
+		r := m.replicas[at]
+		if !r.size.measured && r.diskBytes < 0 {
+			if m.ticks < r.measuredAt+patienceTicks || estimates == maxEstimates {
+				continue
+			}
+			estimates++
+			span := r.desc.Span()
+			size, _ := m.cfg.Data.DiskBytes(span.Start, span.End) // the scan logs what is unreadable
+			r.diskBytes = int64(size)
+		}
+		size, load := uint64(max(r.size.bytes, r.diskBytes)), r.load.sum
+		writes, writeBytes, reads := rate(load.Writes), rate(load.WriteBytes), rate(load.Reads)
+		if o := r.reported; o != nil && o.Epoch == r.desc.Epoch && o.Bytes == size && o.Overloaded == r.overloaded &&
+			near(o.WritesPerSecond, writes) && near(o.WriteBytesPerSecond, writeBytes) && near(o.ReadsPerSecond, reads) {
+			continue
+		}
+		r.reported = &placementpb.RangeStats{
+			RangeId: r.desc.RangeId, Epoch: r.desc.Epoch, Bytes: size, Overloaded: r.overloaded,
+			WritesPerSecond: writes, WriteBytesPerSecond: writeBytes, ReadsPerSecond: reads,
+		}
+		ranges = append(ranges, r.reported)
+	}
+	if periodic || len(ranges) > 0 {
+		m.cfg.Node.Report(ranges)
+	}
+}
+
+func near(a, b float32) bool { return max(a-b, b-a) <= max(a, b)/rateShare }

@@ -1,0 +1,99 @@
+package stats
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+const (
+	// bucketsPerScan bounds the work of one scan, except that it never stops within a key.
+	bucketsPerScan = 2
+	// scanOverhead is the cost of a scan that finds nothing.
+	scanOverhead = 16 << 10
+	// A bucket's start has at most freeStartBytes plus a startShare of the bytes before it, so
+	// that long keys cannot fill the memory.
+	freeStartBytes = 256
+	startShare     = 1024
+)
+
+// scan replaces a bucket by measured ones. If it stops early, rest is the part that is left. After
+// an error nothing has changed.
+func (s *sizes) scan(old *bucket, compaction uint64) (rest *bucket, cost int64, err error) {
+	s.mu.Lock()
+	at := find(s.mu.buckets, old.start)
+	var end []byte
+	if at+1 < len(s.mu.buckets) {
+		end = s.mu.buckets[at+1].start
+	}
+	s.mu.scan = scanLog{bucket: old}
+	s.mu.Unlock()
+
+	found, stop, err := s.read(old.start, end)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	log := s.mu.scan
+	s.mu.scan = scanLog{}
+	if err != nil {
+		return nil, scanOverhead, err
+	}
+	for _, c := range log.changes {
+		if stop == nil || bytes.Compare(c.key, stop) < 0 {
+			found[find(found, c.key)].add(c)
+		}
+	}
+	found[0].pinned = old.pinned
+	cost = scanOverhead
+	for _, b := range found {
+		if log.spanDeleted {
+			b.garbage = b.versions
+		}
+		b.state, b.scannedCost, b.compaction = measured, b.cost(), compaction
+		old.bytes, old.versions = max(old.bytes-b.bytes, 0), max(old.versions-b.versions, 0)
+		cost += b.cost()
+	}
+	if stop != nil {
+		rest = old
+		rest.start, rest.pinned, rest.scannedCost = stop, false, 0
+		found = append(found, rest)
+	}
+	s.mu.buckets = slices.Replace(s.mu.buckets, at, at+1, found...)
+	return rest, cost, nil
+}
+
+// read divides the keys of [start, end) into buckets. stop is where it stopped, if not at the end.
+func (s *sizes) read(start, end []byte) (found []*bucket, stop []byte, err error) {
+	b := &bucket{start: start}
+	found = append(found, b)
+	var previous []byte
+	err = s.data.ScanFootprints(start, end, func(key []byte, f mvcc.Footprint) bool {
+		if b.versions > 0 && b.cost()+f.Bytes+versionCost*f.Versions > s.target {
+			if n := commonPrefix(previous, key) + 1; int64(n) <= freeStartBytes+b.bytes/startShare {
+				if len(found) == bucketsPerScan {
+					stop = bytes.Clone(key[:n])
+					return false
+				}
+				b = &bucket{start: bytes.Clone(key[:n])}
+				found = append(found, b)
+			}
+		}
+		b.bytes, b.versions, b.garbage = b.bytes+f.Bytes, b.versions+f.Versions, b.garbage+f.Versions-1
+		if f.Deleted {
+			b.garbage++
+		}
+		b.largest, b.newest = max(b.largest, f.Largest), max(b.newest, f.Newest)
+		previous = append(previous[:0], key...)
+		return true
+	})
+	return found, stop, err
+}
+
+func commonPrefix(a, b []byte) int {
+	n := 0
+	for n < len(a) && n < len(b) && a[n] == b[n] {
+		n++
+	}
+	return n
+}

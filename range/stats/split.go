@@ -1,0 +1,106 @@
+package stats
+
+import (
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	// maxOrders bounds the orders that wait. The planner repeats those that are dropped.
+	maxOrders = 256
+	// splitTimeout is how long a split is retried, and further orders for its range are ignored.
+	splitTimeout = 5 * time.Second
+	// A range without a boundary is searched again once its size has changed by one part in
+	// indivisibleShare, or after indivisibleTicks.
+	indivisibleShare = 8
+	indivisibleTicks = 600
+)
+
+// splitState is what has been tried to split a range in its current epoch.
+type splitState struct {
+	requested bool
+	// indivisibleBytes was the size at tick indivisibleAt, when no boundary was found.
+	indivisibleBytes int64
+	indivisibleAt    int
+}
+
+// SplitOrdered queues the planner's order to split a range. It does not block.
+func (m *Monitor) SplitOrdered(order *placementpb.SplitOrder) {
+	m.inbox.Lock()
+	queued := slices.IndexFunc(m.inbox.orders, func(o *placementpb.SplitOrder) bool { return o.RangeId == order.RangeId })
+	if queued >= 0 {
+		m.inbox.orders[queued] = order
+	} else if len(m.inbox.orders) < maxOrders {
+		m.inbox.orders = append(m.inbox.orders, order)
+	}
+	m.inbox.Unlock()
+	m.wake(false)
+}
+
+// obeyOrder executes the oldest order, and reports whether there are more.
+func (m *Monitor) obeyOrder() (more bool) {
+	m.inbox.Lock()
+	if len(m.inbox.orders) == 0 {
+		m.inbox.Unlock()
+		return false
+	}
+	order := m.inbox.orders[0]
+	m.inbox.orders = m.inbox.orders[1:]
+	more = len(m.inbox.orders) > 0
+	var key []byte
+	if p := m.inbox.probes[order.RangeId]; p.divides() {
+		key = p.boundary
+	}
+	m.inbox.Unlock()
+
+	r := m.byID[order.RangeId]
+	if r == nil || r.desc.Epoch != order.Epoch || r.split.requested {
+		return more
+	}
+	if !order.ByLoad {
+		key = m.middleOf(r)
+	}
+	if key != nil {
+		m.requestSplit(r, key)
+	}
+	return more
+}
+
+// middleOf returns a boundary that divides the bytes of a range, or nil.
+func (m *Monitor) middleOf(r *replica) []byte {
+	size, last := r.size.bytes, r.split.indivisibleBytes
+	if !r.size.measured ||
+		max(size-last, last-size) <= last/indivisibleShare && m.ticks < r.split.indivisibleAt+indivisibleTicks {
+		return nil
+	}
+	span := r.desc.Span()
+	key, err := m.sizes.middle(span.Start, span.End)
+	switch {
+	case err != nil:
+		m.cfg.Logger.Warn("failed to choose a split key", zap.Uint64("range", r.desc.RangeId), zap.Error(err))
+	case key != nil:
+		return key
+	case last == 0:
+		m.cfg.Logger.Info("no boundary divides a large range; if it is mostly the history of one key, compact the keyspace",
+			zap.Uint64("range", r.desc.RangeId), zap.Int64("bytes", size))
+	}
+	r.split.indivisibleBytes, r.split.indivisibleAt = size, m.ticks
+	return nil
+}
+
+func (m *Monitor) requestSplit(r *replica, key []byte) {
+	epoch := r.desc.Epoch
+	r.split.requested = true
+	// The local replica applies the split a little after the sequencer's answer.
+	cancel := m.cfg.Node.Split(key, func() { m.cfg.After(2*stepPause, func() { m.wake(true) }) })
+	m.after(splitTimeout, func() {
+		cancel()
+		if r.desc.Epoch == epoch {
+			r.split.requested = false
+		}
+	})
+}
