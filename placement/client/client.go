@@ -424,6 +424,8 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 		c.cfg.Range(b.Deactivated.RangeId, m)
 	case *placementpb.FromSequencer_ReplicaPoll:
 		c.cfg.Range(b.ReplicaPoll.RangeId, m)
+	case *placementpb.FromSequencer_MergePoll:
+		c.cfg.Range(b.MergePoll.RangeId, m)
 	case *placementpb.FromSequencer_Wake:
 		c.cfg.Range(b.Wake.RangeId, m)
 	case *placementpb.FromSequencer_LeaseExpired:

@@ -132,12 +132,7 @@ func (l *Lease) Expired() bool { return l.state == expired }
 // Pairs are the ranges in which the lease is used.
 func (l *Lease) Pairs() []Pair { return l.pairs }
 
-// On says whether the range is among them.
-func (l *Lease) On(rangeID uint64) bool {
-	return slices.ContainsFunc(l.pairs, func(p Pair) bool { return p.RangeID == rangeID })
-}
-
-// Record adds a range, which is not among them.
+// Record adds a pair. After a merge, a range may have several.
 func (l *Lease) Record(rangeID, epoch uint64) { l.pairs = append(l.pairs, Pair{rangeID, epoch}) }
 
 // Len is the number of leases.

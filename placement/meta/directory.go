@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"slices"
+	"sort"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -18,6 +19,8 @@ import (
 type directory struct {
 	header *Header
 	ranges map[uint64]*Range
+	// former are the ranges that were merged away, while lease pairs name them.
+	former map[uint64]*Range
 	// leases end with transactions, which also say where they are used.
 	leases *leases
 	// nodes are those of a new cluster, until they register.
@@ -34,8 +37,8 @@ type Range struct {
 	Mark int64
 	// Decided entries the range has not reported, in the order of the meta log.
 	Decided []*placementpb.Decided
-	// Ends are those that the range had before splits gave it others, in the order of
-	// the splits, as far as a pair of a lease may name the epoch.
+	// Ends are those that the range had before splits and merges gave it others, in
+	// that order, as far as a pair of a lease may name the epoch.
 	Ends []FormerEnd
 	// Intent is the open change of its replicas, or nil.
 	Intent *placementpb.ReplicaIntent
@@ -51,10 +54,8 @@ type FormerEnd struct {
 // SpanAt returns the span that a range with these former ends and this descriptor had
 // at the epoch. A range keeps its start.
 func SpanAt(desc *rangepb.RangeDescriptor, ends []FormerEnd, epoch uint64) rangepb.Span {
-	for _, e := range ends {
-		if e.Epoch >= epoch {
-			return rangepb.Span{Start: desc.Start, End: e.End}
-		}
+	if i := sort.Search(len(ends), func(i int) bool { return ends[i].Epoch >= epoch }); i < len(ends) {
+		return rangepb.Span{Start: desc.Start, End: ends[i].End}
 	}
 	return desc.Span()
 }
@@ -91,6 +92,8 @@ func (d *directory) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, er
 		return true, d.transaction(e, c.Transaction)
 	case *placementpb.MetaCommand_Split:
 		return true, d.split(e, c.Split)
+	case *placementpb.MetaCommand_Merge:
+		return true, d.merge(e, c.Merge)
 	case *placementpb.MetaCommand_Reported:
 		return true, d.reported(e, c.Reported)
 	case *placementpb.MetaCommand_ChangeReplicas:
@@ -238,12 +241,7 @@ func (d *directory) split(e *entry, sp *placementpb.Split) error {
 		RangeId: left.RangeId, Revision: sp.Revision, MetaIndex: e.index,
 		Entry: &placementpb.Decided_Split{Split: &placementpb.DecidedSplit{Key: right.Start, Left: left, Right: right}},
 	}
-	if before := r.Desc; len(d.leases.all) > 0 {
-		// Without leases there is no pair that names the epoch.
-		r.Ends = append(r.Ends, FormerEnd{before.Epoch, before.End})
-		e.set(rowKey(formerEndRow, before.RangeId, before.Epoch), &placementpb.MetaFormerEnd{
-			RangeId: before.RangeId, Epoch: before.Epoch, End: before.End})
-	}
+	d.keepEnd(e, r)
 	r.Desc = left
 	r.Decided = append(r.Decided, entry)
 	half := &Range{Desc: right, Mark: sp.Revision}
@@ -254,6 +252,16 @@ func (d *directory) split(e *entry, sp *placementpb.Split) error {
 	e.setRange(half)
 	e.setDecided(entry)
 	return nil
+}
+
+// keepEnd records the end of a range that is about to get another.
+func (d *directory) keepEnd(e *entry, r *Range) {
+	if before := r.Desc; len(d.leases.all) > 0 {
+		// Without leases there is no pair that names the epoch.
+		r.Ends = append(r.Ends, FormerEnd{before.Epoch, before.End})
+		e.set(rowKey(formerEndRow, before.RangeId, before.Epoch), &placementpb.MetaFormerEnd{
+			RangeId: before.RangeId, Epoch: before.Epoch, End: before.End})
+	}
 }
 
 // setRange stages the row of a range as it is now.
@@ -267,7 +275,7 @@ func (e *entry) setDecided(d *placementpb.Decided) {
 
 // rows are loaded decided entries first: 'd' sorts before 'r'. So does 'e'.
 func (d *directory) rows() []rowKind {
-	return []rowKind{{decidedRow, 2, d.loadDecided}, {formerEndRow, 2, d.loadFormerEnd}, {rangeRow, 1, d.loadRange}}
+	return []rowKind{{decidedRow, 2, d.loadDecided}, {formerEndRow, 2, d.loadFormerEnd}, {formerRangeRow, 1, d.loadFormerRange}, {rangeRow, 1, d.loadRange}}
 }
 
 func (d *directory) loadFormerEnd(r *row) error {
@@ -340,7 +348,7 @@ func (d *directory) check() error {
 	if err := checkTiling(descriptors(d.sorted())); err != nil {
 		return corruptState("directory: %v", err)
 	}
-	return nil
+	return d.checkFormer()
 }
 
 // checkTiling says whether the descriptors, in this order, cover the whole

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -10,7 +11,7 @@ import (
 // leases is the part with the client leases, and with the ranges that each is used
 // in (R8).
 //
-// Each pair is of a lease and a range that exist, and a lease has at most one of a
+// Each pair is of a lease that exists and of a range, current or former, and a lease has at most one of a
 // range. A pair names the epoch that the range had, and stands for the keys of the
 // span that the range had then, whatever became of the range: so a split, which
 // would have to copy the pairs of all leases of the range to its right half, copies
@@ -18,6 +19,8 @@ import (
 type leases struct {
 	directory *directory
 	all       map[int64]*Lease
+	// pairs counts the pairs that name each range.
+	pairs map[uint64]int
 }
 
 // Lease is one lease in the meta state.
@@ -117,14 +120,20 @@ func (ls *leases) checkPair(e *entry, p *placementpb.MetaLeasePair) error {
 	return nil
 }
 
-// add records a pair, unless the range is on record: then it is with a span that was
-// not smaller, as ranges only become smaller.
+// add records a pair of a range's current epoch. A range keeps its start, so of two pairs of
+// the same range one covers the other: the wider one stays.
 func (ls *leases) add(e *entry, p *placementpb.MetaLeasePair) {
 	l := ls.all[p.Lease]
-	if _, found := l.on(p.RangeId); found {
+	r := ls.directory.ranges[p.RangeId]
+	switch i, found := l.on(p.RangeId); {
+	case !found:
+		l.Pairs = append(l.Pairs, LeasePair{p.RangeId, p.Epoch})
+		ls.pairs[p.RangeId]++
+	case SpanAt(r.Desc, r.Ends, l.Pairs[i].Epoch).Covers(r.Desc.Span()):
 		return
+	default:
+		l.Pairs[i].Epoch = p.Epoch
 	}
-	l.Pairs = append(l.Pairs, LeasePair{p.RangeId, p.Epoch})
 	e.set(rowKey(leasePairRow, uint64(p.Lease), p.RangeId), &placementpb.MetaLeasePair{
 		Lease: p.Lease, RangeId: p.RangeId, Epoch: p.Epoch})
 }
@@ -136,6 +145,10 @@ func (ls *leases) revoke(e *entry, id int64) {
 	e.drop(rowKey(leaseRow, uint64(id)))
 	for _, p := range l.Pairs {
 		e.drop(rowKey(leasePairRow, uint64(id), p.RangeID))
+		if ls.pairs[p.RangeID]--; ls.pairs[p.RangeID] == 0 {
+			delete(ls.pairs, p.RangeID)
+			ls.directory.unnamed(e, p.RangeID)
+		}
 	}
 }
 
@@ -171,6 +184,7 @@ func (ls *leases) loadPair(r *row) error {
 		return r.corrupt("lease %x on r%d", uint64(m.Lease), m.RangeId)
 	}
 	l.Pairs = append(l.Pairs, LeasePair{m.RangeId, m.Epoch})
+	ls.pairs[m.RangeId]++
 	return nil
 }
 
@@ -178,7 +192,7 @@ func (ls *leases) check() error {
 	// In any order: only which of several damages is named depends on it.
 	for id, l := range ls.all {
 		for _, p := range l.Pairs {
-			if r := ls.directory.ranges[p.RangeID]; r == nil || p.Epoch == 0 || p.Epoch > r.Desc.Epoch {
+			if r := cmp.Or(ls.directory.ranges[p.RangeID], ls.directory.former[p.RangeID]); r == nil || p.Epoch == 0 || p.Epoch > r.Desc.Epoch {
 				return corruptState("lease %x on r%d epoch %d", uint64(id), p.RangeID, p.Epoch)
 			}
 		}

@@ -22,6 +22,7 @@ import (
 //	'r' | range id (8)                   MetaRange
 //	'd' | range id (8) | meta index (8)  Decided
 //	'e' | range id (8) | epoch (8)       MetaFormerEnd
+//	'f' | range id (8)                   RangeDescriptor of a former range
 //	'l' | lease (8)                      MetaLease
 //	'm' | node id (8)                    Node
 //	'n' | lease (8) | range id (8)       MetaLeasePair

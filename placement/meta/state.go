@@ -55,8 +55,8 @@ type part interface {
 func New() *State {
 	s := &State{kinds: map[byte]rowKind{}}
 	s.Header = Header{Compacted: NeverCompacted, NextRangeID: 1}
-	s.directory = directory{header: &s.Header, ranges: map[uint64]*Range{}, leases: &s.leases, nodes: &s.nodes}
-	s.leases = leases{directory: &s.directory, all: map[int64]*Lease{}}
+	s.directory = directory{header: &s.Header, ranges: map[uint64]*Range{}, former: map[uint64]*Range{}, leases: &s.leases, nodes: &s.nodes}
+	s.leases = leases{directory: &s.directory, all: map[int64]*Lease{}, pairs: map[uint64]int{}}
 
 	// A new part is a type and a line here. Checks run in this order.
 	s.add(cluster{&s.Header})

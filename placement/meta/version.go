@@ -15,7 +15,8 @@ const versionRow byte = 'v'
 // needsVersion2 reports whether a command is valid only from cluster version 2 on.
 func needsVersion2(cmd *placementpb.MetaCommand) bool {
 	switch cmd.Command.(type) {
-	case *placementpb.MetaCommand_ClusterVersion, *placementpb.MetaCommand_ChangeMembers, *placementpb.MetaCommand_ChangeReplicas:
+	case *placementpb.MetaCommand_ClusterVersion, *placementpb.MetaCommand_ChangeMembers, *placementpb.MetaCommand_ChangeReplicas,
+		*placementpb.MetaCommand_Merge:
 		return true
 	}
 	return false

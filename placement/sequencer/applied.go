@@ -66,6 +66,8 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 			Id: p.request, Left: c.Split.Left, Right: c.Split.Right}}
 		s.speech.emit(p.node, m)
 
+	case *placementpb.MetaCommand_Merge:
+		s.mergeApplied(p.ledgers[0], c.Merge)
 	case *placementpb.MetaCommand_Reported:
 		x := p.ledgers[0]
 		x.decided = slices.DeleteFunc(x.decided, func(d decided) bool {

@@ -20,7 +20,11 @@ type changes struct {
 	sent uint64
 	// now: the next Ready brings every node's cut up to date.
 	now bool
+	// removals are the ranges that have left the directory and that some node has not heard of.
+	removals []removal
 }
+
+type removal struct{ rangeID, number uint64 }
 
 // change is the last change of a ledger.
 type change struct {
@@ -43,6 +47,20 @@ func (c *changes) touch(x *ledger) {
 func (c *changes) describe(x *ledger) {
 	c.touch(x)
 	x.change.described = x.change.number
+}
+
+// remove notes that the range has left the committed directory.
+func (c *changes) remove(x *ledger) {
+	c.touch(x)
+	e := &x.change
+	e.prev.next, e.next.prev = e.next, e.prev
+	e.prev, e.next = nil, nil
+	c.removals = append(c.removals, removal{x.id, e.number})
+}
+
+// forgetSent drops the removals that every node has been sent.
+func (c *changes) forgetSent() {
+	c.removals = slices.DeleteFunc(c.removals, func(r removal) bool { return r.number <= c.sent })
 }
 
 // elsewhere notes that something changed that is in every cut.
@@ -71,6 +89,11 @@ func (c *changes) fill(cut *placementpb.Cut, after uint64) {
 		cut.Marks = append(cut.Marks, &placementpb.Mark{RangeId: x.id, Revision: x.last})
 		if e.described > after {
 			described = append(described, x)
+		}
+	}
+	for _, r := range c.removals {
+		if r.number > after {
+			cut.Removed = append(cut.Removed, r.rangeID)
 		}
 	}
 	slices.SortFunc(described, func(a, b *ledger) int { return cmp.Compare(a.change.described, b.change.described) })

@@ -43,6 +43,7 @@ func (s *Sequencer) flushCuts() {
 		c.sent = c.newest
 	}
 	s.authentication.forget(c.sent)
+	c.forgetSent()
 }
 
 // firstCut begins a subscription: R, the directory, m of all ranges and

@@ -28,6 +28,9 @@ func (s *Sequencer) grant(n *node, raw *placementpb.ToSequencer, g *placementpb.
 	case x.desc.Epoch != g.Epoch:
 		s.speech.refuseGrant(x, n, g, placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH)
 		return
+	case x.frozen():
+		s.speech.refuseGrant(x, n, g, placementpb.RefusalReason_REFUSAL_REASON_BUSY)
+		return
 	case !g.WellFormed():
 		s.speech.refuseGrant(x, n, g, placementpb.RefusalReason_REFUSAL_REASON_INVALID)
 		return

@@ -25,7 +25,7 @@ func (g *leasing) judge(x *ledger, q *placementpb.GrantRequest) (refused []*plac
 			refused = append(refused, &placementpb.WriteRefusal{Write: write, Reason: reason})
 			continue
 		}
-		if !l.On(x.id) {
+		if !x.recorded(l) {
 			l.Record(x.id, x.desc.Epoch)
 			pairs = append(pairs, &placementpb.MetaLeasePair{Lease: id, RangeId: x.id, Epoch: x.desc.Epoch})
 		}
@@ -83,7 +83,7 @@ func (g *leasing) committed(t *placementpb.TxnCommit, number uint64) {
 	for _, p := range t.Participants {
 		for _, id := range p.Leases {
 			// The entry of the transaction puts it on record.
-			if l := g.table.Get(id); !l.On(p.RangeId) {
+			if l := g.table.Get(id); !g.directory.get(p.RangeId).recorded(l) {
 				l.Record(p.RangeId, p.Epoch)
 			}
 		}

@@ -33,6 +33,8 @@ type leasing struct {
 	// gone are the leases whose revoke is proposed and not committed, with the number
 	// of the proposal: that they are not found rests on it (I6).
 	gone map[int64]uint64
+	// former are the ranges that were merged away, which pairs may still name.
+	former map[uint64]formerRange
 
 	counts LeaseStats
 	// ended are the revisions that revokes have taken in this tick.
@@ -52,12 +54,16 @@ func (g *leasing) init(s *Sequencer) {
 	*g = leasing{
 		table: lease.NewTable(s.cfg.Leases), speech: &s.speech, proposals: &s.proposals, directory: &s.directory, sessions: &s.sessions, alarms: &s.alarms,
 		closed: map[int64]closing{}, renewals: map[int64][]*leaseAsker{}, gone: map[int64]uint64{},
+		former: map[uint64]formerRange{},
 	}
 }
 
 // load takes the leases of the meta state: all of them live as long again as when they
 // were renewed last, and the time beside it that it took to get a new S.
 func (g *leasing) load(st *meta.State) {
+	for _, r := range st.FormerRanges() {
+		g.former[r.Desc.RangeId] = formerRange{r.Desc, r.Ends}
+	}
 	g.table.Reserve(st.Leases())
 	st.EachLease(func(id int64, l *meta.Lease) {
 		var pairs []lease.Pair
@@ -234,8 +240,7 @@ func (g *leasing) spans(pairs []lease.Pair) (spans []*placementpb.LeaseSpan) {
 			continue
 		}
 		seen[p] = struct{}{}
-		x := g.directory.get(p.RangeID)
-		s := meta.SpanAt(x.desc, x.ends, p.Epoch)
+		s := g.spanOf(p)
 		spans = append(spans, &placementpb.LeaseSpan{Start: s.Start, End: s.End})
 	}
 	slices.SortFunc(spans, func(a, b *placementpb.LeaseSpan) int { return bytes.Compare(a.Start, b.Start) })

@@ -21,7 +21,7 @@ type ledger struct {
 	desc      *rangepb.RangeDescriptor
 	committed *rangepb.RangeDescriptor
 	active    bool
-	// ends are those that the range had before splits, in the order of these.
+	// ends are those that the range had before splits and merges, in the order of these.
 	ends []meta.FormerEnd
 
 	// last is m(X): the last revision assigned to the range. It never falls.
@@ -43,6 +43,8 @@ type ledger struct {
 	listedSplits bool
 
 	replicas replicaState
+	// merge is the one that the range takes part in, until its entry is applied.
+	merge *merge
 
 	// change is the place among changes (R6).
 	change change

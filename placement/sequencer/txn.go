@@ -92,6 +92,8 @@ func (d *directory) checkCommit(t *placementpb.TxnCommit) placementpb.RefusalRea
 			return placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH
 		case !x.open || x.reg.term != p.Term || x.reg.session != p.Session:
 			return placementpb.RefusalReason_REFUSAL_REASON_NOT_REGISTERED
+		case x.frozen():
+			return placementpb.RefusalReason_REFUSAL_REASON_BUSY
 		case seen[p.RangeId]:
 			return placementpb.RefusalReason_REFUSAL_REASON_INVALID
 		}
