@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,7 +14,7 @@ import (
 func (a *app) jobCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "job",
-		Short: "Show the replica changes that are in progress",
+		Short: "Show and cancel moves, merges, drains and other work in progress",
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -27,7 +28,7 @@ func (a *app) jobCommand() *cobra.Command {
 		RunE:  func(cmd *cobra.Command, _ []string) error { return a.jobList(cmd.Context(), conn, format) },
 	}
 	format.addFlag(list)
-	cmd.AddCommand(list)
+	cmd.AddCommand(list, a.jobCancelCommand(conn))
 	return cmd
 }
 
@@ -43,6 +44,18 @@ type (
 		State       string `json:"state"`
 		GroupsDone  uint64 `json:"groups_done"`
 		GroupsTotal uint64 `json:"groups_total"`
+		// The remaining fields are for the planner's jobs. A change of members has no ID.
+		ID              string `json:"id,omitempty"`
+		RangeID         uint64 `json:"range_id,omitempty"`
+		TargetNodeID    uint64 `json:"target_node_id,omitempty"`
+		Reason          string `json:"reason,omitempty"`
+		RemainingBytes  uint64 `json:"remaining_bytes,omitempty"`
+		RemainingRanges uint64 `json:"remaining_ranges,omitempty"`
+		Blocked         string `json:"blocked,omitempty"`
+	}
+	cancelJSON struct {
+		ID        string `json:"id"`
+		Cancelled bool   `json:"cancelled"`
 	}
 )
 
@@ -65,11 +78,75 @@ func (a *app) jobList(ctx context.Context, conn *connection, format outputFormat
 		})
 		rows = append(rows, []string{
 			j.GetKind(), strconv.FormatUint(j.GetNodeId(), 16), orDash(j.GetNodeName()), j.GetState(),
-			fmt.Sprintf("%d/%d", j.GetGroupsDone(), j.GetGroupsTotal()),
+			fmt.Sprintf("%d/%d", j.GetGroupsDone(), j.GetGroupsTotal()), "-", "-",
 		})
+	}
+	for _, j := range resp.GetPlannerJobs() {
+		job := jobJSON{
+			Kind: j.Kind, NodeID: j.NodeId, NodeName: resp.Nodes[j.NodeId], State: "running", ID: j.Id, RangeID: j.RangeId, TargetNodeID: j.TargetNodeId,
+			Reason: j.Reason, RemainingBytes: j.RemainingBytes, RemainingRanges: j.RemainingRanges, Blocked: j.Blocked,
+		}
+		if j.Blocked != "" {
+			job.State = "blocked"
+		}
+		list.Jobs = append(list.Jobs, job)
+		rows = append(rows, plannerJobRow(job, resp.Nodes))
 	}
 	if format == outputJSON {
 		return writeJSON(a.stdout, list)
 	}
-	return writeTable(a.stdout, []string{"KIND", "NODE", "NAME", "STATE", "PROGRESS"}, rows)
+	return writeTable(a.stdout, []string{"KIND", "NODE", "NAME", "STATE", "PROGRESS", "ID", "DETAIL"}, rows)
+}
+
+func plannerJobRow(j jobJSON, names map[uint64]string) []string {
+	var detail []string
+	if j.RangeID != 0 {
+		detail = append(detail, fmt.Sprint("range ", j.RangeID))
+	}
+	if j.TargetNodeID != 0 {
+		detail = append(detail, "to "+nodeName(j.TargetNodeID, names))
+	}
+	if j.Reason != "" {
+		detail = append(detail, "("+j.Reason+")")
+	}
+	if j.Blocked != "" {
+		detail = append(detail, j.Blocked)
+	}
+	progress := fmt.Sprintf("%s, %s left", counted(j.RemainingRanges, "range"), sizeText(j.RemainingBytes))
+	return []string{j.Kind, nodeOrDash(j.NodeID, nil), orDash(j.NodeName), j.State, progress, orDash(j.ID), orDash(strings.Join(detail, " "))}
+}
+
+func (a *app) jobCancelCommand(conn *connection) *cobra.Command {
+	var format outputFormat
+	cmd := &cobra.Command{
+		Use:   "cancel ID",
+		Short: "Cancel a job",
+		Long: `ID is from "hawser job list". What the job has completed stays. The planner may start
+similar work again, unless you run "hawser cluster set planner=off".`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.jobCancel(cmd.Context(), conn, args[0], format)
+		},
+	}
+	format.addFlag(cmd)
+	return cmd
+}
+
+func (a *app) jobCancel(ctx context.Context, conn *connection, id string, format outputFormat) error {
+	if id == "" || id != printable(id) {
+		return failf(exitUsage, "%q is not a job ID: see \"hawser job list\"", id)
+	}
+	srv, err := conn.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer closeQuietly(srv.conn)
+	if _, err := call(ctx, srv, srv.CancelJob, &adminpb.CancelJobRequest{Id: id}); err != nil {
+		return err
+	}
+	if format == outputJSON {
+		return writeJSON(a.stdout, cancelJSON{ID: id, Cancelled: true})
+	}
+	_, err = fmt.Fprintf(a.stdout, "Cancelled job %s.\n", id)
+	return err
 }

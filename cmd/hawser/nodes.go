@@ -14,13 +14,13 @@ import (
 func (a *app) nodeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "node",
-		Short: "Show the nodes of a running cluster",
+		Short: "List and drain the nodes of a running cluster",
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	conn := &connection{environ: a.environ}
 	conn.addFlags(cmd)
-	cmd.AddCommand(a.nodeListCommand(conn))
+	cmd.AddCommand(a.nodeListCommand(conn), a.nodeDrainCommand(conn), a.nodeUndrainCommand(conn))
 	return cmd
 }
 
@@ -51,6 +51,9 @@ type (
 		Version    string   `json:"version"`
 		Alive      bool     `json:"alive"`
 		Replicas   uint64   `json:"replicas"`
+		Zone       string   `json:"zone"`
+		Role       string   `json:"role"`
+		Draining   bool     `json:"draining"`
 		// Load is null if the node does not answer.
 		Load *nodeLoadJSON `json:"load"`
 	}
@@ -77,6 +80,7 @@ func (a *app) nodeList(ctx context.Context, conn *connection, format outputForma
 		j := nodeJSON{
 			ID: n.GetNodeId(), Name: n.GetName(), PeerURLs: orEmpty(n.GetPeerUrls()), ClientURLs: orEmpty(n.GetClientUrls()),
 			Version: n.GetVersion(), Alive: n.GetAlive(), Replicas: n.GetReplicas(),
+			Zone: n.GetZone(), Role: n.GetRole(), Draining: n.GetDraining(),
 		}
 		leaders, used, free := "-", "-", "-"
 		if n.GetAlive() {
@@ -87,12 +91,13 @@ func (a *app) nodeList(ctx context.Context, conn *connection, format outputForma
 		rows = append(rows, []string{
 			strconv.FormatUint(j.ID, 16), orDash(j.Name), strconv.FormatBool(j.Alive), strconv.FormatUint(j.Replicas, 10), leaders, used, free,
 			orDash(j.Version), orDash(strings.Join(j.PeerURLs, ",")), orDash(strings.Join(j.ClientURLs, ",")),
+			orDash(j.Zone), nodeState(j.Role, j.Draining, j.Replicas),
 		})
 	}
 	if format == outputJSON {
 		return writeJSON(a.stdout, list)
 	}
-	return writeTable(a.stdout, []string{"ID", "NAME", "ALIVE", "REPLICAS", "LEADERS", "DISK USED", "DISK FREE", "VERSION", "PEER ADDRS", "CLIENT ADDRS"}, rows)
+	return writeTable(a.stdout, []string{"ID", "NAME", "ALIVE", "REPLICAS", "LEADERS", "DISK USED", "DISK FREE", "VERSION", "PEER ADDRS", "CLIENT ADDRS", "ZONE", "ROLE"}, rows)
 }
 
 func orDash(s string) string {

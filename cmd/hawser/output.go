@@ -63,6 +63,8 @@ type (
 		Damaged          bool   `json:"damaged,omitempty"`
 		// LeaderNodeID is 0 if nobody is known to lead the range.
 		LeaderNodeID uint64 `json:"leader_node_id,omitempty"`
+		// FiguresNodeID is the node whose replica the figures describe, 0 if none answered.
+		FiguresNodeID uint64 `json:"figures_node_id"`
 	}
 	raftJSON struct {
 		Term            uint64 `json:"term"`
@@ -109,6 +111,7 @@ func rangeInfoOf(i *adminpb.RangeInfo) rangeInfoJSON {
 	return rangeInfoJSON{
 		rangeJSON: rangeOf(i.GetDesc()), Active: i.GetActive(), LiveKeys: i.GetLiveKeys(),
 		ApproximateBytes: i.GetApproximateBytes(), Resolved: i.GetResolved(), Damaged: i.GetDamaged(), LeaderNodeID: i.GetLeaderNodeId(),
+		FiguresNodeID: i.GetFiguresNodeId(),
 	}
 }
 
@@ -166,11 +169,11 @@ func replicaList(replicas []replicaJSON) string {
 
 var rangeHeader = []string{"ID", "START", "END", "EPOCH", "ACTIVE", "KEYS", "BYTES", "RESOLVED", "LEADER", "REPLICAS"}
 
-// rangeRow is a range as the node tells of it that was asked: of one without a replica
-// there it has no figures.
+// rangeRow has no figures if no node supplied any. Earlier releases do not name that node, and
+// have figures only for the replicas of the node that was asked.
 func rangeRow(r rangeInfoJSON, asked uint64, names map[uint64]string) []string {
 	active, keys, bytes, resolved, leader := "-", "-", "-", "-", "-"
-	if slices.ContainsFunc(r.Replicas, func(replica replicaJSON) bool { return replica.NodeID == asked }) {
+	if r.FiguresNodeID != 0 || slices.ContainsFunc(r.Replicas, func(replica replicaJSON) bool { return replica.NodeID == asked }) {
 		active = strconv.FormatBool(r.Active)
 		keys, bytes, resolved = strconv.FormatInt(r.LiveKeys, 10), strconv.FormatUint(r.ApproximateBytes, 10), strconv.FormatInt(r.Resolved, 10)
 	}
@@ -183,6 +186,9 @@ func rangeRow(r rangeInfoJSON, asked uint64, names map[uint64]string) []string {
 	replicas := make([]string, len(r.Replicas))
 	for i, replica := range r.Replicas {
 		replicas[i] = nodeName(replica.NodeID, names)
+		if replica.Learner {
+			replicas[i] += "(learner)"
+		}
 	}
 	return []string{
 		strconv.FormatUint(r.ID, 10), boundary(r.Start), boundary(r.End), strconv.FormatUint(r.Epoch, 10),

@@ -1,0 +1,190 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+func (a *app) clusterCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "cluster",
+		Short: "Show the state of the cluster, and change its settings",
+		Args:  cobra.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	conn := &connection{environ: a.environ}
+	conn.addFlags(cmd)
+	var format outputFormat
+	status := &cobra.Command{
+		Use:   "status",
+		Short: "Show nodes, size, balance and problems",
+		Long:  `The command needs no quorum. It exits with 0 whenever a server answers; scripts read "health" in the JSON.`,
+		Args:  cobra.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return a.clusterStatus(cmd.Context(), conn, format) },
+	}
+	format.addFlag(status)
+	cmd.AddCommand(status, a.clusterGetCommand(conn), a.clusterSetCommand(conn))
+	return cmd
+}
+
+// The JSON of `cluster status`. What is unknown is null.
+type (
+	clusterStatusJSON struct {
+		Health                string           `json:"health"`
+		ClusterID             uint64           `json:"cluster_id"`
+		ClusterVersion        uint32           `json:"cluster_version"`
+		Quorum                bool             `json:"quorum"`
+		SequencerNodeID       uint64           `json:"sequencer_node_id"`
+		Nodes                 []nodeStatusJSON `json:"nodes"`
+		Ranges                uint64           `json:"ranges"`
+		UnavailableRanges     uint64           `json:"unavailable_ranges"`
+		UnderReplicatedRanges uint64           `json:"under_replicated_ranges"`
+		FailuresSurvived      uint32           `json:"failures_survived"`
+		Bytes                 *uint64          `json:"bytes"`
+		Imbalance             *float64         `json:"imbalance"`
+		Jobs                  *uint64          `json:"jobs"`
+		Settings              settingsJSON     `json:"settings"`
+		Problems              []problemJSON    `json:"problems"`
+		Unknown               []string         `json:"unknown"`
+	}
+	nodeStatusJSON struct {
+		ID              uint64   `json:"id"`
+		Name            string   `json:"name"`
+		Zone            string   `json:"zone"`
+		Role            string   `json:"role"`
+		Draining        bool     `json:"draining"`
+		Alive           bool     `json:"alive"`
+		Replicas        uint64   `json:"replicas"`
+		Leaders         *uint64  `json:"leaders"`
+		Bytes           *uint64  `json:"bytes"`
+		WritesPerSecond *float32 `json:"writes_per_second"`
+		DiskUsedBytes   *uint64  `json:"disk_used_bytes"`
+		DiskFreeBytes   *uint64  `json:"disk_free_bytes"`
+	}
+	problemJSON struct {
+		Kind     string   `json:"kind"`
+		Critical bool     `json:"critical"`
+		Message  string   `json:"message"`
+		Command  string   `json:"command"`
+		NodeID   uint64   `json:"node_id,omitempty"`
+		RangeIDs []uint64 `json:"range_ids,omitempty"`
+	}
+)
+
+func (a *app) clusterStatus(ctx context.Context, conn *connection, format outputFormat) error {
+	srv, err := conn.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer closeQuietly(srv.conn)
+	resp, err := call(ctx, srv, srv.ClusterStatus, &adminpb.ClusterStatusRequest{})
+	if err != nil {
+		return err
+	}
+	if format == outputJSON {
+		return writeJSON(a.stdout, clusterStatusOf(resp))
+	}
+	return writeClusterStatus(a.stdout, clusterStatusOf(resp))
+}
+
+func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
+	st := clusterStatusJSON{
+		Health: r.Health, ClusterID: r.ClusterId, ClusterVersion: r.ClusterVersion, Quorum: r.Quorum, SequencerNodeID: r.SequencerNodeId,
+		Ranges: r.Ranges, UnavailableRanges: r.UnavailableRanges, UnderReplicatedRanges: r.UnderReplicatedRanges,
+		FailuresSurvived: r.FailuresSurvived, Bytes: r.Bytes, Imbalance: r.Imbalance, Jobs: r.Jobs, Settings: settingsOf(r.Settings),
+		Nodes: []nodeStatusJSON{}, Problems: []problemJSON{}, Unknown: orEmpty(r.Unknown),
+	}
+	for _, n := range r.Nodes {
+		st.Nodes = append(st.Nodes, nodeStatusJSON{
+			ID: n.NodeId, Name: n.Name, Zone: n.Zone, Role: n.Role, Draining: n.Draining, Alive: n.Alive, Replicas: n.Replicas,
+			Leaders: n.Leaders, Bytes: n.Bytes, WritesPerSecond: n.WritesPerSecond, DiskUsedBytes: n.DiskUsed, DiskFreeBytes: n.DiskFree,
+		})
+	}
+	for _, p := range r.Problems {
+		st.Problems = append(st.Problems, problemJSON{p.Kind, p.Critical, p.Message, p.Command, p.NodeId, p.RangeIds})
+	}
+	return st
+}
+
+// known formats a figure, or returns absent if it is unknown.
+func known[T any](figure *T, absent string, format func(T) string) string {
+	if figure == nil {
+		return absent
+	}
+	return format(*figure)
+}
+
+func decimal(n uint64) string { return strconv.FormatUint(n, 10) }
+
+// nodeState is a node's role, and whether it is being drained.
+func nodeState(role string, draining bool, replicas uint64) string {
+	switch {
+	case draining && replicas == 0:
+		return role + ",drained"
+	case draining:
+		return role + ",draining"
+	}
+	return orDash(role)
+}
+
+func writeClusterStatus(w io.Writer, st clusterStatusJSON) error {
+	names, up := make(map[uint64]string), 0
+	for _, n := range st.Nodes {
+		names[n.ID] = n.Name
+	}
+	var nodes [][]string
+	for _, n := range st.Nodes {
+		alive := "down"
+		if n.Alive {
+			alive = "up"
+			up++
+		}
+		nodes = append(nodes, []string{
+			nodeName(n.ID, names), orDash(n.Zone), alive, nodeState(n.Role, n.Draining, n.Replicas), decimal(n.Replicas), known(n.Leaders, "-", decimal),
+			known(n.Bytes, "-", sizeText), known(n.WritesPerSecond, "-", func(rate float32) string { return fmt.Sprintf("%.0f", rate) }),
+			known(n.DiskUsedBytes, "-", sizeText), known(n.DiskFreeBytes, "-", sizeText),
+		})
+	}
+	sequencer := "no quorum"
+	if st.Quorum {
+		sequencer = "sequencer on " + printable(nodeOrDash(st.SequencerNodeID, names))
+	}
+	survives := counted(uint64(st.FailuresSurvived), "node failure")
+	if st.FailuresSurvived == 0 {
+		survives = "no node failure"
+	}
+	replicas := known(st.Settings.Replicas, "unknown", replicasText)
+	var b strings.Builder
+	// A strings.Builder does not fail.
+	_ = writeTable(&b, []string{"Health", st.Health}, [][]string{
+		{"Nodes", fmt.Sprintf("%d of %d up, %s", up, len(st.Nodes), sequencer)},
+		{"Survives", survives},
+		{"Ranges", fmt.Sprintf("%d (%d unavailable, %d under-replicated), replicas=%s", st.Ranges, st.UnavailableRanges, st.UnderReplicatedRanges, replicas)},
+		{"Size", known(st.Bytes, "unknown", func(n uint64) string { return sizeText(n) + " before replication" })},
+		{"Balance", known(st.Imbalance, "unknown", func(f float64) string { return fmt.Sprintf("every node within %.0f%% of the mean", 100*f) })},
+		{"Jobs", known(st.Jobs, "unknown", decimal)},
+	})
+	b.WriteByte('\n')
+	_ = writeTable(&b, []string{"NODE", "ZONE", "STATUS", "ROLE", "REPLICAS", "LEADERS", "DATA", "WRITES/S", "DISK USED", "DISK FREE"}, nodes)
+	if len(st.Problems) > 0 {
+		b.WriteString("\nProblems:\n")
+	}
+	for _, p := range st.Problems {
+		fmt.Fprintf(&b, "- %s\n    %s\n", printable(p.Message), printable(p.Command))
+	}
+	if len(st.Unknown) > 0 {
+		b.WriteByte('\n')
+	}
+	for _, sentence := range st.Unknown {
+		fmt.Fprintln(&b, printable(sentence))
+	}
+	_, err := io.WriteString(w, b.String())
+	return err
+}
