@@ -146,6 +146,8 @@ type Config struct {
 	Replicas int
 	// NoStrictReconfigCheck allows membership changes that would cost the cluster its quorum.
 	NoStrictReconfigCheck bool
+	// Zone is the failure domain of this member, or empty.
+	Zone string
 	// MaxLearners bounds the learner members, NoLearners for none. Read it with LearnerLimit.
 	MaxLearners int
 	// ForceNewCluster changes nothing on a single node. A member of several refuses to start.

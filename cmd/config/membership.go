@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 const (
@@ -38,6 +41,16 @@ func replicasOption() option {
 		return nil
 	}
 	return o
+}
+
+// maxZoneBytes keeps the member list small.
+const maxZoneBytes = 253
+
+func checkZone(zone string) error {
+	if len(zone) > maxZoneBytes || !utf8.ValidString(zone) || strings.TrimSpace(zone) != zone || strings.ContainsFunc(zone, unicode.IsControl) {
+		return fmt.Errorf("must be at most %d bytes of text, without white space around it", maxZoneBytes)
+	}
+	return nil
 }
 
 func maxLearnersOption() option {

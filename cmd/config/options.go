@@ -55,6 +55,8 @@ var clusterOptions = []option{
 	textOption("initial-cluster-token", "distinguishes clusters that are bootstrapped with the same settings",
 		func(c *Config) *string { return &c.InitialClusterToken }, checkNotBlank),
 	replicasOption(),
+	textOption("zone", "failure domain of this member; the replicas of a range are spread over zones",
+		func(c *Config) *string { return &c.Zone }, checkZone),
 	inverted(boolOption("strict-reconfig-check", "reject membership changes that would lose quorum", func(c *Config) *bool { return &c.NoStrictReconfigCheck })),
 	maxLearnersOption(),
 	millisecondsOption("heartbeat-interval", "Raft heartbeat interval in milliseconds",

@@ -86,6 +86,7 @@ var accepted = []struct {
 	}},
 	{"initial-cluster-token", "tok", func(c Config) bool { return c.InitialClusterToken == "tok" }},
 	{"replicas", "5", func(c Config) bool { return c.Replicas == 5 }},
+	{"zone", "eu-west-1a", func(c Config) bool { return c.Zone == "eu-west-1a" }},
 	{"replicas", "auto", func(c Config) bool { return c.Replicas == ReplicasAuto }},
 	{"strict-reconfig-check", "false", func(c Config) bool { return c.NoStrictReconfigCheck }},
 	{"max-learners", "0", func(c Config) bool { return c.LearnerLimit() == 0 }},

@@ -88,7 +88,7 @@ func (n *Node) self() *placementpb.Node {
 	return &placementpb.Node{
 		NodeId: n.core.NodeID, Name: validText(n.cfg.Name),
 		PeerUrls: urlStrings(n.cfg.InitialAdvertisePeerURLs), ClientUrls: urlStrings(n.cfg.AdvertiseClientURLs),
-		Version: version.Get().Version, Incarnation: n.core.Incarnation(),
+		Version: version.Get().Version, Incarnation: n.core.Incarnation(), Zone: n.cfg.Zone,
 	}
 }
 

@@ -66,7 +66,7 @@ func (s Nodes) Register(n *placementpb.Node) (_ Nodes, record *placementpb.Node,
 	}
 	known := s[at]
 	record = proto.CloneOf(n)
-	record.Role, record.MetaReplica = known.Role, known.MetaReplica
+	record.Role, record.MetaReplica, record.Draining = known.Role, known.MetaReplica, known.Draining
 	if len(known.PeerUrls) > 0 {
 		record.PeerUrls = known.PeerUrls
 	}
@@ -87,7 +87,7 @@ func checkNode(n *placementpb.Node) string {
 		return "an incarnation of another length"
 	}
 	// What is no UTF-8 could not be written.
-	for _, text := range slices.Concat([]string{n.Name, n.Version}, n.PeerUrls, n.ClientUrls) {
+	for _, text := range slices.Concat([]string{n.Name, n.Version, n.Zone}, n.PeerUrls, n.ClientUrls) {
 		if !utf8.ValidString(text) {
 			return "text that is no UTF-8"
 		}

@@ -2,6 +2,7 @@ package planner
 
 import (
 	"math"
+	"slices"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -15,32 +16,57 @@ const MaxMetaVoters = 5
 type Member struct {
 	NodeID uint64
 	Role   placementpb.MemberRole
+	Zone   string
 	// Heard members get new replicas. Down members are not waited for. A member is neither
 	// until a new sequencer has heard it or an election timeout has passed.
 	Heard, Down bool
-	// Replicas is how many ranges it holds. The member with the fewest gets the next.
-	Replicas int
+	// A move to a Stalled member is abandoned, and the replicas of a Lost or Draining member
+	// are moved away. Stalled and Lost members have been down for some time.
+	Stalled, Lost, Draining bool
+	Usage
 }
 
 // Layout decides which members hold and vote in a Raft group. Its targets follow the
 // members' roles alone. Liveness only orders the steps, so an outage never shrinks a group.
 type Layout struct {
 	members []Member
+	index   map[uint64]int
 	// voters and copies are the targets; copies includes learners.
 	voters, copies int
 }
 
 // RangeLayout returns the layout of ranges that have at most the given number of replicas.
+// Count and Begin update the usage in members.
 func RangeLayout(members []Member, replicas int) Layout {
 	return newLayout(members, replicas, replicas)
 }
 
 // MetaLayout returns the layout of the meta group, of which every member holds a replica.
-func MetaLayout(members []Member) Layout { return newLayout(members, MaxMetaVoters, math.MaxInt) }
+// Lost and draining members give up their votes if enough others can take them.
+func MetaLayout(members []Member) Layout {
+	var up, staying int
+	for _, m := range members {
+		if m.Role == roleVoter && !m.Down {
+			up, staying = up+1, staying+count(!m.Draining)
+		}
+	}
+	members = slices.Clone(members)
+	for i := range members {
+		m := &members[i]
+		if m.Role == roleVoter && (m.Lost && up >= MaxMetaVoters || m.Draining && staying >= MaxMetaVoters) {
+			m.Role = placementpb.MemberRole_MEMBER_ROLE_LEARNER
+		}
+		m.Lost, m.Draining = false, false
+	}
+	return newLayout(members, MaxMetaVoters, math.MaxInt)
+}
+
+const roleVoter = placementpb.MemberRole_MEMBER_ROLE_VOTER
 
 func newLayout(members []Member, maxVoters, maxCopies int) Layout {
-	l := Layout{members: members}
-	for _, m := range members {
+	l := Layout{members: members, index: make(map[uint64]int, len(members))}
+	for i, m := range members {
+		l.index[m.NodeID] = i
 		if m.Role.Votes() {
 			l.voters++
 		}
@@ -52,101 +78,62 @@ func newLayout(members []Member, maxVoters, maxCopies int) Layout {
 	return l
 }
 
+// Voters returns how many voters a group should have.
+func (l Layout) Voters() int { return l.voters }
+
+// member returns a member, or nil.
+func (l Layout) member(nodeID uint64) *Member {
+	if i, ok := l.index[nodeID]; ok {
+		return &l.members[i]
+	}
+	return nil
+}
+
 // Group is the replicas of one Raft group.
 type Group struct {
 	Desc *rangepb.RangeDescriptor
-	// CaughtUp reports whether the learner on a node is known to have caught up.
-	CaughtUp func(nodeID uint64) bool
+	// CaughtUp are the nodes whose learners are known to have caught up.
+	CaughtUp []uint64
+	// Corrupt are the ids of the replicas that must be replaced.
+	Corrupt []uint64
+	Bytes   int64
+	// Order is a move that is to begin. Abort abandons the one in progress, if its new replica
+	// has no vote yet.
+	Order *Order
+	Abort bool
 }
 
-// census counts the replicas of a group on members that stay.
-type census struct {
-	// voters vote and are on voting members; candidates are all replicas on voting members.
-	voters, candidates, copies int
+// Order asks for a move of the replica on one node to another.
+type Order struct {
+	From, To uint64
+	Reason   rangepb.MoveReason
 }
 
-func (l Layout) census(g Group) (c census) {
-	for _, m := range l.members {
-		r := g.Desc.ReplicaOn(m.NodeID)
-		if r == nil || m.Role.Leaving() {
-			continue
-		}
-		c.copies++
-		if m.Role.Votes() {
-			c.candidates++
-			if !r.Learner {
-				c.voters++
-			}
-		}
+// Steady reports whether a group needs no change. Unlike Next it allocates nothing, and its
+// cost does not depend on the number of members.
+func (l Layout) Steady(g *Group) bool {
+	replicas := g.Desc.GetReplicas()
+	if len(replicas) != l.voters || l.copies != l.voters || len(g.Corrupt) > 0 || g.Order != nil {
+		return false
 	}
-	return c
-}
-
-// Next returns the next change of a group. If there is none, wait says whether one will be
-// due when a learner has caught up. The id of a new replica is the group's next unused one.
-func (l Layout) Next(g Group) (change *rangepb.ReplicaChange, wait bool) {
-	c := l.census(g)
-	// surplus holds a vote that it should not have. It keeps it while a replacement is on
-	// the way, unless it is down: then its vote only raises the quorum.
-	var surplus, promotable *rangepb.Replica
-	var newVoter, newLearner *Member
-	replacing := false
-	for i := range l.members {
-		m := &l.members[i]
-		switch r := g.Desc.ReplicaOn(m.NodeID); {
-		case r == nil && m.Role.Votes() && c.candidates < l.voters:
-			replacing = replacing || !m.Down
-			newVoter = emptier(newVoter, m)
-		case r == nil && !m.Role.Leaving() && c.copies < l.copies:
-			newLearner = emptier(newLearner, m)
-		case r == nil:
-		case r.Learner && m.Role.Leaving():
-			return changeOf(rangepb.ReplicaChange_KIND_REMOVE_LEARNER, r), false
-		case r.Learner && !m.Down:
-			due, ready := m.Role.Votes() && c.voters < l.voters, g.CaughtUp(m.NodeID)
-			replacing, wait = replacing || due, wait || !ready
-			if due && ready && promotable == nil {
-				promotable = r
-			}
-		case !r.Learner && !m.Role.Votes() && len(g.Desc.Voters()) > 1:
-			if m.Down {
-				return changeOf(rangepb.ReplicaChange_KIND_DEMOTE, r), false
-			}
-			surplus = r
+	for _, r := range replicas {
+		m := l.member(r.NodeId)
+		if m == nil || r.Learner || !m.Role.Votes() || m.Lost || m.Draining {
+			return false
 		}
 	}
-	add := func(m *Member) *rangepb.ReplicaChange {
-		return &rangepb.ReplicaChange{Kind: rangepb.ReplicaChange_KIND_ADD_LEARNER, NodeId: m.NodeID, ReplicaId: g.Desc.UnusedReplicaID()}
-	}
-	switch {
-	case promotable != nil:
-		return changeOf(rangepb.ReplicaChange_KIND_PROMOTE, promotable), false
-	case newVoter != nil:
-		return add(newVoter), false
-	case surplus != nil && !replacing:
-		return changeOf(rangepb.ReplicaChange_KIND_DEMOTE, surplus), false
-	case newLearner != nil:
-		return add(newLearner), false
-	}
-	return nil, wait
-}
-
-// emptier returns the better of two places for a new replica. best may be nil.
-func emptier(best, m *Member) *Member {
-	if m.Heard && (best == nil || m.Replicas < best.Replicas) {
-		return m
-	}
-	return best
-}
-
-func changeOf(kind rangepb.ReplicaChange_Kind, r *rangepb.Replica) *rangepb.ReplicaChange {
-	return &rangepb.ReplicaChange{Kind: kind, NodeId: r.NodeId, ReplicaId: r.ReplicaId}
+	incoming, _ := g.Desc.Move()
+	return incoming == nil
 }
 
 // Unsettled calls visit with the index of each member whose replica of the group, or lack of
-// one, does not match its role yet.
+// one, does not match its role yet. Moves are not a matter of roles.
 func (l Layout) Unsettled(g Group, visit func(member int)) {
-	c := l.census(g)
+	if l.Steady(&g) {
+		return
+	}
+	c := l.census(&g)
+	incoming, _ := g.Desc.Move()
 	for i, m := range l.members {
 		r := g.Desc.ReplicaOn(m.NodeID)
 		var unsettled bool
@@ -155,8 +142,9 @@ func (l Layout) Unsettled(g Group, visit func(member int)) {
 			unsettled = r != nil
 		case r == nil:
 			unsettled = c.copies < l.copies || m.Role.Votes() && c.candidates < l.voters
+		case r.Learner && (r == incoming || c.isOutgoing(r)):
 		case r.Learner:
-			unsettled = !g.CaughtUp(m.NodeID) || m.Role.Votes() && c.voters < l.voters
+			unsettled = !slices.Contains(g.CaughtUp, m.NodeID) || m.Role.Votes() && c.voters < l.voters
 		default:
 			unsettled = !m.Role.Votes()
 		}

@@ -2,6 +2,7 @@ package sequencer
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -43,6 +44,8 @@ type Config struct {
 	// PromoteTicks is how long after its last request an unfinished promotion is undone.
 	// Default 600.
 	PromoteTicks int
+	// TickInterval is the time for which a tick stands in the planner. Default 100 ms.
+	TickInterval time.Duration
 	// SeparateLeaseTicks: the driver calls TickLeases at an interval of its own. Otherwise
 	// Tick does.
 	SeparateLeaseTicks bool
@@ -61,5 +64,6 @@ func (c *Config) EnsureDefaults() {
 	c.UpgradeTicks = cmp.Or(c.UpgradeTicks, 30)
 	c.Replicas = cmp.Or(c.Replicas, 5)
 	c.PromoteTicks = cmp.Or(c.PromoteTicks, 600)
+	c.TickInterval = cmp.Or(c.TickInterval, 100*time.Millisecond)
 	c.Leases.EnsureDefaults()
 }

@@ -3,6 +3,7 @@ package sequencer
 import (
 	"bytes"
 	"fmt"
+	"slices"
 
 	"github.com/google/btree"
 
@@ -82,13 +83,18 @@ func (d *directory) split(x *ledger, key []byte) (right *ledger) {
 	x.desc = &rangepb.RangeDescriptor{
 		RangeId: x.id, Start: old.Start, End: key, Epoch: old.Epoch + 1,
 		Replicas: old.Replicas, ReplicaSetVersion: old.ReplicaSetVersion, NextReplicaId: old.NextReplicaId,
+		AutomaticStart: old.AutomaticStart,
 	}
 	desc := &rangepb.RangeDescriptor{
 		RangeId: d.nextID, Start: key, End: old.End, Epoch: old.Epoch + 1,
 		ReplicaSetVersion: 0,
 	}
 	for i, rep := range old.Replicas {
-		desc.Replicas = append(desc.Replicas, &rangepb.Replica{NodeId: rep.NodeId, ReplicaId: uint64(i + 1), Learner: rep.Learner})
+		half := &rangepb.Replica{NodeId: rep.NodeId, ReplicaId: uint64(i + 1), Learner: rep.Learner}
+		if at := slices.Index(old.Replicas, old.Replica(rep.Replaces)); at >= 0 { // both halves finish the move
+			half.Replaces, half.Reason = uint64(at+1), rep.Reason
+		}
+		desc.Replicas = append(desc.Replicas, half)
 	}
 	d.nextID++
 	right = newLedger(desc)

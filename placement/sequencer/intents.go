@@ -2,6 +2,7 @@ package sequencer
 
 import (
 	"slices"
+	"time"
 
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/placement/planner"
@@ -35,13 +36,45 @@ type replicaState struct {
 	// active: the range is in reconciler.active, and has been for ticks.
 	active bool
 	ticks  int
+	// queued: the range is in reconciler.queue.
+	queued bool
+
+	figures rangeFigures
+	// corrupt are the ids of listed replicas that their nodes have reported corrupt.
+	corrupt []uint64
+	// order is a move that the descriptor does not show yet, and abort gives up the one that
+	// it shows. mergeWith is the right neighbour that an operator wants merged into the range.
+	order     *planner.Order
+	abort     bool
+	mergeWith uint64
+	// cancelled: an operator cancelled the last move or merge.
+	cancelled   bool
+	pinnedUntil time.Duration
+	splitOrders splitOrders
 }
 
 // busy reports that the range must stay active.
 func (r *replicaState) busy() bool { return r.active || r.intent != nil }
 
-func (x *ledger) group() planner.Group {
-	return planner.Group{Desc: x.desc, CaughtUp: func(node uint64) bool { return slices.Contains(x.replicas.caughtUp, node) }}
+// group describes the range to the planner. Corrupt replicas are named only for a repair.
+func (x *ledger) group(repair bool) planner.Group {
+	r := &x.replicas
+	g := planner.Group{Desc: x.desc, CaughtUp: r.caughtUp, Bytes: r.figures.bytes, Order: r.order, Abort: r.abort}
+	if repair {
+		g.Corrupt = r.corrupt
+	}
+	return g
+}
+
+// described forgets what the range's new descriptor has made obsolete.
+func (x *ledger) described() {
+	r := &x.replicas
+	incoming, _ := x.desc.Move()
+	if r.order != nil && incoming.GetNodeId() == r.order.To {
+		r.order = nil
+	}
+	r.abort = r.abort && incoming != nil
+	r.corrupt = slices.DeleteFunc(r.corrupt, func(id uint64) bool { return x.desc.Replica(id) == nil })
 }
 
 // splitPending reports whether the range's log may still lack a decided split.
@@ -49,22 +82,29 @@ func (x *ledger) splitPending() bool {
 	return slices.ContainsFunc(x.decided, func(d decided) bool { return d.entry.GetSplit() != nil && !d.reporting })
 }
 
-// queueRanges counts the replicas of each member, and queues the ranges that need work.
+// queueRanges counts what each member holds, and queues the ranges that need work.
 func (s *Sequencer) queueRanges() {
 	r := &s.reconciler
 	for i := range r.members {
-		r.members[i].Replicas = 0
+		r.members[i].Usage = r.store(r.members[i].NodeID).space()
 	}
-	s.directory.all(func(x *ledger) {
-		for _, replica := range x.desc.Replicas {
-			if i := r.index(replica.NodeId); i >= 0 {
-				r.members[i].Replicas++
-			}
-		}
-		if change, wait := r.ranges.Next(x.group()); !x.replicas.active && (change != nil || wait || x.replicas.intent != nil) {
-			r.queue = append(r.queue, x)
-		}
-	})
+	s.directory.all(func(x *ledger) { r.ranges.Count(new(x.group(false)), x.replicas.figures.load) })
+	r.stranded = false
+	s.directory.all(s.enqueue)
+}
+
+// enqueue queues a range if it needs work.
+func (s *Sequencer) enqueue(x *ledger) {
+	r := &s.reconciler
+	g := x.group(!s.paused())
+	if x.replicas.active || x.replicas.queued || x.replicas.intent == nil && r.ranges.Steady(&g) {
+		return
+	}
+	if change, wait := r.ranges.Next(g); change == nil && !wait && x.replicas.intent == nil {
+		x.replicas.order, r.stranded = nil, true
+		return
+	}
+	x.replicas.queued, r.queue, r.due = true, append(r.queue, x), true
 }
 
 // startRanges gives free places to queued ranges.
@@ -73,7 +113,7 @@ func (s *Sequencer) startRanges() {
 	for len(r.queue) > 0 && len(r.active) < maxActive {
 		x := r.queue[0]
 		r.queue = r.queue[1:]
-		x.replicas.active, x.replicas.ticks = true, 0
+		x.replicas.active, x.replicas.queued, x.replicas.ticks = true, false, 0
 		r.active = append(r.active, x)
 		s.advance(x)
 	}
@@ -117,8 +157,13 @@ func (s *Sequencer) plan(x *ledger) bool {
 	if x.replicas.intent != nil {
 		return true
 	}
-	change, wait := r.ranges.Next(x.group())
+	if x.merging() {
+		return false
+	}
+	g := x.group(!s.paused())
+	change, wait := r.ranges.Next(g)
 	if change == nil && !wait {
+		x.replicas.order = nil
 		r.stopRange(x)
 		return false
 	}
@@ -127,9 +172,7 @@ func (s *Sequencer) plan(x *ledger) bool {
 	}
 	// An intent waits for a leader, so that it does not block splits of an unavailable range.
 	if change != nil && x.open && !x.splitPending() {
-		if i := r.index(change.NodeId); change.Kind == rangepb.ReplicaChange_KIND_ADD_LEARNER {
-			r.members[i].Replicas++
-		}
+		r.ranges.Begin(&g, change)
 		x.replicas.intent = &placementpb.ReplicaIntent{RangeId: x.id, Version: x.desc.ReplicaSetVersion, Change: change}
 		c := s.replicaChanges()
 		c.Begun, x.replicas.barrier = append(c.Begun, x.replicas.intent), s.proposals.newest
@@ -156,6 +199,7 @@ func (s *Sequencer) replicasReported(report *placementpb.ReplicaReport) {
 	}
 	if in := x.replicas.intent; in != nil && s.speech.settled(x.replicas.barrier) && meta.EndsIntent(x.desc, in, report.Desc) {
 		x.desc, x.replicas.intent = report.Desc, nil
+		x.described()
 		c := s.replicaChanges()
 		c.Ended = append(c.Ended, report.Desc)
 		s.reconciler.stale = true

@@ -36,7 +36,8 @@ func (s *Sequencer) judge(n *node, m *placementpb.ToSequencer) {
 		s.hold(n, m)
 	case handingOver, handedOver:
 		switch m.Body.(type) {
-		case *placementpb.ToSequencer_Register, *placementpb.ToSequencer_TxnAbort, *placementpb.ToSequencer_Report, *placementpb.ToSequencer_LeaseOpen:
+		case *placementpb.ToSequencer_Register, *placementpb.ToSequencer_TxnAbort, *placementpb.ToSequencer_Report, *placementpb.ToSequencer_LeaseOpen,
+			*placementpb.ToSequencer_StoreReport:
 			// No refusal fits; should S stay, it judges them then.
 			s.hold(n, m)
 		default:
@@ -82,6 +83,10 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 		s.askMembers(n, b.Member)
 	case *placementpb.ToSequencer_ReplicaReport:
 		s.replicasReported(b.ReplicaReport)
+	case *placementpb.ToSequencer_Placement:
+		s.askPlacement(n, b.Placement)
+	case *placementpb.ToSequencer_StoreReport:
+		s.storeReported(n, b.StoreReport)
 	default:
 		s.leasing.receive(n, m)
 	}
@@ -93,7 +98,7 @@ func (s *Sequencer) hold(n *node, m *placementpb.ToSequencer) {
 		switch m.Body.(type) {
 		case *placementpb.ToSequencer_Query, *placementpb.ToSequencer_TxnCommit, *placementpb.ToSequencer_Split, *placementpb.ToSequencer_Compact, *placementpb.ToSequencer_Auth, *placementpb.ToSequencer_Alarm,
 			*placementpb.ToSequencer_Node, *placementpb.ToSequencer_LeaseGrant, *placementpb.ToSequencer_LeaseKeepAlive, *placementpb.ToSequencer_LeaseQuery,
-			*placementpb.ToSequencer_Member, *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_LeaseList, *placementpb.ToSequencer_LeaseClose:
+			*placementpb.ToSequencer_Member, *placementpb.ToSequencer_Placement, *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_LeaseList, *placementpb.ToSequencer_LeaseClose:
 			s.refuse(n, m, placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING)
 		default:
 			// Answers about a range keep the order of its requests (R4), so one
@@ -130,7 +135,7 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 	case *placementpb.ToSequencer_Deactivate:
 		s.speech.deactivated(s.directory.get(b.Deactivate.RangeId), n, b.Deactivate, true)
 	case *placementpb.ToSequencer_Split:
-		s.speech.refuseSplit(&splitRequest{n, n.session, b.Split.Id, b.Split.Key, 0}, reason, s.directory.barrier)
+		s.speech.refuseSplit(&splitRequest{node: n, session: n.session, id: b.Split.Id}, reason, s.directory.barrier)
 	case *placementpb.ToSequencer_Compact:
 		s.speech.refuseCompact(n, b.Compact, reason, s.bound.revision(), 0, 0)
 	case *placementpb.ToSequencer_Auth:
@@ -143,6 +148,8 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 		s.speech.nodeResult(n, &placementpb.NodeResult{Id: b.Node.Id, Refused: true, Reason: reason}, 0, 0)
 	case *placementpb.ToSequencer_Member:
 		s.speech.memberResult(n, &placementpb.MemberResult{Id: b.Member.Id, Refused: true, Reason: reason}, 0, 0)
+	case *placementpb.ToSequencer_Placement:
+		s.speech.placementResult(n, &placementpb.PlacementResult{Id: b.Placement.Id, Refused: true, Reason: reason}, 0, 0)
 	case *placementpb.ToSequencer_ReplicaReport: // the next poll brings another
 	default:
 		s.leasing.refuseUnjudged(n, m, reason)

@@ -2,6 +2,7 @@ package sequencer
 
 import (
 	"slices"
+	"time"
 
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -21,6 +22,10 @@ type reconciler struct {
 	// Liveness is what the meta group's leader hears, since every member has a meta replica.
 	members []planner.Member
 	ranges  planner.Layout
+	// generation is that of members, and paused says whether the planner was paused.
+	generation uint64
+	paused     bool
+	stores     map[uint64]*store
 	// metaGroup describes the meta group like a range. It is nil before the first Reconcile.
 	metaGroup    *rangepb.RangeDescriptor
 	metaCaughtUp []uint64 // nodes
@@ -30,6 +35,10 @@ type reconciler struct {
 	// last scan. A count of 0 stays true until the members change. stale asks for a new scan.
 	unsettled []int
 	stale     bool
+	// scanned is the time of that scan. stranded: it found a range that is not as it should
+	// be, and for which nothing can be done now.
+	scanned  time.Duration
+	stranded bool
 	// queue waits for a place among active, the ranges that are being reconfigured.
 	queue, active []*ledger
 
@@ -61,18 +70,16 @@ func (s *Sequencer) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) Me
 	if len(list.Nodes) == 0 || len(progress) == 0 {
 		return MetaStep{}
 	}
-	replicas := int(list.GetHeader().GetReplicas())
-	if replicas == 0 {
-		replicas = s.cfg.Replicas
-	}
-	r.observe(list, replicas, progress, busy)
+	s.observe(list, progress, busy)
 	if s.version.committed.Number() < placementpb.Version2 {
 		return MetaStep{}
 	}
-	if r.stale && len(r.queue) == 0 {
-		r.unsettled, r.stale = s.countUnsettled(), false
+	rested := s.planning.now-r.scanned >= scanPause(s.directory.len())
+	if r.stale && len(r.queue) == 0 && (rested || r.unsettled == nil) {
+		r.unsettled, r.stale, r.scanned = s.countUnsettled(), false, s.planning.now
 		s.queueRanges()
 	}
+	s.planIfDue()
 	s.startRanges()
 	for _, m := range s.membership.proposed {
 		if m.Role.Leaving() && r.settled(m) {
@@ -82,13 +89,17 @@ func (s *Sequencer) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) Me
 	return r.nextMetaStep(list, progress)
 }
 
+// scanPause is the least time between two scans of all ranges: 50 ms for each full thousand.
+func scanPause(ranges int) time.Duration { return time.Duration(ranges/1000) * 50 * time.Millisecond }
+
 // observe updates the view of the members and of the meta group.
-func (r *reconciler) observe(list *placementpb.NodeList, replicas int, progress []*rangepb.ReplicaProgress, busy bool) {
+func (s *Sequencer) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaProgress, busy bool) {
+	r, paused := &s.reconciler, s.paused()
 	r.metaGroup, r.metaCaughtUp, r.metaBusy = &rangepb.RangeDescriptor{}, nil, busy
 	members := make([]planner.Member, len(list.Nodes))
 	for i, n := range list.Nodes {
 		m := &members[i]
-		*m = planner.Member{NodeID: n.NodeId, Role: n.Role, Down: !n.Started()}
+		*m = planner.Member{NodeID: n.NodeId, Role: n.Role, Zone: n.Zone, Draining: n.Draining, Down: !n.Started()}
 		id := list.MetaReplica(n.NodeId)
 		at := slices.IndexFunc(progress, func(p *rangepb.ReplicaProgress) bool { return p.ReplicaId == id })
 		if at < 0 {
@@ -101,11 +112,36 @@ func (r *reconciler) observe(list *placementpb.NodeList, replicas int, progress 
 			r.metaCaughtUp = append(r.metaCaughtUp, n.NodeId)
 		}
 	}
-	if slices.EqualFunc(members, r.members, func(a, b planner.Member) bool { b.Replicas = 0; return a == b }) {
+	for i := range members {
+		m := &members[i]
+		st := r.store(m.NodeID)
+		if m.Down && !st.down || m.Heard {
+			st.down, st.downSince = m.Down, s.planning.now
+		}
+		m.Lost = !paused && s.overdue(m.NodeID)
+		m.Stalled = m.Lost || st.down && s.planning.now-st.downSince >= stallAfter
+	}
+	same := slices.EqualFunc(members, r.members, func(a, b planner.Member) bool { b.Usage = a.Usage; return a == b })
+	if same && list.Generation() == r.generation && paused == r.paused {
 		return
 	}
-	r.members, r.ranges = members, planner.RangeLayout(members, replicas)
+	r.members, r.ranges = members, planner.RangeLayout(members, s.replicaTarget())
+	r.generation, r.paused = list.Generation(), paused
+	for _, x := range r.queue {
+		x.replicas.queued = false
+	}
 	r.unsettled, r.stale, r.queue = nil, true, nil
+}
+
+// hasQuorum reports whether a majority of a range's voters may be alive.
+func (r *reconciler) hasQuorum(d *rangepb.RangeDescriptor) bool {
+	voters, live := d.Voters(), 0
+	for _, replica := range voters {
+		if m, ok := r.member(replica.NodeId); ok && !m.Down {
+			live++
+		}
+	}
+	return live >= quorum(len(voters))
 }
 
 // splitOff notes a new range. It has the replicas of its left half, so it needs work only if
@@ -126,7 +162,7 @@ func (r *reconciler) member(nodeID uint64) (planner.Member, bool) {
 }
 
 func (r *reconciler) meta() planner.Group {
-	return planner.Group{Desc: r.metaGroup, CaughtUp: func(node uint64) bool { return slices.Contains(r.metaCaughtUp, node) }}
+	return planner.Group{Desc: r.metaGroup, CaughtUp: r.metaCaughtUp}
 }
 
 // rangesSettled reports whether all ranges are known to match a member's role.
@@ -171,12 +207,15 @@ func (r *reconciler) nextMetaStep(list *placementpb.NodeList, progress []*rangep
 	if !slices.ContainsFunc(progress, func(p *rangepb.ReplicaProgress) bool { return p.Leader && p.ReplicaId == change.ReplicaId }) {
 		return MetaStep{Change: change}
 	}
+	var step MetaStep
 	for _, p := range progress {
-		if m := list.Get(list.MetaNode(p.ReplicaId)); m != nil && m.Role == roleVoter && !p.Learner && p.Heard && p.CaughtUp {
-			return MetaStep{TransferTo: p.ReplicaId}
+		if m := list.Get(list.MetaNode(p.ReplicaId)); m != nil && m.Role == roleVoter && !p.Leader && !p.Learner && p.Heard && p.CaughtUp {
+			if step.TransferTo = p.ReplicaId; !m.Draining {
+				break
+			}
 		}
 	}
-	return MetaStep{}
+	return step
 }
 
 // countUnsettled counts, for each member, the ranges that do not match its role yet.
@@ -185,18 +224,26 @@ func (s *Sequencer) countUnsettled() []int {
 	counts := make([]int, len(r.members))
 	s.directory.all(func(x *ledger) {
 		changing := -1
-		if in := x.replicas.intent; in != nil {
+		if in := x.replicas.intent; in != nil && !s.partOfMove(x, in.Change) {
 			if changing = r.index(in.Change.NodeId); changing >= 0 {
 				counts[changing]++
 			}
 		}
-		r.ranges.Unsettled(x.group(), func(i int) {
+		r.ranges.Unsettled(x.group(false), func(i int) {
 			if i != changing {
 				counts[i]++
 			}
 		})
 	})
 	return counts
+}
+
+// partOfMove reports whether a change belongs to a move, and so to no member's job. A member
+// that is leaving waits for every change that concerns it.
+func (s *Sequencer) partOfMove(x *ledger, c *rangepb.ReplicaChange) bool {
+	incoming, _ := x.desc.Move()
+	m, _ := s.reconciler.member(c.NodeId)
+	return (incoming != nil || c.Replaces != 0) && m.Role == roleVoter
 }
 
 // survivesWithout reports whether every Raft group keeps a live quorum without a member.
@@ -237,6 +284,7 @@ func (s *Sequencer) jobs() (jobs []*placementpb.Job) {
 func (s *Sequencer) tickReconciler() {
 	r := &s.reconciler
 	r.due = true
+	s.planning.now += s.cfg.TickInterval
 	s.tickRanges()
 	for _, m := range s.membership.proposed {
 		if m.Role != rolePromoting {

@@ -190,7 +190,8 @@ func (m *elasticModel) deliver(msg *placementpb.FromSequencer) {
 			m.ranges[d.RangeId] = d
 		}
 		m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_ReplicaReport{ReplicaReport: &placementpb.ReplicaReport{Desc: d, Progress: m.progress(d)}}})
-	case *placementpb.FromSequencer_Member, *placementpb.FromSequencer_Split, *placementpb.FromSequencer_Deactivated:
+	case *placementpb.FromSequencer_Member, *placementpb.FromSequencer_Split, *placementpb.FromSequencer_Deactivated,
+		*placementpb.FromSequencer_Placement, *placementpb.FromSequencer_SplitOrder:
 		m.last = msg
 	}
 }

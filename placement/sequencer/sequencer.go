@@ -38,6 +38,7 @@ type Sequencer struct {
 	alarms         alarms
 	membership     membership
 	reconciler     reconciler
+	planning       planning
 	directory      directory
 	sessions       sessions
 	proposals      proposals
@@ -96,7 +97,8 @@ func (s *Sequencer) reset() {
 		sessions:       newSessions(s.cfg.MaxAborted),
 		speech:         speech{rounds: newRounds(s.speech.rounds.sole)},
 		owners:         map[ownerID]struct{}{},
-		reconciler:     reconciler{due: true, promotionAge: map[uint64]int{}},
+		reconciler:     reconciler{due: true, promotionAge: map[uint64]int{}, stores: map[uint64]*store{}},
+		planning:       planning{rebalance: outcomeUnknown},
 		wakes:          newWakes(s.cfg.WakeTicks),
 		splitting:      splitting{after: s.cfg.SplitTicks},
 	}

@@ -11,7 +11,8 @@ import (
 // a sleeping one is made active and woken, and the request waits.
 func (s *Sequencer) askSplit(n *node, q *placementpb.SplitRequest) {
 	r := &splitRequest{node: n, session: n.session, id: q.Id, key: q.Key}
-	if !s.authentication.permits(q.Permit) {
+	r.automatic = q.Automatic && s.version.committed.Number() >= placementpb.Version2
+	if !q.Automatic && !s.authentication.permits(q.Permit) {
 		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, 0)
 		return
 	}
@@ -44,13 +45,13 @@ func (s *Sequencer) split(x *ledger, r *splitRequest) {
 		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, s.directory.barrier)
 		return
 	}
-	if x.splitPending() || x.replicas.intent != nil {
+	if x.splitPending() || x.replicas.intent != nil || x.merging() {
 		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, s.directory.barrier)
 		return
 	}
 	y := s.directory.split(x, r.key)
-	y.replicas.caughtUp = x.replicas.caughtUp
-	s.reconciler.splitOff()
+	y.desc.AutomaticStart = r.automatic
+	s.rangeSplit(x, y)
 	left, right := x.desc, y.desc
 	entry := &placementpb.Decided{
 		RangeId: x.id, Revision: x.last,

@@ -19,6 +19,8 @@ type splitRequest struct {
 	id      uint64
 	key     []byte
 	ticks   int // waited
+	// automatic: the planner ordered it.
+	automatic bool
 }
 
 // add makes a request wait for the range.

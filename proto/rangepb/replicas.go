@@ -100,3 +100,26 @@ func (c *ReplicaChange) KeepsQuorum(progress []*ReplicaProgress) bool {
 	}
 	return heard > voters/2
 }
+
+// Replica returns the replica with an id, or nil.
+func (d *RangeDescriptor) Replica(replicaID uint64) *Replica {
+	for _, r := range d.GetReplicas() {
+		if r.ReplicaId == replicaID {
+			return r
+		}
+	}
+	return nil
+}
+
+// Move returns the new and the old replica of the move in progress, or nil and nil.
+func (d *RangeDescriptor) Move() (incoming, old *Replica) {
+	for _, r := range d.GetReplicas() {
+		if r.Replaces == 0 {
+			continue
+		}
+		if old := d.Replica(r.Replaces); old != nil {
+			return r, old
+		}
+	}
+	return nil, nil
+}

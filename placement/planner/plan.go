@@ -1,0 +1,236 @@
+package planner
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// Limits of the work in progress.
+const (
+	// maxMoves is for the whole cluster, and counts repairs and drains, which go first.
+	maxMoves = 32
+	// A member receives two ranges at a time, or up to maxIncoming while they are smaller than
+	// smallBytes together.
+	maxIncoming = 8
+	smallBytes  = 64 << 20
+	// maxSplits and maxMerges are per step.
+	maxSplits = 16
+	maxMerges = 8
+)
+
+// Cluster is everything that a plan depends on.
+type Cluster struct {
+	// Members have no usage yet, except Room and Excess as they last reported them.
+	Members []Member
+	// Replicas is the most voters that a range gets.
+	Replicas int
+	// Ranges are in key order.
+	Ranges []Range
+
+	MaxBytes int64
+	// MergeAfter is 0 if ranges are merged only on request.
+	MergeAfter time.Duration
+	// Paused leaves only the merges that an operator asked for.
+	Paused bool
+	// Thorough also corrects an imbalance that is too small to be worth moves by itself, and
+	// moves pinned ranges.
+	Thorough bool
+}
+
+// Range is a range as the planner sees it.
+type Range struct {
+	Group
+	// Load is the work that its writes cause on each replica, in small writes per second.
+	Load float64
+	// Calm is the time since it was last split or busy.
+	Calm time.Duration
+	// Sized is set if Bytes is at least an estimate, and Measured if it is for the current span.
+	Sized, Measured bool
+	// Overloaded: it saturates its worker, and a split would help.
+	Overloaded bool
+	// SplitOrdered: a split was ordered recently and has not happened.
+	SplitOrdered bool
+	// Pinned: an operator placed it recently.
+	Pinned bool
+	// MergeRequested: an operator wants it merged with the next range. Merging: a merge of
+	// which it is a part has begun.
+	MergeRequested, Merging bool
+}
+
+// Action is a split, a move, or a merge with the next range.
+type Action struct {
+	Kind placementpb.PlacementJob_Kind
+	// Range is an index into Cluster.Ranges.
+	Range int
+	// From and To are the nodes of a move.
+	Order
+}
+
+// Plan returns the splits, moves and merges to begin now. Repairs, drains and the replica
+// target need no choice between ranges, so Layout.Next begins those; Plan leaves the ranges
+// concerned alone. It changes nothing in c, and the same c gives the same plan.
+func Plan(c *Cluster) []Action { return newStep(c, true).plan() }
+
+// step is the state of one call of Plan.
+type step struct {
+	*Cluster
+	layout Layout
+	// paced applies the limits of the work in progress.
+	paced bool
+	// free marks the ranges that are steady, have only live replicas, and have no action yet.
+	free []bool
+	// moves counts the ranges whose replicas are changing, and incoming those for each member.
+	moves    int
+	incoming map[uint64]traffic
+	unsized  int
+	actions  []Action
+}
+
+type traffic struct {
+	ranges int
+	bytes  int64
+}
+
+func newStep(c *Cluster, paced bool) *step {
+	s := &step{
+		Cluster: c, layout: RangeLayout(slices.Clone(c.Members), c.Replicas), paced: paced,
+		free: make([]bool, len(c.Ranges)), incoming: map[uint64]traffic{},
+	}
+	allHeard := !slices.ContainsFunc(c.Members, func(m Member) bool { return !m.Heard })
+	for i := range c.Ranges {
+		r := &c.Ranges[i]
+		s.layout.Count(&r.Group, r.Load)
+		s.unsized += count(!r.Sized)
+		if _, to := r.PendingMove(); to != 0 {
+			s.noteMove(r, to)
+		} else {
+			s.free[i] = !r.Merging && s.layout.Steady(&r.Group) && (allHeard || s.layout.AllHeard(r.Desc))
+		}
+	}
+	return s
+}
+
+// AllHeard reports whether every replica of a range is on a live member.
+func (l Layout) AllHeard(d *rangepb.RangeDescriptor) bool {
+	return !slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool {
+		m := l.member(r.NodeId)
+		return m == nil || !m.Heard
+	})
+}
+
+func (s *step) plan() []Action {
+	if !s.Paused {
+		s.split()
+	}
+	// Ranges that are to be merged are placed first, or balancing would separate them again.
+	s.merge()
+	// A new sequencer waits for the sizes of nearly all ranges.
+	if !s.Paused && s.unsized <= len(s.Ranges)/100 {
+		s.spreadOverZones()
+		newBalancer(s).run()
+	}
+	return s.actions
+}
+
+// split cuts the ranges that are too large or too busy. A range that is being moved waits,
+// because its new replica would need a second snapshot.
+func (s *step) split() {
+	splits := 0
+	for i := range s.Ranges {
+		r := &s.Ranges[i]
+		reason := rangepb.MoveReason_MOVE_REASON_BYTES
+		switch {
+		case !r.Measured || r.Merging || r.SplitOrdered:
+			continue
+		case r.Bytes > s.MaxBytes:
+		case r.Overloaded:
+			reason = rangepb.MoveReason_MOVE_REASON_LOAD
+		default:
+			continue
+		}
+		if _, to := r.PendingMove(); to != 0 && r.Bytes <= 2*s.MaxBytes {
+			continue
+		}
+		s.free[i] = false
+		if splits++; !s.paced || splits <= maxSplits {
+			s.actions = append(s.actions, Action{placementpb.PlacementJob_KIND_SPLIT, i, Order{Reason: reason}})
+		}
+	}
+}
+
+// spreadOverZones moves a replica out of a zone that has more of the range than another could.
+func (s *step) spreadOverZones() {
+	var zones []string
+	for i := range s.layout.members {
+		if m := &s.layout.members[i]; m.accepts() && m.Room > 0 && !slices.Contains(zones, m.Zone) {
+			zones = append(zones, m.Zone)
+		}
+	}
+	if !slices.ContainsFunc(s.Members, func(m Member) bool { return m.Zone != "" }) {
+		return
+	}
+	var used []string
+	for i := range s.Ranges {
+		r := &s.Ranges[i]
+		if !s.movable(i) || s.saturated() {
+			continue
+		}
+		used = used[:0]
+		for _, replica := range r.Desc.Replicas {
+			used = append(used, s.layout.member(replica.NodeId).Zone)
+		}
+		// from is the fullest member of the most crowded zone, where it has most neighbours.
+		var from *Member
+		most := 0
+		for at, zone := range used {
+			if others := occurrences(used, zone) - 1; others > 0 {
+				if m := s.layout.member(r.Desc.Replicas[at].NodeId); others > most || others == most && m.Bytes > from.Bytes {
+					from, most = m, others
+				}
+			}
+		}
+		if from == nil || !slices.ContainsFunc(zones, func(zone string) bool { return occurrences(used, zone) < most }) {
+			continue
+		}
+		if to := s.layout.Destination(&r.Group, from.NodeID); to != nil && occurrences(used, to.Zone) < most {
+			if s.free[i] = false; s.canReceive(to) {
+				s.move(i, from, to, rangepb.MoveReason_MOVE_REASON_ZONE)
+			}
+		}
+	}
+}
+
+// occurrences counts a zone in a list. The empty zone is never counted.
+func occurrences(zones []string, zone string) (n int) {
+	for _, z := range zones {
+		n += count(z == zone && z != "")
+	}
+	return n
+}
+
+func (s *step) movable(i int) bool { return s.free[i] && (s.Thorough || !s.Ranges[i].Pinned) }
+
+func (s *step) saturated() bool {
+	return s.paced && s.moves >= maxMoves || !s.paced && len(s.actions) >= MaxForecast
+}
+
+func (s *step) canReceive(m *Member) bool {
+	t := s.incoming[m.NodeID]
+	return !s.saturated() && (!s.paced || t.ranges < 2 || t.ranges < maxIncoming && t.bytes < smallBytes)
+}
+
+func (s *step) noteMove(r *Range, to uint64) {
+	t := s.incoming[to]
+	s.moves, s.incoming[to] = s.moves+1, traffic{t.ranges + 1, t.bytes + r.Bytes}
+}
+
+func (s *step) move(i int, from, to *Member, reason rangepb.MoveReason) {
+	r := &s.Ranges[i]
+	s.free[i] = false
+	s.noteMove(r, to.NodeID)
+	shift(&r.Group, r.Load, from, to)
+	s.actions = append(s.actions, Action{placementpb.PlacementJob_KIND_MOVE, i, Order{from.NodeID, to.NodeID, reason}})
+}

@@ -1,0 +1,208 @@
+package planner
+
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// This file chooses the next step of one Raft group (R12). A move takes four:
+//
+//	add a learner that names the old replica ─► promote it ─► demote the old ─► remove the old
+//
+// The descriptor shows how far a move has come, so any sequencer can finish it.
+
+// holder is a replica with its member.
+type holder struct {
+	*rangepb.Replica
+	member *Member
+}
+
+// census sorts the replicas of a group into those that stay and those that go.
+type census struct {
+	staying, outgoing []holder
+	// Of the staying replicas, voters vote and are on voting members, and candidates are all
+	// that are on voting members.
+	voters, candidates, copies int
+}
+
+func (c *census) isOutgoing(r *rangepb.Replica) bool {
+	return slices.ContainsFunc(c.outgoing, func(h holder) bool { return h.Replica == r })
+}
+
+func (l Layout) census(g *Group) (c census) {
+	loser := l.loserOfMove(g)
+	for _, r := range g.Desc.GetReplicas() {
+		switch m := l.member(r.NodeId); {
+		case m == nil:
+		case m.Role.Leaving() || r == loser || l.discards(g, holder{r, m}):
+			c.outgoing = append(c.outgoing, holder{r, m})
+		default:
+			c.staying = append(c.staying, holder{r, m})
+			c.copies++
+			c.candidates += count(m.Role.Votes())
+			c.voters += count(m.Role.Votes() && !r.Learner)
+		}
+	}
+	return c
+}
+
+// loserOfMove returns the replica that the move in progress removes: the old one, or the new
+// one if the move is abandoned. It returns nil if there is no move.
+func (l Layout) loserOfMove(g *Group) *rangepb.Replica {
+	incoming, old := g.Desc.Move()
+	if incoming == nil {
+		return nil
+	}
+	to := l.member(incoming.NodeId)
+	switch {
+	case to == nil || !to.Role.Votes() || slices.Contains(g.Corrupt, incoming.ReplicaId):
+		return incoming
+	case old.Learner:
+		return old
+	case to.Stalled, incoming.Learner && (g.Abort || to.Draining):
+		return incoming
+	}
+	return old
+}
+
+// discards reports whether a replica goes without waiting for a replacement.
+func (l Layout) discards(g *Group, h holder) bool {
+	corrupt := slices.Contains(g.Corrupt, h.ReplicaId)
+	switch {
+	case h.Learner:
+		return corrupt || h.member.Lost && h.member.Role.Votes() && l.Destination(g, h.NodeId) != nil
+	case !corrupt:
+		return false
+	}
+	// Without a spare node, a corrupt voter is removed and then added again under a new id.
+	// One at a time, and never the last good copy.
+	incoming, _ := g.Desc.Move()
+	voters := g.Desc.Voters()
+	isCorrupt := func(r *rangepb.Replica) bool { return slices.Contains(g.Corrupt, r.ReplicaId) }
+	return incoming == nil && l.Destination(g, h.NodeId) == nil && voters[slices.IndexFunc(voters, isCorrupt)] == h.Replica &&
+		slices.ContainsFunc(voters, func(r *rangepb.Replica) bool { return !isCorrupt(r) })
+}
+
+// Next returns the next change of a group. If there is none, wait says whether one will be
+// due when a learner has caught up. The id of a new replica is the group's next unused one.
+func (l Layout) Next(g Group) (change *rangepb.ReplicaChange, wait bool) {
+	if l.Steady(&g) {
+		return nil, false
+	}
+	c := l.census(&g)
+	// surplus holds a vote that its member's role does not allow. It keeps it while a
+	// replacement is on the way, unless it is down: then its vote only raises the quorum.
+	var surplus *rangepb.Replica
+	for _, h := range slices.Concat(c.outgoing, c.staying) {
+		switch {
+		case h.Learner && c.isOutgoing(h.Replica):
+			return changeOf(rangepb.ReplicaChange_KIND_REMOVE_LEARNER, h.Replica), false
+		case h.Learner || h.member.Role.Votes() || len(g.Desc.Voters()) == 1:
+		case h.member.Down:
+			return changeOf(rangepb.ReplicaChange_KIND_DEMOTE, h.Replica), false
+		default:
+			surplus = h.Replica
+		}
+	}
+	replacing := false
+	for _, h := range c.staying {
+		if h.Learner && !h.member.Down {
+			due, ready := h.member.Role.Votes() && c.voters < l.voters, slices.Contains(g.CaughtUp, h.NodeId)
+			if due && ready {
+				return changeOf(rangepb.ReplicaChange_KIND_PROMOTE, h.Replica), false
+			}
+			replacing, wait = replacing || due, wait || !ready
+		}
+	}
+	if c.candidates < l.voters {
+		if m := l.newHolder(&g, func(m *Member) bool { return m.Role.Votes() }); m != nil {
+			return addition(&g, m, nil, 0), false
+		}
+		replacing = replacing || slices.ContainsFunc(l.members, func(m Member) bool {
+			return m.Role.Votes() && !m.Down && g.Desc.ReplicaOn(m.NodeID) == nil
+		})
+	}
+	if surplus != nil && !replacing {
+		return changeOf(rangepb.ReplicaChange_KIND_DEMOTE, surplus), false
+	}
+	if change := l.shrink(&g, &c); change != nil {
+		return change, false
+	}
+	if c.copies < l.copies {
+		if m := l.newHolder(&g, func(m *Member) bool { return !m.Role.Leaving() }); m != nil {
+			return addition(&g, m, nil, 0), false
+		}
+	}
+	if len(c.outgoing) == 0 && !replacing {
+		if change := l.beginMove(&g, &c); change != nil {
+			return change, false
+		}
+	}
+	return nil, wait
+}
+
+// shrink takes the vote of an outgoing replica, or a vote or a learner beyond the target.
+func (l Layout) shrink(g *Group, c *census) *rangepb.ReplicaChange {
+	incoming, old := g.Desc.Move()
+	for _, h := range c.outgoing {
+		if !h.member.Role.Votes() || len(g.Desc.Voters()) == 1 {
+			continue
+		}
+		if h.Replica == old && !c.isOutgoing(incoming) {
+			needed := incoming.Learner && c.voters < l.voters
+			if needed || l.member(incoming.NodeId).Down && !h.member.Down {
+				continue
+			}
+		}
+		return changeOf(rangepb.ReplicaChange_KIND_DEMOTE, h.Replica)
+	}
+	if c.voters > l.voters {
+		return changeOf(rangepb.ReplicaChange_KIND_DEMOTE, l.leastUseful(g, c))
+	}
+	if c.voters == l.voters && c.copies > l.copies {
+		if i := slices.IndexFunc(c.staying, holder.GetLearner); i >= 0 {
+			return changeOf(rangepb.ReplicaChange_KIND_REMOVE_LEARNER, c.staying[i].Replica)
+		}
+	}
+	return nil
+}
+
+// beginMove returns the first step of the most urgent move that has a destination.
+func (l Layout) beginMove(g *Group, c *census) *rangepb.ReplicaChange {
+	for _, cause := range []struct {
+		reason  rangepb.MoveReason
+		applies func(holder) bool
+	}{
+		{rangepb.MoveReason_MOVE_REASON_CORRUPT, func(h holder) bool { return slices.Contains(g.Corrupt, h.ReplicaId) }},
+		{rangepb.MoveReason_MOVE_REASON_NODE_DOWN, func(h holder) bool { return h.member.Lost }},
+		{rangepb.MoveReason_MOVE_REASON_DRAIN, func(h holder) bool { return h.member.Draining }},
+	} {
+		for _, h := range c.staying {
+			if !h.Learner && cause.applies(h) {
+				if m := l.Destination(g, h.NodeId); m != nil {
+					return addition(g, m, h.Replica, cause.reason)
+				}
+			}
+		}
+	}
+	if o := g.Order; o != nil && g.Desc.HasVoterOn(o.From) && g.Desc.ReplicaOn(o.To) == nil {
+		if m := l.member(o.To); m != nil && m.accepts() {
+			return addition(g, m, g.Desc.ReplicaOn(o.From), o.Reason)
+		}
+	}
+	return nil
+}
+
+// addition adds a learner on m. old is the replica that it replaces, or nil.
+func addition(g *Group, m *Member, old *rangepb.Replica, reason rangepb.MoveReason) *rangepb.ReplicaChange {
+	change := &rangepb.ReplicaChange{Kind: rangepb.ReplicaChange_KIND_ADD_LEARNER, NodeId: m.NodeID, ReplicaId: g.Desc.UnusedReplicaID()}
+	if old != nil {
+		change.Replaces, change.Reason = old.ReplicaId, reason
+	}
+	return change
+}
+
+func changeOf(kind rangepb.ReplicaChange_Kind, r *rangepb.Replica) *rangepb.ReplicaChange {
+	return &rangepb.ReplicaChange{Kind: kind, NodeId: r.NodeId, ReplicaId: r.ReplicaId}
+}

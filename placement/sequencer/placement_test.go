@@ -1,0 +1,197 @@
+package sequencer
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	actionMove   = placementpb.PlacementRequest_ACTION_MOVE
+	actionDrain  = placementpb.PlacementRequest_ACTION_DRAIN
+	actionCancel = placementpb.PlacementRequest_ACTION_CANCEL
+)
+
+// askPlacement repeats a request until a sequencer considers it.
+func (m *elasticModel) askPlacement(r *placementpb.PlacementRequest) (result *placementpb.PlacementResult) {
+	m.t.Helper()
+	m.until("a request", func() bool {
+		result = m.ask(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Placement{Placement: r}}).GetPlacement()
+		return result != nil && !result.Refused
+	})
+	return result
+}
+
+// run starts a job and polls it to its end, as the admin service's callers do.
+func (m *elasticModel) run(r *placementpb.PlacementRequest) (result *placementpb.PlacementResult) {
+	m.t.Helper()
+	m.until(r.Action.String(), func() bool {
+		m.reportStores(0)
+		result = m.askPlacement(r)
+		r.Poll = result.Outcome != outcomeUnknown
+		return r.Poll && result.Outcome != outcomePending
+	})
+	return result
+}
+
+func (m *elasticModel) set(replicas uint32, settings *placementpb.Settings) {
+	m.t.Helper()
+	m.wantOutcome(outcomeDone, "", m.askPlacement(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET, Replicas: replicas, Settings: settings}))
+}
+
+func (m *elasticModel) wantOutcome(outcome placementpb.PlacementOutcome, message string, r *placementpb.PlacementResult) {
+	m.t.Helper()
+	if r.Outcome != outcome || !strings.Contains(r.Message, message) {
+		m.t.Fatalf("want %s %q: %v", outcome, message, r)
+	}
+}
+
+// reportStores has node 1, and every other live node, report its ranges at one size.
+func (m *elasticModel) reportStores(bytes uint64, corrupt ...*placementpb.ReplicaRef) {
+	for node := uint64(1); node <= uint64(len(m.sessions)); node++ {
+		report := &placementpb.StoreReport{DiskFree: 1 << 40, Corrupt: corrupt}
+		for _, r := range m.state.Ranges() {
+			report.Ranges = append(report.Ranges, &placementpb.RangeStats{RangeId: r.Desc.RangeId, Epoch: r.Desc.Epoch, Bytes: bytes})
+		}
+		if !m.down[node] {
+			m.send(node, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: report}})
+		}
+	}
+}
+
+func (m *elasticModel) replicasOn(node uint64) (n int) {
+	for _, d := range m.ranges {
+		if d.ReplicaOn(node) != nil {
+			n++
+		}
+	}
+	return n
+}
+
+func (m *elasticModel) awaitRest() {
+	m.t.Helper()
+	m.awaitJobs()
+	m.until("the planner's jobs", func() bool { return len(m.askPlacement(&placementpb.PlacementRequest{}).Status.Jobs) == 0 })
+}
+
+func TestPlannerJobsFinishThroughFailoversAndSplits(t *testing.T) {
+	for seed := range uint64(15) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			m := newElasticModel(t, seed, 6, 3, 4)
+			m.failEvery = 25
+			m.wantOutcome(outcomeDone, "", m.run(&placementpb.PlacementRequest{Action: actionMove, RangeId: 2, NodeId: 2, TargetNodeId: 5}))
+			m.wantOutcome(outcomeDone, "", m.run(&placementpb.PlacementRequest{Action: actionDrain, NodeId: 3}))
+			if n := m.replicasOn(3); n > 0 {
+				t.Errorf("the drained node has %d replicas", n)
+			}
+			m.set(0, &placementpb.Settings{RepairAfterMs: proto.Uint64(500)})
+			m.down[2] = true
+			m.until("the repair", func() bool { return m.replicasOn(2) == 0 })
+			m.down[2] = false
+			for _, replicas := range []int{5, 3} {
+				m.set(uint32(replicas), nil)
+				m.awaitRest()
+				m.wantVoters(replicas, 5)
+			}
+			if m.replicasOn(3) > 0 || m.metaGroup.HasVoterOn(3) {
+				t.Error("the drained node got a replica or kept its meta vote")
+			}
+		})
+	}
+}
+
+func TestRebalanceRunsWhileThePlannerIsOff(t *testing.T) {
+	m := newElasticModel(t, 1, 6, 3, 12)
+	m.set(0, &placementpb.Settings{PlannerOff: proto.Bool(true)})
+	for range 50 {
+		m.reportStores(100 << 20)
+		m.tick()
+	}
+	plan := m.askPlacement(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_PLAN}).Plan
+	if m.replicasOn(4) > 0 || len(plan) != 18 {
+		t.Fatalf("%d replicas have moved; the plan is %v", m.replicasOn(4), plan)
+	}
+	m.wantOutcome(outcomeDone, "", m.run(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_REBALANCE}))
+	for node := uint64(1); node <= 6; node++ {
+		if n := m.replicasOn(node); n != 6 {
+			t.Errorf("node %d has %d replicas", node, n)
+		}
+	}
+}
+
+func TestImpossibleRequestsChangeNothing(t *testing.T) {
+	m := newElasticModel(t, 1, 5, 3, 2)
+	m.down[5] = true
+	m.send(4, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: &placementpb.StoreReport{DiskUsed: 81, DiskFree: 1000, Quota: 100}}})
+	m.tick()
+	index := m.index
+	for _, c := range []struct {
+		request *placementpb.PlacementRequest
+		outcome placementpb.PlacementOutcome
+		message string
+	}{
+		{&placementpb.PlacementRequest{Action: actionMove, RangeId: 9, NodeId: 2, TargetNodeId: 4}, outcomeNotFound, "range 9"},
+		{&placementpb.PlacementRequest{Action: actionMove, RangeId: 1, NodeId: 2, TargetNodeId: 9}, outcomeNotFound, "node 9"},
+		{&placementpb.PlacementRequest{Action: actionMove, RangeId: 1, NodeId: 4, TargetNodeId: 2}, outcomeImpossible, "no voting replica"},
+		{&placementpb.PlacementRequest{Action: actionMove, RangeId: 1, NodeId: 2, TargetNodeId: 2}, outcomeImpossible, "already has"},
+		{&placementpb.PlacementRequest{Action: actionMove, RangeId: 1, NodeId: 2, TargetNodeId: 5}, outcomeImpossible, "is down"},
+		{&placementpb.PlacementRequest{Action: actionMove, RangeId: 1, NodeId: 2, TargetNodeId: 4}, outcomeImpossible, "free space"},
+		{&placementpb.PlacementRequest{Action: actionDrain, NodeId: 2}, outcomeImpossible, "no live node has room"},
+		{&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_MERGE, RangeId: 2}, outcomeImpossible, "last range"},
+		{&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET, Replicas: 8}, outcomeInvalid, "replicas"},
+		{&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET, Replicas: 5, Settings: &placementpb.Settings{RangeMaxBytes: proto.Uint64(16)}}, outcomeInvalid, "range-max-bytes"},
+		{&placementpb.PlacementRequest{Action: actionCancel, JobId: "move-1"}, outcomeNotFound, "does not exist"},
+	} {
+		m.wantOutcome(c.outcome, c.message, m.askPlacement(c.request))
+	}
+	if m.tick(); m.index != index {
+		t.Errorf("%d entries were committed", m.index-index)
+	}
+	m = newElasticModel(t, 1, 3, 5, 1)
+	m.wantOutcome(outcomeImpossible, "only 2 nodes would remain", m.askPlacement(&placementpb.PlacementRequest{Action: actionDrain, NodeId: 2}))
+}
+
+func TestCancelledMoveLeavesTheRangeWhereItWas(t *testing.T) {
+	m := newElasticModel(t, 1, 4, 3, 1)
+	m.deaf = true
+	move := &placementpb.PlacementRequest{Action: actionMove, RangeId: 1, NodeId: 2, TargetNodeId: 4}
+	job := m.askPlacement(move).Job
+	m.until("an intent", func() bool { return m.state.Range(1).Intent != nil })
+	m.wantOutcome(outcomeDone, "", m.askPlacement(&placementpb.PlacementRequest{Action: actionCancel, JobId: job.Id}))
+	m.deaf = false
+	m.until("the end of the intent", func() bool { return m.state.Range(1).Intent == nil })
+	m.awaitRest()
+	move.Poll = true
+	m.wantOutcome(outcomeCancelled, "", m.askPlacement(move))
+	if m.wantVoters(3, 4); m.replicasOn(4) > 0 || m.replicasOn(2) != 1 {
+		t.Errorf("range: %v", m.ranges[1])
+	}
+}
+
+func TestReportedCorruptionIsRepairedWithoutASpareNode(t *testing.T) {
+	m := newElasticModel(t, 1, 3, 5, 1)
+	m.until("the repair", func() bool {
+		m.reportStores(0, &placementpb.ReplicaRef{RangeId: 1, ReplicaId: 2})
+		return m.ranges[1].HasVoterOn(2) && m.ranges[1].Replica(2) == nil
+	})
+	m.wantVoters(3, 3)
+}
+
+func TestSplitOrdersBackOff(t *testing.T) {
+	m := newElasticModel(t, 1, 1, 5, 1)
+	orders := 0
+	for range 1000 {
+		m.last = nil
+		m.reportStores(300 << 20)
+		if m.tick(); m.last.GetSplitOrder() != nil {
+			orders++
+		}
+	}
+	if orders != 6 { // after 0, 3, 9, 21, 45 and 93 s
+		t.Errorf("%d orders in 100 s", orders)
+	}
+}
