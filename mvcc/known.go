@@ -17,7 +17,8 @@ import (
 // over it (TendKnown); only when that has ended, known answers. Nothing is ever
 // removed: what it says stays true, and keys that went cost a look-up.
 //
-// Whoever brings versions in other than by Apply calls restart before and after.
+// Whoever brings versions in other than by Apply adds their keys before anybody reads them, or
+// calls restart.
 type known struct {
 	seed maphash.Seed
 	// answers is set when every key of the engine is in.
@@ -152,9 +153,8 @@ func (k *known) restart() {
 
 // TendKnown takes keys that the engine has from before into the filter of known
 // keys, at most so many of them; done when all are in. Whoever runs the store
-// calls it now and then, from one goroutine: until it is done, and again after
-// a Replacement, writes of new keys cost a look into the
-// engine.
+// calls it now and then, from one goroutine: until it is done, writes of new
+// keys cost a look into the engine.
 func (s *Store) TendKnown(maxKeys int) (done bool, err error) {
 	k := s.known
 	k.mu.Lock()

@@ -120,7 +120,7 @@ func TestKnownKeysOfBeforeAreWalkedOver(t *testing.T) {
 		t.Errorf("after the walk: %t, %v", done, err)
 	}
 
-	// Data that comes in by other means: silent until walked over again.
+	// Data that comes in by other means: its keys are added without another walk.
 	b := h.s.db.NewBatch()
 	if err := h.s.Replace([]byte("x"), nil, 0).Begin(b); err != nil {
 		t.Fatal(err)
@@ -135,7 +135,7 @@ func TestKnownKeysOfBeforeAreWalkedOver(t *testing.T) {
 	if err := h.s.Replace([]byte("x"), nil, 0).Finish(); err != nil {
 		t.Fatal(err)
 	}
-	check(walk())
+	check(steps)
 	if h.s.known.never([]byte("y")) {
 		t.Error("a key that came by other means is denied")
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 // Replacement is what must happen around a replacement of the versions of a span by those
@@ -47,7 +49,6 @@ func (r *Replacement) Begin(b *pebble.Batch) error {
 	}
 	s.replacements.Add(1)
 	s.recent.clear()
-	s.known.restart()
 	return s.counts.index.Invalidate(b, r.start, r.end)
 }
 
@@ -65,7 +66,6 @@ func (r *Replacement) Finish() error {
 	}
 	r.s.counts.skipEventsUpTo(last)
 	r.s.recent.clear()
-	r.s.known.restart()
 	r.s.compaction.again()
 	if err := r.s.counts.index.Reset(r.start, r.end, r.s.counts.keys()); err != nil {
 		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
@@ -82,7 +82,8 @@ func (r *Replacement) Finish() error {
 	})
 }
 
-// deriveRows writes the events and the lease index of the versions.
+// deriveRows writes the events and the lease index of the versions, and adds their keys to the
+// key filter.
 func (r *Replacement) deriveRows() (err error) {
 	lower, upper := VersionSpan(r.start, r.end)
 	it, err := r.s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
@@ -92,7 +93,12 @@ func (r *Replacement) deriveRows() (err error) {
 	b := r.s.db.NewBatch()
 	defer func() { err = errors.Join(err, it.Close(), b.Close()) }()
 	var d Deriver
-	set := func(key, value []byte) error { return b.Set(key, value, nil) }
+	set := func(key, value []byte) error {
+		if key[0] == keys.EventPrefix {
+			r.s.known.add(key[eventKeyHeaderLen:])
+		}
+		return b.Set(key, value, nil)
+	}
 	for ok := it.First(); ok; ok = it.Next() {
 		row, err := it.ValueAndErr()
 		if err != nil {

@@ -27,6 +27,8 @@ type Cluster struct {
 	newReplicas *newReplicas
 	// woke: missed has woken ranges since the last tick.
 	woke atomic.Bool
+	// repaired counts the corrupt replicas that were erased.
+	repaired atomic.Int64
 }
 
 // errNoConn is that of a node that has no way to others.

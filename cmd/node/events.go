@@ -25,6 +25,7 @@ func (c *Core) takeCut(cut *placementpb.Cut) {
 		panic(fmt.Sprintf("node: cut at revision %d: %v", cut.Revision, err))
 	}
 	c.tellWatchers()
+	c.Ranges.Eraser.Cut(cut)
 	c.Compactor.Request(cut.Compacted)
 	if c.Compactor.Waiting() {
 		c.Compactor.Kick()
@@ -37,6 +38,7 @@ func (c *Core) takeCut(cut *placementpb.Cut) {
 func (c *Core) Tick(awaitTicks int) {
 	c.Cluster.woke.Store(false)
 	c.Ranges.Readers.Tick(awaitTicks)
+	c.Ranges.Eraser.Tick()
 	c.quota.poll()
 	c.Members.Learn(c.Placement.Members())
 	// Feeds of other nodes move the frontier, too, and do not tell the compactor.

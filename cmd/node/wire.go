@@ -50,6 +50,7 @@ func (c *Core) wire() error {
 		return err
 	}
 	c.wireRouter(ids)
+	c.wireEraser()
 	return nil
 }
 

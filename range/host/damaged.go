@@ -15,8 +15,8 @@ import (
 )
 
 // DamagedRanges are the ranges whose replica on this node was found damaged and is not
-// served any more. Each range that is not damaged goes on. The set lasts until the end
-// of the process; the next one finds the damage again, at the latest when the damaged
+// served any more. Each range that is not damaged goes on. A range stays in the set until its
+// replica is erased. After a restart the damage is found again, at the latest when the damaged
 // data is read. All methods are safe for concurrent use.
 type DamagedRanges struct {
 	mu struct {
@@ -48,6 +48,14 @@ func (d *DamagedRanges) add(id uint64) {
 	d.mu.untold = append(d.mu.untold, id)
 	close(d.mu.changed)
 	d.mu.changed = make(chan struct{})
+}
+
+// remove forgets a range whose damaged replica was erased.
+func (d *DamagedRanges) remove(id uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	is := func(other uint64) bool { return other == id }
+	d.mu.ranges, d.mu.untold = slices.DeleteFunc(d.mu.ranges, is), slices.DeleteFunc(d.mu.untold, is)
 }
 
 // Has reports whether a range is damaged.
@@ -149,6 +157,7 @@ func (h *Host) damaged(id uint64, err error) {
 // failed notes a range whose replica replica.Readers has found damaged.
 func (h *Host) failed(id uint64) {
 	h.Damaged.add(id)
+	h.Eraser.note(id)
 	if h.cfg.Failed != nil {
 		h.cfg.Failed()
 	}

@@ -80,6 +80,8 @@ type Host struct {
 	Snapshots *Snapshots
 	// Damaged are the ranges whose replica here is not served any more.
 	Damaged *DamagedRanges
+	// Eraser erases the replicas that their ranges have removed.
+	Eraser *Eraser
 	// Leaders hands over the ranges that this node leads.
 	Leaders Leaders
 
@@ -115,6 +117,7 @@ func New(cfg Config) *Host {
 	h.Leaders = Leaders{h}
 	h.Readers.Failed = h.failed
 	h.mu.gone = slices.Clone(cfg.Others)
+	h.Eraser = newEraser(h)
 	h.Snapshots = newSnapshots(h, cfg.Snapshots)
 	return h
 }

@@ -24,7 +24,10 @@ type IncomingSnapshot struct {
 	done     func(error)
 }
 
-var errNoSnapshots = errors.New("host: this node takes no snapshots")
+var (
+	errNoSnapshots = errors.New("host: this node takes no snapshots")
+	errNotErased   = errors.New("host: an earlier replica of the range is not erased yet")
+)
 
 // Take begins to take a snapshot.
 func (s *Snapshots) Take() (*IncomingSnapshot, error) {
@@ -62,10 +65,14 @@ func (i *IncomingSnapshot) Take(chunk []byte) error {
 	}
 	// The meta group has no span, and raft takes one snapshot at a time.
 	if h := i.in.Header(); h != nil && h.HasData && !i.reserved {
+		// Otherwise the snapshots of its successor could keep a removed replica from being erased.
+		if i.s.h.Readers.Retired(h.Group) {
+			return errNotErased
+		}
 		if err := i.s.spans.Reserve(h.Group, h.Span); err != nil {
 			var held *snapshot.HeldError
 			switch {
-			case !errors.As(err, &held):
+			case !errors.As(err, &held), i.s.h.Readers.Retired(held.RangeID):
 			case i.s.h.Damaged.Has(held.RangeID):
 				i.s.h.Readers.Lose(h.Group)
 			default:

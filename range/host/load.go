@@ -23,8 +23,11 @@ func (h *Host) load(id uint64) (store.Member, error) {
 		return nil, errReplacing
 	}
 	called := h.roster.takeCalled(id)
+	if err := h.checkCorruptMark(id); err != nil {
+		return nil, notLoaded(h.Readers, id, err)
+	}
 	r, err := replica.New(h.replicaConfig(id))
-	// A replica that has applied its own removal keeps its rows, but never runs again.
+	// A replica that has applied its own removal keeps its rows until it is erased, but never runs again.
 	if errors.Is(err, replica.ErrNoReplica) && !errors.Is(err, replica.ErrRemoved) {
 		h.roster.await(id)
 		// The replica may have begun meanwhile, and began may have run before the range
@@ -42,6 +45,14 @@ func (h *Host) load(id uint64) (store.Member, error) {
 	h.roster.load(id)
 	h.tellGone(r)
 	return &member{Replica: r, host: h, id: id}, nil
+}
+
+// checkCorruptMark returns replica.ErrCorrupt for a replica with a corruption mark.
+func (h *Host) checkCorruptMark(id uint64) error {
+	if d := h.Readers.Known(id); d != nil {
+		return replica.CheckCorruptMark(h.cfg.DB, d, h.cfg.NodeID)
+	}
+	return nil
 }
 
 // loadBlank has the place held of a replica that has not begun here, and that others have
@@ -88,6 +99,7 @@ func (h *Host) replicaConfig(id uint64) replica.Config {
 func (h *Host) began(d *rangepb.RangeDescriptor) {
 	resolved, _ := h.Readers.Resolved(d.RangeId) // for the log
 	h.splits.add(d, resolved)
+	h.Eraser.note(d.RangeId)
 	// A blank replica may have been pushed out of those that are awaited.
 	if h.roster.takeAwaited(d.RangeId) || h.roster.has(d.RangeId) {
 		h.Store.Post(d.RangeId, replica.Begun{})

@@ -72,6 +72,9 @@ func (o *OutgoingSnapshot) Done(err error) {
 		err = errors.Join(err, o.source.Close())
 	}
 	log := s.h.log.With(zap.Uint64("group", o.Group), zap.Uint64("to-replica", o.Replica))
+	if o.Group != keys.MetaGroupID && !o.stale.Load() && IsDamage(err) {
+		s.h.damaged(o.Group, err) // so that a good replica leads, and sends the next one
+	}
 	if err == nil {
 		log.Info("sent a snapshot")
 	} else {

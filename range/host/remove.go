@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
+	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -22,11 +24,12 @@ var errBadRemoval = errors.New("host: bad removal")
 // once, on any goroutine, and must not block. With nil the removal is durable; after an error
 // or a crash it has happened wholly or not at all, and the caller asks again. Errors that pass
 // with time: snapshot.ErrOverlap (a snapshot or a removal is under way, or the split that
-// begins the range is not applied here), snapshot.ErrPending, store.ErrReloaded, a shortage.
+// begins the range is not applied here), snapshot.ErrPending, store.ErrReloaded, errEntangled,
+// a shortage.
 //
 // The group must have committed a configuration without the replica, and must not give this
 // node another before done has said nil: the votes of a blank replica do not name its id, and
-// would go, too. Nothing calls it until members can change; see range/DESIGN.md.
+// would go, too. The Eraser calls it.
 func (s *Snapshots) RemoveReplica(rangeID, replicaID uint64, start []byte, done func(error)) {
 	h := s.h
 	if s.cfg == nil {
@@ -71,7 +74,7 @@ func (r *removal) needed() (bool, error) {
 		return false, err
 	}
 	saved, err := replica.Load(h.cfg.DB, t.RangeID)
-	if errors.Is(err, replica.ErrNoReplica) {
+	if errors.Is(err, replica.ErrNoReplica) || IsDamage(err) && h.Damaged.Has(t.RangeID) {
 		return true, nil
 	}
 	if err != nil {
@@ -85,6 +88,7 @@ func (r *removal) needed() (bool, error) {
 			return false, fmt.Errorf("%w: range %d has the later replica %d here", errBadRemoval, t.RangeID, rep.ReplicaId)
 		}
 	}
+	r.tombstone.MinReplicaID = max(t.MinReplicaID, firstKept(saved.Descriptor, h.cfg.NodeID))
 	return true, nil
 }
 
@@ -114,16 +118,99 @@ func (r *removal) run() {
 
 // erase puts the tombstone in the place of the replica's rows and versions.
 func (r *removal) erase() error {
-	s := r.h.Snapshots
+	h, s := r.h, r.h.Snapshots
+	span, err := r.span()
+	if err == nil && span != nil {
+		*span, err = r.disentangle(*span)
+	}
+	if err != nil {
+		return err
+	}
 	in, err := s.newIncoming()
 	if err != nil {
 		return err
 	}
-	err = s.cfg.Engine.Fault.Write(func() error { return in.Remove(r.h.cfg.DB, r.h.cfg.MVCC, r.tombstone) })
+	err = s.cfg.Engine.Fault.Write(func() error { return in.Remove(h.cfg.DB, h.cfg.MVCC, r.tombstone, span) })
+	if err == nil && span != nil && h.Damaged.Has(r.tombstone.RangeID) {
+		if err := h.Eraser.sweeper.sweepNow(*span); err != nil {
+			h.log.Warn("failed to remove the index rows of a corrupt replica", zap.Uint64("range", r.tombstone.RangeID), zap.Error(err))
+		}
+	}
 	return errors.Join(err, in.Discard())
 }
 
+// span returns the keys of the replica, or nil if it has none. If its descriptor is unreadable, it
+// has everything up to the next replica.
+func (r *removal) span() (*rangepb.Span, error) {
+	h, t := r.h, r.tombstone
+	saved, err := replica.Load(h.cfg.DB, t.RangeID)
+	switch {
+	case err == nil:
+		return new(saved.Descriptor.Span()), nil
+	case errors.Is(err, replica.ErrNoReplica):
+		return nil, nil
+	case !IsDamage(err):
+		return nil, err
+	}
+	span := rangepb.Span{Start: t.Start}
+	if next, found := nearest(h.Readers.Spans(), span, true); found {
+		span.End = next.Start
+	}
+	// That may include the keys of others whose descriptors are unreadable.
+	damaged, _ := h.Damaged.List()
+	unknown := slices.DeleteFunc(damaged, func(id uint64) bool { return h.Readers.Known(id) != nil })
+	return &span, r.commitMarks(unknown, func(b *pebble.Batch) error { return b.Commit(pebble.Sync) })
+}
+
+// disentangle reserves and returns the span to erase. Other replicas in it lose their versions, so
+// they must be removed from their ranges too, and are marked in case the node crashes.
+func (r *removal) disentangle(own rangepb.Span) (rangepb.Span, error) {
+	h, id := r.h, r.tombstone.RangeID
+	e, err := h.entangled(id, own)
+	if err != nil {
+		return own, err
+	}
+	h.condemn(e, e.others...)
+	for _, other := range e.others {
+		if !h.Damaged.Has(other) || !h.Readers.Retired(other) || h.roster.has(other) {
+			return own, fmt.Errorf("%w: %v", errEntangled, e.others)
+		}
+	}
+	if err := h.Snapshots.spans.Widen(id, e.span, e.others); err != nil {
+		return own, err
+	}
+	marked := e.others
+	if h.Damaged.Has(id) {
+		marked = append(marked, id)
+	}
+	return e.span, r.commitMarks(marked, func(b *pebble.Batch) error { return h.cfg.MVCC.DropBlocked(b, e.span.Start, e.span.End) })
+}
+
+// commitMarks stages corruption marks for ranges, and has commit commit them.
+func (r *removal) commitMarks(ids []uint64, commit func(*pebble.Batch) error) (err error) {
+	b := r.h.cfg.DB.NewBatch()
+	defer func() { err = errors.Join(err, b.Close()) }()
+	for _, id := range ids {
+		if err := replica.StageCorruptMark(b, id, replica.AnyReplica); err != nil {
+			return err
+		}
+	}
+	return r.h.Snapshots.cfg.Engine.Fault.Write(func() error { return commit(b) })
+}
+
 func (r *removal) end(err error) {
-	r.h.Snapshots.spans.Release(r.tombstone.RangeID)
+	h, id := r.h, r.tombstone.RangeID
+	if err == nil && h.Readers.Known(id) == nil {
+		h.forgetReplica(id)
+	}
+	h.Snapshots.spans.Release(id)
 	r.done(err)
+}
+
+// forgetReplica clears what the node remembers of a replica whose rows are gone, so that a later
+// replica of the range starts clean.
+func (h *Host) forgetReplica(id uint64) {
+	h.Damaged.remove(id)
+	h.Readers.Erased(id)
+	h.Store.Revive(id)
 }

@@ -87,7 +87,16 @@ func (s *Snapshots) Recover(ids []uint64) error {
 		if err := h.Readers.Know(id); err != nil {
 			return err
 		}
+		if err := h.checkCorruptMark(id); shortage.Is(err) {
+			return err
+		} else if err != nil {
+			h.log.Error("replica is not served", zap.Uint64("range", id), zap.Error(err))
+			h.Readers.Lose(id)
+		}
 	}
+	// A sweep may have been interrupted.
+	tombstones, _ := replica.Tombstones(h.cfg.DB) // the next snapshot reports an error
+	h.Eraser.sweeper.wanted.Store(len(tombstones) > 0)
 	if err := snapshot.CheckSpans(h.Readers.Spans()); err != nil {
 		return err
 	}
@@ -131,6 +140,7 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 		}
 		if err != nil {
 			s.h.log.Warn("failed to install a snapshot", zap.Uint64("range", group), zap.Error(err))
+			s.h.installFailed(group, err)
 		}
 		err = errors.Join(err, s.complete(group, err))
 		i.end(err)
@@ -200,6 +210,9 @@ func (s *Snapshots) complete(group uint64, why error) error {
 			h.log.Info("installed a snapshot", zap.Uint64("range", group), zap.Int64("resolved", saved.Resolved))
 		}
 		s.cfg.Installed()
+		if why == nil {
+			h.Eraser.note(group) // the replica may have been removed meanwhile
+		}
 		if h.cfg.Events != nil {
 			// There may have been events in between: they are in the history.
 			h.cfg.Events.Applied(rangepb.FeedChunk{

@@ -39,6 +39,8 @@ const (
 	// KindRestored is there while a snapshot that was installed is not complete
 	// (range/snapshot).
 	KindRestored byte = 'r'
+	// KindCorrupt marks a replica that must not be served again (range/replica).
+	KindCorrupt byte = 'x'
 	// KindState is followed by a state machine's own keys (the meta group's rows).
 	KindState byte = 's'
 )

@@ -21,6 +21,7 @@ type Blank struct {
 	log    *zap.Logger
 	group  *raftgroup.Group
 	raft   *raftgroup.Driver
+	id     uint64
 	reload bool
 }
 
@@ -73,7 +74,7 @@ func NewBlank(cfg Config, replicaID uint64) (*Blank, error) {
 	}
 	return &Blank{
 		log:   cfg.Logger.With(zap.Uint64("range", cfg.RangeID), zap.Uint64("replica", replicaID)),
-		group: g, raft: raftgroup.NewDriver(g, cfg.Carrier), reload: begun,
+		group: g, raft: raftgroup.NewDriver(g, cfg.Carrier), id: replicaID, reload: begun,
 	}, nil
 }
 
@@ -81,6 +82,9 @@ func NewBlank(cfg Config, replicaID uint64) (*Blank, error) {
 func (p *Blank) Handle(ev any) {
 	switch ev := ev.(type) {
 	case *raftpb.Message, raftgroup.Received, raftgroup.Sent:
+		if m, ok := ev.(*raftpb.Message); ok && m.GetTo() > p.id {
+			p.reload = true // this replica was removed, and the node has a later one
+		}
 		if err := p.raft.Handle(ev); err != nil {
 			p.log.Debug("raft message dropped", zap.Error(err))
 		}

@@ -7,7 +7,7 @@ func (r *Readers) AppendServed(dst []*rangepb.RangeDescriptor) []*rangepb.RangeD
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	for _, s := range r.mu.ranges { // in any order
-		if d := s.desc.Load(); d != nil && !s.replacing.Load() && !s.failed.Load() {
+		if d := s.desc.Load(); d != nil && !s.replacing.Load() && !s.failed.Load() && !s.retired.Load() {
 			dst = append(dst, d)
 		}
 	}

@@ -72,7 +72,9 @@ type readState struct {
 	ledIn atomic.Uint64
 	// replacing: a snapshot is being put in the place of the data.
 	replacing atomic.Bool
-	onFail    func(rangeID uint64)
+	// retired: the replica was removed from its range. See Retire.
+	retired atomic.Bool
+	onFail  func(rangeID uint64)
 
 	awaiting atomic.Int64
 	mu       struct {
@@ -303,6 +305,9 @@ func (r *Readers) beginAndUnlock(rangeID uint64, saved *Saved) *readState {
 // resolves reports whether the replica has resolved rev under the epoch or a
 // later one.
 func (s *readState) resolves(epoch uint64, rev int64) (bool, error) {
+	if s.retired.Load() {
+		return false, fmt.Errorf("%w: the replica of range %d was removed", ErrNotResolved, s.rangeID)
+	}
 	if s.failed.Load() {
 		return false, fmt.Errorf("%w: range %d", ErrFailed, s.rangeID)
 	}

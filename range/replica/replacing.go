@@ -35,7 +35,7 @@ func (r *Readers) Steady(pieces []rangepb.Piece, read, again func() error) error
 // Replacing says that the data of a range will be replaced by a snapshot, or removed. Until
 // Replaced nobody reads it here: who asks waits, or goes elsewhere.
 func (r *Readers) Replacing(rangeID uint64) error {
-	if _, err := r.state(rangeID); err != nil {
+	if _, err := r.state(rangeID); shortage.Is(err) {
 		return err
 	}
 	// One that has no replica yet is registered, too: it will have one before all that
@@ -114,7 +114,7 @@ func (r *Readers) Have(spans []rangepb.Span) bool {
 	if here == nil {
 		here = &spansHere{}
 		for _, s := range r.mu.ranges { // in any order: sorted below
-			if d := s.desc.Load(); d != nil && !s.replacing.Load() {
+			if d := s.desc.Load(); d != nil && !s.replacing.Load() && !s.retired.Load() {
 				*here = append(*here, d.Span())
 			}
 		}

@@ -65,6 +65,9 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 		} else if pending {
 			return ErrPending
 		}
+		if err := CheckEdges(db, span); err != nil {
+			return err
+		}
 		if in.descriptor { // a removal leaves no replica to complete
 			rows = append(rows, markRow(in.header.Group, in.header.Floor))
 		}
@@ -120,7 +123,7 @@ func (in *Incoming) step(name string) {
 // what it has not split off yet is nobody else's here.
 func (in *Incoming) replaced(db *pebble.DB) (rangepb.Span, error) {
 	span := in.header.Span
-	if !in.header.HasData {
+	if !in.descriptor { // the meta group has no span, and a removal names its own
 		return span, nil
 	}
 	saved, err := replica.Load(db, in.header.Group)

@@ -1,24 +1,24 @@
 package snapshot
 
 import (
-	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
 // Remove installs nothing but a tombstone in the place of what the node has of a range: one
-// ingest writes it and deletes the group's rows and the versions of the replica's span. It
-// does nothing if the range's tombstone is as high already. in has taken no chunk. The
+// ingest writes it and deletes the group's rows and the versions of span, unless that is nil.
+// It does nothing if the range's tombstone is as high already. in has taken no chunk. The
 // caller's duties and the errors are those of Install.
 //
 // A crash after the ingest leaves nothing for Recover: there are no versions to derive rows
 // from, and mvcc makes invalid counts again when it is opened.
-func (in *Incoming) Remove(db *pebble.DB, store *mvcc.Store, t replica.Tombstone) error {
+func (in *Incoming) Remove(db *pebble.DB, store *mvcc.Store, t replica.Tombstone, span *rangepb.Span) error {
 	if in.header != nil {
 		panic("snapshot: removal by what has taken a stream")
 	}
@@ -26,11 +26,8 @@ func (in *Incoming) Remove(db *pebble.DB, store *mvcc.Store, t replica.Tombstone
 		return err
 	}
 	in.header = &Header{Group: t.RangeID}
-	switch saved, err := replica.Load(db, t.RangeID); {
-	case err == nil:
-		in.header.HasData, in.header.Span = true, saved.Descriptor.Span()
-	case !errors.Is(err, replica.ErrNoReplica):
-		return err
+	if span != nil {
+		in.header.HasData, in.header.Span = true, *span
 	}
 	return in.install(db, store, []raftlog.Row{t.Row()})
 }

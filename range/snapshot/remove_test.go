@@ -40,17 +40,17 @@ func TestCrashDuringRemoval(t *testing.T) {
 					}
 				}
 				tombstone := replica.Tombstone{RangeID: 1, MinReplicaID: 3}
-				must(t, in.Remove(b.db, b.store, tombstone))
+				must(t, in.Remove(b.db, b.store, tombstone, &left))
 				check(3, nothing)
 				must(t, b.db.Close())
 				b.fs = crashed
 				b.open()
 				if at == "synced" {
 					check(0, whole)
-					must(t, b.incoming("again").Remove(b.db, b.store, tombstone))
+					must(t, b.incoming("again").Remove(b.db, b.store, tombstone, &left))
 				}
 				check(3, nothing)
-				must(t, b.incoming("lower").Remove(b.db, b.store, replica.Tombstone{RangeID: 1, MinReplicaID: 2}))
+				must(t, b.incoming("lower").Remove(b.db, b.store, replica.Tombstone{RangeID: 1, MinReplicaID: 2}, &left))
 				check(3, nothing)
 				b.compact(30) // over events whose versions are gone
 				b.install(a, 1)

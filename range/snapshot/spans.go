@@ -38,6 +38,8 @@ type Spans struct {
 
 	mu       sync.Mutex
 	reserved map[uint64]rangepb.Span
+	// reservations counts the successful calls of Reserve.
+	reservations uint64
 }
 
 // NewSpans returns spans of which none is reserved.
@@ -81,6 +83,7 @@ func (s *Spans) Reserve(id uint64, span rangepb.Span) error {
 		}
 	}
 	s.reserved[id] = span
+	s.reservations++
 	return nil
 }
 

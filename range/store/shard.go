@@ -201,6 +201,7 @@ func (s *shard) visit(sl *slot) {
 		sl.touched = true
 		s.touched = append(s.touched, sl)
 	}
+	s.takeRevivals(sl)
 	if err := s.load(sl); err != nil {
 		for _, ev := range s.items {
 			refuse(ev, err)

@@ -1,0 +1,98 @@
+package mvcc
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/mvcc/keys"
+)
+
+// IndexSweep is a position in a pass over the revision index and the lease index. The zero value
+// is the start.
+type IndexSweep struct{ next []byte }
+
+// SweepIndexes visits at most maxRows index rows, and deletes those whose key is stale. The caller
+// guarantees that stale keys have no versions and get none during the call.
+func (s *Store) SweepIndexes(at *IndexSweep, maxRows int, stale func(key []byte) bool) (done bool, err error) {
+	if at.next == nil {
+		at.next = []byte{keys.EventPrefix}
+	}
+	prefix, header := at.next[0], eventKeyHeaderLen
+	if prefix == keys.LeasePrefix {
+		header = leaseKeyHeaderLen
+	}
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: at.next, UpperBound: []byte{prefix + 1}})
+	if err != nil {
+		return false, err
+	}
+	b := s.db.NewBatch()
+	defer func() { err = errors.Join(err, it.Close(), b.Close()) }()
+	ok := it.First()
+	for ; ok && maxRows > 0; ok, maxRows = it.Next(), maxRows-1 {
+		if k := it.Key(); len(k) > header && stale(k[header:]) {
+			if err := b.Delete(k, nil); err != nil {
+				return false, err
+			}
+		}
+	}
+	if err := it.Error(); err != nil {
+		return false, fmt.Errorf("mvcc: sweep the indexes: %w", err)
+	}
+	if !b.Empty() {
+		if err := b.Commit(pebble.NoSync); err != nil {
+			return false, err
+		}
+	}
+	switch {
+	case ok:
+		at.next = bytes.Clone(it.Key())
+	case prefix == keys.EventPrefix:
+		at.next = []byte{keys.LeasePrefix}
+	default:
+		at.next = nil
+	}
+	return at.next == nil, nil
+}
+
+// BlockedSpans returns the blocked deletions, oldest first.
+func (s *Store) BlockedSpans() (all []Blocked) {
+	if list := s.pending.list.Load(); list != nil {
+		for i := range *list {
+			if p := &(*list)[i]; p.blocked {
+				all = append(all, Blocked{p.rev, p.start, p.end})
+			}
+		}
+	}
+	return all
+}
+
+// DropBlocked abandons the blocked deletions that touch [start, end), in one synced commit with
+// b. Their keys reappear, so b must take every replica that has such keys out of service for good.
+func (s *Store) DropBlocked(b *pebble.Batch, start, end []byte) error {
+	s.pending.step.Lock()
+	defer s.pending.step.Unlock()
+	var dropped pendingList
+	if list := s.pending.list.Load(); list != nil {
+		for _, p := range *list {
+			if p.blocked && p.touches(start, end) {
+				if err := b.Delete(p.key(), nil); err != nil {
+					return err
+				}
+				dropped = append(dropped, p)
+			}
+		}
+	}
+	if b.Empty() {
+		return nil
+	}
+	if err := b.Commit(pebble.Sync); err != nil {
+		return err
+	}
+	for _, p := range dropped {
+		s.pending.set(p, false)
+	}
+	return nil
+}

@@ -1,0 +1,276 @@
+package host
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/snapshot"
+)
+
+// Directory has committed descriptors of all ranges. It may be out of date.
+type Directory interface {
+	ByID(rangeID uint64) *rangepb.RangeDescriptor
+	Lookup(key []byte) *rangepb.RangeDescriptor
+}
+
+// EraserConfig connects the Eraser to the rest of the node. All fields are required, and none may
+// block or call the Eraser.
+type EraserConfig struct {
+	// Directory returns nil before the first cut.
+	Directory func() Directory
+	// Confirm asks whether the sequencer that sends the cuts still leads. It calls done once.
+	Confirm func(done func(leads bool))
+	// HasData asks whether another node has an initialized replica of a range. It calls done once.
+	HasData func(nodeID uint64, d *rangepb.RangeDescriptor, done func(bool))
+	// Nudge wakes a range on all nodes that have it.
+	Nudge func(rangeID uint64)
+	// Withdraw has other nodes serve a range until a local replica has caught up.
+	Withdraw func(d *rangepb.RangeDescriptor)
+	// Erased is called after a replica was erased, on any goroutine.
+	Erased func(rangeID uint64, wasCorrupt bool)
+}
+
+const (
+	// eraseRetryTicks is the pause before an erasure that had to wait is tried again.
+	eraseRetryTicks = 5
+	// eraseWarnAttempts failed attempts are worth a warning.
+	eraseWarnAttempts = 20
+)
+
+// Eraser erases the local replicas that their ranges have removed, one at a time. It keeps
+// nothing on disk: after a restart, the first cut shows the same replicas again. Safe for
+// concurrent use.
+type Eraser struct {
+	h   *Host
+	cfg *EraserConfig
+	// sweeper removes what erased replicas leave in the indexes.
+	sweeper sweeper
+	// confirmed: the directory is at least as new as the process. confirming: that is being asked.
+	confirmed, confirming atomic.Bool
+
+	// changed are the ranges to look at. Its lock is taken last.
+	changed struct {
+		sync.Mutex
+		ids map[uint64]struct{}
+	}
+	mu struct {
+		sync.Mutex
+		ticks int
+		// queue has the ranges whose replica is to go, or may have to.
+		queue map[uint64]*erasure
+		// running is the range that is being erased, or 0.
+		running uint64
+		// assumed has the ids of corrupt replicas whose rows do not tell them.
+		assumed map[uint64]uint64
+	}
+}
+
+// erasure is the progress of one range in the queue.
+type erasure struct {
+	// due is the tick of the next attempt.
+	due, attempts int
+	retired       bool
+	heirs         heirs
+}
+
+func newEraser(h *Host) *Eraser {
+	e := &Eraser{h: h}
+	e.sweeper.h = h
+	e.changed.ids = make(map[uint64]struct{})
+	e.mu.queue, e.mu.assumed = make(map[uint64]*erasure), make(map[uint64]uint64)
+	return e
+}
+
+// Connect enables the eraser, before the first cut. A node that takes no snapshots erases nothing.
+func (e *Eraser) Connect(cfg EraserConfig) {
+	if e.h.Snapshots.cfg != nil {
+		e.cfg = &cfg
+	}
+}
+
+// note has a range looked at again: its replica or its descriptor has changed.
+func (e *Eraser) note(id uint64) {
+	e.changed.Lock()
+	defer e.changed.Unlock()
+	e.changed.ids[id] = struct{}{}
+}
+
+// Cut takes a cut after the directory has. Reads leave a removed replica at once.
+func (e *Eraser) Cut(c *placementpb.Cut) {
+	if e.cfg == nil || !c.First && len(c.Descriptors) == 0 && len(c.Removed) == 0 {
+		return
+	}
+	if c.First {
+		for id := range e.h.Readers.Spans() { // in any order
+			e.note(id)
+		}
+	}
+	for _, d := range c.Descriptors {
+		e.note(d.RangeId)
+	}
+	for _, id := range c.Removed {
+		e.note(id)
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.reviewLocked()
+}
+
+// Tick passes one heartbeat interval.
+func (e *Eraser) Tick() {
+	if e.cfg == nil {
+		return
+	}
+	e.mu.Lock()
+	e.mu.ticks++
+	e.reviewLocked()
+	e.mu.Unlock()
+	e.eraseNext()
+	e.sweeper.tick()
+}
+
+// Idle reports that no replica waits to be erased, and that none has left index rows.
+func (e *Eraser) Idle() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.changed.Lock()
+	defer e.changed.Unlock()
+	return e.cfg == nil || len(e.changed.ids)+len(e.mu.queue) == 0 && e.sweeper.idle()
+}
+
+// Corrupt returns the corrupt replicas that their ranges still count on.
+func (e *Eraser) Corrupt() (refs []*placementpb.ReplicaRef) {
+	ids, _ := e.h.Damaged.List()
+	if len(ids) == 0 {
+		return nil
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, id := range ids {
+		replicaID := e.mu.assumed[id]
+		if r := e.h.Readers.Known(id).ReplicaOn(e.h.cfg.NodeID); r != nil {
+			replicaID = r.ReplicaId
+		}
+		if replicaID != 0 && !e.h.Readers.Retired(id) {
+			refs = append(refs, &placementpb.ReplicaRef{RangeId: id, ReplicaId: replicaID})
+		}
+	}
+	return refs
+}
+
+// reviewLocked queues the changed ranges that need it.
+func (e *Eraser) reviewLocked() {
+	dir := e.cfg.Directory()
+	if dir == nil {
+		return
+	}
+	e.changed.Lock()
+	ids := slices.Sorted(maps.Keys(e.changed.ids))
+	if len(ids) > 0 {
+		e.changed.ids = make(map[uint64]struct{})
+	}
+	e.changed.Unlock()
+	for _, id := range ids {
+		if id == e.mu.running {
+			e.note(id)
+		} else {
+			e.updateLocked(dir, id)
+		}
+	}
+}
+
+// updateLocked judges a range, and brings its place in the queue and its readers into line.
+func (e *Eraser) updateLocked(dir Directory, id uint64) verdict {
+	v := e.judgeLocked(dir, id)
+	if !v.erase && !v.undecided {
+		delete(e.mu.queue, id)
+		return v
+	}
+	x := e.mu.queue[id]
+	if x == nil {
+		x = &erasure{}
+		e.mu.queue[id] = x
+	}
+	if v.erase && v.initialized && !x.retired {
+		x.retired = true
+		e.h.Readers.Retire(id)
+		e.withdraw(dir, id)
+		for _, d := range v.heirs {
+			e.cfg.Withdraw(d)
+		}
+	}
+	return v
+}
+
+func (e *Eraser) withdraw(dir Directory, id uint64) {
+	if d := dir.ByID(id); d != nil {
+		e.cfg.Withdraw(d)
+	}
+}
+
+// eraseNext begins the first erasure that is due, unless one is running.
+func (e *Eraser) eraseNext() {
+	if id, v := e.pick(); id != 0 {
+		corrupt := e.h.Damaged.Has(id)
+		e.h.Snapshots.RemoveReplica(id, v.firstKept-1, v.start, func(err error) { e.ended(id, corrupt, err) })
+	}
+}
+
+func (e *Eraser) pick() (uint64, verdict) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.mu.running != 0 || len(e.mu.queue) == 0 {
+		return 0, verdict{}
+	}
+	dir := e.cfg.Directory()
+	for _, id := range slices.Sorted(maps.Keys(e.mu.queue)) {
+		x := e.mu.queue[id]
+		if x.due > e.mu.ticks {
+			continue
+		}
+		x.due = e.mu.ticks + eraseRetryTicks
+		v := e.updateLocked(dir, id)
+		if x.attempts++; v.awaits != 0 && x.attempts > 1 {
+			e.cfg.Nudge(v.awaits)
+		}
+		if v.erase && x.heirs.ready(e, v.heirs) {
+			e.mu.running = id
+			return id, v
+		}
+	}
+	return 0, verdict{}
+}
+
+// ended takes the result of a removal.
+func (e *Eraser) ended(id uint64, wasCorrupt bool, err error) {
+	e.mu.Lock()
+	e.mu.running = 0
+	x := e.mu.queue[id]
+	attempts := x.attempts
+	if err == nil {
+		delete(e.mu.queue, id)
+		delete(e.mu.assumed, id)
+		e.sweeper.wanted.Store(true)
+		if wasCorrupt { // its loss may have been announced after it was retired
+			e.withdraw(e.cfg.Directory(), id)
+		}
+	}
+	e.mu.Unlock()
+	var held *snapshot.HeldError
+	switch {
+	case err == nil:
+		e.cfg.Erased(id, wasCorrupt)
+		e.eraseNext()
+	case errors.As(err, &held):
+		e.cfg.Nudge(held.RangeID)
+	case attempts%eraseWarnAttempts == 0:
+		e.h.log.Warn("cannot erase a removed replica yet; retrying", zap.Uint64("range", id), zap.Error(err))
+	}
+}

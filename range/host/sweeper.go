@@ -1,0 +1,89 @@
+package host
+
+import (
+	"slices"
+	"sync/atomic"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/snapshot"
+)
+
+const (
+	// sweepStepRows index rows take about a millisecond, during which no snapshot can begin.
+	sweepStepRows     = 1024
+	sweepStepsPerTick = 64
+)
+
+// sweeper deletes the rows that erased replicas leave in the revision index and the lease index.
+// Those are ordered by revision and by lease, so it takes a pass over both. One pass serves any
+// number of erased replicas. The rows are only hints, so nothing waits for it.
+type sweeper struct {
+	h *Host
+	// wanted asks for another pass. busy is set while background work owns the fields below.
+	wanted, busy atomic.Bool
+
+	inPass atomic.Bool
+	at     mvcc.IndexSweep
+}
+
+// tick continues the current pass in the background, or begins one.
+func (s *sweeper) tick() {
+	if s.idle() {
+		return
+	}
+	// A replica with an unreadable descriptor owns keys that look unclaimed.
+	damaged, _ := s.h.Damaged.List()
+	if slices.ContainsFunc(damaged, func(id uint64) bool { return s.h.Readers.Known(id) == nil }) || s.busy.Swap(true) {
+		return
+	}
+	s.h.Snapshots.cfg.Background(func() {
+		defer s.busy.Store(false)
+		if err := s.work(); err != nil {
+			s.h.log.Warn("failed to remove the index rows of erased replicas", zap.Error(err))
+			s.inPass.Store(false)
+		}
+	})
+}
+
+func (s *sweeper) idle() bool { return !s.wanted.Load() && !s.inPass.Load() }
+
+func (s *sweeper) work() (err error) {
+	if !s.inPass.Swap(true) {
+		s.wanted.Store(false)
+		s.at = mvcc.IndexSweep{}
+	}
+	breaks := s.h.Snapshots.cfg.Engine.Breaks()
+	var claims snapshot.Claims
+	for range sweepStepsPerTick {
+		done := false
+		s.h.Snapshots.spans.Freeze(&claims, func() { done, err = s.step(&s.at, claims.Unclaimed) })
+		if done || err != nil {
+			s.inPass.Store(false)
+			return err
+		}
+		breaks.Rest()
+	}
+	return nil
+}
+
+func (s *sweeper) step(at *mvcc.IndexSweep, stale func(key []byte) bool) (done bool, err error) {
+	err = s.h.Snapshots.cfg.Engine.Fault.Write(func() (err error) {
+		done, err = s.h.cfg.MVCC.SweepIndexes(at, sweepStepRows, stale)
+		return err
+	})
+	return done, err
+}
+
+// sweepNow makes a whole pass for a reserved span. The rows of a corrupt replica may be wrong, so
+// they must be gone before good versions arrive.
+func (s *sweeper) sweepNow(span rangepb.Span) (err error) {
+	breaks := s.h.Snapshots.cfg.Engine.Breaks()
+	var at mvcc.IndexSweep
+	for done := false; !done && err == nil; breaks.Rest() {
+		done, err = s.step(&at, span.Contains)
+	}
+	return err
+}

@@ -1,0 +1,49 @@
+package replica
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/keys"
+)
+
+// A corruption mark keeps a replica stopped across restarts when no read would find the fault
+// again: its data is readable but wrong. The payload is the replica id (8, big endian).
+var corruptMarks = durable.Rows{Format: 1, BigEndian: true}
+
+// AnyReplica in a corruption mark stands for whichever replica the range's rows belong to.
+const AnyReplica = 0
+
+// StageCorruptMark stages the mark of a replica. It is deleted with the replica's other rows.
+func StageCorruptMark(b *pebble.Batch, rangeID, replicaID uint64) error {
+	key := keys.Group(rangeID, keys.KindCorrupt)
+	return b.Set(key, corruptMarks.Seal(binary.BigEndian.AppendUint64(corruptMarks.Begin(nil), replicaID), 0, key), nil)
+}
+
+// CheckCorruptMark returns ErrCorrupt if the node's replica in d is marked.
+func CheckCorruptMark(r pebble.Reader, d *rangepb.RangeDescriptor, nodeID uint64) (err error) {
+	key := keys.Group(d.RangeId, keys.KindCorrupt)
+	row, closer, err := r.Get(key)
+	if errors.Is(err, pebble.ErrNotFound) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("replica: range %d: read corruption mark: %w", d.RangeId, err)
+	}
+	defer func() { err = errors.Join(err, closer.Close()) }()
+	payload, err := corruptMarks.Open("corruption mark", key, row)
+	if durable.IsNewer(err) {
+		return err
+	}
+	if local := d.ReplicaOn(nodeID); err == nil && len(payload) == 8 && local != nil {
+		if id := binary.BigEndian.Uint64(payload); id != AnyReplica && id != local.ReplicaId {
+			return nil
+		}
+	}
+	return fmt.Errorf("%w: range %d was marked as corrupt and waits to be replaced", ErrCorrupt, d.RangeId)
+}
