@@ -50,7 +50,7 @@ type RestoreOptions struct {
 	Progress func(stage Stage, fraction float64)
 }
 
-// Restore is a snapshot on its way into an engine: verified, and sorted by key in scratch space.
+// Restore is a snapshot or a backup on its way into an engine: verified, and sorted by key in scratch space.
 type Restore struct {
 	// Meta is the cluster state. Load adds the ranges of the leases.
 	Meta meta.Restored
@@ -67,17 +67,23 @@ type Restore struct {
 	versions *scratch.Sorter
 	// versionBytes is the size of the rows in versions.
 	versionBytes int64
+	// endedTTL, unless nil, gives a TTL to a lease that has keys and is not in Meta.
+	endedTTL func(id int64) int64
 }
 
 // NewRestore verifies and sorts a snapshot. The caller closes the result.
 func NewRestore(ctx context.Context, file *etcdfile.Reader, space scratch.Space, opts RestoreOptions) (*Restore, error) {
-	opts.RangeBytes = cmp.Or(opts.RangeBytes, DefaultRangeBytes)
-	r := &Restore{opts: opts, space: space, versions: scratch.NewSorter(space, scratch.DefaultSortBytes)}
+	r := newRestore(space, opts)
 	if err := r.read(ctx, file); err != nil {
 		_ = r.Close() // Only scratch space is at stake.
 		return nil, err
 	}
 	return r, nil
+}
+
+func newRestore(space scratch.Space, opts RestoreOptions) *Restore {
+	opts.RangeBytes = cmp.Or(opts.RangeBytes, DefaultRangeBytes)
+	return &Restore{opts: opts, space: space, versions: scratch.NewSorter(space, scratch.DefaultSortBytes)}
 }
 
 // Close frees the scratch space.
@@ -93,17 +99,30 @@ func (r *Restore) read(ctx context.Context, file *etcdfile.Reader) error {
 	if err != nil {
 		return err
 	}
-	if err := r.adopt(state); err != nil {
+	if err := r.adopt(state.Revision, state.Compacted, state.Leases); err != nil {
 		return err
 	}
+	if r.Meta.Auth, err = importAuth(&state.Auth); err != nil {
+		return err
+	}
+	step := r.stage(ctx, Reading, file.Size())
+	return r.sortVersions(func(visit func(*mvcc.Version) error) error {
+		return file.Versions(func(v *mvcc.Version) error {
+			return cmp.Or(step(len(v.Key)+len(v.Value)), visit(v))
+		})
+	})
+}
+
+// sortVersions takes all versions and sets the fingerprint.
+func (r *Restore) sortVersions(each func(visit func(*mvcc.Version) error) error) error {
 	var key, row []byte
 	var sum uint32
-	table, step := crc32.MakeTable(crc32.Castagnoli), r.stage(ctx, Reading, file.Size())
-	err = file.Versions(func(v *mvcc.Version) error {
+	table := crc32.MakeTable(crc32.Castagnoli)
+	err := each(func(v *mvcc.Version) error {
 		key, row = v.AppendRow(key[:0], row[:0])
 		sum = crc32.Update(crc32.Update(sum, table, key), table, row)
 		r.versionBytes += int64(len(key) + len(row))
-		return cmp.Or(step(len(key)+len(row)), r.versions.Add(key, row))
+		return r.versions.Add(key, row)
 	})
 	if err != nil {
 		return err
@@ -111,21 +130,20 @@ func (r *Restore) read(ctx context.Context, file *etcdfile.Reader) error {
 	return r.fingerprint(sum)
 }
 
-// adopt sets r.Meta.
-func (r *Restore) adopt(s *etcdfile.State) (err error) {
-	if s.Revision > maxRevision || r.opts.BumpRevision > uint64(maxRevision-s.Revision) {
-		return fmt.Errorf("revision %d plus --bump-revision %d is above %d: use a smaller bump", s.Revision, r.opts.BumpRevision, int64(maxRevision))
+// adopt sets r.Meta, except for Auth.
+func (r *Restore) adopt(revision, compacted int64, leases []etcdfile.Lease) error {
+	if revision > maxRevision || r.opts.BumpRevision > uint64(maxRevision-revision) {
+		return fmt.Errorf("revision %d plus --bump-revision %d is above %d: use a smaller bump", revision, r.opts.BumpRevision, int64(maxRevision))
 	}
-	r.Meta.Revision, r.Meta.Compacted = s.Revision+int64(r.opts.BumpRevision), s.Compacted
+	r.Meta.Revision, r.Meta.Compacted = revision+int64(r.opts.BumpRevision), compacted
 	if r.opts.BumpRevision > 0 {
 		r.Meta.Compacted = r.Meta.Revision
 	}
-	for _, l := range s.Leases {
+	for _, l := range leases {
 		ttl := min(max(l.TTL, 1), maxLeaseTTL)
 		r.Meta.Leases = append(r.Meta.Leases, meta.RestoredLease{ID: l.ID, TTL: ttl, Remaining: min(max(l.Remaining, 0), ttl)})
 	}
-	r.Meta.Auth, err = importAuth(&s.Auth)
-	return err
+	return nil
 }
 
 // fingerprint covers the content and not the file, because etcdutl rewrites a snapshot differently

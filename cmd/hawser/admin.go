@@ -111,7 +111,7 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		}
 		who := &token{}
 		conn, err := grpc.NewClient("passthrough:///"+address,
-			grpc.WithUnaryInterceptor(who.add),
+			grpc.WithUnaryInterceptor(who.add), grpc.WithStreamInterceptor(who.addToStream),
 			grpc.WithTransportCredentials(protection),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))
 		if err != nil {
@@ -148,6 +148,13 @@ func (t *token) add(ctx context.Context, method string, req, reply any, cc *grpc
 		ctx = metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, t.text)
 	}
 	return invoke(ctx, method, req, reply, cc, opts...)
+}
+
+func (t *token) addToStream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	if t.text != "" {
+		ctx = metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, t.text)
+	}
+	return open(ctx, desc, cc, method, opts...)
 }
 
 // authenticate asks for a token if a user is named. A server whose authentication is

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
@@ -136,14 +137,7 @@ flags except --name, --data-dir and --initial-advertise-peer-urls.`,
 	}
 	f, flags := &restoreFlags{}, cmd.Flags()
 	flags.SortFlags = false
-	flags.StringVar(&f.DataDir, "data-dir", "", `directory to create; it must be missing or empty (default "NAME.hawser")`)
-	flags.StringVar(&f.Name, "name", config.DefaultName, "name of this member")
-	flags.StringVar(&f.InitialCluster, "initial-cluster", "", "members of the new cluster, as NAME=URL,... (default: this member alone)")
-	flags.StringVar(&f.InitialClusterToken, "initial-cluster-token", config.DefaultClusterToken, "token from which the member IDs are derived")
-	flags.StringVar(&f.peerURLs, "initial-advertise-peer-urls", config.DefaultPeerURL, "peer URLs of this member")
-	flags.StringVar(&f.replicas, "replicas", "auto", "replicas of each range, as for the server")
-	flags.Uint64Var(&f.BumpRevision, "bump-revision", 0, "add this to the revision; needs --mark-compacted")
-	flags.BoolVar(&f.markCompacted, "mark-compacted", false, "mark the bumped revision as compacted, so that watchers list again")
+	f.addMemberFlags(flags)
 	flags.BoolVar(&f.SkipHashCheck, "skip-hash-check", false, "do not verify the checksum; needed for a file from an etcd data directory")
 	flags.String("wal-dir", "", "no effect: the WAL is kept in the data directory")
 	flags.Uint64("initial-memory-map-size", 0, "no effect")
@@ -154,6 +148,18 @@ flags except --name, --data-dir and --initial-advertise-peer-urls.`,
 		return a.untilSignal(cmd.Context(), func(ctx context.Context) error { return a.restoreSnapshot(ctx, args[0], f.RestoreConfig) })
 	}
 	return cmd
+}
+
+// addMemberFlags adds the flags that describe the new member.
+func (f *restoreFlags) addMemberFlags(flags *pflag.FlagSet) {
+	flags.StringVar(&f.DataDir, "data-dir", "", `directory to create; it must be missing or empty (default "NAME.hawser")`)
+	flags.StringVar(&f.Name, "name", config.DefaultName, "name of this member")
+	flags.StringVar(&f.InitialCluster, "initial-cluster", "", "members of the new cluster, as NAME=URL,... (default: this member alone)")
+	flags.StringVar(&f.InitialClusterToken, "initial-cluster-token", config.DefaultClusterToken, "token from which the member IDs are derived")
+	flags.StringVar(&f.peerURLs, "initial-advertise-peer-urls", config.DefaultPeerURL, "peer URLs of this member")
+	flags.StringVar(&f.replicas, "replicas", "auto", "replicas of each range, as for the server")
+	flags.Uint64Var(&f.BumpRevision, "bump-revision", 0, "add this to the revision; needs --mark-compacted")
+	flags.BoolVar(&f.markCompacted, "mark-compacted", false, "mark the bumped revision as compacted, so that watchers list again")
 }
 
 // parse completes RestoreConfig from the other flags and checks it.

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/config"
@@ -52,11 +53,6 @@ type Restored struct {
 // Restore creates the data directory of a founder of a new cluster from an etcd snapshot. After an
 // error the directory is as it was.
 func Restore(ctx context.Context, path string, cfg RestoreConfig) (Restored, error) {
-	cfg.EnsureDefaults()
-	cluster, err := cfg.Cluster()
-	if err != nil {
-		return Restored{}, err
-	}
 	file, err := os.Open(path)
 	if err != nil {
 		return Restored{}, err
@@ -66,23 +62,45 @@ func Restore(ctx context.Context, path string, cfg RestoreConfig) (Restored, err
 	if err != nil {
 		return Restored{}, fmt.Errorf("%s: %w", path, err)
 	}
-	staging, err := engine.BeginRestore(vfs.Default, cfg.DataDir)
+	job := restoreJob{cfg: cfg, snapshot: snapshot}
+	return job.found(ctx, path)
+}
+
+// RestoreBackup is Restore for one revision of a backup.
+func RestoreBackup(ctx context.Context, point *archive.Point, cfg RestoreConfig) (Restored, error) {
+	job := restoreJob{cfg: cfg, point: point}
+	return job.found(ctx, "backup "+point.File().Backup)
+}
+
+// ErrDataDirNotEmpty means that the target of a restore holds files.
+var ErrDataDirNotEmpty = engine.ErrNotEmpty
+
+// found builds the founder that j.cfg describes. what names the source in errors.
+func (j *restoreJob) found(ctx context.Context, what string) (Restored, error) {
+	j.cfg.EnsureDefaults()
+	cluster, err := j.cfg.Cluster()
 	if err != nil {
 		return Restored{}, err
 	}
-	_, nodeID := idsOf(cluster, cfg.Name)()
-	job := restoreJob{cfg: cfg, snapshot: snapshot, nodeID: nodeID, founding: foundingOf(cluster, cfg.Replicas)}
-	restored, err := job.run(ctx, staging)
+	staging, err := engine.BeginRestore(vfs.Default, j.cfg.DataDir)
 	if err != nil {
-		err = fmt.Errorf("restore %s: %w", path, err)
+		return Restored{}, err
+	}
+	_, j.nodeID = idsOf(cluster, j.cfg.Name)()
+	j.founding = foundingOf(cluster, j.cfg.Replicas)
+	restored, err := j.run(ctx, staging)
+	if err != nil {
+		err = fmt.Errorf("restore %s: %w", what, err)
 	}
 	return restored, err
 }
 
 // restoreJob builds one member's data directory.
 type restoreJob struct {
-	cfg      RestoreConfig
+	cfg RestoreConfig
+	// One of snapshot and point is set.
 	snapshot *etcdfile.Reader
+	point    *archive.Point
 	nodeID   uint64
 	// founding is nil for a cluster of one node.
 	founding *placementpb.Founding
@@ -114,7 +132,7 @@ func (j *restoreJob) build(ctx context.Context, dir string) (Restored, error) {
 	if err := space.Require(0); err != nil {
 		return Restored{}, err
 	}
-	r, err := backup.NewRestore(ctx, j.snapshot, space, j.cfg.RestoreOptions)
+	r, err := j.read(ctx, space)
 	if err != nil {
 		return Restored{}, err
 	}
@@ -135,6 +153,13 @@ func (j *restoreJob) build(ctx context.Context, dir string) (Restored, error) {
 		ClusterID: clusterID, NodeID: j.nodeID, Revision: r.Meta.Revision,
 		Ranges: len(r.Boundaries) + 1, Leases: len(r.Meta.Leases), Keys: r.Keys, UnleasedKeys: r.Unleased,
 	}, nil
+}
+
+func (j *restoreJob) read(ctx context.Context, space scratch.Space) (*backup.Restore, error) {
+	if j.point != nil {
+		return backup.NewPointRestore(ctx, j.point, space, j.cfg.RestoreOptions)
+	}
+	return backup.NewRestore(ctx, j.snapshot, space, j.cfg.RestoreOptions)
 }
 
 // restoredClusterID depends on the members and on the data. All founders start at the same Raft

@@ -1,0 +1,236 @@
+// Package archive reads and writes backup directories. docs/formats.md specifies the files.
+package archive
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"math"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+const (
+	fileFormat = 1
+	magic      = "HAWSERBK"
+	suffix     = ".hbk"
+
+	// The preamble is the magic, the format and their CRC. The footer is the offsets of the state
+	// and the summary, and the SHA-256 of all that precedes it.
+	preambleBytes = len(magic) + 4 + 4
+	footerBytes   = 8 + 8 + 32
+	// A block is its length, its CRC and its Snappy-compressed payload.
+	blockHeaderBytes = 4 + 4
+	// blockBytes ends a block of versions.
+	blockBytes = 256 << 10
+	// maxExpansion is above what Snappy can reach, so a reader allocates in proportion to the file.
+	maxExpansion = 32
+	// maxWitnesses is the number of witnesses in a summary.
+	maxWitnesses = 4
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+var (
+	// ErrDamaged means that a file of a backup is truncated, altered, missing or foreign.
+	ErrDamaged = errors.New("the backup is damaged or incomplete")
+	// ErrNotCovered means that no backup has what was asked for.
+	ErrNotCovered = errors.New("no backup found")
+)
+
+func damaged(file, format string, args ...any) error {
+	return fmt.Errorf("%w: %s %s", ErrDamaged, file, fmt.Sprintf(format, args...))
+}
+
+// Summary describes one file.
+type Summary struct {
+	// Backup is the ID of the full backup and its increments. Sequence is 0 for the full backup.
+	Backup   string `json:"backup"`
+	Sequence int    `json:"sequence"`
+	// Parent is the SHA-256 of the preceding file.
+	Parent []byte `json:"parent,omitempty"`
+	// Lineage is the ID of the first backup of the same history of revisions.
+	Lineage   string `json:"lineage"`
+	ClusterID uint64 `json:"cluster_id"`
+	// The file has the versions above After up to Revision, which was current at Time.
+	After     int64     `json:"after"`
+	Revision  int64     `json:"revision"`
+	Compacted int64     `json:"compacted"`
+	Time      time.Time `json:"time"`
+	Versions  int64     `json:"versions"`
+	Witnesses Witnesses `json:"witnesses"`
+}
+
+// Name returns the name of the file.
+func (s *Summary) Name() string { return fileName(s.Backup, s.Sequence) }
+
+func fileName(backup string, sequence int) string {
+	return fmt.Sprintf("%s-%09d%s", backup, sequence, suffix)
+}
+
+// The ID of a backup is a number that orders the backups of a directory, and a random part.
+var namePattern = regexp.MustCompile(`^([0-9]{6}-[0-9a-f]{8})-([0-9]{9})\` + suffix + `$`)
+
+func (s *Summary) valid() bool {
+	full := s.Sequence == 0
+	return s.Revision >= max(s.After, s.Compacted, 1) && s.After >= 0 && s.Compacted >= -1 && s.Versions >= 0 &&
+		full == (s.After == 0) && full == (len(s.Parent) == 0) && len(s.Witnesses) <= maxWitnesses
+}
+
+// Witness is the newest version of a key. A cluster that has another version of the key at the
+// file's revision has another history, even if its ID is the same.
+type Witness struct {
+	Key      []byte `json:"key"`
+	Revision int64  `json:"revision"`
+	Sub      uint32 `json:"sub"`
+	// Version is 0 for a tombstone.
+	Version  int64  `json:"version"`
+	ValueCRC uint32 `json:"value_crc"`
+}
+
+// Matches reports whether the witness has the given fields. All are zero for a key that is absent.
+func (w *Witness) Matches(revision, version int64, value []byte) bool {
+	return version == w.Version && (version == 0 || revision == w.Revision && crc32.Checksum(value, castagnoli) == w.ValueCRC)
+}
+
+// Witnesses are those of the keys that changed last, oldest first.
+type Witnesses []Witness
+
+func compareWitnesses(a, b Witness) int {
+	return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Sub, b.Sub))
+}
+
+// offer takes versions in any order. It copies the key of one that it keeps.
+func (all Witnesses) offer(w Witness) Witnesses {
+	rival := slices.IndexFunc(all, func(x Witness) bool { return bytes.Equal(x.Key, w.Key) })
+	if rival < 0 && len(all) < maxWitnesses {
+		rival, all = len(all), append(all, Witness{})
+	}
+	if rival = max(rival, 0); compareWitnesses(w, all[rival]) > 0 {
+		w.Key = append(all[rival].Key[:0], w.Key...)
+		all[rival] = w
+		slices.SortFunc(all, compareWitnesses)
+	}
+	return all
+}
+
+// State is what a cluster holds besides its keys.
+type State struct {
+	// Leases maps lease IDs to their TTLs in seconds.
+	Leases map[int64]int64
+	// Auth is an encoded placementpb.AuthSnapshot.
+	Auth []byte
+}
+
+// Equal reports whether two states are the same.
+func (s State) Equal(other State) bool {
+	return bytes.Equal(s.Auth, other.Auth) && maps.Equal(s.Leases, other.Leases)
+}
+
+// appendChanges encodes how s differs from old. A TTL of 0 ends a lease.
+func (s State) appendChanges(dst []byte, old State) []byte {
+	if bytes.Equal(s.Auth, old.Auth) {
+		dst = appendBytes(dst, nil)
+	} else {
+		dst = appendBytes(dst, s.Auth)
+	}
+	for id, ttl := range s.Leases {
+		if ttl != old.Leases[id] {
+			dst = appendNumbers(dst, id, ttl)
+		}
+	}
+	for id := range old.Leases {
+		if s.Leases[id] == 0 {
+			dst = appendNumbers(dst, id, 0)
+		}
+	}
+	return dst
+}
+
+// apply is the inverse of appendChanges. It returns the TTLs of the leases that ended.
+func (s *State) apply(changes []byte) (ended map[int64]int64, ok bool) {
+	d := decoder{rest: changes}
+	if auth := d.bytes(); len(auth) > 0 {
+		s.Auth = bytes.Clone(auth)
+	}
+	if s.Leases == nil {
+		s.Leases = make(map[int64]int64)
+	}
+	ended = make(map[int64]int64)
+	for len(d.rest) > 0 {
+		switch id, ttl := d.number(), d.number(); {
+		case id == 0 || ttl < 0:
+			return nil, false
+		case ttl == 0:
+			ended[id] = s.Leases[id]
+			delete(s.Leases, id)
+		default:
+			s.Leases[id] = ttl
+		}
+	}
+	return ended, !d.failed
+}
+
+func appendVersion(dst []byte, v *mvcc.Version) []byte {
+	if dst = appendNumbers(appendBytes(dst, v.Key), v.Revision, int64(v.Sub)); v.Tombstone {
+		return appendNumbers(dst, 0)
+	}
+	return appendBytes(appendNumbers(dst, v.Number, v.CreateRevision, v.Lease), v.Value)
+}
+
+// version decodes the next version and reports whether it is valid. v aliases the input.
+func (d *decoder) version(v *mvcc.Version) bool {
+	key, revision, sub, number := d.bytes(), d.number(), d.number(), d.number()
+	*v = mvcc.Version{Key: key, Place: mvcc.Place{Revision: revision, Sub: uint32(sub)}, Number: number, Tombstone: number == 0}
+	if !v.Tombstone {
+		v.CreateRevision, v.Lease, v.Value = d.number(), d.number(), d.bytes()
+	}
+	return !d.failed && sub >= 0 && sub <= math.MaxUint32 && validVersion(v)
+}
+
+func validVersion(v *mvcc.Version) bool {
+	return len(v.Key) > 0 && v.Revision > 1 && (v.Tombstone ||
+		v.CreateRevision > 0 && v.CreateRevision <= v.Revision && (v.Number > 1 || v.Number == 1 && v.CreateRevision == v.Revision))
+}
+
+func appendNumbers(dst []byte, numbers ...int64) []byte {
+	for _, n := range numbers {
+		dst = binary.AppendUvarint(dst, uint64(n))
+	}
+	return dst
+}
+
+func appendBytes(dst, b []byte) []byte { return append(appendNumbers(dst, int64(len(b))), b...) }
+
+// decoder reads numbers and byte strings. After a failure it has no input left.
+type decoder struct {
+	rest   []byte
+	failed bool
+}
+
+func (d *decoder) number() int64 {
+	n, size := binary.Uvarint(d.rest)
+	if size <= 0 {
+		*d = decoder{failed: true}
+		return 0
+	}
+	d.rest = d.rest[size:]
+	return int64(n)
+}
+
+func (d *decoder) bytes() (b []byte) {
+	n := d.number()
+	if n < 0 || n > int64(len(d.rest)) {
+		*d = decoder{failed: true}
+		return nil
+	}
+	b, d.rest = d.rest[:n:n], d.rest[n:]
+	return b
+}

@@ -1,0 +1,142 @@
+package archive
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+// Point is one revision of a backup.
+type Point struct {
+	Revision int64
+	// Files are those that a restore reads. The last one holds Revision.
+	Files []*File
+}
+
+// End returns the newest point of the backup. Files must not be empty.
+func (b *Backup) End() *Point { return &Point{Revision: b.Last().Revision, Files: b.Files} }
+
+// File returns the last file of the point.
+func (p *Point) File() *File { return p.Files[len(p.Files)-1] }
+
+// Size returns the total size of the point's files.
+func (p *Point) Size() (size int64) {
+	for _, f := range p.Files {
+		size += f.Size
+	}
+	return size
+}
+
+// State returns the state of the last file, and the TTLs of the leases that ended with that file.
+func (p *Point) State() (s State, ended map[int64]int64, err error) {
+	for _, f := range p.Files {
+		if ended, err = f.applyState(&s); err != nil {
+			return State{}, nil, err
+		}
+	}
+	return s, ended, nil
+}
+
+// Versions visits the versions up to the point's revision, in no order, and verifies all files.
+// What it has visited may be used only if it returns nil. A version is valid during the call.
+// progress is told how many more bytes were read, and its error ends the reading.
+func (p *Point) Versions(progress func(bytes int) error, visit func(*mvcc.Version) error) error {
+	for _, f := range p.Files {
+		err := f.readVersions(progress, func(v *mvcc.Version) error {
+			if v.Revision > p.Revision {
+				return nil
+			}
+			return visit(v)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Selector chooses a point. The zero value chooses the newest.
+type Selector struct {
+	// Backup, unless empty, is the ID of the only backup to consider.
+	Backup string
+	// At most one of Revision and Time is set.
+	Revision int64
+	Time     time.Time
+}
+
+// Find returns the selected point. It never falls back to an older point because of damage.
+// Errors: ErrNotCovered, ErrDamaged.
+func (c *Catalog) Find(s Selector) (*Point, error) {
+	backups := slices.Clone(c.Backups)
+	slices.Reverse(backups)
+	if s.Backup != "" {
+		if backups = slices.DeleteFunc(backups, func(b *Backup) bool { return b.ID != s.Backup }); len(backups) == 0 {
+			return nil, notCovered("with the ID %q", s.Backup)
+		}
+	}
+	switch {
+	case s.Revision != 0:
+		return atRevision(backups, s.Revision)
+	case !s.Time.IsZero():
+		return atTime(backups, s.Time)
+	case backups[0].Problem != nil:
+		return nil, backups[0].problemWithHint()
+	}
+	return backups[0].End(), nil
+}
+
+func notCovered(format string, args ...any) error {
+	return fmt.Errorf("%w %s; 'hawser backup list' shows what can be restored", ErrNotCovered, fmt.Sprintf(format, args...))
+}
+
+func (b *Backup) problemWithHint() error {
+	if len(b.Files) == 0 {
+		return fmt.Errorf("%w, or choose another backup with --backup", b.Problem)
+	}
+	return fmt.Errorf("%w, or restore what precedes it with --revision %d", b.Problem, b.Last().Revision)
+}
+
+// atRevision takes backups from the newest to the oldest. It prefers a backup that was running at
+// the revision to one that has it as history, because its leases and users are of that time.
+func atRevision(backups []*Backup, revision int64) (*Point, error) {
+	var best *Backup
+	var problem error
+	for _, b := range backups {
+		switch beyond := len(b.Files) == 0 || revision > b.Last().Revision; {
+		case beyond && b.Problem != nil && problem == nil:
+			problem = b.problemWithHint()
+		case beyond || revision < b.FirstRevision():
+		case best != nil && best.Last().Lineage != b.Last().Lineage:
+			return nil, notCovered("for revision %d without doubt: %s and %s may be of different clusters, so choose one with --backup", revision, b.ID, best.ID)
+		case best == nil || best.Files[0].Revision > revision:
+			best = b
+		}
+	}
+	switch {
+	case best != nil:
+		last := slices.IndexFunc(best.Files, func(f *File) bool { return f.Revision >= revision })
+		return &Point{Revision: revision, Files: best.Files[:last+1]}, nil
+	case problem != nil:
+		return nil, problem
+	}
+	return nil, notCovered("for revision %d", revision)
+}
+
+// atTime returns the newest file that is not later than t.
+func atTime(backups []*Backup, t time.Time) (*Point, error) {
+	for _, b := range backups {
+		later := slices.IndexFunc(b.Files, func(f *File) bool { return f.Time.After(t) })
+		switch {
+		case later > 0:
+			return &Point{Revision: b.Files[later-1].Revision, Files: b.Files[:later]}, nil
+		case later == 0:
+		case b.Problem != nil && (len(b.Files) == 0 || b.Last().Time.Before(t)):
+			return nil, b.problemWithHint()
+		default:
+			return b.End(), nil
+		}
+	}
+	return nil, notCovered("at or before %s", t.Format(time.RFC3339Nano))
+}

@@ -1,0 +1,172 @@
+// Package online is the client side of backups: it copies a running cluster into a backup
+// directory, and writes a prefix of a backup into a running cluster.
+package online
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+const (
+	// minSilence is how long a stream may send nothing. A server sends something every two seconds.
+	minSilence = 15 * time.Second
+	// leaseReaders is the number of lease queries in flight.
+	leaseReaders = 16
+)
+
+// Cluster is a connection to one server.
+type Cluster struct {
+	Conn grpc.ClientConnInterface
+	// Timeout bounds each request except streams.
+	Timeout time.Duration
+}
+
+func call[Req, Resp any](ctx context.Context, c Cluster, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
+	defer cancel()
+	return rpc(ctx, req)
+}
+
+// stream receives the versions above a revision, or all of them if after is 0. It calls begin
+// before the first one.
+func (c Cluster) stream(ctx context.Context, after int64, begin func(*adminpb.BackupHeader) error, visit func(*adminpb.BackupVersion) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	patience := max(c.Timeout, minSilence)
+	silent := status.Errorf(codes.DeadlineExceeded, "the server sent nothing for %v", patience)
+	watchdog := time.AfterFunc(patience, func() { cancel(silent) })
+	defer watchdog.Stop()
+	stream, err := adminpb.NewAdminClient(c.Conn).Backup(ctx, &adminpb.BackupRequest{AfterRevision: after})
+	for begun := false; err == nil; {
+		watchdog.Reset(patience)
+		var m *adminpb.BackupResponse
+		m, err = stream.Recv()
+		watchdog.Stop()
+		switch {
+		case errors.Is(err, io.EOF) && begun:
+			return nil
+		case errors.Is(err, io.EOF), begun && m.GetHeader() != nil, !begun && m.GetHeader() == nil && len(m.GetVersions()) > 0:
+			return errors.New("the server sent a backup that does not start with its only header")
+		case m.GetHeader() != nil:
+			begun, err = true, begin(m.Header)
+		}
+		for i := 0; i < len(m.GetVersions()) && err == nil; i++ {
+			err = visit(m.Versions[i])
+		}
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	return err
+}
+
+// leases returns the TTL of every lease. It asks only for those for which known returns 0.
+func (c Cluster) leases(ctx context.Context, known func(id int64) int64) (map[int64]int64, error) {
+	client := pb.NewLeaseClient(c.Conn)
+	list, err := call(ctx, c, client.LeaseLeases, &pb.LeaseLeasesRequest{})
+	if err != nil {
+		return nil, err
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	ttls := make([]int64, len(list.Leases))
+	var next atomic.Int64
+	var readers sync.WaitGroup
+	for range min(leaseReaders, len(ttls)) {
+		readers.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(ttls)) && ctx.Err() == nil; i = next.Add(1) - 1 {
+				id := list.Leases[i].GetID()
+				if ttls[i] = known(id); ttls[i] > 0 {
+					continue
+				}
+				lease, err := call(ctx, c, client.LeaseTimeToLive, &pb.LeaseTimeToLiveRequest{ID: id})
+				if err != nil {
+					fail(err)
+				}
+				ttls[i] = lease.GetGrantedTTL() // It is 0 if the lease has ended.
+			}
+		})
+	}
+	readers.Wait()
+	leases := make(map[int64]int64, len(ttls))
+	for i, ttl := range ttls {
+		if ttl > 0 {
+			leases[list.Leases[i].GetID()] = ttl
+		}
+	}
+	return leases, context.Cause(ctx)
+}
+
+// Reason says why a full backup was started.
+type Reason string
+
+// The reasons for a full backup.
+const (
+	First        Reason = "first"
+	Requested    Reason = "requested"
+	Aged         Reason = "aged"
+	Compacted    Reason = "compacted"
+	OtherCluster Reason = "other-cluster"
+	Damaged      Reason = "damaged"
+)
+
+// breakError means that a backup cannot be continued.
+type breakError struct {
+	reason Reason
+	text   string
+}
+
+func (e *breakError) Error() string { return e.text }
+
+// asBreak recognises the errors of a read at the last revision of a backup.
+func asBreak(err error, revision int64) error {
+	switch rpctypes.Error(err) {
+	case rpctypes.ErrCompacted:
+		return &breakError{Compacted, fmt.Sprintf("the changes after revision %d were compacted", revision)}
+	case rpctypes.ErrFutureRev:
+		return &breakError{OtherCluster, fmt.Sprintf("the cluster is behind revision %d of the backup, so it was replaced or rolled back", revision)}
+	}
+	return err
+}
+
+func sameCluster(got, want uint64) error {
+	if got == want {
+		return nil
+	}
+	return &breakError{OtherCluster, fmt.Sprintf("the backup is of cluster %x, and this is cluster %x", want, got)}
+}
+
+// continues returns a *breakError unless the cluster still has the history that ends with last.
+func (c Cluster) continues(ctx context.Context, last *archive.File) error {
+	info, err := call(ctx, c, adminpb.NewAdminClient(c.Conn).ServerInfo, &adminpb.ServerInfoRequest{})
+	if err != nil {
+		return err
+	}
+	if err := sameCluster(info.ClusterId, last.ClusterID); err != nil {
+		return err
+	}
+	for _, w := range last.Witnesses {
+		found, err := call(ctx, c, pb.NewKVClient(c.Conn).Range, &pb.RangeRequest{Key: w.Key, Revision: last.Revision})
+		if err != nil {
+			return asBreak(err, last.Revision)
+		}
+		if kv := append(found.Kvs, nil)[0]; !w.Matches(kv.GetModRevision(), kv.GetVersion(), kv.GetValue()) {
+			return &breakError{OtherCluster, fmt.Sprintf("the cluster has other data at revision %d than the backup, so it was replaced or rolled back", last.Revision)}
+		}
+	}
+	return nil
+}

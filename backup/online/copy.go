@@ -1,0 +1,122 @@
+package online
+
+import (
+	"context"
+	"time"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// draft is a file that is not committed yet.
+type draft struct {
+	*archive.Writer
+	// header is that of the last stream.
+	header *adminpb.BackupHeader
+}
+
+func (d *draft) add(v *adminpb.BackupVersion) error {
+	return d.Add(&mvcc.Version{
+		Place: mvcc.Place{Revision: v.GetRevision(), Sub: v.GetSubRevision()}, Tombstone: v.GetTombstone(), Key: v.GetKey(), Value: v.GetValue(),
+		CreateRevision: v.GetCreateRevision(), Number: v.GetVersion(), Lease: v.GetLease(),
+	})
+}
+
+func (d *draft) summary() archive.Summary {
+	h := d.header
+	return archive.Summary{ClusterID: h.ClusterId, Revision: h.Revision, Compacted: h.Compacted, Time: time.Unix(0, h.UnixNanos).UTC()}
+}
+
+// increment collects the changes of one or more streams.
+type increment struct {
+	draft
+	// attached are the leases of the changed keys. Their IDs may have been granted again.
+	attached map[int64]bool
+}
+
+func newIncrement(dir *archive.Dir, clusterID uint64, after int64) *increment {
+	return &increment{
+		draft:    draft{dir.NewWriter(), &adminpb.BackupHeader{ClusterId: clusterID, Revision: after}},
+		attached: make(map[int64]bool),
+	}
+}
+
+// fetch adds the changes since the last fetch. After an error, discard the increment.
+func (in *increment) fetch(ctx context.Context, c Cluster, progress func(*archive.Writer)) error {
+	old := in.header
+	err := c.stream(ctx, old.Revision, func(h *adminpb.BackupHeader) error {
+		in.header = h
+		return sameCluster(h.ClusterId, old.ClusterId)
+	}, func(v *adminpb.BackupVersion) error {
+		if v.GetLease() != 0 {
+			in.attached[v.Lease] = true
+		}
+		progress(in.Writer)
+		return in.add(v)
+	})
+	return asBreak(err, old.Revision)
+}
+
+// commit returns parent if nothing has changed.
+func (in *increment) commit(ctx context.Context, c Cluster, parent *archive.Head) (*archive.Head, error) {
+	leases, err := c.leases(ctx, func(id int64) int64 {
+		if in.attached[id] {
+			return 0
+		}
+		return parent.State.Leases[id]
+	})
+	if err != nil {
+		return nil, err
+	}
+	state := archive.State{Leases: leases, Auth: in.header.Auth}
+	if in.header.Revision == parent.File.Revision && state.Equal(parent.State) {
+		return parent, nil
+	}
+	return in.Commit(parent, in.summary(), state)
+}
+
+// catchUp collects the changes that are made while a full backup is copied. Without it, a copy that
+// outlasts the compaction interval could never be continued.
+type catchUp struct {
+	*increment
+	stop context.CancelFunc
+	// Closing finish ends the fetching once the current fetch has ended. Then done is closed.
+	finish, done chan struct{}
+	// complete is true if there was a fetch and none failed.
+	complete bool
+}
+
+func startCatchUp(ctx context.Context, c Cluster, in *increment, interval time.Duration) *catchUp {
+	u := &catchUp{increment: in, finish: make(chan struct{}), done: make(chan struct{})}
+	ctx, u.stop = context.WithCancel(ctx)
+	go func() {
+		defer close(u.done)
+		for {
+			select {
+			case <-time.After(interval):
+			case <-u.finish:
+				return
+			case <-ctx.Done():
+				return
+			}
+			if u.complete = in.fetch(ctx, c, func(*archive.Writer) {}) == nil; !u.complete {
+				return // The next increment finds out why.
+			}
+		}
+	}()
+	return u
+}
+
+// wait reports whether the increment can be committed.
+func (u *catchUp) wait() bool {
+	close(u.finish)
+	<-u.done
+	return u.complete
+}
+
+func (u *catchUp) discard() {
+	u.stop()
+	<-u.done
+	u.Discard()
+}

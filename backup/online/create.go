@@ -1,0 +1,211 @@
+package online
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+const (
+	// attempts bounds the failures of a server before the first success.
+	attempts = 4
+	// retryPause follows each failure.
+	retryPause = 500 * time.Millisecond
+)
+
+// ErrUnreachable marks an error of Dial after which dialling again may succeed.
+var ErrUnreachable = errors.New("no server is reachable")
+
+// Options configure Create.
+type Options struct {
+	// Dial connects to a server. It is called again after each failure, and should then prefer
+	// another server.
+	Dial func(context.Context) (Cluster, error)
+	// Full starts a new backup. FullInterval, unless 0, does so whenever the newest is that old.
+	Full         bool
+	FullInterval time.Duration
+	// Follow keeps adding changes until the context ends.
+	Follow bool
+	// Interval is the pause between two reads of the changes.
+	Interval time.Duration
+	Observer Observer
+}
+
+// Observer is told what Create does.
+type Observer interface {
+	// StartingFull explains a full backup.
+	StartingFull(why string)
+	// Progress is called for every version.
+	Progress(versions, bytes int64)
+	// Wrote reports a committed file. reason is empty for an increment.
+	Wrote(f *archive.File, reason Reason)
+	// Unchanged reports that the backup ends with last and was up to date.
+	Unchanged(last *archive.File)
+	// Retrying reports the failure of a server.
+	Retrying(err error)
+}
+
+// Create brings the backup in a directory up to date. With Follow, the end of ctx is no error once
+// the backup has been up to date.
+func Create(ctx context.Context, path string, opts Options) error {
+	cluster, err := opts.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	dir, err := archive.Lock(path)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	j := &job{Options: opts, dir: dir, cluster: cluster}
+	for failures, succeeded := 0, false; ; {
+		pause := opts.Interval
+		switch err := j.update(ctx); {
+		case err == nil && !opts.Follow:
+			return nil
+		case err == nil:
+			succeeded = true
+		case ctx.Err() != nil:
+		case !isTransient(err) || !succeeded && failures+1 == attempts:
+			return err
+		default:
+			opts.Observer.Retrying(err)
+			j.cluster, pause, failures = Cluster{}, retryPause, failures+1
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			if succeeded {
+				return nil
+			}
+			return ctx.Err()
+		}
+	}
+}
+
+// isTransient reports whether another connection may help. It renews the token too, and Dial
+// reports a user who is no longer allowed.
+func isTransient(err error) bool {
+	s, fromServer := status.FromError(err)
+	return errors.Is(err, ErrUnreachable) || fromServer && s.Code() != codes.Unimplemented
+}
+
+// job is one run of Create.
+type job struct {
+	Options
+	dir *archive.Dir
+	// cluster has no Conn after a failure.
+	cluster Cluster
+	// head is nil until it is read from the directory.
+	head *archive.Head
+}
+
+// update adds the changes, or a full backup.
+func (j *job) update(ctx context.Context) (err error) {
+	if j.cluster.Conn == nil {
+		if j.cluster, err = j.Dial(ctx); err != nil {
+			return err
+		}
+	}
+	err = j.addChanges(ctx)
+	if broken := new(breakError); errors.As(err, &broken) {
+		j.Observer.StartingFull(broken.text)
+		return j.addFull(ctx, broken.reason)
+	}
+	return err
+}
+
+// addChanges returns a *breakError if a full backup is needed.
+func (j *job) addChanges(ctx context.Context) error {
+	if err := j.loadHead(); err != nil {
+		return err
+	}
+	last := j.head.File
+	if err := j.cluster.continues(ctx, last); err != nil {
+		return err
+	}
+	switch {
+	case j.Full:
+		return &breakError{Requested, "--full was given"}
+	case j.FullInterval > 0 && time.Since(j.head.Started) >= j.FullInterval:
+		return &breakError{Aged, fmt.Sprintf("the last one is older than %v", j.FullInterval)}
+	}
+	in := newIncrement(j.dir, last.ClusterID, last.Revision)
+	defer in.Discard()
+	if err := in.fetch(ctx, j.cluster, j.progress); err != nil {
+		return err
+	}
+	if err := j.commit(ctx, in); err != nil {
+		return err
+	}
+	if j.head.File == last {
+		j.Observer.Unchanged(last)
+	}
+	return nil
+}
+
+func (j *job) loadHead() (err error) {
+	if j.head != nil && j.dir.Holds(j.head) {
+		return nil
+	}
+	switch j.head, err = j.dir.Head(); {
+	case errors.Is(err, archive.ErrNotCovered):
+		return &breakError{First, "the directory has none yet"}
+	case errors.Is(err, archive.ErrDamaged):
+		return &breakError{Damaged, err.Error()}
+	}
+	return err
+}
+
+func (j *job) progress(w *archive.Writer) { j.Observer.Progress(w.Versions(), w.Size()) }
+
+func (j *job) commit(ctx context.Context, in *increment) error {
+	head, err := in.commit(ctx, j.cluster, j.head)
+	if err == nil && head != j.head {
+		j.head = head
+		j.Observer.Wrote(head.File, "")
+	}
+	return err
+}
+
+func (j *job) addFull(ctx context.Context, reason Reason) error {
+	full := draft{Writer: j.dir.NewWriter()}
+	defer full.Discard()
+	var state archive.State
+	var later *catchUp
+	err := j.cluster.stream(ctx, 0, func(h *adminpb.BackupHeader) (err error) {
+		full.header, state.Auth = h, h.Auth
+		later = startCatchUp(ctx, j.cluster, newIncrement(j.dir, h.ClusterId, h.Revision), j.Interval)
+		state.Leases, err = j.cluster.leases(ctx, func(int64) int64 { return 0 })
+		return err
+	}, func(v *adminpb.BackupVersion) error {
+		j.progress(full.Writer)
+		return full.add(v)
+	})
+	if later != nil {
+		defer later.discard()
+	}
+	if err != nil {
+		return err
+	}
+	summary := full.summary()
+	if j.head != nil && reason != OtherCluster {
+		summary.Lineage = j.head.File.Lineage
+	}
+	if j.head, err = full.Commit(nil, summary, state); err != nil {
+		return err
+	}
+	j.Full = false
+	j.Observer.Wrote(j.head.File, reason)
+	if later.wait() {
+		return j.commit(ctx, later.increment)
+	}
+	return nil
+}

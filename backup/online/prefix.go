@@ -1,0 +1,244 @@
+package online
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+const (
+	// A transaction has at most txnKeys keys, and at most txnBytes unless it has only one.
+	txnKeys, txnBytes = 100, 512 << 10
+	// pageKeys existing keys are listed at a time.
+	pageKeys = 1000
+)
+
+// Existing says what a restore does with the keys that the cluster has under the prefix.
+type Existing string
+
+const (
+	// Fail refuses a prefix that has keys.
+	Fail Existing = "fail"
+	// Keep writes only the keys that are absent.
+	Keep Existing = "keep"
+	// Overwrite writes all keys of the backup, and leaves other keys alone.
+	Overwrite Existing = "overwrite"
+	// Replace also deletes the keys that the backup lacks.
+	Replace Existing = "replace"
+)
+
+// ErrPrefixNotEmpty is the refusal of Fail.
+var ErrPrefixNotEmpty = errors.New("the cluster has keys with this prefix; choose what happens to them with --existing keep, overwrite or replace")
+
+// PrefixOptions configure RestorePrefix.
+type PrefixOptions struct {
+	// Prefix is empty for all keys.
+	Prefix   []byte
+	Existing Existing
+	// Space holds the sorted versions of the prefix.
+	Space    scratch.Space
+	Progress func(backup.Stage, float64)
+}
+
+// PrefixResult counts what RestorePrefix has done, also after an error.
+type PrefixResult struct {
+	Written, Kept, Deleted, LeasesGranted int64
+	// Begun is true once a write was sent. One that failed may still have been applied.
+	Begun bool
+}
+
+// RestorePrefix writes the keys of a prefix at a point into a running cluster, in key order and in
+// many transactions. It writes nothing unless all files of the point are intact.
+func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts PrefixOptions) (PrefixResult, error) {
+	w := &prefixWriter{cluster: c, kv: pb.NewKVClient(c.Conn), existing: opts.Existing, leases: make(map[int64]bool)}
+	w.next, w.end = prefixSpan(opts.Prefix)
+	if opts.Existing == Fail {
+		found, err := call(ctx, c, w.kv.Range, &pb.RangeRequest{Key: w.next, RangeEnd: w.end, CountOnly: true})
+		if err != nil {
+			return PrefixResult{}, err
+		} else if found.Count > 0 {
+			return PrefixResult{}, ErrPrefixNotEmpty
+		}
+	}
+	err := backup.LiveKeys(ctx, p, opts.Prefix, opts.Space, opts.Progress, func(v *mvcc.Version, ttl int64) error {
+		if err := w.deleteUpTo(ctx, v.Key); err != nil {
+			return err
+		}
+		return w.add(ctx, change{key: bytes.Clone(v.Key), value: bytes.Clone(v.Value), lease: v.Lease, ttl: ttl})
+	})
+	if err == nil {
+		err = w.deleteUpTo(ctx, nil)
+	}
+	if err == nil {
+		err = w.commit(ctx, w.batch)
+	}
+	return w.result, err
+}
+
+// prefixSpan returns the key and range end of a request for a prefix.
+func prefixSpan(prefix []byte) (key, end []byte) {
+	if key = prefix; len(key) == 0 {
+		key = []byte{0}
+	}
+	for i := len(prefix) - 1; i >= 0; i-- {
+		if prefix[i] < 0xff {
+			return key, append(bytes.Clone(prefix[:i]), prefix[i]+1)
+		}
+	}
+	return key, []byte{0}
+}
+
+// change is a put or a delete of one key.
+type change struct {
+	key, value []byte
+	lease, ttl int64
+	delete     bool
+}
+
+type prefixWriter struct {
+	cluster  Cluster
+	kv       pb.KVClient
+	existing Existing
+	result   PrefixResult
+
+	batch      []change
+	batchBytes int
+	// leases are known to have existed during the restore.
+	leases map[int64]bool
+
+	// page holds listed keys of the cluster. The listing continues at next, unless that is nil.
+	page      []*mvccpb.KeyValue
+	next, end []byte
+}
+
+// deleteUpTo deletes the existing keys between the preceding key of the backup and key, which is
+// nil after the last one.
+func (w *prefixWriter) deleteUpTo(ctx context.Context, key []byte) error {
+	for w.existing == Replace {
+		if len(w.page) == 0 && w.next != nil {
+			found, err := call(ctx, w.cluster, w.kv.Range, &pb.RangeRequest{Key: w.next, RangeEnd: w.end, KeysOnly: true, Limit: pageKeys})
+			if err != nil {
+				return err
+			}
+			if w.page, w.next = found.Kvs, nil; found.More && len(w.page) > 0 {
+				w.next = append(bytes.Clone(w.page[len(w.page)-1].Key), 0)
+			}
+		}
+		if len(w.page) == 0 || key != nil && bytes.Compare(w.page[0].Key, key) > 0 {
+			break
+		}
+		listed := w.page[0].Key
+		if w.page = w.page[1:]; bytes.Equal(listed, key) {
+			break
+		}
+		if err := w.add(ctx, change{key: listed, delete: true}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *prefixWriter) add(ctx context.Context, c change) error {
+	size := 2*len(c.key) + len(c.value)
+	if len(w.batch) == txnKeys || w.batchBytes+size > txnBytes {
+		if err := w.commit(ctx, w.batch); err != nil {
+			return err
+		}
+		w.batch, w.batchBytes = w.batch[:0], 0
+	}
+	w.batch, w.batchBytes = append(w.batch, c), w.batchBytes+size
+	return nil
+}
+
+// commit writes changes in one transaction, or in several if the server's limits are lower.
+func (w *prefixWriter) commit(ctx context.Context, changes []change) error {
+	if len(changes) == 0 {
+		return nil
+	}
+	err := w.tryCommit(ctx, changes)
+	for try := 1; try < attempts && rpctypes.Error(err) == rpctypes.ErrLeaseNotFound; try++ {
+		clear(w.leases) // One has expired since it was granted.
+		err = w.tryCommit(ctx, changes)
+	}
+	switch {
+	case !isTooLarge(err):
+		return err
+	case len(changes) == 1:
+		return fmt.Errorf("key %.200q is too large for the cluster; raise its --max-request-bytes: %v", changes[0].key, err)
+	}
+	if err := w.commit(ctx, changes[:len(changes)/2]); err != nil {
+		return err
+	}
+	return w.commit(ctx, changes[len(changes)/2:])
+}
+
+func isTooLarge(err error) bool {
+	switch known := rpctypes.Error(err); known {
+	case rpctypes.ErrTooManyOps, rpctypes.ErrRequestTooLarge:
+		return true
+	default: // gRPC's own limit has the code of etcd's NOSPACE.
+		return status.Code(err) == codes.ResourceExhausted && !errors.As(known, new(rpctypes.EtcdError))
+	}
+}
+
+func (w *prefixWriter) tryCommit(ctx context.Context, changes []change) error {
+	w.result.Begun = true
+	txn := &pb.TxnRequest{}
+	for _, c := range changes {
+		if err := w.ensureLease(ctx, c.lease, c.ttl); err != nil {
+			return err
+		}
+		txn.Success = append(txn.Success, w.operation(c))
+	}
+	done, err := call(ctx, w.cluster, w.kv.Txn, txn)
+	for _, r := range done.GetResponses() {
+		switch {
+		case r.GetResponseDeleteRange() != nil:
+			w.result.Deleted += r.GetResponseDeleteRange().Deleted
+		case r.GetResponsePut() != nil, r.GetResponseTxn().GetSucceeded():
+			w.result.Written++
+		default:
+			w.result.Kept++
+		}
+	}
+	return err
+}
+
+func (w *prefixWriter) operation(c change) *pb.RequestOp {
+	if c.delete {
+		return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: c.key}}}
+	}
+	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: c.key, Value: c.value, Lease: c.lease}}}
+	if w.existing == Overwrite || w.existing == Replace {
+		return put
+	}
+	absent := &pb.Compare{Key: c.key, Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{}}
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Compare: []*pb.Compare{absent}, Success: []*pb.RequestOp{put}}}}
+}
+
+// ensureLease grants a lease unless the cluster has one with that ID.
+func (w *prefixWriter) ensureLease(ctx context.Context, id, ttl int64) error {
+	if id == 0 || w.leases[id] {
+		return nil
+	}
+	_, err := call(ctx, w.cluster, pb.NewLeaseClient(w.cluster.Conn).LeaseGrant, &pb.LeaseGrantRequest{ID: id, TTL: ttl})
+	if err == nil {
+		w.result.LeasesGranted++
+	} else if rpctypes.Error(err) != rpctypes.ErrLeaseExist {
+		return err
+	}
+	w.leases[id] = true
+	return nil
+}

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/cmd/node"
+)
+
+// exitDamagedBackup means that a file of a backup is truncated, altered, missing or foreign.
+const exitDamagedBackup = 8
+
+// timeLayout is RFC 3339 with milliseconds.
+const timeLayout = "2006-01-02T15:04:05.000Z07:00"
+
+// timeText rounds up, so that the text selects the same point when it is given to --time.
+func timeText(t time.Time) string { return t.Add(time.Millisecond - 1).UTC().Format(timeLayout) }
+
+func (a *app) backupCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "backup",
+		Short: "Create, check and restore incremental backups",
+		Args:  cobra.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(a.backupCreateCommand(), a.backupListCommand(), a.backupVerifyCommand(), a.backupRestoreCommand())
+	return cmd
+}
+
+// withBackupExitCode gives the errors of the backup packages their exit codes.
+func withBackupExitCode(err error) error {
+	switch {
+	case errors.Is(err, archive.ErrDamaged):
+		return &exitError{exitDamagedBackup, err}
+	case errors.Is(err, archive.ErrNotCovered):
+		return &exitError{exitNotFound, err}
+	case errors.Is(err, archive.ErrBusy), errors.Is(err, online.ErrPrefixNotEmpty), errors.Is(err, node.ErrDataDirNotEmpty):
+		return &exitError{exitPrecondition, err}
+	}
+	return err
+}
+
+// The JSON of `backup list` and `backup verify`.
+type (
+	backupsJSON struct {
+		Backups []backupJSON `json:"backups"`
+		Strays  []string     `json:"stray_files"`
+	}
+	// backupJSON describes the files before the problem, if there is one.
+	backupJSON struct {
+		ID            string `json:"id"`
+		ClusterID     uint64 `json:"cluster_id"`
+		FirstRevision int64  `json:"first_revision"`
+		LastRevision  int64  `json:"last_revision"`
+		FirstTime     string `json:"first_time"`
+		LastTime      string `json:"last_time"`
+		Files         int    `json:"files"`
+		Bytes         int64  `json:"bytes"`
+		Problem       string `json:"problem,omitempty"`
+	}
+)
+
+func (a *app) backupListCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "list DIR", Short: "List the backups of a directory and the revisions that they cover", Args: cobra.ExactArgs(1)}
+	var format outputFormat
+	format.addFlag(cmd)
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		catalog, err := archive.List(args[0])
+		if err == nil {
+			err = a.writeBackups(catalog, format)
+		}
+		return withBackupExitCode(err)
+	}
+	return cmd
+}
+
+func (a *app) backupVerifyCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "verify DIR", Short: "Read every file of a backup directory and check it", Args: cobra.ExactArgs(1)}
+	var format outputFormat
+	format.addFlag(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return withBackupExitCode(a.untilSignal(cmd.Context(), func(ctx context.Context) error { return a.verifyBackups(ctx, args[0], format) }))
+	}
+	return cmd
+}
+
+func (a *app) verifyBackups(ctx context.Context, dir string, format outputFormat) error {
+	catalog, err := archive.List(dir)
+	if err != nil {
+		return err
+	}
+	for _, b := range catalog.Backups {
+		bar := newProgressBar(a.stderr)
+		err := backup.Verify(ctx, b, bar.update)
+		if bar.end(err == nil && b.Problem == nil); err != nil {
+			return err
+		}
+	}
+	return a.writeBackups(catalog, format)
+}
+
+// writeBackups prints a catalog, and returns its problems.
+func (a *app) writeBackups(catalog *archive.Catalog, format outputFormat) error {
+	list := backupsJSON{Strays: append([]string{}, catalog.Strays...)}
+	var rows [][]string
+	var problems []error
+	for _, b := range catalog.Backups {
+		j, row := backupJSON{ID: b.ID, Files: len(b.Files)}, []string{b.ID, "-", "-", "-", "-", "0", "0", "ok"}
+		if len(b.Files) > 0 {
+			j.ClusterID, j.FirstRevision, j.LastRevision = b.Last().ClusterID, b.FirstRevision(), b.Last().Revision
+			j.FirstTime, j.LastTime, j.Bytes = timeText(b.Files[0].Time), timeText(b.Last().Time), b.End().Size()
+			copy(row[1:], []string{
+				strconv.FormatUint(j.ClusterID, 16), fmt.Sprintf("%d-%d", j.FirstRevision, j.LastRevision),
+				j.FirstTime, j.LastTime, strconv.Itoa(j.Files), strconv.FormatInt(j.Bytes, 10),
+			})
+		}
+		if b.Problem != nil {
+			j.Problem, row[len(row)-1], problems = b.Problem.Error(), "damaged", append(problems, b.Problem)
+		}
+		list.Backups, rows = append(list.Backups, j), append(rows, row)
+	}
+	for _, name := range catalog.Strays {
+		problems = append(problems, fmt.Errorf("%w: %q does not have the name of a backup file; rename or remove it", archive.ErrDamaged, name))
+	}
+	if format == outputJSON {
+		return errors.Join(writeJSON(a.stdout, list), errors.Join(problems...))
+	}
+	header := []string{"BACKUP", "CLUSTER", "REVISIONS", "FIRST TIME", "LAST TIME", "FILES", "BYTES", "STATE"}
+	return errors.Join(writeTable(a.stdout, header, rows), errors.Join(problems...))
+}

@@ -1,0 +1,186 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/cmd/node"
+)
+
+// backupRestore holds the flags of `backup restore`.
+type backupRestore struct {
+	*app
+	selector archive.Selector
+	time     string
+	format   outputFormat
+
+	member      restoreFlags
+	memberFlags *pflag.FlagSet
+
+	conn             *connection
+	prefix, existing string
+}
+
+func (a *app) backupRestoreCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "restore DIR",
+		Short: "Create a member's data directory from a backup, or restore a prefix into a running cluster",
+		Long: `Without --prefix, run this on every member of the new cluster, with the same files and
+the same flags except --name, --data-dir and --initial-advertise-peer-urls.
+
+With --prefix, the keys are written to the cluster at --endpoints as new writes.`,
+		Args: cobra.ExactArgs(1),
+	}
+	r := &backupRestore{app: a, conn: &connection{environ: a.environ}, memberFlags: pflag.NewFlagSet("member", pflag.ContinueOnError)}
+	flags := cmd.Flags()
+	flags.SortFlags, r.memberFlags.SortFlags = false, false
+	flags.Int64Var(&r.selector.Revision, "revision", 0, "revision to restore (default: the newest)")
+	flags.StringVar(&r.time, "time", "", "restore the newest file written at or before this RFC 3339 time")
+	flags.StringVar(&r.selector.Backup, "backup", "", "consider only the backup with this ID")
+	r.format.addFlag(cmd)
+	r.member.addMemberFlags(r.memberFlags)
+	flags.AddFlagSet(r.memberFlags)
+	flags.StringVar(&r.prefix, "prefix", "", `write the keys with this prefix into a running cluster; "" means all keys`)
+	flags.StringVar(&r.existing, "existing", string(online.Fail), "what to do if the prefix has keys: fail, keep, overwrite or replace")
+	r.conn.addFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := r.parse(flags); err != nil {
+			return failf(exitUsage, "%w", err)
+		}
+		restore := r.restoreMember
+		if flags.Changed("prefix") {
+			restore = r.restorePrefix
+		}
+		return withBackupExitCode(a.untilSignal(cmd.Context(), func(ctx context.Context) error {
+			catalog, err := archive.List(args[0])
+			if err != nil {
+				return err
+			}
+			point, err := catalog.Find(r.selector)
+			if err != nil {
+				return err
+			}
+			return restore(ctx, point)
+		}))
+	}
+	return cmd
+}
+
+// parse rejects the flags of the other kind of restore, which show that the user meant that kind.
+func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
+	flags.Visit(func(f *pflag.Flag) {
+		switch prefix := flags.Changed("prefix"); {
+		case prefix && r.memberFlags.Lookup(f.Name) != nil:
+			err = fmt.Errorf("--%s describes a new cluster, and --prefix restores into a running one; give only one", f.Name)
+		case !prefix && (f.Name == "existing" || r.conn.flags.Lookup(f.Name) != nil):
+			err = fmt.Errorf("--%s is for a restore into a running cluster; add --prefix, or leave it out", f.Name)
+		}
+	})
+	switch {
+	case err != nil:
+		return err
+	case flags.Changed("revision") && flags.Changed("time"):
+		return errors.New("give --revision or --time, not both")
+	case flags.Changed("revision") && r.selector.Revision < 1:
+		return errors.New("--revision must be above zero")
+	case !slices.Contains([]online.Existing{online.Fail, online.Keep, online.Overwrite, online.Replace}, online.Existing(r.existing)):
+		return errors.New("--existing must be fail, keep, overwrite or replace")
+	case flags.Changed("time"):
+		if r.selector.Time, err = time.Parse(time.RFC3339, r.time); err != nil || r.selector.Time.IsZero() {
+			return errors.New("--time must be an RFC 3339 time with a zone, such as 2026-01-31T08:30:00Z")
+		}
+	}
+	return r.member.parse()
+}
+
+// The JSON of `backup restore`.
+type (
+	pointJSON struct {
+		Backup string `json:"backup"`
+		// BackupRevision was current at or before Time.
+		BackupRevision int64  `json:"backup_revision"`
+		Time           string `json:"time"`
+	}
+	restoredMemberJSON struct {
+		pointJSON
+		Revision  int64  `json:"revision"`
+		DataDir   string `json:"data_dir"`
+		ClusterID uint64 `json:"cluster_id"`
+		MemberID  uint64 `json:"member_id"`
+		Keys      int64  `json:"keys"`
+		Leases    int    `json:"leases"`
+		Ranges    int    `json:"ranges"`
+	}
+	restoredPrefixJSON struct {
+		pointJSON
+		Written       int64 `json:"written"`
+		Kept          int64 `json:"kept"`
+		Deleted       int64 `json:"deleted"`
+		LeasesGranted int64 `json:"leases_granted"`
+	}
+)
+
+func pointOf(p *archive.Point) pointJSON {
+	return pointJSON{Backup: p.File().Backup, BackupRevision: p.Revision, Time: timeText(p.File().Time)}
+}
+
+func (p pointJSON) text() string {
+	return fmt.Sprintf("revision %d of backup %s (saved at %s)", p.BackupRevision, p.Backup, p.Time)
+}
+
+func (r *backupRestore) restoreMember(ctx context.Context, point *archive.Point) error {
+	bar, cfg := newProgressBar(r.stderr), r.member.RestoreConfig
+	cfg.Progress = bar.update
+	done, err := node.RestoreBackup(ctx, point, cfg)
+	if bar.end(err == nil); err != nil {
+		return err
+	}
+	if r.format == outputJSON {
+		return writeJSON(r.stdout, restoredMemberJSON{
+			pointJSON: pointOf(point), Revision: done.Revision, DataDir: cfg.DataDir, ClusterID: done.ClusterID, MemberID: done.NodeID,
+			Keys: done.Keys, Leases: done.Leases, Ranges: done.Ranges,
+		})
+	}
+	_, err = fmt.Fprintf(r.stdout, "Restored %s into %s (revision: %d, keys: %d, leases: %d, ranges: %d, cluster: %x, member: %x)\n",
+		pointOf(point).text(), config.PlainText(cfg.DataDir), done.Revision, done.Keys, done.Leases, done.Ranges, done.ClusterID, done.NodeID)
+	return err
+}
+
+func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point) error {
+	dialer := &backupDialer{conn: r.conn}
+	defer dialer.close()
+	cluster, err := dialer.dial(ctx)
+	if err != nil {
+		return err
+	}
+	bar := newProgressBar(r.stderr)
+	done, err := online.RestorePrefix(ctx, cluster, point, online.PrefixOptions{
+		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Space{Dir: os.TempDir()}, Progress: bar.update,
+	})
+	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)
+	if bar.end(err == nil); err != nil {
+		if err = dialer.explain(err); ctx.Err() != nil {
+			err = errors.New("interrupted")
+		}
+		if done.Begun {
+			err = fmt.Errorf("%w; the prefix may be partly restored (%s); run the command again with --existing keep, overwrite or replace", err, counts)
+		}
+		return err
+	}
+	if r.format == outputJSON {
+		return writeJSON(r.stdout, restoredPrefixJSON{pointOf(point), done.Written, done.Kept, done.Deleted, done.LeasesGranted})
+	}
+	_, err = fmt.Fprintf(r.stdout, "Restored prefix %q from %s (%s)\n", r.prefix, pointOf(point).text(), counts)
+	return err
+}
