@@ -150,7 +150,7 @@ type Config struct {
 	Zone string
 	// MaxLearners bounds the learner members, NoLearners for none. Read it with LearnerLimit.
 	MaxLearners int
-	// ForceNewCluster changes nothing on a single node. A member of several refuses to start.
+	// ForceNewCluster makes a member whose cluster has no quorum the only member of a new cluster.
 	ForceNewCluster bool
 	// SnapshotRateBytes bounds the bytes a second of all snapshots that this node sends.
 	SnapshotRateBytes int64
@@ -354,7 +354,7 @@ func (c *Config) Warnings() []string {
 		w = append(w, "--max-concurrent-streams is unlimited: one connection can exhaust memory")
 	}
 	if c.ForceNewCluster {
-		w = append(w, "--force-new-cluster has no effect on a single node; remove it")
+		w = append(w, "--force-new-cluster is set: remove it after the recovery; it has no effect on a single node")
 	}
 	if c.EnableLogRotation && !slices.ContainsFunc(c.LogOutputs, isLogFile) {
 		w = append(w, "--enable-log-rotation has no effect: --log-outputs names no file")

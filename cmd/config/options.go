@@ -138,7 +138,7 @@ var monitoringOptions = []option{
 }
 
 var unsafeOptions = []option{
-	boolOption("force-new-cluster", "no effect on a single node; a member of a larger cluster refuses to start",
+	boolOption("force-new-cluster", "after a loss of quorum, start a new cluster of this member alone from its data",
 		func(c *Config) *bool { return &c.ForceNewCluster }),
 	boolOption("unsafe-no-fsync", "disable fsync; a machine crash loses data", func(c *Config) *bool { return &c.UnsafeNoFsync }),
 }

@@ -221,7 +221,6 @@ func TestBadValuesAreRefusedWithTheFlagAndTheRule(t *testing.T) {
 		{"--advertise-client-urls=http://:2379", "host is empty"},
 		{"--listen-metrics-urls=http://localhost:2379", "both listen on localhost:2379"},
 		{"--initial-cluster=a=http://localhost:2380", "couldn't find local name \"default\" in the initial cluster configuration"},
-		{"--force-new-cluster=true --initial-cluster=default=http://localhost:2380,b=http://localhost:2390", "is not supported in a cluster"},
 		{"--listen-peer-urls=http://localhost:2379 --initial-cluster=default=http://localhost:2380,b=http://localhost:2390", "both listen on localhost:2379"},
 		{"--replicas=0", "1 to 7"},
 		{"--snapshot-rate-bytes=10", "65536 to"},

@@ -44,9 +44,6 @@ func (c *Config) Validate() error {
 	if _, err := c.rotatingFile(""); err != nil && c.EnableLogRotation {
 		report("--log-rotation-config-json=%s: %w", c.LogRotationJSON, err)
 	}
-	if c.ForceNewCluster && c.Several() {
-		report("--force-new-cluster is not supported in a cluster of several nodes: remove the flag")
-	}
 	if err := c.checkTLS(); err != nil {
 		problems = append(problems, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -59,8 +60,6 @@ type CoreConfig struct {
 	// Founding says who the nodes of a new cluster are, the same on each; nil: this one
 	// alone. A data directory with data knows its own.
 	Founding *placementpb.Founding
-	// ForceNewCluster makes OpenCore fail if the data is that of a cluster of several nodes.
-	ForceNewCluster bool
 	// Replicas is --replicas, 0 for auto. See founding.replicaTarget for when it counts.
 	Replicas     int
 	MemberPolicy MemberPolicy
@@ -137,6 +136,9 @@ type Core struct {
 	measures   *measures // nil: nothing is measured
 	// damagedElsewhere: there is damage that belongs to no single range.
 	damagedElsewhere atomic.Bool
+
+	// marks follows the cuts, for a recovery.
+	marks recovery.Marks
 
 	quota *quota
 	// pulse is the disk's; a Node looks at it.

@@ -92,8 +92,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 				return n.core.freeBytes()
 			},
 		},
-		ForceNewCluster: c.ForceNewCluster,
-		QuotaBytes:      c.QuotaBackendBytes,
+		QuotaBytes: c.QuotaBackendBytes,
 		Sequencer: sequencer.Config{
 			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: atLeast(5 * time.Second), UpgradeTicks: atLeast(3 * time.Second), PromoteTicks: ticks(time.Minute),
 			TickInterval: c.HeartbeatInterval, SeparateLeaseTicks: true,

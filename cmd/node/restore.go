@@ -98,9 +98,10 @@ func (j *restoreJob) found(ctx context.Context, what string) (Restored, error) {
 // restoreJob builds one member's data directory.
 type restoreJob struct {
 	cfg RestoreConfig
-	// One of snapshot and point is set.
+	// One of snapshot, point and state is set.
 	snapshot *etcdfile.Reader
 	point    *archive.Point
+	state    *backup.State
 	nodeID   uint64
 	// founding is nil for a cluster of one node.
 	founding *placementpb.Founding
@@ -156,6 +157,9 @@ func (j *restoreJob) build(ctx context.Context, dir string) (Restored, error) {
 }
 
 func (j *restoreJob) read(ctx context.Context, space scratch.Space) (*backup.Restore, error) {
+	if j.state != nil {
+		return backup.NewStateRestore(ctx, j.state, space, j.cfg.RestoreOptions)
+	}
 	if j.point != nil {
 		return backup.NewPointRestore(ctx, j.point, space, j.cfg.RestoreOptions)
 	}

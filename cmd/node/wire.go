@@ -78,9 +78,6 @@ func (c *Core) wirePlacement() (err error) {
 		return fmt.Errorf("the meta group is of cluster %x, the directory of %x: %w", id, c.ClusterID, engine.ErrOtherCluster)
 	}
 	c.Members.take(c.Placement.Members(), true)
-	if c.cfg.ForceNewCluster && len(c.Members.Known()) > 1 {
-		return errForceNewCluster
-	}
 	c.Admission = newAdmission(c)
 	c.Meta.nodeID, c.Meta.members, c.Meta.service = c.NodeID, c.Members, c.Placement
 	if c.peers != nil {

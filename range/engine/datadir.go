@@ -74,9 +74,10 @@ func openDataDir(fs vfs.FS, path string, log *zap.Logger, newID func() Identity)
 	if has[importedFile] {
 		delete(has, etcdDir)
 	}
-	for _, n := range []string{stagingDir, importedFile, lockFile, identityFile, identityFile + ".tmp", newFile, newFile + ".tmp", engineDir, snapshotDir, fixturesDir} {
+	for _, n := range []string{stagingDir, importedFile, lockFile, identityFile, identityFile + ".tmp", newFile, newFile + ".tmp", engineDir, snapshotDir, fixturesDir, ForcedFile} {
 		delete(has, n)
 	}
+	maps.DeleteFunc(has, func(n string, _ bool) bool { return strings.HasPrefix(n, keptPrefix) })
 	for _, n := range slices.Sorted(maps.Keys(has)) {
 		log.Warn("found an unrecognized file in the data directory", zap.String("data-dir", path), zap.String("name", n))
 	}

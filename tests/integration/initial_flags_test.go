@@ -47,8 +47,9 @@ func TestMemberWithDataIgnoresInitialFlags(t *testing.T) {
 	// The flags name one member, as they do when k3s resets a cluster.
 	n.Close()
 	change = func(cfg *config.Config) { cfg.InitialCluster, cfg.ForceNewCluster = "", true }
-	if err := n.TryRestart(); err == nil || !strings.Contains(err.Error(), "--force-new-cluster") {
-		t.Fatalf("--force-new-cluster on a member of three: %v", err)
+	n.Restart()
+	if list, err := n.Client().MemberList(t.Context()); err != nil || len(list.Members) != 3 {
+		t.Fatalf("--force-new-cluster on a member of a live cluster: members %v, error %v", list, err)
 	}
 
 	n.Lose()

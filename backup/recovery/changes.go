@@ -1,0 +1,67 @@
+package recovery
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// changes are writes that have no version rows in an engine.
+type changes struct {
+	points []mvcc.Version
+	spans  []mvcc.SpanDeletion
+}
+
+func (c *changes) add(revision int64, encoded []byte) error {
+	effects, err := mvcc.DecodeEffects(encoded)
+	for _, e := range effects {
+		if e.IsSpan() {
+			c.spans = append(c.spans, mvcc.SpanDeletion{Revision: revision, Start: e.Key, End: e.End})
+			continue
+		}
+		v := mvcc.Version{Place: mvcc.Place{Revision: revision, Sub: e.Sub}, Key: e.Key, Tombstone: e.Tombstone}
+		if !e.Tombstone {
+			v.Value, v.CreateRevision, v.Number, v.Lease = e.Value, cmp.Or(e.CreateRevision, revision), e.Version, e.Lease
+		}
+		c.points = append(c.points, v)
+	}
+	return err
+}
+
+// sort puts the points in the engine's order.
+func (c *changes) sort() {
+	slices.SortFunc(c.points, func(a, b mvcc.Version) int { return compareVersions(&a, &b) })
+}
+
+// compareVersions orders by key, newest first.
+func compareVersions(a, b *mvcc.Version) int {
+	return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(b.Revision, a.Revision), cmp.Compare(b.Sub, a.Sub))
+}
+
+// include adds the changes of from, which is sorted, that touch span above a revision.
+func (c *changes) include(from *changes, span rangepb.Span, after int64) {
+	first, _ := slices.BinarySearchFunc(from.points, span.Start, func(v mvcc.Version, key []byte) int { return bytes.Compare(v.Key, key) })
+	for _, v := range from.points[first:] {
+		if !span.Contains(v.Key) {
+			break
+		}
+		if v.Revision > after {
+			c.points = append(c.points, v)
+		}
+	}
+	for _, d := range from.spans {
+		if d.Revision > after && span.Overlaps(rangepb.Span{Start: d.Start, End: d.End}) {
+			c.spans = append(c.spans, d)
+		}
+	}
+}
+
+// hides reports whether a span deletion at or below a revision has ended v.
+func (c *changes) hides(v *mvcc.Version, upTo int64) bool {
+	return slices.ContainsFunc(c.spans, func(d mvcc.SpanDeletion) bool {
+		return v.Revision < d.Revision && d.Revision <= upTo && rangepb.Span{Start: d.Start, End: d.End}.Contains(v.Key)
+	})
+}

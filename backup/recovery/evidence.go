@@ -1,0 +1,322 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// evidence is what the survivors know together. See DESIGN.md.
+type evidence struct {
+	survivors []*survivor
+	meta      *metaGroup
+	pieces    pieces
+	// descriptors are all that were seen, by range and epoch.
+	descriptors map[rangeEpoch]*rangepb.RangeDescriptor
+	// indexes iterate over the survivors' revision indexes.
+	indexes []*pebble.Iterator
+
+	// decided has the effects of the transactions that the meta group knows.
+	decided changes
+	// whole are the revisions whose changes are all in a log, ascending.
+	whole []int64
+	// partial are revisions of which a log or a pending deletion has some changes, ascending.
+	partial []int64
+	// unknownTxn is the first transaction in a range's log that the meta group's replica has missed.
+	unknownTxn int64
+	// newest is the highest revision that a survivor has resolved, decided or compacted.
+	newest int64
+	// floor is the oldest revision that all sources can read.
+	floor int64
+}
+
+type rangeEpoch struct{ rangeID, epoch uint64 }
+
+func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err error) {
+	e = &evidence{survivors: survivors, unknownTxn: math.MaxInt64}
+	if e.meta, err = newestMeta(survivors, warn); err != nil {
+		return nil, err
+	}
+	lower, upper := mvcc.EventSpan(0, math.MaxInt64)
+	for _, s := range survivors {
+		index, err := s.DB.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+		if err != nil {
+			return nil, errors.Join(err, e.close())
+		}
+		e.indexes = append(e.indexes, index)
+		for _, d := range s.pending.spans {
+			e.partial = append(e.partial, d.Revision)
+		}
+		for _, r := range s.replicas {
+			if r.unreadable {
+				continue
+			}
+			e.whole = append(e.whole, r.writes...)
+			for _, t := range r.txns {
+				e.partial = append(e.partial, t.revision)
+			}
+		}
+	}
+	slices.Sort(e.partial)
+	e.tile()
+	if err := e.meta.replay(e.isVoid); err != nil {
+		return nil, errors.Join(err, e.close())
+	}
+	e.tile() // The tail may have changed the directory.
+	if err := errors.Join(e.readFloors(), e.readTransactions()); err != nil {
+		return nil, errors.Join(err, e.close())
+	}
+	e.readMarks()
+	e.countQuorums()
+	return e, nil
+}
+
+func (e *evidence) close() (err error) {
+	for _, index := range e.indexes {
+		err = errors.Join(err, index.Close())
+	}
+	return err
+}
+
+// tile cuts the keyspace into pieces and chooses their sources.
+func (e *evidence) tile() {
+	var all []*rangepb.RangeDescriptor
+	for _, r := range e.meta.state.Ranges() {
+		all = append(all, r.Desc)
+	}
+	for _, s := range e.survivors {
+		for _, r := range s.replicas {
+			for _, st := range r.stages {
+				all = append(all, st.desc)
+			}
+		}
+	}
+	e.pieces, e.descriptors = cutAt(all), make(map[rangeEpoch]*rangepb.RangeDescriptor, len(all))
+	for _, d := range all {
+		e.descriptors[rangeEpoch{d.RangeId, d.Epoch}] = d
+	}
+	for _, s := range e.survivors {
+		e.pieces.choose(s)
+	}
+	for _, p := range e.pieces {
+		e.newest = max(e.newest, p.resolved)
+	}
+}
+
+func (e *evidence) readFloors() error {
+	for _, p := range e.pieces {
+		if p.source == nil {
+			continue
+		}
+		floor, err := mvcc.FloorIn(p.source.on.DB, p.Start, p.End)
+		if err != nil {
+			return fmt.Errorf("%s: %w", p.source.on.Dir, err)
+		}
+		e.floor, e.newest = max(e.floor, floor), max(e.newest, floor)
+	}
+	return nil
+}
+
+// isVoid reports whether a range has passed a transaction of which no range has a trace.
+func (e *evidence) isVoid(t *placementpb.Transaction) (bool, error) {
+	passed := false
+	for _, participant := range t.Participants {
+		for _, step := range stepsOf(t.Decided(participant)) {
+			if _, logged := slices.BinarySearch(e.partial, step.Revision); logged {
+				return false, nil
+			}
+			effects, err := mvcc.DecodeEffects(step.Effects)
+			if err != nil {
+				return false, err
+			}
+			for _, effect := range effects {
+				p := e.pieces.at(effect.Key)
+				if p.resolved < step.Revision {
+					continue
+				}
+				if found, err := hasRevision(p.source.on.DB, step.Revision); found || err != nil {
+					return false, err
+				}
+				passed = true
+			}
+		}
+	}
+	return passed, nil
+}
+
+// hasRevision reports whether an engine has applied a change at a revision.
+func hasRevision(db pebble.Reader, revision int64) (bool, error) {
+	lower, upper := mvcc.EventSpan(revision, revision)
+	it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	if err != nil {
+		return false, err
+	}
+	return it.First(), it.Close()
+}
+
+// readTransactions collects the decided effects.
+func (e *evidence) readTransactions() error {
+	unreported := make(map[[2]uint64]bool)
+	for _, r := range e.meta.state.Ranges() {
+		for _, d := range r.Decided {
+			unreported[[2]uint64{d.RangeId, uint64(d.Revision)}] = true
+			for _, step := range stepsOf(d) {
+				if err := e.decided.add(step.Revision, step.Effects); err != nil {
+					return err
+				}
+				e.newest = max(e.newest, step.Revision)
+			}
+		}
+	}
+	for _, t := range e.meta.txns {
+		for _, participant := range t.Participants {
+			d := t.Decided(participant)
+			for _, step := range stepsOf(d) {
+				e.whole, e.newest = append(e.whole, step.Revision), max(e.newest, step.Revision)
+				if unreported[[2]uint64{d.RangeId, uint64(d.Revision)}] {
+					continue
+				}
+				if err := e.addReported(step); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	e.decided.sort()
+	slices.Sort(e.whole)
+	for _, s := range e.survivors {
+		for _, r := range s.replicas {
+			for i, t := range r.txns {
+				if t.metaIndex <= e.meta.lastIndex {
+					continue
+				}
+				e.unknownTxn = min(e.unknownTxn, t.revision)
+				if i == 0 && t.metaIndex > e.meta.lastIndex+1 {
+					e.unknownTxn = 0 // Earlier ones may have left this log, too.
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// addReported adds effects that their range has committed. A source that lacks them lags.
+func (e *evidence) addReported(step *placementpb.Step) error {
+	first := len(e.decided.points)
+	err := e.decided.add(step.Revision, step.Effects)
+	for _, v := range e.decided.points[first:] {
+		p := e.pieces.at(v.Key)
+		p.behind = max(p.behind, step.Revision)
+	}
+	return err
+}
+
+// readMarks turns the sequencer's statements into quiet intervals.
+func (e *evidence) readMarks() {
+	stored := false
+	for _, s := range e.survivors {
+		stored = stored || s.cut > 0
+		for _, m := range s.marks {
+			d := e.descriptors[rangeEpoch{m.rangeID, m.epoch}]
+			if d == nil || m.last == 0 {
+				continue
+			}
+			for _, p := range e.pieces.of(d) {
+				p.proven, p.behind = append(p.proven, quiet{m.last, s.cut}, m.before), max(p.behind, m.last)
+			}
+		}
+	}
+	for _, r := range e.meta.state.Ranges() {
+		for _, p := range e.pieces.of(r.Desc) {
+			if p.source != nil {
+				p.likely = append(p.likely, quiet{0, p.source.on.forgotten})
+			}
+			if r.Active {
+				continue
+			}
+			if p.behind = max(p.behind, r.Mark); !stored {
+				p.likely = append(p.likely, quiet{r.Mark, min(e.meta.state.Bound, e.unknownTxn-1)})
+			}
+		}
+	}
+}
+
+// countQuorums finds the ranges that have lost nothing: a majority of their replicas has every
+// committed entry, and a majority of the meta group has every transaction that is still to come.
+func (e *evidence) countQuorums() {
+	if !e.meta.hasQuorum {
+		return
+	}
+	replicas := make(map[uint64][]*heldReplica)
+	for _, s := range e.survivors {
+		for _, r := range s.replicas {
+			if !r.unreadable {
+				replicas[r.applied.RangeId] = append(replicas[r.applied.RangeId], r)
+			}
+		}
+	}
+	for _, r := range e.meta.state.Ranges() {
+		present := 0
+		for _, held := range replicas[r.Desc.RangeId] {
+			if held.isVoterOf(r.Desc) {
+				present++
+			}
+		}
+		if voters, _ := r.Desc.ReplicaIDs(); 2*present <= len(voters) {
+			continue
+		}
+		for _, p := range e.pieces.of(r.Desc) {
+			if p.source == nil || p.source.reconfigures {
+				continue
+			}
+			if d := p.source.applied; d.RangeId == r.Desc.RangeId && d.Epoch == r.Desc.Epoch && d.ReplicaSetVersion == r.Desc.ReplicaSetVersion {
+				p.proven = append(p.proven, quiet{p.resolved, math.MaxInt64})
+			}
+		}
+	}
+}
+
+// prefix returns the end of the history that the survivors hold, and how much of that is proven.
+func (e *evidence) prefix() (end, proven int64, err error) {
+	inLog := func(revision int64) (bool, error) {
+		_, found := slices.BinarySearch(e.whole, revision)
+		return found, nil
+	}
+	if proven, err = e.pieces.extend(0, e.newest, false, inLog); err != nil {
+		return 0, 0, err
+	}
+	lagging := e.pieces.lagging()
+	end, err = e.pieces.extend(proven, e.newest, true, func(revision int64) (bool, error) {
+		if found, _ := inLog(revision); found || revision >= e.unknownTxn || lagging.mayLack(revision) {
+			return found, nil
+		}
+		return e.isApplied(revision)
+	})
+	return end, proven, err
+}
+
+// isApplied reports whether a source has some change of a revision. The engine does not record
+// whether the revision had changes in other ranges.
+func (e *evidence) isApplied(revision int64) (bool, error) {
+	if _, found := slices.BinarySearch(e.partial, revision); found {
+		return true, nil
+	}
+	for _, index := range e.indexes {
+		key, err := mvcc.FirstEventKey(index, revision)
+		if err != nil {
+			return false, err
+		}
+		// Index rows outlive an erased replica.
+		if key != nil && (e.pieces.at(key).source == nil || e.pieces.at(key).resolved >= revision) {
+			return true, nil
+		}
+	}
+	return false, nil
+}

@@ -1,0 +1,118 @@
+package recovery
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/raftlog"
+)
+
+// metaGroup is the newest surviving replica of the meta group.
+type metaGroup struct {
+	on    *survivor
+	log   *raftlog.Log
+	state *meta.State
+	// holders are the nodes of all surviving replicas.
+	holders []uint64
+
+	// The fields below are set by replay.
+
+	// lastIndex is that of the last entry in state.
+	lastIndex uint64
+	// txns are the transactions in the retained log.
+	txns []*placementpb.Transaction
+	// hasQuorum is true if the log has every committed entry.
+	hasQuorum bool
+}
+
+// newestMeta chooses the replica that Raft would elect.
+func newestMeta(survivors []*survivor, warn func(string, ...any)) (*metaGroup, error) {
+	g := &metaGroup{}
+	var bestIndex, bestTerm uint64
+	for _, s := range survivors {
+		log, err := raftlog.Load(s.DB, keys.MetaGroupID)
+		var state *meta.State
+		if err == nil {
+			state, err = meta.Load(s.DB)
+		}
+		switch {
+		case errors.Is(err, raftlog.ErrNotFound):
+			continue
+		case durable.IsNewer(err):
+			return nil, fmt.Errorf("%s: %w", s.Dir, err)
+		case err != nil:
+			warn("%s: the replica of the meta group cannot be read and is not used: %v", s.Dir, err)
+			continue
+		}
+		g.holders = append(g.holders, s.NodeID)
+		if index, term := lastPosition(log); cmp.Or(cmp.Compare(term, bestTerm), cmp.Compare(index, bestIndex)) > 0 {
+			g.on, g.log, g.state, bestIndex, bestTerm = s, log, state, index, term
+		}
+	}
+	if g.on == nil {
+		return nil, errors.New("no directory has a usable replica of the meta group, which holds users and leases: " +
+			"add another member's directory, or restore a backup")
+	}
+	return g, nil
+}
+
+// replay applies the tail of the log. It stops at a transaction that is void: one that a deposed
+// sequencer proposed, and that the ranges have passed without it.
+func (g *metaGroup) replay(isVoid func(*placementpb.Transaction) (bool, error)) error {
+	g.lastIndex, _ = g.log.Applied()
+	errVoid, reconfigures := errors.New("void"), false
+	err := eachEntry(g.log, func(e *raftpb.Entry, applied bool) (err error) {
+		if e.GetType() != raftpb.EntryNormal {
+			reconfigures = reconfigures || !applied
+		} else if len(e.GetData()) > 0 {
+			cmd, err := meta.DecodeCommand(e.GetData())
+			if err != nil {
+				return err
+			}
+			if t := cmd.GetTransaction(); t != nil && cmd.Epoch == e.GetTerm() {
+				if !applied {
+					if void, err := isVoid(t); void || err != nil {
+						return cmp.Or(err, errVoid)
+					}
+				}
+				g.txns = append(g.txns, t)
+			}
+			if !applied {
+				if _, err := g.state.Apply(e.GetIndex(), e.GetTerm(), cmd); err != nil {
+					return err
+				}
+			}
+		}
+		g.lastIndex = max(g.lastIndex, e.GetIndex())
+		return nil
+	})
+	if err != nil && err != errVoid {
+		return fmt.Errorf("%s: meta group: %w", g.on.Dir, err)
+	}
+	_, conf, _ := g.log.InitialState() // It cannot fail.
+	members, present := g.state.Members(), 0
+	for _, node := range g.holders {
+		if slices.Contains(conf.GetVoters(), members.MetaReplica(node)) {
+			present++
+		}
+	}
+	g.hasQuorum = err == nil && !reconfigures && 2*present > len(conf.GetVoters())
+	return nil
+}
+
+// stepsOf returns what a participant of a transaction writes, by revision.
+func stepsOf(d *placementpb.Decided) []*placementpb.Step {
+	t := d.GetTxn()
+	if len(t.GetEffects()) > 0 {
+		return []*placementpb.Step{{Revision: d.Revision, Effects: t.Effects}}
+	}
+	return t.GetSteps()
+}

@@ -1,0 +1,83 @@
+package recovery
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// piece is a span that no known range boundary divides. Survivors may have stopped before or after
+// any split or merge, so their ranges overlap, and pieces are what they have in common.
+type piece struct {
+	rangepb.Span
+	// source is the replica that has the most of the span, or nil if the span is lost. It has every
+	// change up to resolved.
+	source   *heldReplica
+	rangeID  uint64
+	resolved int64
+	// proven are intervals without changes. likely are such intervals that a lagging survivor may
+	// have got wrong.
+	proven, likely []quiet
+	// behind is the highest revision that is known to have been assigned to the span.
+	behind int64
+}
+
+// pieces tile the keyspace, in order.
+type pieces []*piece
+
+// cutAt returns the pieces between the ends of all descriptors.
+func cutAt(descriptors []*rangepb.RangeDescriptor) pieces {
+	starts := [][]byte{nil}
+	for _, d := range descriptors {
+		starts = append(starts, d.Start, d.End)
+	}
+	slices.SortFunc(starts, bytes.Compare)
+	starts = append(slices.CompactFunc(starts, bytes.Equal), nil)
+	all := make(pieces, len(starts)-1)
+	for i := range all {
+		all[i] = &piece{Span: rangepb.Span{Start: starts[i], End: starts[i+1]}}
+	}
+	return all
+}
+
+func (all pieces) index(key []byte) int {
+	i, found := slices.BinarySearchFunc(all, key, func(p *piece, key []byte) int { return bytes.Compare(p.Start, key) })
+	if found {
+		return i
+	}
+	return i - 1
+}
+
+// at returns the piece that contains key.
+func (all pieces) at(key []byte) *piece { return all[all.index(key)] }
+
+// of returns the pieces of a descriptor that was given to cutAt.
+func (all pieces) of(d *rangepb.RangeDescriptor) pieces {
+	if len(d.End) == 0 {
+		return all[all.index(d.Start):]
+	}
+	return all[all.index(d.Start):all.index(d.End)]
+}
+
+// choose offers a survivor's replicas as sources. A deposed leader's uncommitted entries never win
+// over its successor's log, which resolves at least as far in a later term (R3).
+func (all pieces) choose(s *survivor) {
+	// A merge in the tail extends a replica over data that another local replica must hold.
+	held := make(map[*piece]bool)
+	for _, r := range s.replicas {
+		for _, p := range all.of(r.applied) {
+			held[p] = !r.unreadable
+		}
+	}
+	for _, r := range s.replicas {
+		for _, st := range r.stages {
+			for _, p := range all.of(st.desc) {
+				if held[p] && (p.source == nil || cmp.Or(cmp.Compare(st.resolved, p.resolved), cmp.Compare(r.lastTerm, p.source.lastTerm)) > 0) {
+					p.source, p.rangeID, p.resolved = r, st.desc.RangeId, st.resolved
+				}
+			}
+		}
+	}
+}

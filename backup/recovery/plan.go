@@ -1,0 +1,252 @@
+// Package recovery finds the newest consistent state in the data of a cluster's surviving nodes. It
+// only reads them. See DESIGN.md.
+package recovery
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/shortage"
+)
+
+const (
+	// DefaultBump is added to the revision. It must exceed the writes that no survivor knows of.
+	DefaultBump = 1_000_000_000
+	// UnknownLeaseTTL is given to a lease that only its keys name, in seconds.
+	UnknownLeaseTTL = 60
+)
+
+// Options are the losses that the operator accepts.
+type Options struct {
+	// KeepNewest keeps all that the survivors hold, even if that is no prefix of history.
+	KeepNewest bool
+	// AllowEmptySpans accepts spans of which no survivor has a replica.
+	AllowEmptySpans bool
+}
+
+// Plan says what a recovery keeps and loses.
+type Plan struct {
+	ClusterID uint64
+	// Revision is the last one that is kept, and Newest the last one that a survivor holds.
+	Revision, Newest int64
+	// Proven is the revision up to which the state is shown to be a prefix of history, apart from
+	// lost spans. Transactions above it may be torn.
+	Proven int64
+	// Consistent is the end of the prefix, and Compacted the oldest revision that every source can
+	// still read. If that is higher, no prefix is left.
+	Consistent, Compacted int64
+	// Dropped counts the changes that survivors hold above Revision.
+	Dropped int64
+	// Keys and Bytes measure the recovered state.
+	Keys, Bytes int64
+	// Leases counts the leases, and UnknownLeases those of them that get UnknownLeaseTTL.
+	Leases, UnknownLeases int
+	// MetaDir is the source of users, roles and leases. MetaCurrent is true if it has all changes.
+	MetaDir     string
+	MetaCurrent bool
+	// Absent are the members whose directories were not given.
+	Absent   []*placementpb.Node
+	Spans    []Span
+	Warnings []string
+
+	options  Options
+	evidence *evidence
+	// leases maps IDs to TTLs.
+	leases map[int64]int64
+}
+
+// Span is a part of the keyspace and its source.
+type Span struct {
+	rangepb.Span
+	// Dir is empty if the span is lost.
+	Dir     string
+	RangeID uint64
+	// Resolved is the last revision that the source has. Limiting is true if the span cannot show
+	// that it is complete above Plan.Consistent.
+	Resolved int64
+	Limiting bool
+}
+
+// NewPlan reads all data that the recovery would use. The survivors must stay open while the plan is
+// in use.
+func NewPlan(ctx context.Context, from []Survivor, opts Options) (*Plan, error) {
+	if len(from) == 0 {
+		return nil, errors.New("give at least one data directory")
+	}
+	// The order of the arguments must not change the result.
+	from = slices.SortedFunc(slices.Values(from), func(a, b Survivor) int { return cmp.Compare(a.NodeID, b.NodeID) })
+	var warnings []string
+	warn := func(format string, args ...any) {
+		if text := fmt.Sprintf(format, args...); !slices.Contains(warnings, text) {
+			warnings = append(warnings, text)
+		}
+	}
+	var survivors []*survivor
+	for i, one := range from {
+		switch {
+		case one.ClusterID != from[0].ClusterID:
+			return nil, fmt.Errorf("%s belongs to cluster %x and %s to cluster %x: give directories of one cluster",
+				from[0].Dir, from[0].ClusterID, one.Dir, one.ClusterID)
+		case i > 0 && one.NodeID == from[i-1].NodeID:
+			return nil, fmt.Errorf("%s and %s are both of member %x: give only the newer one", from[i-1].Dir, one.Dir, one.NodeID)
+		}
+		s, err := readSurvivor(one, warn)
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return nil, err
+		}
+		survivors = append(survivors, s)
+	}
+	for {
+		e, err := gather(survivors, warn)
+		if err != nil {
+			return nil, err
+		}
+		p := &Plan{ClusterID: from[0].ClusterID, options: opts, evidence: e}
+		if err := errors.Join(p.chooseRevision(), e.close()); err != nil {
+			return nil, err
+		}
+		failed, err := p.measure(ctx)
+		if err == nil {
+			p.Warnings = warnings
+			return p, nil
+		}
+		if !isReadError(err) || shortage.Is(err) {
+			return nil, err
+		}
+		s := failed.source.on
+		for _, r := range s.replicas {
+			if r.applied.Span().Covers(failed.Span) {
+				r.unreadable = true
+				warn("%s: the replica of range %d is damaged and is not used: %v", s.Dir, r.applied.RangeId, err)
+			}
+		}
+	}
+}
+
+func (p *Plan) chooseRevision() (err error) {
+	e := p.evidence
+	if p.Consistent, p.Proven, err = e.prefix(); err != nil {
+		return err
+	}
+	p.Revision, p.Newest, p.Compacted = p.Consistent, e.newest, e.floor
+	if p.options.KeepNewest {
+		p.Revision = p.Newest
+	}
+	p.MetaDir, p.MetaCurrent = e.meta.on.Dir, e.meta.hasQuorum
+	for _, n := range e.meta.state.Nodes() {
+		if !slices.ContainsFunc(e.survivors, func(s *survivor) bool { return s.NodeID == n.NodeId }) {
+			p.Absent = append(p.Absent, n)
+		}
+	}
+	for _, piece := range e.pieces {
+		span := Span{Span: piece.Span, RangeID: piece.rangeID, Resolved: piece.resolved}
+		if piece.source != nil {
+			span.Dir, span.Limiting = piece.source.on.Dir, p.Consistent < p.Newest && piece.reach(p.Consistent, true) == p.Consistent
+		} else if n := len(p.Spans); n > 0 && p.Spans[n-1].Dir == "" {
+			p.Spans[n-1].End = piece.End
+			continue
+		}
+		p.Spans = append(p.Spans, span)
+	}
+	return nil
+}
+
+// measure reads the state once. After an error it returns the piece that it was reading.
+func (p *Plan) measure(ctx context.Context) (*piece, error) {
+	p.leases = make(map[int64]int64)
+	p.evidence.meta.state.EachLease(func(id int64, l *meta.Lease) { p.leases[id] = l.TTL })
+	for _, piece := range p.evidence.pieces {
+		dropped, err := p.scan(ctx, piece, func(v *mvcc.Version) error {
+			p.Keys++
+			p.Bytes += int64(len(v.Key) + len(v.Value))
+			if _, known := p.leases[v.Lease]; !known && v.Lease != 0 {
+				p.leases[v.Lease] = UnknownLeaseTTL
+				p.UnknownLeases++
+			}
+			return nil
+		})
+		if err != nil {
+			return piece, err
+		}
+		p.Dropped += dropped
+	}
+	p.Leases = len(p.leases)
+	return nil, nil
+}
+
+func (p *Plan) scan(ctx context.Context, piece *piece, visit func(*mvcc.Version) error) (dropped int64, err error) {
+	if piece.source == nil {
+		return 0, nil
+	}
+	revision := p.Revision
+	if p.options.KeepNewest {
+		revision = math.MaxInt64
+	}
+	return p.evidence.scan(ctx, piece, revision, visit)
+}
+
+// Lost returns the spans of which no survivor has a replica.
+func (p *Plan) Lost() []Span {
+	return slices.DeleteFunc(slices.Clone(p.Spans), func(s Span) bool { return s.Dir != "" })
+}
+
+// ErrNeedsConsent means that the recovery has a loss which the options do not accept.
+var ErrNeedsConsent = errors.New("the recovery needs more data or your consent")
+
+// Check returns ErrNeedsConsent, with what to do, unless the plan can be applied.
+func (p *Plan) Check() error {
+	if lost := p.Lost(); len(lost) > 0 && !p.options.AllowEmptySpans {
+		const listed = 5
+		var names []string
+		for _, s := range lost[:min(len(lost), listed)] {
+			names = append(names, s.String())
+		}
+		if len(lost) > listed {
+			names = append(names, fmt.Sprintf("and %d more spans", len(lost)-listed))
+		}
+		return fmt.Errorf("%w: no directory has the keys in %s; give 'hawser recover' the directories of more members, "+
+			"or --allow-empty-spans to lose these keys", ErrNeedsConsent, strings.Join(names, ", "))
+	}
+	if p.Consistent < p.Compacted && !p.options.KeepNewest {
+		return fmt.Errorf("%w: some ranges are complete only up to revision %d, and others are compacted at %d; "+
+			"give 'hawser recover' the directories of more members, or --keep-newest to accept torn transactions",
+			ErrNeedsConsent, p.Consistent, p.Compacted)
+	}
+	return nil
+}
+
+// State returns the recovered state, at a revision that no survivor knows to have been exceeded.
+func (p *Plan) State(ctx context.Context) (backup.State, error) {
+	if err := p.Check(); err != nil {
+		return backup.State{}, err
+	}
+	e := p.evidence
+	s := backup.State{Revision: max(p.Newest, e.meta.state.Bound), Auth: e.meta.state.Auth(), Bytes: p.Bytes}
+	for _, survivor := range e.survivors {
+		s.Revision = max(s.Revision, survivor.cut)
+	}
+	for _, id := range slices.Sorted(maps.Keys(p.leases)) {
+		s.Leases = append(s.Leases, etcdfile.Lease{ID: id, TTL: p.leases[id]})
+	}
+	s.Each = func(visit func(*mvcc.Version) error) error {
+		for _, piece := range e.pieces {
+			if _, err := p.scan(ctx, piece, visit); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	return s, nil
+}

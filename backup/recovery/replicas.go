@@ -1,0 +1,186 @@
+package recovery
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/raftlog"
+	"github.com/hawser-kv/hawser/range/replica"
+)
+
+// Survivor is the engine of a stopped node.
+type Survivor struct {
+	// Dir names it in the plan.
+	Dir               string
+	ClusterID, NodeID uint64
+	DB                pebble.Reader
+}
+
+// survivor adds what was read from the engine.
+type survivor struct {
+	Survivor
+	replicas []*heldReplica
+	// pending are the span deletions that are applied but have no tombstones yet.
+	pending   changes
+	forgotten int64
+	// cut is the revision of marks, or 0.
+	cut   int64
+	marks []mark
+}
+
+// heldReplica is a replica with its whole log taken as committed. The commit index is not stored, so
+// any entry may have been acknowledged.
+type heldReplica struct {
+	on *survivor
+	// applied is the descriptor of the data in the engine.
+	applied *rangepb.RangeDescriptor
+	// stages has the applied descriptor, and one more for each change of the span in the tail.
+	stages []stage
+	// tail has the effects of the unapplied entries.
+	tail changes
+	// writes and txns are the revisions in the retained log, applied or not.
+	writes   []int64
+	txns     []loggedTxn
+	lastTerm uint64
+	// reconfigures is true if the tail changes the span or the replicas.
+	reconfigures bool
+	// unreadable is true once a read of the versions has failed.
+	unreadable bool
+}
+
+// stage says that a replica has every change of a span up to a revision.
+type stage struct {
+	desc     *rangepb.RangeDescriptor
+	resolved int64
+}
+
+// loggedTxn is a range's part of a multi-range transaction.
+type loggedTxn struct {
+	revision  int64
+	metaIndex uint64
+}
+
+// readSurvivor skips what is damaged, with a warning.
+func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err error) {
+	s = &survivor{Survivor: from}
+	ids, listErr := replica.List(s.DB)
+	deletions, pendingErr := mvcc.PendingDeletionsIn(s.DB)
+	s.forgotten, err = mvcc.ForgottenIn(s.DB)
+	if err := errors.Join(listErr, pendingErr, err); err != nil {
+		return nil, fmt.Errorf("%s: %w", s.Dir, err)
+	}
+	s.pending.spans = deletions
+	if s.cut, s.marks, err = readMarks(s.DB); err != nil {
+		warn("%s: %v", s.Dir, err)
+	}
+	for _, id := range ids {
+		switch r, err := s.readReplica(id); {
+		case err == nil:
+			s.replicas = append(s.replicas, r)
+		case isDamage(err):
+			warn("%s: the replica of range %d is damaged and is not used: %v", s.Dir, id, err)
+		default:
+			return nil, fmt.Errorf("%s: %w", s.Dir, err)
+		}
+	}
+	return s, nil
+}
+
+func isDamage(err error) bool {
+	return !durable.IsNewer(err) && (pebble.IsCorruptionError(err) ||
+		errors.Is(err, replica.ErrCorrupt) || errors.Is(err, raftlog.ErrCorrupt) || errors.Is(err, mvcc.ErrCorruptEffects))
+}
+
+func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
+	saved, err := replica.Load(s.DB, id)
+	if err != nil {
+		return nil, err
+	}
+	r := &heldReplica{on: s, applied: saved.Descriptor, stages: []stage{{saved.Descriptor, saved.Resolved}}}
+	log, err := raftlog.Load(s.DB, id)
+	if err != nil {
+		return nil, err
+	}
+	_, r.lastTerm = lastPosition(log)
+	err = eachEntry(log, func(e *raftpb.Entry, applied bool) error {
+		if e.GetType() != raftpb.EntryNormal {
+			r.reconfigures = r.reconfigures || !applied
+			return nil
+		}
+		commands, err := replica.DecodeEntry(e.GetTerm(), e.GetData())
+		for i := 0; i < len(commands) && err == nil; i++ {
+			err = r.take(&commands[i], applied)
+		}
+		return err
+	})
+	r.tail.sort()
+	return r, err
+}
+
+// take follows apply: it skips a command of another epoch or of an earlier revision.
+func (r *heldReplica) take(c *replica.LoggedCommand, applied bool) error {
+	now := &r.stages[len(r.stages)-1]
+	if !applied && (c.Epoch != now.desc.Epoch || c.Revision < now.resolved) {
+		return nil
+	}
+	switch {
+	case c.Effects == nil:
+	case c.MetaIndex == 0:
+		r.writes = append(r.writes, c.Revision)
+	default:
+		r.txns = append(r.txns, loggedTxn{c.Revision, c.MetaIndex})
+	}
+	if applied {
+		return nil
+	}
+	now.resolved = c.Revision
+	if c.Becomes != nil {
+		r.stages, r.reconfigures = append(r.stages, stage{c.Becomes, c.Revision}), true
+	}
+	if c.Effects == nil {
+		return nil
+	}
+	return r.tail.add(c.Revision, c.Effects)
+}
+
+// isVoterOf reports whether this replica is one of the voters of d.
+func (r *heldReplica) isVoterOf(d *rangepb.RangeDescriptor) bool {
+	voters, _ := d.ReplicaIDs()
+	return slices.ContainsFunc(r.applied.Replicas, func(x *rangepb.Replica) bool {
+		return x.NodeId == r.on.NodeID && slices.Contains(voters, x.ReplicaId)
+	})
+}
+
+func lastPosition(log *raftlog.Log) (index, term uint64) {
+	index, _ = log.LastIndex() // Neither call can fail on a loaded log.
+	term, _ = log.Term(index)
+	return index, term
+}
+
+// eachEntry visits the retained log in order.
+func eachEntry(log *raftlog.Log, visit func(e *raftpb.Entry, applied bool) error) error {
+	const chunkBytes = 4 << 20
+	next, _ := log.FirstIndex()
+	last, _ := lastPosition(log)
+	applied, _ := log.Applied()
+	for next <= last {
+		entries, err := log.Entries(next, last+1, chunkBytes)
+		if err != nil {
+			return err
+		}
+		for _, e := range entries {
+			if err := visit(e, next <= applied); err != nil {
+				return err
+			}
+			next++
+		}
+	}
+	return nil
+}

@@ -1,0 +1,40 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/auth"
+)
+
+// State is a keyspace without history.
+type State struct {
+	Revision int64
+	Leases   []etcdfile.Lease
+	Auth     *auth.State
+	// Bytes is the size of the keys and values.
+	Bytes int64
+	// Each visits the live keys.
+	Each func(visit func(*mvcc.Version) error) error
+}
+
+// NewStateRestore is NewRestore for a state. The restored revision is marked as compacted.
+func NewStateRestore(ctx context.Context, s *State, space scratch.Space, opts RestoreOptions) (*Restore, error) {
+	r := newRestore(space, opts)
+	r.Meta.Auth = s.Auth
+	step := r.stage(ctx, Reading, s.Bytes)
+	err := r.adopt(s.Revision, s.Revision, s.Leases)
+	if err == nil {
+		err = r.sortVersions(func(visit func(*mvcc.Version) error) error {
+			return s.Each(func(v *mvcc.Version) error { return cmp.Or(step(len(v.Key)+len(v.Value)), visit(v)) })
+		})
+	}
+	if err != nil {
+		_ = r.Close() // Only scratch space is at stake.
+		return nil, err
+	}
+	return r, nil
+}

@@ -1,0 +1,117 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/cmd/node"
+)
+
+// exitNeedsConsent means that a recovery would lose more than its flags accept.
+const exitNeedsConsent = 11
+
+func (a *app) recoverCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "recover",
+		Short: "Build a new cluster from the data of surviving members",
+		Long: `Use these commands when the cluster, or some of its ranges, has lost its quorum for good.
+Stop all members, and copy their data directories to one machine. The directories are only read.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(a.recoverPlanCommand(), a.recoverApplyCommand())
+	return cmd
+}
+
+// recoverFlags are those of both commands.
+type recoverFlags struct {
+	recovery.Options
+	output outputFormat
+}
+
+func (f *recoverFlags) add(cmd *cobra.Command) {
+	cmd.Flags().SortFlags = false
+	cmd.Flags().BoolVar(&f.AllowEmptySpans, "allow-empty-spans", false, "lose the keys of which no directory has a replica")
+	cmd.Flags().BoolVar(&f.KeepNewest, "keep-newest", false, "keep every write in the directories, even if transactions are torn")
+	f.output.addFlag(cmd)
+}
+
+func (a *app) recoverPlanCommand() *cobra.Command {
+	cmd := &cobra.Command{Use: "plan DIR...", Short: "Show what a recovery would keep and lose", Args: cobra.MinimumNArgs(1)}
+	f := &recoverFlags{}
+	f.add(cmd)
+	cmd.RunE = func(cmd *cobra.Command, dirs []string) error { return a.recover(cmd.Context(), dirs, f, nil) }
+	return cmd
+}
+
+func (a *app) recoverApplyCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "apply DIR...",
+		Short: "Create a member's data directory from the data of surviving members",
+		Long: `By default the new cluster has one member, and you add others to it. For a larger one, run this once
+for each member, with the same flags except --name, --data-dir and --initial-advertise-peer-urls.`,
+		Args: cobra.MinimumNArgs(1),
+	}
+	f, target, flags := &recoverFlags{}, &restoreFlags{}, cmd.Flags()
+	f.add(cmd)
+	target.addMemberFlags(flags)
+	target.BumpRevision, target.markCompacted = recovery.DefaultBump, true
+	bump := flags.Lookup("bump-revision")
+	bump.DefValue, bump.Usage = bump.Value.String(), "add this to the highest known revision"
+	flags.Lookup("mark-compacted").Hidden = true // A recovery always does that.
+	cmd.RunE = func(cmd *cobra.Command, dirs []string) error {
+		if target.BumpRevision == 0 {
+			return failf(exitUsage, "--bump-revision must be above 0, or lost revisions would be used again")
+		}
+		if err := target.parse(); err != nil {
+			return failf(exitUsage, "%w", err)
+		}
+		return a.recover(cmd.Context(), dirs, f, &target.RestoreConfig)
+	}
+	return cmd
+}
+
+// recover prints the plan, and applies it unless target is nil.
+func (a *app) recover(ctx context.Context, dirs []string, f *recoverFlags, target *node.RestoreConfig) error {
+	return a.untilSignal(ctx, func(ctx context.Context) error {
+		r, err := node.PlanRecovery(ctx, dirs, f.Options)
+		if err != nil {
+			return err
+		}
+		defer r.Close() // The directories were only read.
+		report := recoveryOf(r.Plan)
+		if f.output == outputTable {
+			if err := writeRecoveryPlan(a.stdout, r.Plan); err != nil {
+				return err
+			}
+		}
+		if err = r.Check(); err != nil {
+			err = failf(exitNeedsConsent, "%w", err)
+		} else if target != nil {
+			report.Created, err = a.applyRecovery(ctx, r, *target)
+		}
+		if f.output == outputJSON {
+			return errors.Join(err, writeJSON(a.stdout, report))
+		}
+		if c := report.Created; c != nil {
+			_, err = fmt.Fprintf(a.stdout, "\nCreated %s at revision %d (ranges: %d, cluster: %x, member: %x)\n",
+				config.PlainText(c.DataDir), c.Revision, c.Ranges, c.ClusterID, c.MemberID)
+		}
+		return err
+	})
+}
+
+func (a *app) applyRecovery(ctx context.Context, r *node.Recovery, target node.RestoreConfig) (*createdJSON, error) {
+	bar := newProgressBar(a.stderr)
+	target.Progress = bar.update
+	created, err := r.Apply(ctx, target)
+	if bar.end(err == nil); err != nil {
+		return nil, err
+	}
+	return &createdJSON{target.DataDir, created.ClusterID, created.NodeID, created.Revision, created.Ranges}, nil
+}

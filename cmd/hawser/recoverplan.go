@@ -1,0 +1,118 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/cmd/config"
+)
+
+// The JSON of 'hawser recover'.
+type (
+	recoveryJSON struct {
+		ClusterID          uint64             `json:"cluster_id"`
+		Ready              bool               `json:"ready"`
+		Revision           int64              `json:"revision"`
+		ProvenRevision     int64              `json:"proven_revision"`
+		ConsistentRevision int64              `json:"consistent_revision"`
+		NewestRevision     int64              `json:"newest_revision"`
+		CompactedRevision  int64              `json:"compacted_revision"`
+		DroppedChanges     int64              `json:"dropped_changes"`
+		Keys               int64              `json:"keys"`
+		Bytes              int64              `json:"bytes"`
+		Leases             int                `json:"leases"`
+		UnknownLeases      int                `json:"unknown_leases"`
+		MetaDir            string             `json:"meta_dir"`
+		MetaCurrent        bool               `json:"meta_current"`
+		AbsentMembers      []absentMemberJSON `json:"absent_members"`
+		Spans              []recoverySpanJSON `json:"spans"`
+		Warnings           []string           `json:"warnings"`
+		Created            *createdJSON       `json:"created,omitempty"`
+	}
+	absentMemberJSON struct {
+		ID   uint64 `json:"id"`
+		Name string `json:"name"`
+	}
+	recoverySpanJSON struct {
+		Start    []byte `json:"start"`
+		End      []byte `json:"end"`
+		Lost     bool   `json:"lost"`
+		Dir      string `json:"dir"`
+		RangeID  uint64 `json:"range_id"`
+		Resolved int64  `json:"resolved"`
+		Limiting bool   `json:"limiting"`
+	}
+	createdJSON struct {
+		DataDir   string `json:"data_dir"`
+		ClusterID uint64 `json:"cluster_id"`
+		MemberID  uint64 `json:"member_id"`
+		Revision  int64  `json:"revision"`
+		Ranges    int    `json:"ranges"`
+	}
+)
+
+func recoveryOf(p *recovery.Plan) recoveryJSON {
+	out := recoveryJSON{
+		ClusterID: p.ClusterID, Ready: p.Check() == nil, Revision: p.Revision, ProvenRevision: p.Proven,
+		ConsistentRevision: p.Consistent, NewestRevision: p.Newest, CompactedRevision: p.Compacted, DroppedChanges: p.Dropped,
+		Keys: p.Keys, Bytes: p.Bytes, Leases: p.Leases, UnknownLeases: p.UnknownLeases, MetaDir: p.MetaDir, MetaCurrent: p.MetaCurrent,
+		AbsentMembers: []absentMemberJSON{}, Warnings: append([]string{}, p.Warnings...),
+	}
+	for _, m := range p.Absent {
+		out.AbsentMembers = append(out.AbsentMembers, absentMemberJSON{m.NodeId, m.Name})
+	}
+	for _, s := range p.Spans {
+		out.Spans = append(out.Spans, recoverySpanJSON{notNil(s.Start), notNil(s.End), s.Dir == "", s.Dir, s.RangeID, s.Resolved, s.Limiting})
+	}
+	return out
+}
+
+// writeRecoveryPlan prints the spans, and then what is kept and lost.
+func writeRecoveryPlan(w io.Writer, p *recovery.Plan) error {
+	var rows [][]string
+	for _, s := range p.Spans {
+		row := []string{boundary(s.Start), boundary(s.End), s.Dir, fmt.Sprint(s.RangeID), fmt.Sprint(s.Resolved), "ok"}
+		if s.Dir == "" {
+			copy(row[2:], []string{"-", "-", "-", "LOST"})
+		} else if s.Limiting {
+			row[5] = "may be behind"
+		}
+		rows = append(rows, row)
+	}
+	if err := writeTable(w, []string{"START", "END", "SOURCE", "RANGE", "RESOLVED", "STATE"}, rows); err != nil {
+		return err
+	}
+	var text strings.Builder
+	say := func(format string, args ...any) { fmt.Fprintln(&text, config.PlainText(fmt.Sprintf(format, args...))) }
+	if p.Revision < p.Compacted {
+		say("No consistent state is left: some ranges are complete up to revision %d, and others are compacted at %d.", p.Consistent, p.Compacted)
+	} else {
+		say("Kept: the state of cluster %x at revision %d (keys: %d, leases: %d).", p.ClusterID, p.Revision, p.Keys, p.Leases)
+	}
+	say("Lost: the history before that state.")
+	if lost := len(p.Lost()); lost > 0 {
+		say("Lost: all keys of the spans marked LOST (%d), and their part of every transaction.", lost)
+	}
+	if p.Dropped > 0 {
+		say("Lost: %d changes in revisions %d to %d, because other ranges may lack theirs. --keep-newest keeps them.", p.Dropped, p.Revision+1, p.Newest)
+	}
+	for _, m := range p.Absent {
+		say("May be lost: writes that only absent members have, such as %q (%x).", m.Name, m.NodeId)
+	}
+	if p.Proven < p.Revision {
+		say("May be torn: transactions in revisions %d to %d.", p.Proven+1, p.Revision)
+	}
+	if !p.MetaCurrent {
+		say("May be outdated: users, roles and leases, which come from %s.", p.MetaDir)
+	}
+	if p.UnknownLeases > 0 {
+		say("Unknown leases that have keys (%d) get a TTL of %d seconds.", p.UnknownLeases, recovery.UnknownLeaseTTL)
+	}
+	for _, warning := range p.Warnings {
+		say("Warning: %s", warning)
+	}
+	_, err := fmt.Fprint(w, "\n", text.String())
+	return err
+}

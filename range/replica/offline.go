@@ -1,0 +1,43 @@
+package replica
+
+import (
+	"fmt"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// LoggedCommand is a command of a range's log, as recovery reads it.
+type LoggedCommand struct {
+	// Epoch is that of the span for which the command was evaluated.
+	Epoch    uint64
+	Revision int64
+	// Effects are encoded by mvcc, and nil if the command writes nothing.
+	Effects []byte
+	// MetaIndex is that of the deciding entry, or 0 if the range alone decided.
+	MetaIndex uint64
+	// Becomes is the range's next descriptor if the command changes its span.
+	Becomes *rangepb.RangeDescriptor
+}
+
+// DecodeEntry returns the commands of a Raft entry of the given term. They alias data. An entry that
+// apply ignores has none.
+func DecodeEntry(term uint64, data []byte) (commands []LoggedCommand, err error) {
+	if len(data) == 0 {
+		return nil, nil
+	}
+	e, err := openEntry(data)
+	for err == nil && e.term == term {
+		var c command
+		var ok bool
+		if c, ok, err = e.next(); !ok {
+			break
+		}
+		commands = append(commands, LoggedCommand{
+			Epoch: e.epoch, Revision: c.revision, Effects: c.effects, MetaIndex: c.metaIndex, Becomes: c.split.GetLeft(),
+		})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	return commands, nil
+}
