@@ -10,6 +10,7 @@ LDFLAGS   := -X $(VERSIONPKG).Version=$(VERSION) -X $(VERSIONPKG).Commit=$(COMMI
 
 # What a caller may set: make fuzz FUZZTIME=10m, make test TESTFLAGS=-v ...
 TESTFLAGS    ?=
+BENCHFLAGS   ?=
 # Per package, and far above what one needs: it ends what hangs, and a slow machine
 # must not meet it.
 TEST_TIMEOUT ?= 30m
@@ -103,6 +104,7 @@ bin/releases/%/hawser:
 .PHONY: limits
 limits: ## the limit tests at full size and on three nodes
 	.ci/limits $(TESTFLAGS)
+	HAWSER_BACKUP_DELETES=1000000 go test -count=1 -timeout $(LONG_TIMEOUT) -run ManyDeletes $(TESTFLAGS) ./tests/backup
 
 .PHONY: failover
 failover: build ## how long clients wait when a member of a cluster fails: etcd and bin/hawser in turn
@@ -125,8 +127,8 @@ bench-kube: build ## the load of a kube-apiserver on etcd and on bin/hawser in t
 	go run ./tests/bench/kube
 
 .PHONY: bench-snapshot
-bench-snapshot: build ## save and restore of 0.5 GB and 5 GB, on etcd and on bin/hawser (needs 30 GB of disk)
-	go run ./tests/bench/snapshot
+bench-snapshot: build ## snapshots and backups of 0.5 GB and 5 GB, on etcd and on bin/hawser (needs 30 GB of disk; BENCHFLAGS=-h)
+	go run ./tests/bench/snapshot $(BENCHFLAGS)
 
 # The first run downloads Kubernetes and compiles it, which takes some minutes.
 .PHONY: kube

@@ -36,7 +36,7 @@ func runPage(t *testing.T, page, server string) string {
 	script := "trap 'kill $(jobs -p); wait' EXIT\n"
 	for _, block := range shellBlock.FindAllStringSubmatch(string(must(os.ReadFile(filepath.Join("../../docs", page)))(t)), -1) {
 		for line := range strings.Lines(block[1]) {
-			if strings.HasSuffix(line, "&\n") && !strings.Contains(line, "--listen-peer-urls") {
+			if strings.HasSuffix(line, "&\n") && !strings.Contains(line, "--listen-peer-urls") && !strings.HasPrefix(line, "hawser backup") {
 				line = strings.TrimSuffix(line, "&\n") + "--listen-peer-urls http://" + ports.Loopback(t) + " &\n"
 			}
 			script += line
@@ -81,7 +81,13 @@ func wantOutput(t *testing.T, out string, listings, hashes int) {
 func TestBackupPage(t *testing.T) {
 	n := testcluster.Start(t, testcluster.Options{})
 	must(n.Client().Put(t.Context(), "/greeting", "hello"))(t)
-	wantOutput(t, runPage(t, "backup.md", address(n)), 1, 3)
+	out := runPage(t, "backup.md", address(n))
+	wantOutput(t, out, 1, 3)
+	for _, want := range []string{"Wrote full", "Wrote incremental", "Restored revision 2 of backup", "/app/mode\nfast\n"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("want %q in:\n%s", want, out)
+		}
+	}
 }
 
 func TestMigrationPage(t *testing.T) {

@@ -1,5 +1,5 @@
-// Command snapshot measures saving and restoring snapshots on etcd and on Hawser in turn, and
-// compares both with loading the same data through the API. It needs Linux.
+// Command snapshot measures saving and restoring snapshots and backups, on etcd and on Hawser in
+// turn, and compares both with loading the same data through the API. It needs Linux.
 package main
 
 import (
@@ -34,6 +34,8 @@ const (
 
 type options struct {
 	hawser, dir, sizes string
+	stores, methods    []string
+	restore            bool
 	members, clients   int
 	baseline           time.Duration
 }
@@ -48,90 +50,171 @@ func main() {
 	flag.StringVar(&o.sizes, "megabytes", "500,5000", "sizes of the data")
 	flag.IntVar(&o.members, "members", 1, "members of the cluster")
 	flag.IntVar(&o.clients, "clients", 64, "puts in flight while loading")
-	flag.DurationVar(&o.baseline, "baseline", 20*time.Second, "how long latency is measured before the save")
+	flag.DurationVar(&o.baseline, "baseline", 20*time.Second, "how long latency is measured before each save")
+	stores := flag.String("stores", "etcd,hawser", "stores to measure")
+	methods := flag.String("methods", "backup,snapshot", "ways to save the data; etcd has only snapshots")
+	flag.BoolVar(&o.restore, "restore", true, "measure restores too")
 	flag.Parse()
+	o.stores, o.methods = strings.Split(*stores, ","), strings.Split(*methods, ",")
 	if err := run(context.Background(), o); err != nil {
 		fmt.Fprintln(os.Stderr, "snapshot:", err)
 		os.Exit(1)
 	}
 }
 
+func storeNamed(o options, name string) (store, error) {
+	switch name {
+	case "etcd":
+		etcd, etcdErr := etcdtools.Server.Build()
+		etcdutl, err := etcdtools.Etcdutl.Build()
+		return store{name, etcd, etcdutl}, errors.Join(etcdErr, err)
+	case "hawser":
+		hawser, err := filepath.Abs(o.hawser)
+		return store{name, hawser, hawser}, err
+	}
+	return store{}, fmt.Errorf("-stores: %q is not etcd or hawser", name)
+}
+
 func run(ctx context.Context, o options) error {
-	etcd, etcdErr := etcdtools.Server.Build()
-	etcdutl, etcdutlErr := etcdtools.Etcdutl.Build()
-	hawser, err := filepath.Abs(o.hawser)
-	if err := errors.Join(etcdErr, etcdutlErr, err, os.MkdirAll(o.dir, 0o700)); err != nil {
+	var stores []store
+	for _, name := range o.stores {
+		s, err := storeNamed(o, name)
+		if err != nil {
+			return err
+		}
+		stores = append(stores, s)
+	}
+	if slices.ContainsFunc(o.methods, func(m string) bool { return m != "snapshot" && m != "backup" }) {
+		return errors.New("-methods takes snapshot and backup")
+	}
+	if err := os.MkdirAll(o.dir, 0o700); err != nil {
 		return err
 	}
-	fmt.Println("| Store | Data | Load | Save | Restore | Extra memory, save | Peak memory, restore | Put p99, before | Put p99, during save |")
-	fmt.Println("|---|---|---|---|---|---|---|---|---|")
+	fmt.Println("| Store | Method | Data | Load | Save (rate against load) | Restore (rate against load) | Extra memory, server | " +
+		"Peak memory, backup command | Peak memory, restore | Put p99, before | Put p99, during save |")
+	fmt.Println("|---|---|---|---|---|---|---|---|---|---|---|")
 	for size := range strings.SplitSeq(o.sizes, ",") {
 		megabytes, err := strconv.Atoi(size)
 		if err != nil || megabytes < 1 {
 			return fmt.Errorf("-megabytes: %q is not a positive number", size)
 		}
-		for _, s := range []store{{"etcd", etcd, etcdutl}, {"Hawser", hawser, hawser}} {
-			r, err := measure(ctx, o, s, int64(megabytes)*1e6/valueBytes)
+		for _, s := range stores {
+			results, err := measure(ctx, o, s, int64(megabytes)*1e6/valueBytes)
 			if err != nil {
 				return fmt.Errorf("%s with %d MB: %w", s.name, megabytes, err)
 			}
-			timed := func(d time.Duration) string {
-				return fmt.Sprintf("%.1f s (%.1fx)", d.Seconds(), r.load.Seconds()/d.Seconds())
+			for _, r := range results {
+				fmt.Printf("| %s | %s | %d MB | %s |\n", s.name, r.method, megabytes, r.figures())
 			}
-			fmt.Printf("| %s | %d MB | %.1f s | %s | %s | %d MiB | %d MiB | %.1f ms | %.1f ms |\n", s.name, megabytes, r.load.Seconds(),
-				timed(r.save), timed(r.restore), r.saveKiB>>10, r.restoreKiB>>10, r.p99Before.Seconds()*1e3, r.p99During.Seconds()*1e3)
 		}
 	}
 	return nil
 }
 
+// result has zeros for what was not measured.
 type result struct {
+	method                                    string
 	load, save, restore, p99Before, p99During time.Duration
-	saveKiB, restoreKiB                       int64
+	serverKiB, commandKiB, restoreKiB         int64
 }
 
-func measure(ctx context.Context, o options, s store, keys int64) (r result, err error) {
+func (r *result) figures() string {
+	timed := func(d time.Duration) string {
+		if d == 0 {
+			return "-"
+		}
+		return fmt.Sprintf("%.1f s (%.1fx)", d.Seconds(), r.load.Seconds()/d.Seconds())
+	}
+	peak := func(kib int64) string {
+		if kib == 0 {
+			return "-"
+		}
+		return fmt.Sprintf("%d MiB", kib>>10)
+	}
+	return fmt.Sprintf("%.1f s | %s | %s | %d MiB | %s | %s | %.1f ms | %.1f ms (%.1fx)", r.load.Seconds(), timed(r.save), timed(r.restore),
+		r.serverKiB>>10, peak(r.commandKiB), peak(r.restoreKiB), r.p99Before.Seconds()*1e3, r.p99During.Seconds()*1e3, r.p99During.Seconds()/r.p99Before.Seconds())
+}
+
+// measure loads one cluster, saves it by each method, stops it, and restores what was saved.
+func measure(ctx context.Context, o options, s store, keys int64) (results []*result, err error) {
+	for _, method := range o.methods {
+		if method == "snapshot" || s.name != "etcd" {
+			results = append(results, &result{method: method})
+		}
+	}
+	if len(results) == 0 {
+		return nil, nil
+	}
 	dir, err := os.MkdirTemp(o.dir, "snapshot")
 	if err != nil {
-		return r, err
+		return nil, err
 	}
 	defer os.RemoveAll(dir)
+	if err := loadAndSave(ctx, o, s, dir, keys, results); err != nil || !o.restore {
+		return results, err
+	}
+	for _, r := range results {
+		saved, restored := filepath.Join(dir, r.method), filepath.Join(dir, "restored")
+		r.restore, err = timeOf(func() (err error) {
+			r.restoreKiB, err = execute(ctx, s.restorer, r.method, "restore", saved, "--data-dir", restored)
+			return err
+		})
+		if err := errors.Join(err, os.RemoveAll(saved), os.RemoveAll(restored)); err != nil {
+			return nil, err
+		}
+	}
+	return results, nil
+}
+
+func loadAndSave(ctx context.Context, o options, s store, dir string, keys int64, results []*result) error {
 	cluster, err := processes.Start(ctx, processes.Options{
 		Binary: s.server, Dir: dir, Members: o.members, Flags: []string{"--quota-backend-bytes", "1099511627776"},
 	})
 	if err != nil {
-		return r, err
+		return err
 	}
 	defer cluster.Close()
 	member := cluster.Members[0]
 	conn, err := member.Conn()
 	if err != nil {
-		return r, err
+		return err
 	}
 	defer conn.Close()
-	if r.load, err = timeOf(func() error { return load(ctx, pb.NewKVClient(conn), keys, o.clients) }); err != nil {
-		return r, err
-	}
-	if r.p99Before, _, err = probe(ctx, member, func() error { <-time.After(o.baseline); return nil }); err != nil {
-		return r, err
-	}
-	file := filepath.Join(dir, "snapshot.db")
-	r.p99During, r.saveKiB, err = probe(ctx, member, func() (err error) {
-		r.save, err = timeOf(func() error { return save(ctx, pb.NewMaintenanceClient(conn), file) })
-		return err
-	})
+	loading, err := timeOf(func() error { return load(ctx, pb.NewKVClient(conn), keys, o.clients) })
 	if err != nil {
-		return r, err
+		return err
 	}
-	cluster.Close()
-	restore := exec.CommandContext(ctx, s.restorer, "snapshot", "restore", file, "--data-dir", filepath.Join(dir, "restored"))
-	var output strings.Builder
-	restore.Stderr = &output
-	if r.restore, err = timeOf(restore.Run); err != nil {
-		return r, fmt.Errorf("restore: %w\n%s", err, output.String())
+	for _, r := range results {
+		r.load = loading
+		if r.p99Before, _, err = probe(ctx, member, func() error { <-time.After(o.baseline); return nil }); err != nil {
+			return err
+		}
+		path := filepath.Join(dir, r.method)
+		work := func() error { return save(ctx, pb.NewMaintenanceClient(conn), path) }
+		if r.method == "backup" {
+			work = func() (err error) {
+				r.commandKiB, err = execute(ctx, s.restorer, "backup", "create", path, "--endpoints", member.ClientURL())
+				return err
+			}
+		}
+		r.p99During, r.serverKiB, err = probe(ctx, member, func() (err error) {
+			r.save, err = timeOf(work)
+			return err
+		})
+		if err != nil {
+			return err
+		}
 	}
-	r.restoreKiB = int64(restore.ProcessState.SysUsage().(*syscall.Rusage).Maxrss)
-	return r, nil
+	return nil
+}
+
+// execute runs a command and returns its peak resident memory.
+func execute(ctx context.Context, binary string, args ...string) (peakKiB int64, _ error) {
+	cmd := exec.CommandContext(ctx, binary, args...)
+	if output, err := cmd.CombinedOutput(); err != nil {
+		return 0, fmt.Errorf("%s: %w\n%s", cmd, err, output)
+	}
+	return int64(cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss), nil
 }
 
 func timeOf(work func() error) (time.Duration, error) {
