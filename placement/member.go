@@ -170,6 +170,7 @@ func (m *Member) Confirmed(ctx []byte) {
 func (m *Member) Tick() {
 	m.s.mu.Lock()
 	m.s.mu.seq.Tick()
+	m.s.dropProxiesLocked()
 	m.tickDepartureLocked()
 	m.s.mu.Unlock()
 }

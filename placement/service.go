@@ -118,9 +118,15 @@ func (s *Service) Attach(nodeID uint64, deliver func(*placementpb.FromSequencer)
 		if s.mu.links[nodeID] == l {
 			delete(s.mu.links, nodeID)
 			s.nodesLocked()
+			s.dropProxiesLocked()
 		}
 		s.mu.Unlock()
 	}
+}
+
+// dropProxiesLocked ends the sessions of the standalone proxies that are not attached.
+func (s *Service) dropProxiesLocked() {
+	s.mu.seq.DropProxies(func(id uint64) bool { return s.mu.links[id] != nil })
 }
 
 func (s *Service) nodesLocked() {

@@ -17,7 +17,7 @@ type KeyspaceConfig struct {
 	// Router has the way to the sequencer, and the clock. Ranges, Frontier, PendingSpans and
 	// DeletingSpan are filled in.
 	Router router.Config
-	// Watch has the limits of watchers. History, EventsComplete and DemandChanged are filled in.
+	// Watch has the limits of watchers. History, EventsComplete, DemandChanged and Opened are filled in.
 	Watch watch.Config
 	// History has the readers of this node's history. Feeds is filled in. nil: there are none.
 	History *remote.History
@@ -25,6 +25,9 @@ type KeyspaceConfig struct {
 	Deletions Deletions
 	// Damaged reports whether this node's replica of a range has stopped. May be nil.
 	Damaged func(rangeID uint64) bool
+	// PaceCuts tells the sequencer whether this node can wait for its cuts, and reports whether
+	// the sequencer understands that. nil: cuts are always prompt.
+	PaceCuts func(relaxed bool) (sent bool)
 	// WrapRanges lets a test come between the router and the ranges. May be nil.
 	WrapRanges func(router.Ranges) router.Ranges
 	// Logger may be nil.
@@ -51,6 +54,7 @@ type Keyspace struct {
 	damaged func(rangeID uint64) bool
 	// ticks counts the calls of Tick.
 	ticks int
+	pace  cutPace
 }
 
 // releaseTimeouts is the number of election timeouts between two searches for feeds that no
@@ -76,12 +80,13 @@ func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 		return complete
 	}
 	cfg.Watch.DemandChanged = func(ids []uint64) { k.Feeds.DemandChanged(ids) }
+	k.pace.send, cfg.Watch.Opened = cfg.PaceCuts, k.pace.need
 	k.Watch = watch.NewService(k.Frontier, cfg.Watch)
 	k.Feeds = remote.NewFeeds(k.Ranges, k.Watch, cfg.Logger)
 	k.History.Feeds, k.Feeds.Wanted = k.Feeds, k.Frontier.Follows
 	k.Frontier.OnDemand(k.Ranges.IsRemote)
 
-	cfg.Router.Ranges, cfg.Router.Frontier, cfg.Router.Logger = k.Ranges, routerFrontier{k.Frontier, k.Ranges}, cfg.Logger
+	cfg.Router.Ranges, cfg.Router.Frontier, cfg.Router.Logger = k.Ranges, routerFrontier{k.Frontier, k.Ranges, &k.pace}, cfg.Logger
 	if cfg.WrapRanges != nil {
 		cfg.Router.Ranges = cfg.WrapRanges(k.Ranges)
 	}
@@ -118,6 +123,9 @@ func (k *Keyspace) lookup(key []byte) *rangepb.RangeDescriptor {
 // Cut takes the next cut of the sequencer. An error means that its ranges do not tile the
 // keyspace, and the proxy must stop.
 func (k *Keyspace) Cut(c *placementpb.Cut) error {
+	if c.First {
+		k.pace.newSession()
+	}
 	k.Ranges.Cut(c) // before the router sends requests to new ranges
 	if err := k.Router.Cut(c); err != nil {
 		return err
@@ -131,6 +139,7 @@ func (k *Keyspace) Cut(c *placementpb.Cut) error {
 // patience ticks, and returns them.
 func (k *Keyspace) Tick(patience int) (nudged []uint64) {
 	k.Feeds.Tick(patience)
+	k.pace.tick(k.Watch.Stats().Streams > 0, patience)
 	if k.ticks++; k.ticks%(releaseTimeouts*patience) == 0 {
 		k.Watch.Release(k.Feeds.HasPending)
 	}
@@ -154,6 +163,13 @@ func (k *Keyspace) Nudge(rangeID uint64) {
 type routerFrontier struct {
 	*watch.Frontier
 	ranges *remote.Ranges
+	pace   *cutPace
+}
+
+// Revision implements router.Frontier.
+func (f routerFrontier) Revision() (rev, compacted int64) {
+	f.pace.need()
+	return f.Frontier.Revision()
 }
 
 // Confirm implements router.Confirmer.
@@ -173,7 +189,7 @@ func (f routerFrontier) Confirm(rev int64, pieces []rangepb.Piece) (int64, error
 }
 
 func (f routerFrontier) Complete(start, end []byte) (rev, compacted int64, ok bool) {
-	rev = f.Frontier.Complete(start, end)
 	_, compacted = f.Revision()
+	rev = f.Frontier.Complete(start, end)
 	return rev, compacted, rev > 0
 }

@@ -21,6 +21,8 @@ type LinkConfig struct {
 	ClusterID, NodeID uint64
 	// Local is the placement service of this node; nil if other nodes carry the meta group.
 	Local Service
+	// Proxy: the client is a standalone proxy, not a member.
+	Proxy bool
 	// Others are the other nodes that carry it.
 	Others []uint64
 	// Conn returns the connection to a node. It does not block.
@@ -249,7 +251,7 @@ func (l *Link) converse(ctx context.Context, node uint64) (open bool, err error)
 		return false, err
 	}
 	// An error of Send says only that the stream is over, Recv says why.
-	_ = g.Send(&placementpb.ConverseRequest{Version: version, ClusterId: l.cfg.ClusterID, NodeId: l.cfg.NodeID, To: node})
+	_ = g.Send(&placementpb.ConverseRequest{Version: version, ClusterId: l.cfg.ClusterID, NodeId: l.cfg.NodeID, To: node, Proxy: l.cfg.Proxy})
 	hello, err := g.Recv()
 	if err != nil {
 		return false, err

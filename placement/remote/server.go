@@ -35,6 +35,8 @@ type ServerConfig struct {
 	// Member says whether a node belongs to the cluster; others are refused. nil: all do.
 	// Called by several goroutines.
 	Member func(nodeID uint64) bool
+	// Proxy returns why a standalone proxy is refused, or nil. A nil function leaves it to Member.
+	Proxy func(id uint64) error
 	// MaxQueuedBytes bounds what waits for one node. Default 64 MiB.
 	MaxQueuedBytes int
 	// Logger may be nil.
@@ -146,6 +148,10 @@ func (s *Server) check(m *placementpb.ConverseRequest) error {
 		return status.Errorf(codes.FailedPrecondition, "conversation with node %x, this is %x", m.To, s.cfg.NodeID)
 	case m.NodeId == 0 || m.NodeId == s.cfg.NodeID:
 		return status.Errorf(codes.InvalidArgument, "conversation of node %x with node %x", m.NodeId, s.cfg.NodeID)
+	case m.Proxy && s.cfg.Proxy != nil:
+		if err := s.cfg.Proxy(m.NodeId); err != nil {
+			return status.Errorf(codes.FailedPrecondition, "proxy %x is refused: %v", m.NodeId, err)
+		}
 	case s.cfg.Member != nil && !s.cfg.Member(m.NodeId):
 		return status.Errorf(codes.FailedPrecondition, "conversation of node %x, which is no member", m.NodeId)
 	}

@@ -16,8 +16,10 @@ import (
 type changes struct {
 	newest uint64 // number
 	root   change
-	// sent: no node's newest cut lacks a change up to this one.
+	// sent: no node's newest cut lacks a change up to this one, unless it is deferred.
 	sent uint64
+	// urgent is the number of the newest change to anything but R and m.
+	urgent uint64
 	// now: the next Ready brings every node's cut up to date.
 	now bool
 	// removals are the ranges that have left the directory and that some node has not heard of.
@@ -46,7 +48,7 @@ func (c *changes) touch(x *ledger) {
 // describe notes that the committed descriptor of the range changed.
 func (c *changes) describe(x *ledger) {
 	c.touch(x)
-	x.change.described = x.change.number
+	x.change.described, c.urgent = c.newest, c.newest
 }
 
 // remove notes that the range has left the committed directory.
@@ -55,6 +57,7 @@ func (c *changes) remove(x *ledger) {
 	e := &x.change
 	e.prev.next, e.next.prev = e.next, e.prev
 	e.prev, e.next = nil, nil
+	c.urgent = c.newest
 	c.removals = append(c.removals, removal{x.id, e.number})
 }
 
@@ -64,7 +67,10 @@ func (c *changes) forgetSent() {
 }
 
 // elsewhere notes that something changed that is in every cut.
-func (c *changes) elsewhere() { c.newest++ }
+func (c *changes) elsewhere() {
+	c.newest++
+	c.urgent = c.newest
+}
 
 func (c *changes) toFront(e *change) {
 	if e.prev == &c.root {

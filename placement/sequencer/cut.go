@@ -22,7 +22,7 @@ func (s *Sequencer) flushCuts() {
 		case n.session == 0 || n.ended:
 		case !n.began:
 			s.firstCut(n)
-		case c.now && n.cut < c.newest:
+		case c.now && n.cut < c.newest && !n.deferred(c.urgent):
 			cut := &placementpb.Cut{Revision: s.bound.revision(), Compacted: s.compaction.committed}
 			c.fill(cut, n.cut)
 			s.authentication.fill(cut, n.cut)
@@ -32,12 +32,13 @@ func (s *Sequencer) flushCuts() {
 			s.membership.fill(cut, n.cut)
 			s.speech.cut(n, cut)
 			n.cut = c.newest
+			n.pace.sent++
 		}
 	}
 	switch {
 	case c.now:
 		c.sent, c.now = c.newest, false
-	case s.sessions.lagging(c.newest):
+	case s.sessions.lagging(c):
 		s.out.CutsDue = true
 	default:
 		c.sent = c.newest

@@ -26,6 +26,10 @@ func (s *Sequencer) Receive(m *placementpb.ToSequencer) {
 	if m.Session < n.session {
 		return
 	}
+	if pace := m.GetCutPace(); pace != nil {
+		s.paceCuts(n, pace.Relaxed)
+		return
+	}
 	s.judge(n, m)
 }
 

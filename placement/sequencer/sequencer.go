@@ -260,6 +260,7 @@ func (s *Sequencer) Tick() {
 	if s.phase != serving {
 		return
 	}
+	s.tickCuts()
 	s.upgrade.tick(s.cfg.UpgradeTicks)
 	s.tickReconciler()
 	if !s.cfg.SeparateLeaseTicks {

@@ -39,7 +39,8 @@ type node struct {
 	replica uint64
 	partner bool
 	// cut is the number of the newest change that its newest cut had.
-	cut uint64
+	cut  uint64
+	pace cutPace
 	// aborted owners of the session, and of later ones.
 	aborted map[ownerID]struct{}
 }
@@ -127,6 +128,7 @@ func (t *sessions) begin(id, session uint64) (n *node, newer bool) {
 		return n, false
 	}
 	n.session, n.ended, n.began, n.cut = session, false, false, 0
+	n.pace = cutPace{}
 	n.forgetPast()
 	return n, true
 }
@@ -156,7 +158,7 @@ func (t *sessions) forbid(id ownerID) (full *node) {
 	return nil
 }
 
-// lagging says whether a node's newest cut is older than the change.
-func (t *sessions) lagging(change uint64) bool {
-	return slices.ContainsFunc(t.order, func(n *node) bool { return n.began && n.cut < change })
+// lagging says whether a node's newest cut lacks a change that is due.
+func (t *sessions) lagging(c *changes) bool {
+	return slices.ContainsFunc(t.order, func(n *node) bool { return n.began && n.cut < c.newest && !n.deferred(c.urgent) })
 }

@@ -47,11 +47,11 @@ func TestSessionsKnowNodesInOrder(t *testing.T) {
 	if !slices.Equal(ids, []uint64{2, 5, 9}) {
 		t.Fatalf("order %v", ids)
 	}
-	if s.lagging(4) {
+	if s.lagging(&changes{newest: 4}) {
 		t.Fatal("nodes without a first cut lag behind")
 	}
 	s.get(5).began, s.get(5).cut = true, 3
-	if !s.lagging(4) || s.lagging(3) {
+	if !s.lagging(&changes{newest: 4}) || s.lagging(&changes{newest: 3}) {
 		t.Fatal("node 5 has the changes up to 3")
 	}
 }

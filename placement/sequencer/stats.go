@@ -13,6 +13,8 @@ type Stats struct {
 	Ranges, Active, Open int
 	// Nodes with a session.
 	Nodes int
+	// Known counts the nodes and proxies of which anything is kept.
+	Known int
 	// Held messages, proposed entries not applied, decided entries unreported.
 	Held, Proposed, Unreported int
 	Leases                     LeaseStats
@@ -51,6 +53,7 @@ func (s *Sequencer) Stats() Stats {
 		}
 		st.Unreported += len(x.decided)
 	})
+	st.Known = len(s.sessions.order)
 	for _, n := range s.sessions.order {
 		if n.began {
 			st.Nodes++

@@ -42,6 +42,8 @@ type Config struct {
 	// DemandChanged is told for which ranges Frontier.Follows has changed, other than by a cut. It
 	// must not block or call the service. Required with Frontier.OnDemand.
 	DemandChanged func(rangeIDs []uint64)
+	// Opened is called when a stream opens, without a lock. May be nil.
+	Opened func()
 	// ProgressInterval is the time between progress notifications of the
 	// watchers that asked for them (etcd/W15). Default 10 minutes.
 	ProgressInterval time.Duration
@@ -290,6 +292,9 @@ type Client struct {
 
 // Open opens a stream. The caller closes it.
 func (s *Service) Open() *Client {
+	if s.cfg.Opened != nil {
+		s.cfg.Opened()
+	}
 	c := &Client{s: s, ready: make(chan struct{}, 1), room: make(chan struct{}, 1), closed: make(chan struct{})}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,0 +1,38 @@
+package sequencer
+
+// relaxedCuts is the number of cuts per tick that a relaxed node gets at once. So isolated writes
+// still reach it without delay.
+const relaxedCuts = 4
+
+// cutPace limits the cuts of a node on which nothing waits for them (R6).
+type cutPace struct {
+	relaxed bool
+	// sent counts the node's cuts since the last tick.
+	sent int
+}
+
+// deferred reports whether the node's next cut waits for a tick. urgent is the number of the
+// newest change to anything but R and m.
+func (n *node) deferred(urgent uint64) bool {
+	return n.pace.relaxed && n.pace.sent >= relaxedCuts && n.cut >= urgent
+}
+
+// paceCuts takes a node's wish.
+func (s *Sequencer) paceCuts(n *node, relaxed bool) {
+	n.pace.relaxed = relaxed
+	s.resumeCuts(n)
+}
+
+// tickCuts lets out the cuts that were deferred.
+func (s *Sequencer) tickCuts() {
+	for _, n := range s.sessions.order {
+		n.pace.sent = 0
+		s.resumeCuts(n)
+	}
+}
+
+func (s *Sequencer) resumeCuts(n *node) {
+	if n.began {
+		s.changes.sent = min(s.changes.sent, n.cut)
+	}
+}
