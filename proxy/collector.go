@@ -57,6 +57,7 @@ var (
 	descSyncs           = desc("hawser_store_syncs_total", "Syncs that rounds waited for.")
 	descHistoryReads    = desc("hawser_watch_history_reads_total", "Reads of history for watchers that are behind, each for many.")
 	descHistoryRows     = desc("hawser_watch_history_rows_total", "Rows of the revision index that these reads walked.")
+	descFeeds           = desc("hawser_watch_remote_feeds", "Ranges whose events this node receives from other nodes.")
 	descSlowReads       = desc("etcd_server_slow_read_indexes_total", "The total number of pending read indexes not in sync with leader's or timed out read index requests.")
 	descFailedReads     = desc("etcd_server_read_indexes_failed_total", "The total number of failed read indexes seen.")
 	descFDUsed          = desc("os_fd_used", "The number of used file descriptors.")
@@ -207,6 +208,7 @@ func (c *collector) collectStats(ch chan<- prometheus.Metric, gauge func(*promet
 	gauge(descWatchers, float64(s.Watchers))
 	gauge(descSlowWatchers, float64(s.SlowWatchers))
 	gauge(descWALBytes, float64(s.WALBytes)) // a gauge in etcd, too
+	gauge(descFeeds, float64(s.Feeds))
 	counter(descHistoryReads, s.HistoryReads)
 	counter(descHistoryRows, s.HistoryRows)
 	counter(descRounds, s.Rounds)

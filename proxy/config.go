@@ -90,6 +90,8 @@ type Stats struct {
 	Compacted int64
 	// Watch streams, watchers, and those of them that read history.
 	WatchStreams, Watchers, SlowWatchers int
+	// Feeds is the number of ranges whose events come from other nodes.
+	Feeds int
 	// Events that wait to be sent.
 	PendingEvents int
 	// DiskFree is the room on the disk, 0 if it is not known; ReserveBytes of it

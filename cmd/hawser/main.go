@@ -123,6 +123,7 @@ here has no effect and logs a warning.`,
 		refuseSecondValues(cmd)
 		root.AddCommand(cmd)
 	}
+	root.AddCommand(a.proxyCommand()) // a server: the last value of a flag counts
 	setUsage(root)
 	return root
 }

@@ -27,12 +27,17 @@ type server interface {
 	Close(ctx context.Context) error
 }
 
+// configSource is the configuration of a node or of a proxy.
+type configSource interface {
+	Load(environ []string) (c config.Config, warnings []string, err error)
+}
+
 // startFunc starts a node and returns when it serves.
 type startFunc func(ctx context.Context, c config.Config, lg *zap.Logger) (server, error)
 
 // serve runs a server until a signal or a fault ends it. A signal during the
 // start ends the start. A second signal ends the drain.
-func (a *app) serve(ctx context.Context, source *config.Source) error {
+func (a *app) serve(ctx context.Context, source configSource) error {
 	c, warnings, err := source.Load(a.environ)
 	if err != nil {
 		return failf(exitUsage, "invalid configuration:\n%w", err)

@@ -11,8 +11,8 @@ var _ proxy.BackupStorage = (*Core)(nil)
 
 // BackupSource implements proxy.BackupStorage.
 func (c *Core) BackupSource() proxy.BackupSource {
-	return proxy.BackupSource{
-		Keyspace: c.Cluster.Keyspace, LocalPin: c.Ranges.PinVersions,
+	source := proxy.BackupSource{
+		Keyspace: c.Cluster.Keyspace,
 		Auth: func(ctx context.Context) (*placementpb.AuthSnapshot, error) {
 			state, err := c.currentAuth(ctx)
 			if err != nil {
@@ -21,4 +21,8 @@ func (c *Core) BackupSource() proxy.BackupSource {
 			return state.Snapshot(), nil
 		},
 	}
+	if !c.diskless() {
+		source.LocalPin = c.Ranges.PinVersions
+	}
+	return source
 }

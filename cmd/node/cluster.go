@@ -46,6 +46,7 @@ func newCluster(c *Core) (_ *Cluster, err error) {
 		},
 		Router: c.cfg.Router, Watch: c.cfg.Watch, History: &x.history, Deletions: c.MVCC, Damaged: c.Ranges.Damaged.Has, Logger: c.log,
 	}
+	kc.PaceCuts = c.paceCuts
 	kc.Router.Sequencer, kc.Router.Leases = c.Client, c.Client
 	if c.peers != nil && c.peers.TuneKeyspace != nil {
 		c.peers.TuneKeyspace(&kc)

@@ -10,8 +10,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// takeCut takes what the sequencer says of a revision (R6).
-func (c *Core) takeCut(cut *placementpb.Cut) {
+// takeServingCut gives a cut to the parts that a standalone proxy has, too.
+func (c *Core) takeServingCut(cut *placementpb.Cut) {
 	c.Version.cut(cut) // before the users, whose tokens it signs
 	if err := c.Auth.Cut(cut); err != nil {
 		panic(fmt.Sprintf("node: cut at revision %d: %v", cut.Revision, err))
@@ -24,6 +24,11 @@ func (c *Core) takeCut(cut *placementpb.Cut) {
 		// revisions, so the node stops loudly.
 		panic(fmt.Sprintf("node: cut at revision %d: %v", cut.Revision, err))
 	}
+}
+
+// takeCut takes what the sequencer says of a revision (R6).
+func (c *Core) takeCut(cut *placementpb.Cut) {
+	c.takeServingCut(cut)
 	c.tellWatchers()
 	c.Ranges.Eraser.Cut(cut)
 	c.Compactor.Request(cut.Compacted)

@@ -73,9 +73,8 @@ type Node struct {
 	closeOnce sync.Once
 }
 
-// Start opens the data directory, starts the node and returns when it serves
-// clients. It answers probes and metrics earlier, while it waits for a quorum.
-func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
+// newNode returns a node of which nothing runs yet.
+func newNode(cfg Config) (_ *Node, err error) {
 	cfg.EnsureDefaults()
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
@@ -95,6 +94,17 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if n.passwords, err = auth.NewPasswords(cfg.BcryptCost); err != nil {
 		return nil, err
 	}
+	return n, nil
+}
+
+// Start opens the data directory, starts the node and returns when it serves
+// clients. It answers probes and metrics earlier, while it waits for a quorum.
+func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
+	n, err := newNode(cfg)
+	if err != nil {
+		return nil, err
+	}
+	cfg = n.cfg
 	if err := cfg.importEtcd(ctx); err != nil {
 		return nil, err
 	}
@@ -342,7 +352,7 @@ func (c *Core) currentUnless(ctx context.Context, permit uint64, lost <-chan str
 		case <-ctx.Done():
 			withdraw()
 			return 0, 0, ctx.Err()
-		case <-c.Store.Failed():
+		case <-c.storeFailed():
 			withdraw()
 			return 0, 0, fmt.Errorf("%w (%w)", router.ErrStopped, c.Store.Err())
 		}

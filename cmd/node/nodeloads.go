@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -67,7 +68,11 @@ func (c *Core) askLoads(timeout time.Duration, done func(nodeLoads)) (cancel fun
 		cancels[i] = c.Cluster.Ranges.Call(n.NodeId, placementpb.Nodes_Load_FullMethodName, &placementpb.LoadRequest{ClusterId: c.ClusterID},
 			load, timeout, func(err error) { answered(n.NodeId, load, err) })
 	}
-	answered(c.NodeID, c.NodeLoad(), nil)
+	if c.diskless() {
+		answered(c.NodeID, nil, errors.ErrUnsupported)
+	} else {
+		answered(c.NodeID, c.NodeLoad(), nil)
+	}
 	return func() {
 		for _, cancel := range cancels {
 			cancel()

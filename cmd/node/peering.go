@@ -163,9 +163,10 @@ func (p *peering) begin(ctx context.Context) error {
 	p.transport.Register(p.server)
 	c.Remote.Register(p.server)
 	placementpb.RegisterNodesServer(p.server, nodesServer{core: c})
+	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c})
 	placementremote.NewServer(placementremote.ServerConfig{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Logger: p.n.log,
-		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
+		Member: func(node uint64) bool { return p.transport.Conn(node) != nil }, Proxy: c.admitProxy,
 	}).Register(p.server)
 	p.n.metrics.Registry().MustRegister(memberCollector{c.Members})
 	c.Members.Observe(p.followMembers)

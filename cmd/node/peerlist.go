@@ -88,4 +88,4 @@ func describeMembers(l *placementpb.NodeList) []string {
 }
 
 // alone reports whether this node is the only member.
-func (n *Node) alone() bool { return len(n.core.Members.Known()) == 1 }
+func (n *Node) alone() bool { return len(n.core.Members.Known()) == 1 && !n.core.diskless() }

@@ -12,24 +12,27 @@ func (c *Core) busiestRanges() []uint64 {
 	return c.measures.loads.busiestIDs()
 }
 
-// Stats returns the figures of this moment for the metrics.
-func (c *Core) Stats() proxy.Stats {
-	engine, rounds, watch := c.DB.Metrics(), c.Store.Stats(), c.Watch.Stats()
+// watchStats returns the figures that need no disk.
+func (c *Core) watchStats() proxy.Stats {
+	watch := c.Watch.Stats()
 	_, compacted := c.Frontier.Revision()
-	var free uint64
-	if usage, err := c.cfg.Engine.FS.GetDiskUsage(c.engine.Dir()); err == nil {
-		free = usage.AvailBytes
-	}
-	leases := c.Placement.Leases()
 	return proxy.Stats{
-		Leases: leases.Leases, ExpiredLeases: leases.Waiting,
-		LeasesGranted: leases.Granted, LeasesRenewed: leases.Renewed, LeasesRevoked: leases.Revoked, LeasesExpired: leases.Expired,
-		PendingEvents: c.Watch.PendingEvents(), RemovedVersions: c.MVCC.Removed(),
-		DiskFree: free, ReserveBytes: c.cfg.Store.ReserveBytes,
-		Compacted:    max(compacted, c.MVCC.Forgotten()),
+		Compacted: max(compacted, 0), PendingEvents: c.Watch.PendingEvents(), Feeds: c.Cluster.Feeds.Count(),
 		WatchStreams: watch.Streams, Watchers: watch.Watchers, SlowWatchers: watch.Behind,
 		HistoryReads: uint64(watch.Reads), HistoryRows: uint64(watch.ReadRows),
-		FsyncNanoseconds: engine.LogWriter.FsyncLatency, WALBytes: engine.WAL.BytesWritten,
-		Rounds: rounds.Rounds, Commits: rounds.Commits, Syncs: rounds.Syncs,
 	}
+}
+
+// Stats returns the figures of this moment for the metrics.
+func (c *Core) Stats() proxy.Stats {
+	s, engine, rounds, leases := c.watchStats(), c.DB.Metrics(), c.Store.Stats(), c.Placement.Leases()
+	if usage, err := c.cfg.Engine.FS.GetDiskUsage(c.engine.Dir()); err == nil {
+		s.DiskFree = usage.AvailBytes
+	}
+	s.Leases, s.ExpiredLeases = leases.Leases, leases.Waiting
+	s.LeasesGranted, s.LeasesRenewed, s.LeasesRevoked, s.LeasesExpired = leases.Granted, leases.Renewed, leases.Revoked, leases.Expired
+	s.RemovedVersions, s.ReserveBytes, s.Compacted = c.MVCC.Removed(), c.cfg.Store.ReserveBytes, max(s.Compacted, c.MVCC.Forgotten())
+	s.FsyncNanoseconds, s.WALBytes = engine.LogWriter.FsyncLatency, engine.WAL.BytesWritten
+	s.Rounds, s.Commits, s.Syncs = rounds.Rounds, rounds.Commits, rounds.Syncs
+	return s
 }

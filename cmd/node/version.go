@@ -80,7 +80,7 @@ func (v *clusterVersion) cut(cut *placementpb.Cut) {
 	} else if cut.First { // from a sequencer of an earlier release
 		v.take(&placementpb.ClusterVersion{Version: uint32(placementpb.Version1)}, cut)
 	}
-	if step := cut.Upgrade; step != nil {
+	if step := cut.Upgrade; step != nil && !c.diskless() {
 		v.prepare(placementpb.Version(step.Prepare))
 		c.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_VersionReport{
 			VersionReport: &placementpb.VersionReport{Attempt: step.Attempt, StoredVersion: c.engine.ClusterVersion()}}})
@@ -111,7 +111,7 @@ func (v *clusterVersion) take(record *placementpb.ClusterVersion, cut *placement
 // prepare raises the data directory. That holds up the cuts for two syncs, once per version.
 func (v *clusterVersion) prepare(version placementpb.Version) {
 	c := v.core
-	if uint32(version) <= c.engine.ClusterVersion() || version > c.cfg.MaxVersion {
+	if c.diskless() || uint32(version) <= c.engine.ClusterVersion() || version > c.cfg.MaxVersion {
 		return
 	}
 	if err := c.engine.RaiseClusterVersion(uint32(version)); err != nil {

@@ -12,6 +12,7 @@ import (
 // A proxy takes the feeds of the ranges that its clients watch, and no others. A watcher of a
 // range without a feed misses nothing, wherever it starts.
 func TestFeedsFollowWatchers(t *testing.T) {
+	t.Parallel()
 	n := testcluster.Start(t, testcluster.Options{Splits: []string{"b", "c"}})
 	p := testcluster.StartDataless(t, n, testcluster.DatalessOptions{})
 	there, here := n.Client(), p.Client()

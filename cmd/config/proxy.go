@@ -1,0 +1,117 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+)
+
+const joinUsage = "peer URLs of one or more members, such as http://10.0.0.1:2380; required"
+
+// proxyOptions are the options that a standalone proxy shares with a member, beside those of the
+// groups in proxyGroups.
+var proxyOptions = []string{
+	"listen-client-urls", "listen-client-http-urls", "socket-reuse-port", "socket-reuse-address",
+	"heartbeat-interval", "election-timeout", "strict-reconfig-check", "max-learners",
+}
+
+var proxyGroups = [][]option{requestOptions, tlsOptions, accessOptions, monitoringOptions}
+
+// peerPortOptions protect a member's peer port, which a proxy does not have.
+var peerPortOptions = []string{
+	"peer-client-cert-auth", "peer-cert-allowed-cn", "peer-cert-allowed-hostname", "peer-skip-client-san-verification",
+}
+
+func appliesToProxy(name string) bool {
+	named := func(o option) bool { return o.name == name }
+	return slices.Contains(proxyOptions, name) || !slices.Contains(peerPortOptions, name) &&
+		slices.ContainsFunc(proxyGroups, func(g []option) bool { return slices.ContainsFunc(g, named) })
+}
+
+// ProxySource reads the configuration of a standalone proxy from flags and ETCD_* variables.
+type ProxySource struct {
+	source *Source
+	// Join holds the URLs of --join after Load.
+	Join []url.URL
+}
+
+// NewProxySource declares a proxy's options in fs. Those of members are hidden, and Load rejects them.
+func NewProxySource(fs *pflag.FlagSet) *ProxySource {
+	s := NewSource(fs)
+	fs.VisitAll(func(f *pflag.Flag) {
+		o, known := findOption(f.Name)
+		if f.Hidden = !known || !appliesToProxy(f.Name); !f.Hidden && o.kind != boolean {
+			f.DefValue = o.defaultText()
+		}
+	})
+	s.declare("join", joinUsage, urlList)
+	return &ProxySource{source: s}
+}
+
+// Load is as Source.Load. A member's option is an error as a flag. As a variable it is ignored
+// with a warning, so that a proxy can share the environment of a member.
+func (p *ProxySource) Load(environ []string) (Config, []string, error) {
+	s, l := p.source, &loader{}
+	s.fs.Visit(func(f *pflag.Flag) {
+		if f.Hidden {
+			l.problems = append(l.problems, fmt.Errorf("--%s does not apply to a proxy, which has no data, peer port or config file; remove it", f.Name))
+		}
+	})
+	env := make(map[string]string)
+	var ignored []string
+	for _, kv := range environ {
+		name, value, _ := strings.Cut(kv, "=")
+		suffix, ours := strings.CutPrefix(name, envPrefix)
+		switch f := s.fs.Lookup(strings.ToLower(strings.ReplaceAll(suffix, "_", "-"))); {
+		case !ours:
+		case f != nil && f.Hidden:
+			ignored = append(ignored, name)
+		default:
+			env[name] = value
+		}
+	}
+	if slices.Sort(ignored); len(ignored) > 0 {
+		l.warnf("ignored by a proxy: %s", strings.Join(ignored, ", "))
+	}
+	if err := p.loadJoin(env); err != nil {
+		l.problems = append(l.problems, err)
+	}
+	if len(l.problems) > 0 {
+		return Config{}, nil, errors.Join(l.problems...)
+	}
+	s.loadFlagsAndEnvironment(l, env)
+	c := &l.config
+	c.AdvertiseClientURLs = mustParseURLs(DefaultClientURL) // never published, but Validate wants some
+	c.EnsureDefaults()
+	err := errors.Join(append(l.problems, c.Validate())...)
+	c.Name, c.DataDir = "proxy", ""
+	return *c, append(l.warnings, c.Warnings()...), err
+}
+
+// loadJoin takes --join, or its variable out of env.
+func (p *ProxySource) loadJoin(env map[string]string) (err error) {
+	variable := variableOf("join")
+	join, inEnv := env[variable]
+	delete(env, variable)
+	if p.source.fs.Changed("join") {
+		if inEnv {
+			return fmt.Errorf("%s and --join are both set; remove one of them", variable)
+		}
+		join = *p.source.text["join"]
+	}
+	if join == "" {
+		return errors.New("--join is required: give the peer URLs of one or more members, such as http://10.0.0.1:2380")
+	}
+	p.Join, err = parseURLs(join)
+	for _, u := range p.Join {
+		err = errors.Join(err, canAdvertise(u))
+	}
+	if err != nil {
+		return fmt.Errorf("--join=%s: %w", join, err)
+	}
+	return nil
+}

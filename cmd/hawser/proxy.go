@@ -1,0 +1,35 @@
+package main
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/cmd/node"
+)
+
+func (a *app) proxyCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "proxy --join PEER_URLS [--listen-client-urls URLS]",
+		Short: "Serve a cluster's API from a process without a disk",
+		Long: `A proxy serves the whole client API and routes each request to the members that store its
+keys. It has no data and no vote, and it is not in the member list. It needs the members' peer
+URLs, and a peer certificate if they use TLS. Each flag is also a variable: ETCD_JOIN for --join.`,
+		Example: "  hawser proxy --join http://10.0.0.1:2380,http://10.0.0.2:2380 --listen-client-urls http://127.0.0.1:23790",
+		Args:    cobra.NoArgs,
+	}
+	source := config.NewProxySource(cmd.Flags())
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		a.start = func(ctx context.Context, c config.Config, lg *zap.Logger) (server, error) {
+			p, err := node.StartProxy(ctx, node.Config{Config: c, Logger: lg}, source.Join)
+			if err != nil {
+				return nil, err // not a nil *node.Proxy in an interface
+			}
+			return p, nil
+		}
+		return a.serve(cmd.Context(), source)
+	}
+	return cmd
+}

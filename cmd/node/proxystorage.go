@@ -1,0 +1,152 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy"
+)
+
+// replaceStorage replaces the parts of a node's server configuration that need a disk.
+func (p *Proxy) replaceStorage(sc *proxy.Config) {
+	c := p.n.core
+	storage := proxyStorage{p}
+	sc.Storage, sc.Replicas, sc.Meta = storage, noReplicas{}, proxyMeta{&c.Meta, p}
+	sc.QuotaBytes = p.member.Load().QuotaBytes
+	sc.LocalRead = func() error { return nil } // a restart would not bring the cluster back
+	sc.Stats = c.watchStats
+}
+
+// proxyMeta reports the indexes of the sequencer's node.
+type proxyMeta struct {
+	*metaStatus
+	p *Proxy
+}
+
+func (m proxyMeta) Indexes() (committed, applied uint64) {
+	d := m.p.member.Load()
+	return d.Committed, d.Applied
+}
+
+// noReplicas is the proxy.Replicas of a standalone proxy.
+type noReplicas struct{}
+
+func (noReplicas) Info(uint64, *adminpb.RangeInfo)                {}
+func (noReplicas) Raft(context.Context, uint64) *adminpb.RaftInfo { return nil }
+func (noReplicas) Loaded() []uint64                               { return nil }
+
+// proxyStorage is the proxy.Storage of a standalone proxy. Its sizes are those of the sequencer's node.
+type proxyStorage struct{ p *Proxy }
+
+var (
+	_ proxy.Snapshotter      = proxyStorage{}
+	_ proxy.BackupStorage    = proxyStorage{}
+	_ proxy.CompactionHasher = proxyStorage{}
+)
+
+func (s proxyStorage) Size() (total, inUse int64) {
+	d := s.p.member.Load()
+	return d.DbSize, d.DbSizeInUse
+}
+
+func (proxyStorage) LiveKeys() int64                            { return 0 }
+func (proxyStorage) LowSpace() bool                             { return false }
+func (proxyStorage) Damaged() (ranges []uint64, outside bool)   { return nil, false }
+func (proxyStorage) WaitCompacted(context.Context, int64) error { return nil }
+
+func (s proxyStorage) BackupSource() proxy.BackupSource { return s.p.n.core.BackupSource() }
+
+func (proxyStorage) Defragment(context.Context) error {
+	return status.Error(codes.FailedPrecondition, "hawser: a proxy has no storage to defragment; send the request to the members (etcdctl defrag --cluster)")
+}
+
+func (s proxyStorage) CompactionHash(ctx context.Context, rev, compacted int64) (*mvcc.CompactionHash, error) {
+	if rev <= 0 {
+		return nil, nil
+	}
+	return s.p.n.core.peerCompactionHash(ctx, rev, compacted), nil
+}
+
+// SaveSnapshot has a member build the snapshot. The sequencer's node is asked last.
+func (s proxyStorage) SaveSnapshot(ctx context.Context) (_ proxy.SnapshotFile, err error) {
+	c := s.p.n.core
+	var nodes []uint64
+	for _, m := range c.Members.Known() {
+		if m.Started() && m.NodeId != c.Meta.Leader() {
+			nodes = append(nodes, m.NodeId)
+		}
+	}
+	nodes = slices.DeleteFunc(append(nodes, c.Meta.Leader()), func(id uint64) bool { return id == 0 || c.Cluster.Ranges.Silent(id) })
+	err = status.Error(codes.Unavailable, "hawser: no member answers this proxy")
+	for _, node := range nodes {
+		var file *forwardedSnapshot
+		if file, err = s.snapshotOn(ctx, node); err == nil {
+			return file, nil
+		}
+	}
+	return nil, err
+}
+
+func (s proxyStorage) snapshotOn(ctx context.Context, node uint64) (*forwardedSnapshot, error) {
+	conn, err := s.p.conns.Conn(node)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var first *placementpb.ProxySnapshotChunk
+	stream, err := placementpb.NewProxiesClient(conn).Snapshot(ctx, &placementpb.ProxySnapshotRequest{ClusterId: s.p.n.core.ClusterID})
+	if err == nil {
+		first, err = stream.Recv()
+	}
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	return &forwardedSnapshot{stream: stream, cancel: cancel, size: first.Size}, nil
+}
+
+// forwardedSnapshot is a snapshot that a member is sending. It can be read only once, in order.
+type forwardedSnapshot struct {
+	stream     grpc.ServerStreamingClient[placementpb.ProxySnapshotChunk]
+	cancel     context.CancelFunc
+	size, read int64
+	rest       []byte
+}
+
+func (f *forwardedSnapshot) Size() int64 { return f.size }
+
+func (f *forwardedSnapshot) Close() error {
+	f.cancel()
+	return nil
+}
+
+func (f *forwardedSnapshot) ReadAt(b []byte, offset int64) (n int, _ error) {
+	if offset != f.read {
+		return 0, fmt.Errorf("node: read of a forwarded snapshot at %d, after %d bytes", offset, f.read)
+	}
+	for n < len(b) {
+		if len(f.rest) == 0 {
+			chunk, err := f.stream.Recv()
+			if errors.Is(err, io.EOF) {
+				err = io.ErrUnexpectedEOF
+			}
+			if err != nil {
+				return n, err
+			}
+			f.rest = chunk.Data
+		}
+		copied := copy(b[n:], f.rest)
+		n, f.read, f.rest = n+copied, f.read+int64(copied), f.rest[copied:]
+	}
+	return n, nil
+}

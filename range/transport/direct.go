@@ -1,0 +1,102 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"net"
+	"sync"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
+
+	"github.com/hawser-kv/hawser/range/peernet"
+)
+
+// Direct holds a standalone proxy's connections to the members. They carry no Raft messages, and
+// the members keep nothing about them once they close. It is safe for concurrent use.
+type Direct struct {
+	cfg     Config
+	network *peernet.Network
+
+	mu    sync.RWMutex
+	urls  map[uint64][]string
+	conns map[uint64]*grpc.ClientConn
+}
+
+// NewDirect returns a Direct without members. The caller must call Stop.
+func NewDirect(network peernet.Config) *Direct {
+	d := &Direct{cfg: Config{Network: network}, network: peernet.New(network), conns: make(map[uint64]*grpc.ClientConn)}
+	d.cfg.ensureDefaults()
+	return d
+}
+
+// Dial returns a connection to the peer URLs that urls returns at each attempt. The caller closes it.
+func (d *Direct) Dial(urls func() []string) (*grpc.ClientConn, error) {
+	return grpc.NewClient("passthrough:///member",
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return d.network.DialDirect(ctx, urls()) }),
+		grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: d.cfg.MinBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: d.cfg.MaxBackoff},
+			MinConnectTimeout: d.network.DialTimeout(),
+		}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true}),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)),
+		grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow))
+}
+
+// SetMembers replaces the members, given as peer URLs by node ID. A member whose URLs change
+// keeps its Conn, which uses the new ones when it next connects.
+func (d *Direct) SetMembers(urls map[uint64][]string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.conns == nil {
+		return nil // stopped
+	}
+	d.urls = urls
+	for node, conn := range d.conns {
+		if urls[node] == nil {
+			delete(d.conns, node)
+			go conn.Close() // it waits for its dialer, which takes the lock
+		}
+	}
+	for node := range urls {
+		if d.conns[node] != nil {
+			continue
+		}
+		conn, err := d.Dial(func() []string {
+			d.mu.RLock()
+			defer d.mu.RUnlock()
+			return d.urls[node]
+		})
+		if err != nil {
+			return fmt.Errorf("transport: node %x: %w", node, err)
+		}
+		d.conns[node] = conn
+	}
+	return nil
+}
+
+// Conn returns the connection to a member. It does not block.
+func (d *Direct) Conn(node uint64) (grpc.ClientConnInterface, error) {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	if conn := d.conns[node]; conn != nil {
+		return conn, nil
+	}
+	return nil, fmt.Errorf("node %x is not a member", node)
+}
+
+// Stop closes all connections.
+func (d *Direct) Stop() {
+	d.mu.Lock()
+	conns := d.conns
+	d.conns = nil
+	d.mu.Unlock()
+	for _, conn := range conns {
+		_ = conn.Close() // fails only if it is closed already
+	}
+	d.network.Stop()
+}
