@@ -29,6 +29,7 @@ func (c *Core) takeServingCut(cut *placementpb.Cut) {
 // takeCut takes what the sequencer says of a revision (R6).
 func (c *Core) takeCut(cut *placementpb.Cut) {
 	c.takeServingCut(cut)
+	c.marks.Cut(cut)
 	c.tellWatchers()
 	c.Ranges.Eraser.Cut(cut)
 	c.Compactor.Request(cut.Compacted)

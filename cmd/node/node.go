@@ -105,6 +105,9 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	cfg = n.cfg
+	if err := n.forceNewCluster(ctx); err != nil {
+		return nil, err
+	}
 	if err := cfg.importEtcd(ctx); err != nil {
 		return nil, err
 	}
@@ -185,6 +188,7 @@ func (n *Node) begin(ctx context.Context) error {
 	n.background(n.giveMemoryBack)
 	n.background(n.reclaim)
 	n.background(n.tellDamage)
+	n.background(n.storeMarks)
 	n.background(n.watchMembership)
 	// Probes are answered before anything that waits for other nodes.
 	ready := make(chan struct{})
