@@ -18,6 +18,8 @@ const (
 	pinAttempts = 20
 	// changesPatience is how long a read of changes may make no progress, for the same reason.
 	changesPatience = 10 * time.Minute
+	// maxChangesPause bounds the pause between two tries, each of which may read a part in vain.
+	maxChangesPause = time.Second
 )
 
 // Pin pins all versions that are not compacted, at the current revision. local is not called for a
@@ -64,8 +66,14 @@ func (k *Keyspace) changes(ctx context.Context, pieces []rangepb.Piece, after, u
 		if !errors.Is(err, watch.ErrLater) {
 			return err
 		}
-		if time.Since(progressed) > changesPatience {
+		stalled := time.Since(progressed)
+		if stalled > changesPatience {
 			return router.ErrTimeout
+		}
+		select {
+		case <-time.After(min(stalled/2, maxChangesPause)):
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 		if _, pieces, err = k.resolveAll(ctx); err != nil {
 			return err

@@ -248,8 +248,10 @@ func (s *streamCounter) NewStream(ctx context.Context, d *grpc.StreamDesc, metho
 	return s.ClientConnInterface.NewStream(ctx, d, method, opts...)
 }
 
-func TestFullBackupThatOutlastsCompactionsCanBeContinued(t *testing.T) {
-	n, dir := testcluster.Start(t, testcluster.Options{}), t.TempDir()
+func TestFullBackupThatOutlastsCompactionsAndMovesCanBeContinued(t *testing.T) {
+	t.Parallel() // It mostly waits for moves.
+	cluster, dir := testcluster.StartCluster(t, 2, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 1 }}), t.TempDir()
+	n := cluster.Nodes[0]
 	c := n.Client()
 	for i := range accounts {
 		must(c.Put(t.Context(), account(i), string(make([]byte, 256<<10))))(t) // More than gRPC buffers.
@@ -257,13 +259,14 @@ func TestFullBackupThatOutlastsCompactionsCanBeContinued(t *testing.T) {
 	streams := &streamCounter{ClientConnInterface: connect(t, n).Conn}
 	r := &recorder{progress: sync.OnceFunc(func() {
 		for i := range 2 {
+			check(t, moveRange(t.Context(), c, 0)) // One of the two moves leaves the node that was asked.
 			revision := must(c.Delete(t.Context(), account(accounts-1-i)))(t).Header.Revision
 			want := streams.opened.Load() + 2
 			testcluster.Wait(t, func() string { return "a read of the changes" }, func() bool { return streams.opened.Load() >= want })
 			must(c.Compact(t.Context(), revision, clientv3.WithCompactPhysical()))(t)
 		}
 	})}
-	check(t, online.Create(t.Context(), dir, online.Options{Dial: inTurn(online.Cluster{Conn: streams, Timeout: hangLimit}), Interval: time.Millisecond, Observer: r}))
+	check(t, online.Create(t.Context(), dir, online.Options{Dial: inTurn(online.Cluster{Conn: streams, Timeout: hangLimit}), Interval: 20 * time.Millisecond, Observer: r}))
 	must(c.Put(t.Context(), "later", ""))(t)
 	create(t, dir, n, "")
 	for s, want := range map[archive.Selector]int64{{Revision: accounts + 1}: accounts, {}: accounts - 1} {
