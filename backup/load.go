@@ -29,6 +29,7 @@ func (r *Restore) Load(ctx context.Context, target *Target) (err error) {
 			return err
 		}
 		l.tables, l.derived = newTables(target, r.space), scratch.NewSorter(r.space, scratch.DefaultSortBytes)
+		l.deriver = target.Store.NewDeriver()
 		defer func() { err = errors.Join(err, l.tables.discard(), l.derived.Close()) }()
 	}
 	step := r.stage(ctx, Loading, r.versionBytes)

@@ -82,6 +82,9 @@ func (s *Store) stagePoint(b *pebble.Batch, rev int64, e *Effect) error {
 	}
 	s.known.add(e.Key)
 	s.recent.put(e.Key, rev, e.Sub, row)
+	if err := s.reader.heads.stage(b, rev, e, len(row)); err != nil {
+		return err
+	}
 	if err := stageEvent(b, rev, e, kind); err != nil {
 		return err
 	}

@@ -327,7 +327,7 @@ func (c *compaction) removeEvents(rev int64) error {
 func (s *Store) Garbage() (n int64, err error) {
 	forgotten := s.reader.forgotten.Load()
 	lower, upper := VersionSpan(nil, nil)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: IsHeadKey})
 	if err != nil {
 		return 0, fmt.Errorf("mvcc: open iterator: %w", err)
 	}

@@ -270,7 +270,7 @@ func (k keyScanner) CountAt(start, end []byte, rev, every int64, mark func(key [
 // count does what counts.Scanner.CountAt says within the iterator's bounds.
 func (c *cursor) count(rev, every int64, mark func(key []byte)) (n int64, err error) {
 	var key []byte
-	err = c.scan(rev, ScanOptions{}, func(r row) (bool, error) {
+	err = c.scan(rev, ScanOptions{}, livenessOnly, func(r row) (bool, error) {
 		if every != 0 && n != 0 && n%every == 0 {
 			var err error
 			if key, err = appendUserKey(key[:0], r.prefix); err != nil {
@@ -314,17 +314,20 @@ func (c *cursor) history(from int64, gaps *gaps, fn func(key []byte, rev int64, 
 	until := int64(0)    // what is older ended at or before it
 	steps := 0
 	for ok := c.it.First(); ok; {
-		prefix, rev, _, isVersion := splitVersionKey(c.it.Key())
+		if IsHeadKey(c.it.Key()) {
+			var err error
+			if ok, err = c.passHead(); err != nil {
+				return err
+			}
+			continue
+		}
+		prefix, rev, sub, isVersion := splitVersionKey(c.it.Key())
 		if !isVersion {
 			return fmt.Errorf("%w: version key %x", errCorruptRow, c.it.Key())
 		}
-		value, err := c.it.ValueAndErr()
+		v, err := c.readVersion(prefix, Place{rev, sub}, withoutValue)
 		if err != nil {
 			return fmt.Errorf("mvcc: history: %w", err)
-		}
-		v, err := decodeVersionValue(value, rev)
-		if err != nil {
-			return err
 		}
 		if !started || !bytes.Equal(prefix, c.prefix) {
 			started, created, until = true, -1, latestRevision

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math"
 
@@ -21,29 +22,33 @@ type cursor struct {
 	arena  arena
 	// pending is what was pending before the iterator was opened, or nil.
 	pending *pendingList
+	// heads: the store may have head rows. partial: row lacks its value.
+	heads, partial bool
+	hint           hint
 }
 
 // seekVersion moves to the newest version of key at or below rev. The row
 // aliases the engine's memory until the cursor moves; there is none if what it
 // returns is a tombstone that is pending.
-func (c *cursor) seekVersion(key []byte, rev int64) (v version, modRevision int64, found bool, err error) {
+func (c *cursor) seekVersion(key []byte, rev int64, need detail) (v version, modRevision int64, found bool, err error) {
 	c.seek = appendVersionKey(c.seek[:0], key, rev, math.MaxUint32)
-	if !c.it.SeekPrefixGE(c.seek) {
-		if err := c.it.Error(); err != nil {
+	if need == withValue || !c.heads {
+		found = c.it.SeekPrefixGE(c.seek)
+	} else {
+		found, err = c.seekPastHead()
+	}
+	if !found {
+		if err := cmp.Or(err, c.it.Error()); err != nil {
 			return v, 0, false, fmt.Errorf("mvcc: read key %q: %w", key, err)
 		}
 		return v, 0, false, nil
 	}
-	_, modRevision, sub, ok := splitVersionKey(c.it.Key())
+	prefix, modRevision, sub, ok := splitVersionKey(c.it.Key())
 	if !ok {
 		return v, 0, false, fmt.Errorf("%w: version key %x", errCorruptRow, c.it.Key())
 	}
-	row, err := c.it.ValueAndErr()
-	if err != nil {
-		return v, 0, false, fmt.Errorf("mvcc: read key %q: %w", key, err)
-	}
-	c.row, c.sub = row, sub
-	v, err = decodeVersionValue(row, modRevision)
+	c.sub = sub
+	v, err = c.readVersion(prefix, Place{modRevision, sub}, need)
 	if err != nil {
 		return v, 0, false, fmt.Errorf("mvcc: key %q: %w", key, err)
 	}
@@ -58,7 +63,7 @@ func (c *cursor) seekVersion(key []byte, rev int64) (v version, modRevision int6
 
 // get returns the key-value of key at rev, nil if it is not live.
 func (c *cursor) get(key []byte, rev int64) (*mvccpb.KeyValue, error) {
-	v, modRevision, found, err := c.seekVersion(key, rev)
+	v, modRevision, found, err := c.seekVersion(key, rev, withValue)
 	if err != nil || !found || v.tombstone {
 		return nil, err
 	}
@@ -66,7 +71,7 @@ func (c *cursor) get(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 }
 
 func (c *cursor) head(key []byte, rev int64) (head, error) {
-	v, modRevision, found, err := c.seekVersion(key, rev)
+	v, modRevision, found, err := c.seekVersion(key, rev, withoutValue)
 	if err != nil || !found || v.tombstone {
 		return head{}, err
 	}
@@ -101,16 +106,24 @@ type row struct {
 // scan visits the keys within the iterator's bounds that are live at rev, in
 // ascending order, and charges for each step as opt says. fn must not move the
 // cursor.
-func (c *cursor) scan(rev int64, opt ScanOptions, fn func(row) (more bool, err error)) error {
+func (c *cursor) scan(rev int64, opt ScanOptions, need detail, fn func(row) (more bool, err error)) error {
 	r := row{}
 	ok := c.it.First()
 	for ok {
+		if IsHeadKey(c.it.Key()) {
+			var err error
+			if ok, err = c.passHead(); err != nil {
+				return err
+			}
+			continue
+		}
 		if err := opt.step(); err != nil {
 			return err
 		}
 		k := c.it.Key()
+		var sub uint32
 		var isVersion bool
-		r.prefix, r.modRevision, _, isVersion = splitVersionKey(k)
+		r.prefix, r.modRevision, sub, isVersion = splitVersionKey(k)
 		if !isVersion {
 			return fmt.Errorf("%w: version key %x", errCorruptRow, k)
 		}
@@ -120,11 +133,8 @@ func (c *cursor) scan(rev int64, opt ScanOptions, fn func(row) (more bool, err e
 			ok = c.it.SeekGE(c.seek)
 			continue
 		}
-		value, err := c.it.ValueAndErr()
-		if err != nil {
-			return fmt.Errorf("mvcc: scan at %s: %w", formatKey(k), err)
-		}
-		if r.version, err = decodeVersionValue(value, r.modRevision); err != nil {
+		var err error
+		if r.version, err = c.readVersion(r.prefix, Place{r.modRevision, sub}, need); err != nil {
 			return fmt.Errorf("mvcc: scan at %s: %w", formatKey(k), err)
 		}
 		if c.pending != nil && c.pending.kills(r.prefix, r.modRevision, rev) != 0 {
@@ -152,11 +162,18 @@ func (c *cursor) scan(rev int64, opt ScanOptions, fn func(row) (more bool, err e
 }
 
 // scanBelow visits, of each key within the iterator's bounds, the newest version
-// below rev with its sub-revision, tombstones among them. What is pending does not
-// count.
+// below rev with its sub-revision, tombstones among them, perhaps without their values.
+// What is pending does not count.
 func (c *cursor) scanBelow(rev int64, fn func(r row, sub uint32) (more bool, err error)) error {
 	r := row{}
 	for ok := c.it.First(); ok; {
+		if IsHeadKey(c.it.Key()) {
+			var err error
+			if ok, err = c.passHead(); err != nil {
+				return err
+			}
+			continue
+		}
 		var sub uint32
 		var isVersion bool
 		r.prefix, r.modRevision, sub, isVersion = splitVersionKey(c.it.Key())
@@ -168,11 +185,8 @@ func (c *cursor) scanBelow(rev int64, fn func(r row, sub uint32) (more bool, err
 			ok = c.it.SeekGE(c.seek)
 			continue
 		}
-		value, err := c.it.ValueAndErr()
-		if err != nil {
-			return fmt.Errorf("mvcc: scan at %s: %w", formatKey(c.it.Key()), err)
-		}
-		if r.version, err = decodeVersionValue(value, r.modRevision); err != nil {
+		var err error
+		if r.version, err = c.readVersion(r.prefix, Place{r.modRevision, sub}, withoutValue); err != nil {
 			return fmt.Errorf("mvcc: scan at %s: %w", formatKey(c.it.Key()), err)
 		}
 		if more, err := fn(r, sub); err != nil || !more {
@@ -188,7 +202,11 @@ func (c *cursor) scanBelow(rev int64, fn func(r row, sub uint32) (more bool, err
 
 // scanKeyValues is scan with key-values made for the caller.
 func (c *cursor) scanKeyValues(rev int64, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
-	return c.scan(rev, opt, func(r row) (bool, error) {
+	need := withValue
+	if opt.KeysOnly {
+		need = withoutValue
+	}
+	return c.scan(rev, opt, need, func(r row) (bool, error) {
 		kv, err := c.arena.keyValue(r, opt)
 		if err != nil {
 			return false, err

@@ -9,6 +9,22 @@ import "bytes"
 type Deriver struct {
 	prefix     []byte // of the user key of the last version
 	key, value []byte
+	heads      *headRows // nil: no head rows are made
+}
+
+// NewDeriver returns a Deriver that also makes the head rows that this store would write.
+func (s *Store) NewDeriver() Deriver { return Deriver{heads: &s.reader.heads} }
+
+func (d *Deriver) head(rowBytes int, v version, at Place, set func(key, value []byte) error) error {
+	if d.heads == nil {
+		return nil
+	}
+	if wanted, err := d.heads.wanted(rowBytes); !wanted {
+		return err
+	}
+	d.key = append(append(d.key[:0], d.prefix...), headSuffix[:]...)
+	d.value = appendHeadValue(d.value[:0], v, at)
+	return set(d.key, d.value)
 }
 
 // Rows calls set for each row that belongs to a version row; key and value are
@@ -40,8 +56,11 @@ func (d *Deriver) Rows(key, row []byte, set func(key, value []byte) error) (isVe
 	}
 	newest := !bytes.Equal(prefix, d.prefix)
 	d.prefix = append(d.prefix[:0], prefix...)
-	if !newest || v.lease == 0 {
+	if !newest {
 		return true, nil
+	}
+	if err := d.head(len(row), v, Place{rev, sub}, set); err != nil || v.lease == 0 {
+		return true, err
 	}
 	d.key = appendLeaseKey(d.key[:0], v.lease, nil)
 	if d.key, err = appendUserKey(d.key, prefix); err != nil {

@@ -25,6 +25,16 @@ const (
 	// point reads pay for them on a miss of the cache.
 	blockSizeBytes      = 16 << 10
 	indexBlockSizeBytes = 128 << 10
+
+	// flushBlockSizeBytes also applies to the blob files of a flush. Their values are in no useful
+	// order, so every read decompresses a block for one value.
+	flushBlockSizeBytes = 4 << 10
+
+	// File sizes include the values that an SSTable refers to. Small ones would mean many blob
+	// files, and many references to each.
+	flushFileBytes = 16 << 20
+	baseFileBytes  = 32 << 20
+	fileBytes      = 64 << 20
 )
 
 // EngineOptions returns the options of a node's engine on fs. Comparer, key
@@ -51,6 +61,9 @@ func EngineOptions(fs vfs.FS) *pebble.Options {
 		opts.Levels[i].BlockSize = blockSizeBytes
 		opts.Levels[i].IndexBlockSize = indexBlockSizeBytes
 		opts.Levels[i].FilterPolicy = bloom.FilterPolicy(bloomBitsPerKey)
+		opts.TargetFileSizes[i] = fileBytes
 	}
+	opts.Levels[0].BlockSize = flushBlockSizeBytes
+	opts.TargetFileSizes[0], opts.TargetFileSizes[1] = flushFileBytes, baseFileBytes
 	return opts
 }

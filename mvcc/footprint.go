@@ -33,7 +33,7 @@ func (s *Store) ScanFootprints(start, end []byte, visit func(key []byte, f Footp
 		return nil
 	}
 	lower, upper := VersionSpan(start, end)
-	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: IsHeadKey})
 	if err != nil {
 		return fmt.Errorf("mvcc: measure keys: %w", err)
 	}

@@ -138,6 +138,13 @@ func (c *cursor) hashVersions(rev, compactRev int64, h hashSink) error {
 	var key, row []byte
 	started, seen := false, false // of the key: begun, its newest version at or below rev was met
 	for ok := c.it.First(); ok; {
+		if IsHeadKey(c.it.Key()) {
+			var err error
+			if ok, err = c.passHead(); err != nil {
+				return err
+			}
+			continue
+		}
 		if err := h.step(); err != nil {
 			return err
 		}

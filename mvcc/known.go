@@ -196,7 +196,9 @@ func (c *cursor) addKnown(k *known, maxKeys int) (next []byte, err error) {
 		}
 		n++
 		prefix, _, _, isVersion := splitVersionKey(c.it.Key())
-		if !isVersion {
+		if row := c.it.Key(); IsHeadKey(row) {
+			prefix = row[:len(row)-suffixLen]
+		} else if !isVersion {
 			return nil, fmt.Errorf("%w: version key %x", errCorruptRow, c.it.Key())
 		}
 		if key, err = appendUserKey(key[:0], prefix); err != nil {

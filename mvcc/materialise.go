@@ -251,6 +251,9 @@ func (m *materialising) end(r row, sub uint32) error {
 	if _, err := stageVersion(m.b, p.rev, &e); err != nil {
 		return err
 	}
+	if err := m.s.reader.heads.stage(m.b, p.rev, &e, len(tombstoneRow)); err != nil {
+		return err
+	}
 	if err := stageEvent(m.b, p.rev, &e, eventDelete); err != nil {
 		return err
 	}

@@ -35,7 +35,13 @@ func testEngineOptions(t testing.TB, fs vfs.FS) *pebble.Options {
 // openStore opens an engine on fs and the store in it; both are closed with the test.
 func openStore(t testing.TB, fs vfs.FS, opts Options) (*pebble.DB, *Store) {
 	t.Helper()
-	db, err := pebble.Open("db", testEngineOptions(t, fs))
+	engine := testEngineOptions(t, fs)
+	if opts.SeparatesValues != nil {
+		engine.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
+			return pebble.ValueSeparationPolicy{Enabled: opts.SeparatesValues(), MinimumSize: LargeRowBytes, MaxBlobReferenceDepth: 10, TargetGarbageRatio: 0.3}
+		}
+	}
+	db, err := pebble.Open("db", engine)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -268,10 +274,13 @@ type storeUnderTest struct {
 	priors  int // effects that name one
 	spans   int // effects that end spans
 	waits   int // compactions that had to wait for the end of one
+	// separates: large values go to blob files.
+	separates bool
 }
 
 func (u *storeUnderTest) open() {
-	u.db, u.s = openStore(u.t, u.fs, Options{Counts: counts.Options{RunKeys: 8}, RecentBytes: 32 * 2 * 200, CompactionWindow: 30})
+	u.db, u.s = openStore(u.t, u.fs, Options{Counts: counts.Options{RunKeys: 8}, RecentBytes: 32 * 2 * 200, CompactionWindow: 30,
+		SeparatesValues: func() bool { return u.separates }})
 }
 
 func (u *storeUnderTest) view() View { return u.overlay.Over(u.s.Latest()) }

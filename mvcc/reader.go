@@ -18,6 +18,7 @@ type reader struct {
 	db      *pebble.DB
 	pending *pendings
 	recent  *recent
+	heads   headRows
 
 	// forgotten is the largest revision below which nothing can be read any
 	// more. It is durable before the first version goes.
@@ -58,16 +59,17 @@ func (r *reader) openCursor(lower, upper []byte, pointReads bool) (*cursor, erro
 
 func (r *reader) newCursor() *cursor {
 	if c, ok := r.cursors.Get().(*cursor); ok {
+		c.heads = r.heads.exist.Load()
 		return c
 	}
-	return &cursor{}
+	return &cursor{heads: r.heads.exist.Load()}
 }
 
 // release closes the iterator and gives the cursor back.
 func (r *reader) release(c *cursor) error {
 	err := c.it.Close()
 	c.it, c.row, c.pending = nil, nil, nil
-	c.arena = arena{}
+	c.arena, c.hint.at = arena{}, Place{}
 	r.cursors.Put(c)
 	if err != nil {
 		return fmt.Errorf("mvcc: close iterator: %w", err)

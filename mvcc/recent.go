@@ -67,15 +67,19 @@ type recentShard struct {
 }
 
 // An entry is a header, the user key and the row of the version as in the
-// engine. An empty row marks the key as unknown.
+// engine. An empty row marks the key as unknown. partialBit in its length marks a row
+// without its value.
 //
 //	hash 8 | revision 8 | sub 4 | key length 4 | row length 4
 const recentHeaderBytes = 28
+
+const partialBit = 1 << 31
 
 type recentEntry struct {
 	rev      int64
 	sub      uint32
 	key, row []byte
+	partial  bool
 }
 
 func newRecent(bytes int64) *recent {
@@ -105,10 +109,19 @@ func (c *recent) get(dst, key []byte, rev int64) (row []byte, modRevision int64,
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e, ok := s.find(h, key)
-	if !ok || len(e.row) == 0 || e.rev > rev {
+	if !ok || len(e.row) == 0 || e.partial || e.rev > rev {
 		return dst, 0, false
 	}
 	return append(dst, e.row...), e.rev, true
+}
+
+// has reports whether a read of the newest version of key would be answered.
+func (c *recent) has(key []byte, need detail) bool {
+	s, h := c.shard(key)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e, ok := s.find(h, key)
+	return ok && len(e.row) > 0 && (need != withValue || !e.partial)
 }
 
 // head is get without the value.
@@ -151,7 +164,7 @@ func (c *recent) supersede(key []byte, rev int64, sub uint32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e, ok := s.find(h, key); ok && e.rev < rev {
-		s.put(h, key, rev, sub, tombstoneRow)
+		s.put(h, key, rev, sub, tombstoneRow, false)
 	}
 }
 
@@ -174,17 +187,17 @@ func (c *recent) put(key []byte, rev int64, sub uint32, row []byte) {
 	s, h := c.shard(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.put(h, key, rev, sub, row)
+	s.put(h, key, rev, sub, row, false)
 }
 
-// offer takes in the newest version of a key as a view at readRev saw it, which
-// was made when clear had been called so often.
-func (c *recent) offer(key []byte, rev int64, sub uint32, row []byte, readRev int64, cleared uint64) {
+// offer takes in the newest version of a key as the cursor of a view at readRev
+// found it. The view was made when clear had been called so often.
+func (c *recent) offer(key []byte, rev int64, found *cursor, readRev int64, cleared uint64) {
 	s, h := c.shard(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.dropped <= readRev && cleared == c.cleared.Load() && recentHeaderBytes+len(key)+len(row) <= s.maxBytes() {
-		s.put(h, key, rev, sub, row)
+	if s.dropped <= readRev && cleared == c.cleared.Load() && recentHeaderBytes+len(key)+min(len(found.row), recentHeadBytes) <= s.maxBytes() {
+		s.put(h, key, rev, found.sub, found.row, found.partial)
 	}
 }
 
@@ -213,7 +226,7 @@ func (s *recentShard) entry(place uint32) recentEntry {
 	body := b[recentHeaderBytes:]
 	return recentEntry{
 		rev: int64(binary.LittleEndian.Uint64(b[8:])), sub: binary.LittleEndian.Uint32(b[16:]),
-		key: body[:keyLen], row: body[keyLen:][:rowLen],
+		key: body[:keyLen], row: body[keyLen:][:rowLen&^partialBit], partial: rowLen&partialBit != 0,
 	}
 }
 
@@ -226,13 +239,18 @@ func (s *recentShard) find(h uint64, key []byte) (recentEntry, bool) {
 	return e, string(e.key) == string(key)
 }
 
-func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byte) {
+func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byte, partial bool) {
+	if len(row) > recentHeadBytes && recentHeaderBytes+len(key)+len(row) > s.maxBytes() {
+		row, partial = row[:recentHeadBytes], true
+	}
 	if place, ok := s.index[h]; ok {
 		e := s.entry(place)
 		switch {
 		case string(e.key) != string(key): // the same hash: the last one is found
 			s.dropped = max(s.dropped, e.rev)
 		case e.rev > rev || e.rev == rev && e.sub > sub:
+			return
+		case e.rev == rev && e.sub == sub && partial && len(e.row) > 0:
 			return
 		}
 	}
@@ -251,7 +269,11 @@ func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byt
 	b = binary.LittleEndian.AppendUint64(b, uint64(rev))
 	b = binary.LittleEndian.AppendUint32(b, sub)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(key)))
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(row)))
+	rowLen := uint32(len(row))
+	if partial {
+		rowLen |= partialBit
+	}
+	b = binary.LittleEndian.AppendUint32(b, rowLen)
 	b = append(b, key...)
 	*chunk = append(b, row...)
 }

@@ -99,7 +99,7 @@ func checkRecent(t *testing.T, c *recent, rng *rand.Rand) (hits int) {
 			}
 			// As StateView.seek: the newest that the engine shows.
 			if newest, found := m.at(key, m.visible); found && newest.rev <= readRev {
-				c.offer([]byte(key), newest.rev, newest.sub, newest.row, readRev, c.cleared.Load())
+				c.offer([]byte(key), newest.rev, &cursor{sub: newest.sub, row: newest.row}, readRev, c.cleared.Load())
 			}
 		}
 	}
@@ -116,11 +116,11 @@ func TestClearedRecentVersionsStayAway(t *testing.T) {
 	if _, _, ok := c.get(nil, key, 9); ok {
 		t.Error("answered after clear")
 	}
-	c.offer(key, 5, 0, []byte("row"), 9, before)
+	c.offer(key, 5, &cursor{row: []byte("row")}, 9, before)
 	if _, _, ok := c.get(nil, key, 9); ok {
 		t.Error("took an offer of a view from before clear")
 	}
-	c.offer(key, 6, 0, []byte("new"), 9, c.cleared.Load())
+	c.offer(key, 6, &cursor{row: []byte("new")}, 9, c.cleared.Load())
 	if row, rev, ok := c.get(nil, key, 9); !ok || rev != 6 || string(row) != "new" {
 		t.Errorf("answered %q at %d, %t", row, rev, ok)
 	}

@@ -86,13 +86,13 @@ func (r *Replacement) Finish() error {
 // key filter.
 func (r *Replacement) deriveRows() (err error) {
 	lower, upper := VersionSpan(r.start, r.end)
-	it, err := r.s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	it, err := r.s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: IsHeadKey})
 	if err != nil {
 		return err
 	}
 	b := r.s.db.NewBatch()
 	defer func() { err = errors.Join(err, it.Close(), b.Close()) }()
-	var d Deriver
+	d := r.s.NewDeriver()
 	set := func(key, value []byte) error {
 		if key[0] == keys.EventPrefix {
 			r.s.known.add(key[eventKeyHeaderLen:])

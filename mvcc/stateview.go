@@ -96,7 +96,7 @@ func (n *StateView) Get(key []byte) (*mvccpb.KeyValue, error) {
 			return kv, err
 		}
 	}
-	v, modRevision, found, err := n.seek(key)
+	v, modRevision, found, err := n.seek(key, withValue)
 	if err != nil || !found || v.tombstone {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (n *StateView) head(key []byte) (head, error) {
 			return h, nil
 		}
 	}
-	v, modRevision, found, err := n.seek(key)
+	v, modRevision, found, err := n.seek(key, withoutValue)
 	if err != nil || !found || v.tombstone {
 		return head{}, err
 	}
@@ -122,7 +122,7 @@ func (n *StateView) usesRecent() bool { return n.base.rev != latestRevision }
 
 // seek reads the newest version of key at or below the revision from the engine.
 // If it is the newest of all, the recent versions learn it.
-func (n *StateView) seek(key []byte) (v version, modRevision int64, found bool, err error) {
+func (n *StateView) seek(key []byte, need detail) (v version, modRevision int64, found bool, err error) {
 	b := n.base
 	if n.s.known.never(key) {
 		return v, 0, false, n.steady()
@@ -131,19 +131,19 @@ func (n *StateView) seek(key []byte) (v version, modRevision int64, found bool, 
 		return v, 0, false, err
 	}
 	if !n.usesRecent() {
-		return b.gets.seekVersion(key, n.rev)
+		return b.gets.seekVersion(key, n.rev, need)
 	}
-	v, modRevision, found, err = b.gets.seekVersion(key, latestRevision)
+	v, modRevision, found, err = b.gets.seekVersion(key, latestRevision, need)
 	if err != nil || !found {
 		return v, 0, false, err
 	}
 	if modRevision > n.rev {
-		return b.gets.seekVersion(key, n.rev)
+		return b.gets.seekVersion(key, n.rev, need)
 	}
 	if b.gets.row == nil {
 		return v, modRevision, true, nil // a tombstone that is pending
 	}
-	n.s.recent.offer(key, modRevision, b.gets.sub, b.gets.row, n.rev, b.cleared)
+	n.s.recent.offer(key, modRevision, b.gets, n.rev, b.cleared)
 	return v, modRevision, true, nil
 }
 

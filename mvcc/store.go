@@ -18,6 +18,7 @@ import (
 // a whole; rows have their own (rowFormat). A store of the format before becomes
 // one of this when it is opened: it only has fewer kinds of rows.
 const (
+	storeFormatHeads  byte = 5 // keys may have head rows; written with the first one
 	storeFormat       byte = 4 // spans may have a gap
 	storeFormatSpans  byte = 3 // deletions of spans may be pending
 	storeFormatBefore byte = 2 // events may name the prior
@@ -41,6 +42,9 @@ type Options struct {
 	// CompactionWindow is how many events a compaction puts in order at a time,
 	// each some 150 bytes of memory; 0 means DefaultCompactionWindow.
 	CompactionWindow int
+	// SeparatesValues reports whether the engine keeps large values in blob files. From then on
+	// the store writes head rows, which releases before cluster version 2 cannot read. May be nil.
+	SeparatesValues func() bool
 }
 
 // DefaultCompactionWindow takes about 3 MiB with the keys of Kubernetes, and 10 ms
@@ -83,6 +87,8 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	s.reader.heads.db, s.reader.heads.allowed = db, opts.SeparatesValues
+	s.reader.heads.exist.Store(format >= storeFormatHeads)
 	forgotten, err := s.loadForgotten()
 	if err != nil {
 		return nil, err
@@ -110,7 +116,7 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	if _, err := s.TendKnown(openKnownKeys); err != nil {
 		return nil, err
 	}
-	if format != storeFormat {
+	if format < storeFormat {
 		// Last: what cannot be opened stays as it was.
 		if err := s.db.Set(storeFormatKey, []byte{storeFormat}, pebble.Sync); err != nil {
 			return nil, fmt.Errorf("mvcc: write the format of the store: %w", err)
@@ -140,8 +146,8 @@ func (s *Store) readFormat() (byte, error) {
 		return 0, err
 	}
 	switch {
-	case len(row) == 1 && row[0] > storeFormat:
-		return 0, &durable.NewerFormatError{What: "mvcc store", Format: uint32(row[0]), Known: uint32(storeFormat)}
+	case len(row) == 1 && row[0] > storeFormatHeads:
+		return 0, &durable.NewerFormatError{What: "mvcc store", Format: uint32(row[0]), Known: uint32(storeFormatHeads)}
 	case len(row) != 1 || row[0] < storeFormatFirst:
 		return 0, fmt.Errorf("%w: store format %x", errCorruptRow, row)
 	}

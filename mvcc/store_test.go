@@ -16,7 +16,7 @@ import (
 
 func TestStoreOfANewerFormatIsNotOpened(t *testing.T) {
 	s := newStore(t)
-	if err := s.db.Set(storeFormatKey, []byte{storeFormat + 1}, pebble.Sync); err != nil {
+	if err := s.db.Set(storeFormatKey, []byte{storeFormatHeads + 1}, pebble.Sync); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := Open(s.db, Options{}); !durable.IsNewer(err) {

@@ -136,6 +136,9 @@ func (p *pinnedVersions) Each(visit func(key, row []byte) error) error {
 	for _, b := range p.bounds {
 		it.SetBounds(b.lower, b.upper)
 		for ok := it.First(); ok; ok = it.Next() {
+			if IsHeadKey(it.Key()) {
+				continue
+			}
 			row, err := it.ValueAndErr()
 			if err != nil {
 				return fmt.Errorf("mvcc: read pinned versions: %w", err)

@@ -66,7 +66,7 @@ func (e *evidence) scan(ctx context.Context, p *piece, revision int64, visit fun
 // eachStored visits the version rows of a piece.
 func eachStored(ctx context.Context, p *piece, visit func(*mvcc.Version) error) error {
 	lower, upper := mvcc.VersionSpan(p.Start, p.End)
-	it, err := p.source.on.DB.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	it, err := p.source.on.DB.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: mvcc.IsHeadKey})
 	if err != nil {
 		return err
 	}

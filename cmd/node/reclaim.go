@@ -51,6 +51,14 @@ func (c *Core) reclaimStep(ctx context.Context, r *engine.Reclaimer) error {
 		r.Flushed(removed)
 	}
 	size := c.engine.Size()
+	if r.WantsTrim(size) {
+		err := c.engine.Trim(ctx)
+		after := c.engine.Size()
+		r.Trimmed(size, after)
+		if size = after; err != nil {
+			return err
+		}
+	}
 	if !r.WantsMerge(size, low) {
 		return nil
 	}

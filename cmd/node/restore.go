@@ -179,7 +179,7 @@ func restoredClusterID(f founding, fingerprint [sha256.Size]byte) uint64 {
 
 // fillEngine loads the data into a new engine, writes the rows of a founder and completes it.
 func fillEngine(ctx context.Context, e *engine.Engine, f founding, r *backup.Restore) error {
-	store, err := mvcc.Open(e.DB, mvcc.Options{})
+	store, err := mvcc.Open(e.DB, mvcc.Options{SeparatesValues: e.SeparatesValues})
 	if err != nil {
 		return err
 	}

@@ -34,7 +34,7 @@ var (
 // written, as far as the engine and the packages below this one say so. Pebble marks
 // with its own error also what it could not read for a shortage.
 func IsDamage(err error) bool {
-	return pebble.IsCorruptionError(err) && !shortage.Is(err) || errors.Is(err, raftlog.ErrCorrupt)
+	return pebble.IsCorruptionError(err) && !shortage.Is(err) || errors.Is(err, raftlog.ErrCorrupt) || errors.Is(err, errCorruptBlob)
 }
 
 // lacksFile reports whether the engine cannot be opened because a file that it

@@ -6,7 +6,6 @@
 package engine
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -52,6 +51,9 @@ type Config struct {
 	// and more memory; up to two are there under load, and up to maxMemTables if
 	// the disk is slow. 0 means DefaultMemTableBytes.
 	MemTableBytes int64
+	// MemoryLimit, if positive, is the memory that the process may use. Then a CacheBytes or
+	// MemTableBytes of 0 follows from it and from the size of the store, provided that Tend runs.
+	MemoryLimit int64
 	// NoSync never waits for the disk (--unsafe-no-fsync): a power failure loses
 	// what was acknowledged, and may damage the rest.
 	NoSync bool
@@ -84,6 +86,13 @@ type Engine struct {
 	logs   *logFiles
 	spare  *spareFS
 	pace   *pacer
+
+	separation separation
+	memory     memory
+	cache      *pebble.Cache
+	pressure   atomic.Int32
+	// failedAt is the time of the last failed flush or LSM compaction, in Unix nanoseconds.
+	failedAt atomic.Int64
 }
 
 // Open locks a data directory, or makes a new one, checks it and opens its
@@ -93,8 +102,8 @@ func Open(cfg Config) (_ *Engine, err error) {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
-	cfg.CacheBytes = cmp.Or(cfg.CacheBytes, DefaultCacheBytes)
-	cfg.MemTableBytes = cmp.Or(cfg.MemTableBytes, DefaultMemTableBytes)
+	memory := memoryFor(cfg)
+	cfg.CacheBytes, cfg.MemTableBytes = memory.cache, memory.memTable
 	newID := func() Identity {
 		cluster, node := cfg.NewIDs()
 		return Identity{Format: formatFor(cfg.ClusterVersion), ClusterID: cluster, NodeID: node}
@@ -106,7 +115,7 @@ func Open(cfg Config) (_ *Engine, err error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir}
+	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir, memory: memory}
 	e.raised.Store(dir.id.Format >= raisedFormat)
 	if err := e.Fault.Write(func() error { return e.open(cfg) }); err != nil {
 		return nil, errors.Join(err, e.Close())
@@ -120,6 +129,11 @@ func (e *Engine) open(cfg Config) error {
 		return err
 	}
 	e.Options = opts
+	// Options keeps no reference to the cache, which ends with the engine.
+	opts = opts.Clone()
+	e.cache = pebble.NewCache(opts.CacheSize)
+	defer e.cache.Unref()
+	opts.Cache = e.cache
 	db, err := pebble.Open(e.dir.enginePath(), opts)
 	if lacksFile(err) {
 		err = fmt.Errorf("%w: %w", pebble.ErrCorruption, err)
@@ -133,6 +147,10 @@ func (e *Engine) open(cfg Config) error {
 	if err := e.dir.checkEngine(db); err != nil {
 		return fmt.Errorf("%s: %w", e.dir.path, err)
 	}
+	if err := e.checkBlobFiles(); err != nil {
+		return explain(e.dir.path, "open the engine", err)
+	}
+	e.separation.open()
 	return nil
 }
 

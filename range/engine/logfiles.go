@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -30,7 +31,12 @@ type logFiles struct {
 	vfs.FS
 	// maxSpareBytes bounds what is kept: one huge write must not leave a huge file.
 	maxSpareBytes int64
-	mu            struct {
+	// changed is signalled when a log begins, and when the open one reaches flushAt, unless that
+	// is 0. full says that it was the latter.
+	changed chan struct{}
+	flushAt atomic.Int64
+	full    atomic.Bool
+	mu      struct {
 		sync.Mutex
 		// sizes has all logs by path, with the room that is taken for them ahead.
 		sizes map[string]*int64
@@ -44,11 +50,11 @@ type logFiles struct {
 }
 
 func isLog(name string) bool   { return strings.HasSuffix(name, ".log") }
-func isTable(name string) bool { return strings.HasSuffix(name, ".sst") }
+func isTable(name string) bool { return strings.HasSuffix(name, ".sst") || isBlob(name) }
 
 // newLogFiles returns fs with an eye on the logs in dir, which may not exist.
 func newLogFiles(fs vfs.FS, dir string, maxSpareBytes int64) (*logFiles, error) {
-	l := &logFiles{FS: fs, maxSpareBytes: maxSpareBytes}
+	l := &logFiles{FS: fs, maxSpareBytes: maxSpareBytes, changed: make(chan struct{}, 1)}
 	l.mu.sizes = make(map[string]*int64)
 	names, err := fs.List(dir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -186,6 +192,15 @@ func (l *logFiles) began(name string, size *int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.sizes[name] = size
+	l.full.Store(false)
+	l.signal()
+}
+
+func (l *logFiles) signal() {
+	select {
+	case l.changed <- struct{}{}:
+	default:
+	}
 }
 
 // Remove deletes a file.
@@ -209,6 +224,8 @@ type openLog struct {
 	written, taken int64
 	// ahead: the file system takes room when it is asked to.
 	ahead bool
+	// full: it has reached flushAt.
+	full bool
 }
 
 // Preallocate says that more is to come. Room is taken in steps instead, as it is
@@ -231,6 +248,11 @@ func (f *openLog) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
 	f.written += int64(n)
 	f.grow(f.written)
+	if at := f.files.flushAt.Load(); at > 0 && f.written >= at && !f.full {
+		f.full = true
+		f.files.full.Store(true)
+		f.files.signal()
+	}
 	return n, err
 }
 

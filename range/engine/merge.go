@@ -3,6 +3,7 @@ package engine
 import (
 	"bytes"
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -10,16 +11,7 @@ import (
 
 // Flush writes what the engine has in memory only to its tables.
 func (e *Engine) Flush(ctx context.Context) error {
-	var flushed <-chan struct{}
-	err := e.Fault.Write(func() (err error) {
-		// A flush begins another log, and the engine ends the process when the one
-		// before fails just then: a sync tells whether the disk works.
-		if err := e.DB.LogData(nil, pebble.Sync); err != nil {
-			return err
-		}
-		flushed, err = e.DB.AsyncFlush()
-		return err
-	})
+	flushed, err := e.beginFlush()
 	if err != nil {
 		return err
 	}
@@ -31,13 +23,47 @@ func (e *Engine) Flush(ctx context.Context) error {
 	}
 }
 
+func (e *Engine) beginFlush() (flushed <-chan struct{}, err error) {
+	err = e.Fault.Write(func() (err error) {
+		// A flush begins another log, and the engine ends the process when the one
+		// before fails just then: a sync tells whether the disk works.
+		if err := e.DB.LogData(nil, pebble.Sync); err != nil {
+			return err
+		}
+		flushed, err = e.DB.AsyncFlush()
+		return err
+	})
+	return flushed, err
+}
+
 // pieceBytes is how much of the tables a merge rewrites at a time, about: so much
 // more the disk must hold meanwhile.
 const pieceBytes = 32 << 20
 
 // Merge rewrites the tables that have something deleted, or hide it, so that it
-// takes no room: what is in tables now. It goes piece by piece.
+// takes no room: what is in tables now. It goes piece by piece. Then blob files are
+// rewritten until little of them is garbage.
 func (e *Engine) Merge(ctx context.Context) error {
+	if err := e.mergeTables(ctx); err != nil {
+		return err
+	}
+	share := routineGarbage
+	if e.pace.isWanted() {
+		share = lowRoomGarbage
+	}
+	// A corrupt file has been logged, and is left to Trim.
+	if err := e.rewriteBlobFiles(ctx, share); !errors.Is(err, errCorruptBlob) {
+		return err
+	}
+	return nil
+}
+
+func (e *Engine) mergeTables(ctx context.Context) error {
+	// Each piece makes garbage in the same blob files, so they are rewritten afterwards.
+	defer e.separation.aim(anyGarbage)()
+	if err := e.rewriteCutTables(ctx); err != nil {
+		return err
+	}
 	// What the tables themselves say: the engine's own figures follow by some moments.
 	levels, err := e.DB.SSTables(pebble.WithProperties())
 	if err != nil {
@@ -94,5 +120,8 @@ func (e *Engine) Defragment(ctx context.Context) error {
 	if err := e.Flush(ctx); err != nil {
 		return err
 	}
-	return e.Merge(ctx)
+	if err := e.mergeTables(ctx); err != nil {
+		return err
+	}
+	return e.collectBlobFiles(ctx, 0)
 }

@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
@@ -19,15 +20,21 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	}
 	e.spare = newSpareFS(fs, e.dir.path, c.Logger)
 	e.pace = newPacer()
-	fs = pacedFS{e.spare, e.pace}
+	l := newLogger(c.Logger)
+	blobs := &blobFS{FS: pacedFS{e.spare, e.pace}, log: l}
+	fs = blobs
 	// A log holds less than the memtable, but a large write is not in that.
 	var err error
 	if e.logs, err = newLogFiles(fs, e.dir.enginePath(), 2*c.MemTableBytes); err != nil {
 		return nil, fmt.Errorf("%s: %w", e.dir.path, err)
 	}
 	o := mvcc.EngineOptions(e.logs)
-	l := newLogger(c.Logger)
 	o.Logger, o.EventListener = l, events(l, e.spare)
+	failed := o.EventListener.BackgroundError
+	o.EventListener.BackgroundError = func(err error) { e.failedAt.Store(time.Now().UnixNano()); failed(err) }
+	o.EventListener.FlushEnd = func(pebble.FlushInfo) { e.logs.signal() }
+	e.separation.enabled, e.separation.files = &e.raised, blobs
+	e.separation.configure(o)
 	if c.Stalled != nil {
 		o.EventListener.WriteStallBegin = func(pebble.WriteStallBeginInfo) { c.Stalled(true) }
 		o.EventListener.WriteStallEnd = func() { c.Stalled(false) }

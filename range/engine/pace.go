@@ -71,13 +71,16 @@ func (p *pacer) hurry() (done func()) {
 	return func() { p.waiting.Add(-1) }
 }
 
+// isWanted says whether there is another reason to hurry.
+func (p *pacer) isWanted() bool {
+	wanted := p.wanted.Load()
+	return wanted != nil && (*wanted)()
+}
+
 // mayRest says whether who writes a table of a category may rest.
 func (p *pacer) mayRest(c vfs.DiskWriteCategory) bool {
 	behind := p.behind.Load()
-	if behind == nil || p.waiting.Load() > 0 {
-		return false
-	}
-	if wanted := p.wanted.Load(); wanted != nil && (*wanted)() {
+	if behind == nil || p.waiting.Load() > 0 || p.isWanted() {
 		return false
 	}
 	p.mu.Lock()
@@ -101,7 +104,7 @@ type pacedFS struct {
 // Create makes a file.
 func (p pacedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := p.FS.Create(name, c)
-	if err != nil || c != flushCategory && c != mergeCategory {
+	if err != nil || c != flushCategory && c != mergeCategory && c != rewriteCategory {
 		return f, err
 	}
 	return &pacedFile{File: f, pacer: p.pacer, category: c, since: p.now()}, nil

@@ -38,6 +38,8 @@ type Reclaimer struct {
 	// is made because room is short.
 	merged int64
 	rest   int
+	// trimmed is the size after the last Trim.
+	trimmed Size
 }
 
 // NewReclaimer returns a Reclaimer for an engine that was just opened. quotaBytes
@@ -65,6 +67,22 @@ func (r *Reclaimer) WantsFlush(s Size, removed int64, low bool) bool {
 
 // Flushed notes a flush, before which all was removed up to a compaction.
 func (r *Reclaimer) Flushed(removed int64) { r.flushed, r.looks = removed, 0 }
+
+// WantsTrim reports whether a replica may have been excised since the last Trim, or a corrupt blob
+// file is in the way, and there is enough garbage to look into it.
+func (r *Reclaimer) WantsTrim(s Size) bool {
+	r.trimmed.cutTables = min(r.trimmed.cutTables, s.cutTables)
+	return s.Garbage >= r.minGarbage &&
+		(s.ingests > r.trimmed.ingests || s.cutTables > r.trimmed.cutTables || s.corruptBlob != r.trimmed.corruptBlob)
+}
+
+// Trimmed notes the sizes before and after a Trim.
+func (r *Reclaimer) Trimmed(before, after Size) {
+	r.trimmed = before
+	if after.ingests == before.ingests {
+		r.trimmed = after
+	}
+}
 
 // WantsMerge looks whether the tables should be merged now: when the estimate of
 // what is deleted in them is large; or when room is short and something may have been

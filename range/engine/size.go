@@ -15,23 +15,36 @@ type Size struct {
 	Garbage int64
 	// Logs is what of InUse is in logs.
 	Logs int64
+
+	// ingests counts since the start, and cutTables are the SSTables that an excise has cut.
+	ingests, cutTables uint64
+	// corruptBlob is the id of the last blob file that was too corrupt for a rewrite.
+	corruptBlob uint64
 }
 
 // Size returns what the engine takes. Garbage follows a flush by some moments, and
 // a start by seconds; until then it is too low.
-func (e *Engine) Size() Size { return sizeOf(e.DB.Metrics(), e.logs.bytes()) }
+func (e *Engine) Size() Size {
+	s := sizeOf(e.DB.Metrics(), e.logs.bytes())
+	s.corruptBlob = e.separation.corruptFile()
+	return s
+}
 
 func sizeOf(m *pebble.Metrics, logs int64) Size {
-	live := m.Table.Local.LiveSize + m.BlobFiles.Local.LiveSize
-	garbage := min(m.Table.Garbage.PointDeletionsBytesEstimate+m.Table.Garbage.RangeDeletionsBytesEstimate, live)
+	live := m.Table.Local.LiveSize + m.BlobFiles.LiveSize
+	cut, cutOff := cutTables(m)
+	garbage := min(m.Table.Garbage.PointDeletionsBytesEstimate+m.Table.Garbage.RangeDeletionsBytesEstimate+blobGarbage(m)+cutOff, live)
 	dead := m.Table.Local.ObsoleteSize + m.Table.Local.ZombieSize + m.BlobFiles.Local.ObsoleteSize + m.BlobFiles.Local.ZombieSize +
 		uint64(m.Compact.InProgressBytes)
 	// Pebble leaves out the open log.
 	files := m.DiskSpaceUsage() - m.WAL.PhysicalSize - m.WAL.ObsoletePhysicalSize
+	// Its size of local blob files counts only the changes since the start.
+	files += m.BlobFiles.LiveSize - m.BlobFiles.Local.LiveSize
 	s := Size{
 		InUse:   int64(files-dead-garbage) + int64(m.WAL.Size),
 		Garbage: int64(garbage),
 		Logs:    int64(m.WAL.Size),
+		ingests: m.Ingest.Count, cutTables: cut,
 	}
 	s.Total = max(int64(files)+logs, s.InUse)
 	return s

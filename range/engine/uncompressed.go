@@ -32,6 +32,9 @@ func (e *Engine) Uncompressed() Size {
 		return s
 	}
 	var stored, expanded, deleted uint64
+	if m := e.DB.Metrics(); m.BlobFiles.LiveCount > 0 {
+		stored = m.BlobFiles.LiveSize - blobGarbage(m)
+	}
 	reads := 0
 	for _, level := range levels {
 		for _, t := range level {

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -80,7 +81,8 @@ func load(r pebble.Reader, rangeID uint64) (Saved, error) {
 		return Saved{}, fmt.Errorf("replica: range %d: read descriptor: %w", rangeID, err)
 	}
 	desc, err := decodeDescriptor(key, row)
-	if err = errors.Join(err, closer.Close()); err != nil {
+	// A row in an unreadable blob file comes back empty, and only Close says why.
+	if err = cmp.Or(closer.Close(), err); err != nil {
 		return Saved{}, err
 	}
 	if desc.RangeId != rangeID {

@@ -154,7 +154,7 @@ func (s *Source) advance() (bool, error) {
 		case s.it == nil:
 			p := s.parts[0]
 			s.parts = s.parts[1:]
-			it, err := s.view.NewIter(&pebble.IterOptions{LowerBound: p.lower, UpperBound: p.upper})
+			it, err := s.view.NewIter(&pebble.IterOptions{LowerBound: p.lower, UpperBound: p.upper, SkipPoint: mvcc.IsHeadKey})
 			if err != nil {
 				return false, err
 			}

@@ -262,12 +262,12 @@ func sameValue(prefix byte, a, b []byte) bool {
 }
 
 func sameRows(a, b *pebble.DB, start, end []byte) error {
-	ia, err := a.NewIter(&pebble.IterOptions{LowerBound: start, UpperBound: end})
+	ia, err := a.NewIter(&pebble.IterOptions{LowerBound: start, UpperBound: end, SkipPoint: mvcc.IsHeadKey})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = ia.Close() }() // read only
-	ib, err := b.NewIter(&pebble.IterOptions{LowerBound: start, UpperBound: end})
+	ib, err := b.NewIter(&pebble.IterOptions{LowerBound: start, UpperBound: end, SkipPoint: mvcc.IsHeadKey})
 	if err != nil {
 		return err
 	}

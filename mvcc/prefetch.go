@@ -1,0 +1,93 @@
+package mvcc
+
+import (
+	"bytes"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+)
+
+// ColdRead is a key that the evaluation of a request would have to read from the engine.
+type ColdRead struct {
+	Key  []byte
+	need detail
+}
+
+// maxColdReads bounds the work that is done ahead for one request.
+const maxColdReads = 128
+
+// ColdReads returns the single keys that a write reads if its compares hold, and that are not in
+// memory. It does not touch the engine.
+func (s *Store) ColdReads(r *Request) []ColdRead {
+	c := coldReads{s: s}
+	switch {
+	case r.Put != nil:
+		c.put(r.Put)
+	case r.DeleteRange != nil:
+		c.add(r.DeleteRange.Key, r.DeleteRange.RangeEnd, r.DeleteRange.PrevKv)
+	case r.Txn != nil:
+		c.txn(r.Txn)
+	}
+	return c.reads
+}
+
+type coldReads struct {
+	s     *Store
+	reads []ColdRead
+}
+
+func (c *coldReads) put(p *pb.PutRequest) {
+	c.add(p.GetKey(), nil, p.GetPrevKv() || p.GetIgnoreValue())
+}
+
+func (c *coldReads) txn(t *pb.TxnRequest) {
+	for _, compare := range t.GetCompare() {
+		c.add(compare.GetKey(), compare.GetRangeEnd(), compare.GetTarget() == pb.Compare_VALUE)
+	}
+	for _, op := range t.GetSuccess() {
+		switch o := op.GetRequest().(type) {
+		case *pb.RequestOp_RequestPut:
+			c.put(o.RequestPut)
+		case *pb.RequestOp_RequestDeleteRange:
+			c.add(o.RequestDeleteRange.GetKey(), o.RequestDeleteRange.GetRangeEnd(), o.RequestDeleteRange.GetPrevKv())
+		case *pb.RequestOp_RequestRange:
+			c.add(o.RequestRange.GetKey(), o.RequestRange.GetRangeEnd(), true)
+		case *pb.RequestOp_RequestTxn:
+			c.txn(o.RequestTxn)
+		}
+	}
+}
+
+func (c *coldReads) add(key, rangeEnd []byte, value bool) {
+	need := withoutValue
+	if value {
+		need = withValue
+	}
+	if len(rangeEnd) > 0 || len(c.reads) == maxColdReads || c.s.known.never(key) || c.s.recent.has(key, need) {
+		return
+	}
+	if n := len(c.reads); n > 0 && bytes.Equal(c.reads[n-1].Key, key) {
+		c.reads[n-1].need = min(c.reads[n-1].need, need)
+		return
+	}
+	c.reads = append(c.reads, ColdRead{key, need})
+}
+
+// Prefetch brings keys into memory. All their versions at or below resolved must be applied and
+// committed. It reports no error: the evaluation meets it again.
+func (s *Store) Prefetch(reads []ColdRead, resolved int64) {
+	cleared := s.recent.cleared.Load()
+	c, err := s.reader.openCursor(nil, nil, true)
+	if err != nil {
+		return
+	}
+	for _, r := range reads {
+		_, rev, found, err := c.seekVersion(r.Key, latestRevision, r.need)
+		if err != nil {
+			break
+		}
+		if found && c.row != nil && rev <= resolved {
+			s.recent.offer(r.Key, rev, c, resolved, cleared)
+		}
+	}
+	_ = s.reader.release(c)
+}

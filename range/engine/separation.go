@@ -1,0 +1,227 @@
+package engine
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
+)
+
+const (
+	// maxReferenceDepth is the number of blob files that an SSTable may refer to before its values
+	// are rewritten in key order. It bounds the number of files, and is high enough to be rare.
+	maxReferenceDepth = 1000
+	// rewritePause follows a rewrite that failed or freed nothing. Pebble would repeat it at once.
+	rewritePause = 30 * time.Second
+)
+
+// Shares of garbage in blob files above which the files with the most are rewritten.
+const (
+	// routineGarbage costs about one rewrite of each value under random overwrites.
+	routineGarbage = 0.3
+	trimmedGarbage = 0.1
+	lowRoomGarbage = 0.05
+	anyGarbage     = 1.0
+)
+
+// separation decides when Pebble moves values to blob files, and when it rewrites those. Pebble
+// calls its methods with its own lock held, so they never call Pebble.
+type separation struct {
+	// enabled is true once the data directory is at cluster version 2.
+	enabled *atomic.Bool
+	files   *blobFS
+
+	mu sync.Mutex
+	// opened is set once the blob files have been checked. None is read before that.
+	opened bool
+	// goals are the garbage shares that callers ask for. The lowest counts.
+	goals       []float64
+	pausedUntil time.Time
+	// failure is the error of the last rewrite.
+	failure error
+	// resumed is set if the running rewrite began before the last resume. It causes no pause.
+	resumed bool
+	// corrupt is the id of the last blob file that was too corrupt for a rewrite, or 0.
+	corrupt uint64
+	// evacuating counts the callers that want LSM compactions to rewrite all values.
+	evacuating int
+	// inline are the SSTables that hold large values themselves: those that were ingested, or
+	// written before cluster version 2. converting are the running LSM compactions that read one.
+	inline     map[uint64]bool
+	converting map[int]bool
+}
+
+func (s *separation) configure(o *pebble.Options) {
+	s.converting = make(map[int]bool)
+	o.Experimental.ValueSeparationPolicy = s.policy
+	o.Experimental.SpanPolicyFunc = func(start []byte) (pebble.SpanPolicy, []byte, error) {
+		if !s.enabled.Load() {
+			return pebble.SpanPolicy{}, nil, nil
+		}
+		return mvcc.SeparationSpans(start)
+	}
+	o.EventListener.CompactionBegin = s.compactionBegan
+	o.EventListener.CompactionEnd = s.compactionEnded
+	o.EventListener.BlobFileRewriteBegin = s.rewriteBegan
+	o.EventListener.BlobFileRewriteEnd = s.rewriteEnded
+}
+
+func (s *separation) policy() pebble.ValueSeparationPolicy {
+	p := pebble.ValueSeparationPolicy{
+		Enabled: s.enabled.Load(), MinimumSize: mvcc.LargeRowBytes,
+		MaxBlobReferenceDepth: maxReferenceDepth, TargetGarbageRatio: routineGarbage,
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case !s.opened || time.Now().Before(s.pausedUntil):
+		p.TargetGarbageRatio = anyGarbage
+	case len(s.goals) > 0:
+		p.TargetGarbageRatio = slices.Min(s.goals)
+	}
+	// Pebble separates inline values only if no input refers to a blob file, or if the depth is
+	// exceeded. Otherwise they would be copied by every later LSM compaction.
+	if len(s.converting) > 0 || s.evacuating > 0 {
+		p.MaxBlobReferenceDepth = 0
+	}
+	return p
+}
+
+func (s *separation) open() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.opened = true
+}
+
+// aim asks for a share of garbage until done is called.
+func (s *separation) aim(share float64) (done func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.goals = append(s.goals, share)
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		i := slices.Index(s.goals, share)
+		s.goals = slices.Delete(s.goals, i, i+1)
+	}
+}
+
+func (s *separation) resume() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pausedUntil, s.failure, s.resumed = time.Time{}, nil, true
+}
+
+// evacuate makes LSM compactions copy their values to new blob files until done is called.
+func (s *separation) evacuate() (done func()) {
+	add := func(n int) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.evacuating += n
+	}
+	add(1)
+	return func() { add(-1) }
+}
+
+func (s *separation) corruptFile() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.corrupt
+}
+
+func (s *separation) rewriteBegan(info pebble.BlobFileRewriteInfo) {
+	s.files.rewriteBegan(info)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.resumed = false
+}
+
+// paused reports whether rewrites are paused, and the error that caused it, if any.
+func (s *separation) paused() (bool, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Now().Before(s.pausedUntil), s.failure
+}
+
+func (s *separation) rewriteEnded(info pebble.BlobFileRewriteInfo) {
+	s.files.rewriteEnded(info)
+	// An SSTable that an excise has cut keeps all its values alive, while Pebble counts them as
+	// garbage. Such a rewrite frees nothing.
+	if errors.Is(info.Err, pebble.ErrCancelledCompaction) || info.Err == nil && info.Output.ValueSize < info.Input.ValueSize {
+		return
+	}
+	if info.Err != nil {
+		s.files.log.Errorf("background error: rewrite of a blob file: %s", info.Err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if errors.Is(info.Err, errCorruptBlob) {
+		s.corrupt = uint64(info.Input.BlobFileID)
+	}
+	if !s.resumed {
+		s.pausedUntil, s.failure = time.Now().Add(rewritePause), info.Err
+	}
+}
+
+func (s *separation) compactionBegan(info pebble.CompactionInfo) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, level := range info.Input {
+		for _, t := range level.Tables {
+			if s.inline[uint64(t.FileNum)] {
+				s.converting[info.JobID] = true
+			}
+		}
+	}
+}
+
+func (s *separation) compactionEnded(info pebble.CompactionInfo) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.converting, info.JobID)
+}
+
+// survey notes which SSTables hold large values themselves.
+func (s *separation) survey(levels [][]pebble.SSTableInfo) {
+	inline := make(map[uint64]bool)
+	for _, level := range levels {
+		for _, t := range level {
+			if hasInlineValues(t) {
+				inline[uint64(t.FileNum)] = true
+			}
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.inline = inline
+}
+
+func hasInlineValues(t pebble.SSTableInfo) bool {
+	stats := t.TableStats
+	if stats.NumEntries == 0 || !hasVersions(t) {
+		return false
+	}
+	large := stats.NumEntries * mvcc.LargeRowBytes
+	if stats.RawValueSize < large {
+		return false
+	}
+	// The raw size includes separated values, and the file size does not.
+	return t.Size > 2*stats.RawKeySize+large+minTableBytes || len(t.GetBlobReferenceFiles()) == 0
+}
+
+// minTableBytes exceeds the size of an SSTable without rows.
+const minTableBytes = 16 << 10
+
+func hasVersions(t pebble.SSTableInfo) bool {
+	first, last := t.Smallest.UserKey, t.Largest.UserKey
+	return (len(first) == 0 || first[0] <= mvcckeys.VersionPrefix) && len(last) > 0 && last[0] >= mvcckeys.VersionPrefix
+}
+
+// SeparatesValues reports whether large values go to blob files. Safe for concurrent use.
+func (e *Engine) SeparatesValues() bool { return e.raised.Load() }
