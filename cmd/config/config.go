@@ -224,6 +224,8 @@ type Config struct {
 	// WatchProgressNotifyInterval is how often an idle watcher that asked for
 	// progress notifications gets one.
 	WatchProgressNotifyInterval time.Duration
+	// CorruptCheckTime is the pause between two comparisons of all replicas. 0 or Disabled: none.
+	CorruptCheckTime time.Duration
 
 	// AuthToken is the kind of the tokens that users get for their passwords: simple, or
 	// jwt and its options (etcd/A4). Nobody needs one before authentication is turned on.

@@ -104,6 +104,8 @@ var requestOptions = []option{
 		func(c *Config) *time.Duration { return &c.GRPCKeepAliveTimeout }, time.Millisecond, maxInterval)),
 	clamped(durationOption("watch-progress-notify-interval", "interval between progress notifications on an idle watch",
 		func(c *Config) *time.Duration { return &c.WatchProgressNotifyInterval }, 10*time.Millisecond, maxInterval)),
+	clamped(switchableDurationOption("corrupt-check-time", "pause between two comparisons of all replicas by hash; 0 disables them",
+		func(c *Config) *time.Duration { return &c.CorruptCheckTime }, time.Millisecond, maxInterval)),
 	inverted(boolOption("enable-grpc-gateway", "serve the API as JSON over HTTP under /v3/", func(c *Config) *bool { return &c.NoGRPCGateway })),
 }
 

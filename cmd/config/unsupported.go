@@ -32,7 +32,7 @@ const (
 	noTracing   = "has no effect: Hawser has no distributed tracing"
 	noPart      = "has no effect: Hawser does not have this part of etcd"
 	always      = "has no effect: Hawser always does so"
-	neverChecks = "has no effect: replicas are not compared in the background"
+	neverChecks = "has no effect: use --corrupt-check-time to compare replicas"
 	noUse       = "has no effect: Hawser has no discovery"
 	noV2        = "has no effect: etcd removed it with the v2 API"
 	noProxy     = "has no effect: etcd removed the v2 proxy, and this node runs as a full member"
@@ -46,7 +46,6 @@ var foreignOptions = slices.Concat(currentForeignOptions, experimentalOptions(),
 var currentForeignOptions = slices.Concat(
 	ignored(noPart, duration, "5s", "raft-read-timeout", "raft-write-timeout", "downgrade-check-time"),
 	ignored(always, boolean, "true", "pre-vote", "initial-election-tick-advance"),
-	ignored(neverChecks, duration, "0s", "corrupt-check-time"),
 	ignored(neverChecks, duration, "1m", "compact-hash-check-time"),
 	ignored(noPart, number, "5000", "snapshot-catchup-entries"),
 
@@ -106,7 +105,7 @@ var removedOptions = removed(slices.Concat(
 func experimentalOptions() []foreignOption {
 	var list []foreignOption
 	for _, name := range []string{
-		"compaction-batch-limit", "compaction-sleep-interval", "max-learners", "peer-skip-client-san-verification",
+		"compaction-batch-limit", "compaction-sleep-interval", "corrupt-check-time", "max-learners", "peer-skip-client-san-verification",
 		"warning-unary-request-duration", "watch-progress-notify-interval",
 	} {
 		o, _ := findOption(name)
@@ -114,7 +113,7 @@ func experimentalOptions() []foreignOption {
 	}
 	for _, o := range currentForeignOptions {
 		if strings.Contains(o.name, "distributed-tracing") || slices.Contains([]string{
-			"backend-bbolt-freelist-type", "bootstrap-defrag-threshold-megabytes", "compact-hash-check-time", "corrupt-check-time",
+			"backend-bbolt-freelist-type", "bootstrap-defrag-threshold-megabytes", "compact-hash-check-time",
 			"downgrade-check-time", "memory-mlock", "snapshot-catchup-entries", "warning-apply-duration",
 		}, o.name) {
 			list = append(list, o)

@@ -15,13 +15,13 @@ import (
 func (a *app) rangeCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "range",
-		Short: "Inspect, split, merge and move ranges",
+		Short: "Inspect, split, merge, move and check ranges",
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	conn := &connection{environ: a.environ}
 	conn.addFlags(cmd)
-	cmd.AddCommand(a.rangeMoveCommand(conn), a.rangeMergeCommand(conn))
+	cmd.AddCommand(a.rangeMoveCommand(conn), a.rangeMergeCommand(conn), a.rangeCheckCommand(conn))
 	cmd.AddCommand(a.rangeListCommand(conn), a.rangeDescribeCommand(conn), a.rangeSplitCommand(conn), a.transferLeaderCommand(conn))
 	return cmd
 }

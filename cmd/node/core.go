@@ -146,6 +146,8 @@ type Core struct {
 
 	// saving is full while a snapshot is being built.
 	saving chan struct{}
+	// hashing is full while a replica is being hashed.
+	hashing chan struct{}
 
 	closeOnce sync.Once
 	closeErr  error
@@ -176,7 +178,7 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 	}
 	c := &Core{
 		ClusterID: e.Identity.ClusterID, NodeID: e.Identity.NodeID,
-		DB: e.DB, engine: e, log: cfg.Logger, cfg: cfg, measures: m, saving: make(chan struct{}, 1),
+		DB: e.DB, engine: e, log: cfg.Logger, cfg: cfg, measures: m, saving: make(chan struct{}, 1), hashing: make(chan struct{}, 1),
 	}
 	defer func() {
 		if err != nil {

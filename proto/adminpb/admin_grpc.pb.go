@@ -41,6 +41,7 @@ const (
 	Admin_PlanRebalance_FullMethodName  = "/hawser.adminpb.Admin/PlanRebalance"
 	Admin_UndrainNode_FullMethodName    = "/hawser.adminpb.Admin/UndrainNode"
 	Admin_CancelJob_FullMethodName      = "/hawser.adminpb.Admin/CancelJob"
+	Admin_CheckRanges_FullMethodName    = "/hawser.adminpb.Admin/CheckRanges"
 	Admin_ServerInfo_FullMethodName     = "/hawser.adminpb.Admin/ServerInfo"
 )
 
@@ -101,6 +102,9 @@ type AdminClient interface {
 	UndrainNode(ctx context.Context, in *UndrainNodeRequest, opts ...grpc.CallOption) (*UndrainNodeResponse, error)
 	// CancelJob cancels a job of the planner.
 	CancelJob(ctx context.Context, in *CancelJobRequest, opts ...grpc.CallOption) (*CancelJobResponse, error)
+	// CheckRanges compares the replicas of ranges by hash, and has corrupt ones replaced. It ends
+	// with its stream. NotFound: no such range. FailedPrecondition: the cluster version is 1.
+	CheckRanges(ctx context.Context, in *CheckRangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CheckRangesResponse], error)
 	// ServerInfo says what the server is.
 	ServerInfo(ctx context.Context, in *ServerInfoRequest, opts ...grpc.CallOption) (*ServerInfoResponse, error)
 }
@@ -312,6 +316,25 @@ func (c *adminClient) CancelJob(ctx context.Context, in *CancelJobRequest, opts 
 	return out, nil
 }
 
+func (c *adminClient) CheckRanges(ctx context.Context, in *CheckRangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CheckRangesResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Admin_ServiceDesc.Streams[1], Admin_CheckRanges_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[CheckRangesRequest, CheckRangesResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_CheckRangesClient = grpc.ServerStreamingClient[CheckRangesResponse]
+
 func (c *adminClient) ServerInfo(ctx context.Context, in *ServerInfoRequest, opts ...grpc.CallOption) (*ServerInfoResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ServerInfoResponse)
@@ -379,6 +402,9 @@ type AdminServer interface {
 	UndrainNode(context.Context, *UndrainNodeRequest) (*UndrainNodeResponse, error)
 	// CancelJob cancels a job of the planner.
 	CancelJob(context.Context, *CancelJobRequest) (*CancelJobResponse, error)
+	// CheckRanges compares the replicas of ranges by hash, and has corrupt ones replaced. It ends
+	// with its stream. NotFound: no such range. FailedPrecondition: the cluster version is 1.
+	CheckRanges(*CheckRangesRequest, grpc.ServerStreamingServer[CheckRangesResponse]) error
 	// ServerInfo says what the server is.
 	ServerInfo(context.Context, *ServerInfoRequest) (*ServerInfoResponse, error)
 	mustEmbedUnimplementedAdminServer()
@@ -447,6 +473,9 @@ func (UnimplementedAdminServer) UndrainNode(context.Context, *UndrainNodeRequest
 }
 func (UnimplementedAdminServer) CancelJob(context.Context, *CancelJobRequest) (*CancelJobResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CancelJob not implemented")
+}
+func (UnimplementedAdminServer) CheckRanges(*CheckRangesRequest, grpc.ServerStreamingServer[CheckRangesResponse]) error {
+	return status.Error(codes.Unimplemented, "method CheckRanges not implemented")
 }
 func (UnimplementedAdminServer) ServerInfo(context.Context, *ServerInfoRequest) (*ServerInfoResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ServerInfo not implemented")
@@ -807,6 +836,17 @@ func _Admin_CancelJob_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_CheckRanges_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(CheckRangesRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(AdminServer).CheckRanges(m, &grpc.GenericServerStream[CheckRangesRequest, CheckRangesResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Admin_CheckRangesServer = grpc.ServerStreamingServer[CheckRangesResponse]
+
 func _Admin_ServerInfo_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ServerInfoRequest)
 	if err := dec(in); err != nil {
@@ -913,6 +953,11 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Backup",
 			Handler:       _Admin_Backup_Handler,
+			ServerStreams: true,
+		},
+		{
+			StreamName:    "CheckRanges",
+			Handler:       _Admin_CheckRanges_Handler,
 			ServerStreams: true,
 		},
 	},

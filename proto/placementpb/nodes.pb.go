@@ -575,7 +575,7 @@ var File_proto_placementpb_nodes_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a\x1fproto/placementpb/figures.proto\x1a!proto/placementpb/placement.proto\"\xb4\x01\n" +
+	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a\x1dproto/placementpb/check.proto\x1a\x1fproto/placementpb/figures.proto\x1a!proto/placementpb/placement.proto\"\xb4\x01\n" +
 	"\x10IntroduceRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -616,11 +616,13 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\tcompacted\x18\x03 \x01(\x03R\tcompacted\"H\n" +
 	"\x16CompactionHashResponse\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\rR\x04hash\x12\x1a\n" +
-	"\bprevious\x18\x02 \x01(\x03R\bprevious2\xd1\x03\n" +
+	"\bprevious\x18\x02 \x01(\x03R\bprevious2\x91\x05\n" +
 	"\x05Nodes\x12X\n" +
 	"\tIntroduce\x12$.hawser.placementpb.IntroduceRequest\x1a%.hawser.placementpb.IntroduceResponse\x12E\n" +
 	"\x04Load\x12\x1f.hawser.placementpb.LoadRequest\x1a\x1c.hawser.placementpb.NodeLoad\x12g\n" +
-	"\x0eReplicaFigures\x12).hawser.placementpb.ReplicaFiguresRequest\x1a*.hawser.placementpb.ReplicaFiguresResponse\x12U\n" +
+	"\x0eReplicaFigures\x12).hawser.placementpb.ReplicaFiguresRequest\x1a*.hawser.placementpb.ReplicaFiguresResponse\x12^\n" +
+	"\vHashReplica\x12&.hawser.placementpb.HashReplicaRequest\x1a'.hawser.placementpb.HashReplicaResponse\x12^\n" +
+	"\vMarkCorrupt\x12&.hawser.placementpb.MarkCorruptRequest\x1a'.hawser.placementpb.MarkCorruptResponse\x12U\n" +
 	"\bDiscover\x12#.hawser.placementpb.DiscoverRequest\x1a$.hawser.placementpb.DiscoverResponse\x12g\n" +
 	"\x0eCompactionHash\x12).hawser.placementpb.CompactionHashRequest\x1a*.hawser.placementpb.CompactionHashResponseB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
@@ -649,7 +651,11 @@ var file_proto_placementpb_nodes_proto_goTypes = []any{
 	(*CompactionHashResponse)(nil), // 8: hawser.placementpb.CompactionHashResponse
 	(*NodeList)(nil),               // 9: hawser.placementpb.NodeList
 	(*ReplicaFiguresRequest)(nil),  // 10: hawser.placementpb.ReplicaFiguresRequest
-	(*ReplicaFiguresResponse)(nil), // 11: hawser.placementpb.ReplicaFiguresResponse
+	(*HashReplicaRequest)(nil),     // 11: hawser.placementpb.HashReplicaRequest
+	(*MarkCorruptRequest)(nil),     // 12: hawser.placementpb.MarkCorruptRequest
+	(*ReplicaFiguresResponse)(nil), // 13: hawser.placementpb.ReplicaFiguresResponse
+	(*HashReplicaResponse)(nil),    // 14: hawser.placementpb.HashReplicaResponse
+	(*MarkCorruptResponse)(nil),    // 15: hawser.placementpb.MarkCorruptResponse
 }
 var file_proto_placementpb_nodes_proto_depIdxs = []int32{
 	9,  // 0: hawser.placementpb.IntroduceRequest.members:type_name -> hawser.placementpb.NodeList
@@ -659,15 +665,19 @@ var file_proto_placementpb_nodes_proto_depIdxs = []int32{
 	0,  // 4: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
 	4,  // 5: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
 	10, // 6: hawser.placementpb.Nodes.ReplicaFigures:input_type -> hawser.placementpb.ReplicaFiguresRequest
-	2,  // 7: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
-	7,  // 8: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
-	1,  // 9: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
-	5,  // 10: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
-	11, // 11: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
-	3,  // 12: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
-	8,  // 13: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
-	9,  // [9:14] is the sub-list for method output_type
-	4,  // [4:9] is the sub-list for method input_type
+	11, // 7: hawser.placementpb.Nodes.HashReplica:input_type -> hawser.placementpb.HashReplicaRequest
+	12, // 8: hawser.placementpb.Nodes.MarkCorrupt:input_type -> hawser.placementpb.MarkCorruptRequest
+	2,  // 9: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
+	7,  // 10: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
+	1,  // 11: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
+	5,  // 12: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
+	13, // 13: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
+	14, // 14: hawser.placementpb.Nodes.HashReplica:output_type -> hawser.placementpb.HashReplicaResponse
+	15, // 15: hawser.placementpb.Nodes.MarkCorrupt:output_type -> hawser.placementpb.MarkCorruptResponse
+	3,  // 16: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
+	8,  // 17: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
+	11, // [11:18] is the sub-list for method output_type
+	4,  // [4:11] is the sub-list for method input_type
 	4,  // [4:4] is the sub-list for extension type_name
 	4,  // [4:4] is the sub-list for extension extendee
 	0,  // [0:4] is the sub-list for field type_name
@@ -678,6 +688,7 @@ func file_proto_placementpb_nodes_proto_init() {
 	if File_proto_placementpb_nodes_proto != nil {
 		return
 	}
+	file_proto_placementpb_check_proto_init()
 	file_proto_placementpb_figures_proto_init()
 	file_proto_placementpb_placement_proto_init()
 	type x struct{}

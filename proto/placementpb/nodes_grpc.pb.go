@@ -24,6 +24,8 @@ const (
 	Nodes_Introduce_FullMethodName      = "/hawser.placementpb.Nodes/Introduce"
 	Nodes_Load_FullMethodName           = "/hawser.placementpb.Nodes/Load"
 	Nodes_ReplicaFigures_FullMethodName = "/hawser.placementpb.Nodes/ReplicaFigures"
+	Nodes_HashReplica_FullMethodName    = "/hawser.placementpb.Nodes/HashReplica"
+	Nodes_MarkCorrupt_FullMethodName    = "/hawser.placementpb.Nodes/MarkCorrupt"
 	Nodes_Discover_FullMethodName       = "/hawser.placementpb.Nodes/Discover"
 	Nodes_CompactionHash_FullMethodName = "/hawser.placementpb.Nodes/CompactionHash"
 )
@@ -41,6 +43,11 @@ type NodesClient interface {
 	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*NodeLoad, error)
 	// ReplicaFigures returns the size and state of some of the node's replicas.
 	ReplicaFigures(ctx context.Context, in *ReplicaFiguresRequest, opts ...grpc.CallOption) (*ReplicaFiguresResponse, error)
+	// HashReplica hashes the data of a replica. DataLoss: it is corrupt. Aborted: a request at a
+	// newer revision or descriptor may succeed.
+	HashReplica(ctx context.Context, in *HashReplicaRequest, opts ...grpc.CallOption) (*HashReplicaResponse, error)
+	// MarkCorrupt stops a replica that differs from a majority, so that it is replaced.
+	MarkCorrupt(ctx context.Context, in *MarkCorruptRequest, opts ...grpc.CallOption) (*MarkCorruptResponse, error)
 	// Discover tells a node without data which cluster this is and who its members are.
 	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error)
 	// CompactionHash returns the hash that the node took before the compaction at a revision.
@@ -86,6 +93,26 @@ func (c *nodesClient) ReplicaFigures(ctx context.Context, in *ReplicaFiguresRequ
 	return out, nil
 }
 
+func (c *nodesClient) HashReplica(ctx context.Context, in *HashReplicaRequest, opts ...grpc.CallOption) (*HashReplicaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HashReplicaResponse)
+	err := c.cc.Invoke(ctx, Nodes_HashReplica_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodesClient) MarkCorrupt(ctx context.Context, in *MarkCorruptRequest, opts ...grpc.CallOption) (*MarkCorruptResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MarkCorruptResponse)
+	err := c.cc.Invoke(ctx, Nodes_MarkCorrupt_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *nodesClient) Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DiscoverResponse)
@@ -119,6 +146,11 @@ type NodesServer interface {
 	Load(context.Context, *LoadRequest) (*NodeLoad, error)
 	// ReplicaFigures returns the size and state of some of the node's replicas.
 	ReplicaFigures(context.Context, *ReplicaFiguresRequest) (*ReplicaFiguresResponse, error)
+	// HashReplica hashes the data of a replica. DataLoss: it is corrupt. Aborted: a request at a
+	// newer revision or descriptor may succeed.
+	HashReplica(context.Context, *HashReplicaRequest) (*HashReplicaResponse, error)
+	// MarkCorrupt stops a replica that differs from a majority, so that it is replaced.
+	MarkCorrupt(context.Context, *MarkCorruptRequest) (*MarkCorruptResponse, error)
 	// Discover tells a node without data which cluster this is and who its members are.
 	Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error)
 	// CompactionHash returns the hash that the node took before the compaction at a revision.
@@ -142,6 +174,12 @@ func (UnimplementedNodesServer) Load(context.Context, *LoadRequest) (*NodeLoad, 
 }
 func (UnimplementedNodesServer) ReplicaFigures(context.Context, *ReplicaFiguresRequest) (*ReplicaFiguresResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReplicaFigures not implemented")
+}
+func (UnimplementedNodesServer) HashReplica(context.Context, *HashReplicaRequest) (*HashReplicaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method HashReplica not implemented")
+}
+func (UnimplementedNodesServer) MarkCorrupt(context.Context, *MarkCorruptRequest) (*MarkCorruptResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MarkCorrupt not implemented")
 }
 func (UnimplementedNodesServer) Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Discover not implemented")
@@ -224,6 +262,42 @@ func _Nodes_ReplicaFigures_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Nodes_HashReplica_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HashReplicaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodesServer).HashReplica(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Nodes_HashReplica_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodesServer).HashReplica(ctx, req.(*HashReplicaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Nodes_MarkCorrupt_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MarkCorruptRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodesServer).MarkCorrupt(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Nodes_MarkCorrupt_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodesServer).MarkCorrupt(ctx, req.(*MarkCorruptRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Nodes_Discover_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DiscoverRequest)
 	if err := dec(in); err != nil {
@@ -278,6 +352,14 @@ var Nodes_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReplicaFigures",
 			Handler:    _Nodes_ReplicaFigures_Handler,
+		},
+		{
+			MethodName: "HashReplica",
+			Handler:    _Nodes_HashReplica_Handler,
+		},
+		{
+			MethodName: "MarkCorrupt",
+			Handler:    _Nodes_MarkCorrupt_Handler,
 		},
 		{
 			MethodName: "Discover",

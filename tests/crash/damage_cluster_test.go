@@ -3,6 +3,7 @@ package crash
 import (
 	"bytes"
 	"context"
+	"slices"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -10,12 +11,14 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
 // TestDamageOfOneReplica flips a byte of a table on one of three nodes. Whoever asks that
 // node is answered all the same, by the replicas of the others: reads, writes, transactions,
 // watches and hashes. The damaged replica does not lead, and the node shows the damage.
+// Once the planner is on, the replica is rebuilt on the same node.
 func TestDamageOfOneReplica(t *testing.T) {
 	const keys, ranges = 2000, 4
 	c := testcluster.StartCluster(t, 3, testcluster.Options{
@@ -23,6 +26,12 @@ func TestDamageOfOneReplica(t *testing.T) {
 		Tune:   func(c *node.CoreConfig) { c.Engine.CacheBytes = 1 << 10 }, // what is read comes from the disk
 	})
 	bad := c.Nodes[2]
+	setPlanner := func(on bool) {
+		admin := adminpb.NewAdminClient(c.Nodes[0].Client().ActiveConnection())
+		_, err := admin.SetSettings(within(t), &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{Planner: &on}})
+		must(t, err)
+	}
+	setPlanner(false)
 	fill(t, bad.Inside().ClientAddr(), keys)
 	if _, err := pb.NewMaintenanceClient(at(bad.Inside().ClientAddr()).conn(t)).Defragment(within(t), &pb.DefragmentRequest{}); err != nil {
 		t.Fatal(err)
@@ -101,6 +110,21 @@ func TestDamageOfOneReplica(t *testing.T) {
 	bad.Split(keyName(5*keys/8 + 2))
 	if resp, err := cl.Get(within(t), "key", clientv3.WithRange("kez"), clientv3.WithCountOnly()); err != nil || resp.Count != keys {
 		t.Errorf("count after a split: %v, %v", resp, err)
+	}
+
+	setPlanner(true)
+	core := bad.Inside().Core()
+	await(t, "the repair", func() bool {
+		ids, outside := core.Damaged()
+		return len(ids) == 0 && !outside && len(core.Alarms.Raised()) == 0 && !slices.ContainsFunc(core.Router.Directory().All(),
+			func(d *rangepb.RangeDescriptor) bool {
+				return len(d.Voters()) != 3 || !core.Cluster.Ranges.IsHere(d.RangeId)
+			})
+	})
+	// The node now reads its own tables again, and finds nothing wrong with them.
+	watchAll(t, cl, keys)
+	if ids, outside := core.Damaged(); len(ids) > 0 || outside {
+		t.Errorf("after the repair, ranges %v are corrupt; other data: %t", ids, outside)
 	}
 }
 

@@ -182,6 +182,10 @@ type linkLoad struct {
 func startLinkLoad(t *testing.T, c *processes.Cluster) *linkLoad {
 	prefixes := []string{"/a", "/b", "/c"}
 	leadOneRangeEach(t, c, prefixes[1:])
+	return loadEveryNode(t, c, prefixes)
+}
+
+func loadEveryNode(t *testing.T, c *processes.Cluster, prefixes []string) *linkLoad {
 	w := &linkLoad{t: t}
 	var ctx context.Context
 	ctx, w.stop = context.WithCancel(t.Context())

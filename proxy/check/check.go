@@ -1,0 +1,211 @@
+// Package check compares the replicas of ranges by hash. It runs on any node or proxy, and asks
+// every voter of a range for the hash of its data at one revision.
+package check
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// Cluster is what a Checker works on. Its methods block, and are called concurrently.
+type Cluster interface {
+	// Lookup returns the range that has a key, as far as this server knows.
+	Lookup(key []byte) *rangepb.RangeDescriptor
+	// Query asks the sequencer for R and the range's m (R5). A refusal is an answer.
+	Query(ctx context.Context, d *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error)
+	// Hash returns a gRPC status error: DataLoss if the replica is corrupt, and Aborted if a
+	// request at a newer revision or descriptor may succeed.
+	Hash(ctx context.Context, nodeID uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error)
+	MarkCorrupt(ctx context.Context, nodeID uint64, r *placementpb.MarkCorruptRequest) error
+	// RaiseAlarm raises the CORRUPT alarm without blaming a member.
+	RaiseAlarm(ctx context.Context) error
+}
+
+// Checker checks one range at a time, which is all the pacing that it needs: the nodes pace their
+// own scans.
+type Checker struct {
+	Cluster Cluster
+	// RetryPause is the first pause before a range is tried again. It doubles.
+	RetryPause time.Duration
+	Logger     *zap.Logger
+}
+
+// maxAttempts bounds the comparisons of a range that compactions, splits, merges or moves abort.
+const maxAttempts = 6
+
+// Run checks the ranges that have keys of spans, which are disjoint and in key order. It reports
+// its start with a nil result, and then each range. A range that splits meanwhile is checked in
+// parts. The error is that of ctx, of report, or of a sequencer that does not answer.
+func (c *Checker) Run(ctx context.Context, spans []rangepb.Span, report func(result *adminpb.RangeCheck, remaining int) error) error {
+	if err := report(nil, len(spans)); err != nil {
+		return err
+	}
+	for len(spans) > 0 {
+		checked, result, err := c.checkAt(ctx, spans[0].Start)
+		if err != nil {
+			return err
+		}
+		spans = after(spans, checked.End)
+		if err := report(result, len(spans)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// after returns what remains of spans from end on. It changes spans.
+func after(spans []rangepb.Span, end []byte) []rangepb.Span {
+	if len(end) == 0 {
+		return nil
+	}
+	for len(spans) > 0 && len(spans[0].End) > 0 && bytes.Compare(spans[0].End, end) <= 0 {
+		spans = spans[1:]
+	}
+	if len(spans) > 0 && bytes.Compare(spans[0].Start, end) < 0 {
+		spans[0].Start = end
+	}
+	return spans
+}
+
+var errRefused = errors.New("the sequencer keeps refusing the query for a range; try again")
+
+// checkAt checks the range that has a key, and acts on the result. A difference counts only if a
+// second comparison shows it too, so that a fault in one scan costs no replica.
+func (c *Checker) checkAt(ctx context.Context, key []byte) (*rangepb.RangeDescriptor, *adminpb.RangeCheck, error) {
+	var suspects []uint64
+	for attempt, pause := 1, c.RetryPause; ; attempt, pause = attempt+1, 2*pause {
+		d := c.Cluster.Lookup(key)
+		result, aborted, err := c.compare(ctx, d)
+		last := attempt >= maxAttempts
+		if err != nil && (last || !errors.Is(err, errRefused)) {
+			return nil, nil, err
+		}
+		if err == nil && (!aborted || last) {
+			differing := differing(result)
+			if len(differing) == 0 || slices.Equal(differing, suspects) || attempt > maxAttempts {
+				return d, result, c.act(ctx, result)
+			}
+			suspects = differing
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return nil, nil, ctx.Err()
+		}
+	}
+}
+
+// compare hashes all voters at the newest revision. aborted says that another attempt may get
+// more hashes.
+func (c *Checker) compare(ctx context.Context, d *rangepb.RangeDescriptor) (result *adminpb.RangeCheck, aborted bool, err error) {
+	at, err := c.Cluster.Query(ctx, d)
+	if err != nil {
+		return nil, false, err
+	}
+	if at.Refused || len(at.Marks) != 1 {
+		return nil, false, fmt.Errorf("%w (range %d: %s)", errRefused, d.RangeId, at.Reason)
+	}
+	result = &adminpb.RangeCheck{RangeId: d.RangeId, Revision: at.Revision}
+	errs := make([]error, len(d.Voters()))
+	var calls sync.WaitGroup
+	for i, voter := range d.Voters() {
+		r := &adminpb.ReplicaCheck{NodeId: voter.NodeId, ReplicaId: voter.ReplicaId}
+		result.Replicas = append(result.Replicas, r)
+		calls.Go(func() {
+			var h *placementpb.HashReplicaResponse
+			h, errs[i] = c.Cluster.Hash(ctx, r.NodeId, &placementpb.HashReplicaRequest{
+				RangeId: d.RangeId, ReplicaId: r.ReplicaId, Epoch: d.Epoch, Start: d.Start, End: d.End,
+				Revision: at.Revision, Compacted: at.Compacted, Resolve: min(at.Revision, at.Marks[0]),
+			})
+			switch {
+			case status.Code(errs[i]) == codes.DataLoss:
+				r.State, r.Error = adminpb.ReplicaCheck_STATE_CORRUPT, status.Convert(errs[i]).Message()
+			case errs[i] != nil:
+				r.State, r.Error = adminpb.ReplicaCheck_STATE_UNAVAILABLE, status.Convert(errs[i]).Message()
+			default:
+				r.Hash, r.Versions, r.Bytes = h.Hash, h.Versions, h.Bytes
+			}
+		})
+	}
+	calls.Wait()
+	judge(result)
+	return result, slices.ContainsFunc(errs, func(err error) bool { return status.Code(err) == codes.Aborted }), ctx.Err()
+}
+
+// judge sets the outcome, and the state of each replica that has a hash. The majority is one of all
+// voters, not of those that answered.
+func judge(result *adminpb.RangeCheck) {
+	votes := map[string]int{}
+	majority := ""
+	for _, r := range result.Replicas {
+		if hash := string(r.Hash); hash != "" {
+			if votes[hash]++; votes[hash] > len(result.Replicas)/2 {
+				majority = hash
+			}
+		}
+	}
+	for _, r := range result.Replicas {
+		switch {
+		case len(r.Hash) == 0:
+		case len(votes) == 1 || string(r.Hash) == majority:
+			r.State = adminpb.ReplicaCheck_STATE_OK
+		case majority != "":
+			r.State, r.Error = adminpb.ReplicaCheck_STATE_CORRUPT, "its data differs from the majority's"
+		default:
+			r.State = adminpb.ReplicaCheck_STATE_DISPUTED
+		}
+		result.Outcome = max(result.Outcome, outcomeOf[r.State])
+	}
+}
+
+// outcomeOf is the least outcome of a range that has a replica in a state.
+var outcomeOf = map[adminpb.ReplicaCheck_State]adminpb.RangeCheck_Outcome{
+	adminpb.ReplicaCheck_STATE_UNSPECIFIED: adminpb.RangeCheck_OUTCOME_INCOMPLETE,
+	adminpb.ReplicaCheck_STATE_OK:          adminpb.RangeCheck_OUTCOME_CONSISTENT,
+	adminpb.ReplicaCheck_STATE_UNAVAILABLE: adminpb.RangeCheck_OUTCOME_INCOMPLETE,
+	adminpb.ReplicaCheck_STATE_CORRUPT:     adminpb.RangeCheck_OUTCOME_CORRUPT,
+	adminpb.ReplicaCheck_STATE_DISPUTED:    adminpb.RangeCheck_OUTCOME_NO_MAJORITY,
+}
+
+// differing returns the replicas whose hash is not that of a majority, if hashes differ.
+func differing(result *adminpb.RangeCheck) (replicaIDs []uint64) {
+	for _, r := range result.Replicas {
+		if len(r.Hash) > 0 && r.State != adminpb.ReplicaCheck_STATE_OK {
+			replicaIDs = append(replicaIDs, r.ReplicaId)
+		}
+	}
+	return replicaIDs
+}
+
+// act stops the minority, or raises the alarm if there is no majority. An unreadable replica has
+// stopped by itself.
+func (c *Checker) act(ctx context.Context, result *adminpb.RangeCheck) error {
+	if result.Outcome == adminpb.RangeCheck_OUTCOME_NO_MAJORITY {
+		c.Logger.Error("replicas differ and no majority agrees; raising the CORRUPT alarm", zap.Stringer("check", result))
+		return c.Cluster.RaiseAlarm(ctx)
+	}
+	for _, r := range result.Replicas {
+		if len(r.Hash) == 0 || r.State != adminpb.ReplicaCheck_STATE_CORRUPT {
+			continue
+		}
+		c.Logger.Error("replica differs from the majority; stopping it", zap.Uint64("range", result.RangeId),
+			zap.Stringer("node", placementpb.NodeID(r.NodeId)), zap.Int64("revision", result.Revision))
+		if err := c.Cluster.MarkCorrupt(ctx, r.NodeId, &placementpb.MarkCorruptRequest{RangeId: result.RangeId, ReplicaId: r.ReplicaId}); err != nil {
+			r.Error += "; it could not be stopped, so repeat the check: " + status.Convert(err).Message()
+		}
+	}
+	return ctx.Err()
+}

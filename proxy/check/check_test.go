@@ -1,0 +1,117 @@
+package check
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// scripted answers comparison after comparison. A round has one letter per node: its hash, or - if
+// it is down, ! if it is unreadable, and ? if it asks for another attempt. The last round repeats.
+type scripted struct {
+	rounds []string
+	// boundaries are the ends of all ranges but the last.
+	boundaries []string
+	queries    int
+	acts       []string
+}
+
+func (s *scripted) round() string { return s.rounds[min(max(s.queries, 1), len(s.rounds))-1] }
+
+func (s *scripted) Lookup(key []byte) *rangepb.RangeDescriptor {
+	d := &rangepb.RangeDescriptor{RangeId: 1}
+	for _, b := range s.boundaries {
+		if string(key) < b {
+			d.End = []byte(b)
+			break
+		}
+		d.RangeId, d.Start = d.RangeId+1, []byte(b)
+	}
+	for i := range uint64(len(s.round())) {
+		d.Replicas = append(d.Replicas, &rangepb.Replica{NodeId: i + 1, ReplicaId: i + 1})
+	}
+	d.Replicas = append(d.Replicas, &rangepb.Replica{NodeId: 9, ReplicaId: 9, Learner: true})
+	return d
+}
+
+func (s *scripted) Query(context.Context, *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error) {
+	s.queries++
+	return &placementpb.QueryAnswer{Revision: 7, Marks: []int64{5}}, nil
+}
+
+func (s *scripted) Hash(_ context.Context, node uint64, _ *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
+	answer := s.round()[node-1]
+	if code, failed := map[byte]codes.Code{'-': codes.Unavailable, '!': codes.DataLoss, '?': codes.Aborted}[answer]; failed {
+		return nil, status.Error(code, "scripted")
+	}
+	return &placementpb.HashReplicaResponse{Hash: []byte{answer}}, nil
+}
+
+func (s *scripted) MarkCorrupt(_ context.Context, node uint64, _ *placementpb.MarkCorruptRequest) error {
+	s.acts = append(s.acts, fmt.Sprint("stop ", node))
+	return nil
+}
+
+func (s *scripted) RaiseAlarm(context.Context) error {
+	s.acts = append(s.acts, "alarm")
+	return nil
+}
+
+func run(t *testing.T, s *scripted, spans ...rangepb.Span) (results []*adminpb.RangeCheck) {
+	t.Helper()
+	c := Checker{Cluster: s, Logger: zap.NewNop()}
+	if err := c.Run(t.Context(), spans, func(r *adminpb.RangeCheck, _ int) error { results = append(results, r); return nil }); err != nil {
+		t.Fatal(err)
+	}
+	return results[1:]
+}
+
+func TestVerdicts(t *testing.T) {
+	for rounds, want := range map[string]string{
+		"a":           "CONSISTENT",
+		"aaa":         "CONSISTENT",
+		"aa?,aaa":     "CONSISTENT",
+		"aab,aaa":     "CONSISTENT",
+		"aa-":         "INCOMPLETE",
+		"aa?":         "INCOMPLETE",
+		"---":         "INCOMPLETE",
+		"aa!":         "CORRUPT",
+		"aba":         "CORRUPT stop 2",
+		"aab,a?a,aba": "CORRUPT stop 2",
+		"baaca":       "CORRUPT stop 1 stop 4",
+		"ab":          "NO_MAJORITY alarm",
+		"abc":         "NO_MAJORITY alarm",
+		"ab-":         "NO_MAJORITY alarm",
+		"ab!":         "NO_MAJORITY alarm",
+		"aab--":       "NO_MAJORITY alarm",
+	} {
+		s := &scripted{rounds: strings.Split(rounds, ",")}
+		outcome := strings.TrimPrefix(run(t, s, rangepb.Span{})[0].Outcome.String(), "OUTCOME_")
+		if got := strings.Join(append([]string{outcome}, s.acts...), " "); got != want {
+			t.Errorf("%s: got %q, want %q", rounds, got, want)
+		}
+	}
+}
+
+// The spans are those of ranges before some were split and others merged.
+func TestCheckFollowsKeys(t *testing.T) {
+	span := func(start, end string) rangepb.Span { return rangepb.Span{Start: []byte(start), End: []byte(end)} }
+	s := &scripted{rounds: []string{"a"}, boundaries: []string{"b", "c", "f", "g"}}
+	var got []uint64
+	for _, r := range run(t, s, span("", "c"), span("c", "d"), span("d", "f"), span("g", "")) {
+		got = append(got, r.RangeId)
+	}
+	if !slices.Equal(got, []uint64{1, 2, 3, 5}) {
+		t.Errorf("checked ranges %v", got)
+	}
+}
