@@ -114,7 +114,6 @@ func (a *alarms) Change(ctx context.Context, action pb.AlarmRequest_AlarmAction,
 // it, and after a restart, too, until it is disarmed. The node disarms it once it has
 // erased all its corrupt replicas.
 func (n *Node) tellDamage() {
-	n.background(n.checkPeriodically)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	go func() {

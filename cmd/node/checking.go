@@ -94,7 +94,7 @@ func (n *Node) checkPeriodically() {
 			return
 		case <-time.After(n.cfg.CorruptCheckTime):
 		}
-		if c.Meta.Leader() == c.NodeID && c.Router.Directory() != nil && c.Version.Current() >= placementpb.Version2 {
+		if c.Meta.Leader() == c.NodeID && c.Version.Current() >= placementpb.Version2 {
 			c.checkAll(ctx)
 		}
 	}

@@ -210,6 +210,7 @@ func (n *Node) begin(ctx context.Context) error {
 	n.background(n.enforceQuota)
 	n.background(n.spreadLeaders)
 	n.background(n.reportStatistics)
+	n.background(n.checkPeriodically)
 	n.background(n.giveLeaders)
 	close(ready)
 	return nil
