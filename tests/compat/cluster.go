@@ -14,17 +14,20 @@ import (
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
-// EtcdCluster is three real etcds, of which clients know one.
-type EtcdCluster struct{}
+// EtcdCluster is several real etcds, of which clients know one.
+type EtcdCluster struct {
+	// Members is their number; 0: three.
+	Members int
+}
 
 // Name implements Target.
 func (EtcdCluster) Name() string { return "etcd" }
 
 // Start implements Target.
-func (EtcdCluster) Start(t testing.TB) Server {
+func (e EtcdCluster) Start(t testing.TB) Server {
 	t.Helper()
 	c := processes.Run(t, processes.Options{
-		Binary: etcdtools.Server.Path(t), Dir: t.TempDir(), Flags: []string{"--unsafe-no-fsync", "--log-level", "error", cheapHash},
+		Binary: etcdtools.Server.Path(t), Dir: t.TempDir(), Members: e.Members, Flags: []string{"--unsafe-no-fsync", "--log-level", "error", cheapHash},
 	})
 	return etcdClusterServer{c}
 }

@@ -58,6 +58,16 @@ func TestClusterEqualsEtcd(t *testing.T) {
 	}
 }
 
+// TestProxyEqualsEtcdUnderChurn is the same promise for `hawser proxy` while ranges split, move and merge. It needs nine processes, so
+// only a run with HAWSER_COMPAT_OPS has it.
+func TestProxyEqualsEtcdUnderChurn(t *testing.T) {
+	settings := ReadSettings(t)
+	if os.Getenv("HAWSER_COMPAT_OPS") == "" || settings.Target.Name() == (Etcd{}).Name() {
+		t.Skip("`make compat` runs it")
+	}
+	Campaign{Target: ChurnedProxy{}, Reference: EtcdCluster{Members: churnedMembers}, Seed: settings.Seed + 3000, Steps: settings.Steps / 6, Ranges: 10}.Run(t, settings)
+}
+
 // TestReplay runs the steps of a file that a failed run has written.
 func TestReplay(t *testing.T) {
 	settings := ReadSettings(t)

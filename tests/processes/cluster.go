@@ -41,6 +41,8 @@ const tailBytes = 8 << 10
 type Cluster struct {
 	// Members in the order of their names: n1, n2 and so on.
 	Members []*Member
+	// Proxies are those of StartProxy.
+	Proxies []*Member
 
 	opt      Options
 	token    string
@@ -85,7 +87,7 @@ func Run(tb testing.TB, opt Options) *Cluster {
 			tb.Error(err)
 		}
 		if tb.Failed() {
-			for _, m := range c.Members {
+			for _, m := range c.all() {
 				tb.Logf("end of the log of %s:\n%s", m.Name, m.Log(tailBytes))
 			}
 		}
@@ -111,7 +113,7 @@ func (c *Cluster) Await(ctx context.Context, members ...*Member) error {
 
 // Ended returns an error if a process has ended that nobody ended.
 func (c *Cluster) Ended() error {
-	return c.each(c.Members, func(m *Member) error {
+	return c.each(c.all(), func(m *Member) error {
 		if p := m.current(); p != nil && !m.Running() && !p.wanted.Load() {
 			return fmt.Errorf("%s ended by itself with %v:\n%s", m.Name, p.cmd.ProcessState, m.Log(tailBytes))
 		}
@@ -121,7 +123,7 @@ func (c *Cluster) Ended() error {
 
 // Close kills all processes. It may be called again.
 func (c *Cluster) Close() {
-	_ = c.each(c.Members, func(m *Member) error { m.Kill(); return nil }) // it never fails
+	_ = c.each(c.all(), func(m *Member) error { m.Kill(); return nil }) // it never fails
 	for _, r := range c.reserved {
 		r.Release()
 	}

@@ -8,6 +8,9 @@ import (
 
 // commandLine returns the member's arguments. With Options.ConfigFile, it writes that file first.
 func (m *Member) commandLine() ([]string, error) {
+	if m.proxyArgs != nil {
+		return m.proxyArgs, nil
+	}
 	render := m.cluster.opt.ConfigFile
 	if render == nil {
 		return m.args(), nil

@@ -35,6 +35,8 @@ type Member struct {
 	Flags   []string
 
 	cluster *Cluster
+	// proxyArgs is the command line of a standalone proxy, nil for a member.
+	proxyArgs []string
 	// place is its number in the cluster's network.
 	place int
 

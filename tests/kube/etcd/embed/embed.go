@@ -6,6 +6,8 @@
 //
 //	HAWSER_BINARY        the hawser command, as an absolute path
 //	HAWSER_KUBE_MEMBERS  how many processes a cluster has, 1 by default
+//	HAWSER_KUBE_CHURN    the command tests/churn/churn, as an absolute path: clients then use `hawser proxy`,
+//	                     and the ranges, which have three replicas, split, move and merge all the time
 //	HAWSER_KUBE_ETCD     a real etcd to start instead, to see whether a failure is ours
 package embed
 
@@ -82,12 +84,14 @@ type layout struct {
 	binary  string
 	members int
 	splits  []string
+	// churn is the command that changes the ranges, or empty.
+	churn string
 }
 
 func layoutFromEnvironment() (layout, error) {
-	l := layout{binary: os.Getenv("HAWSER_BINARY"), members: 1, splits: splits}
+	l := layout{binary: os.Getenv("HAWSER_BINARY"), members: 1, splits: splits, churn: os.Getenv("HAWSER_KUBE_CHURN")}
 	if etcd := os.Getenv("HAWSER_KUBE_ETCD"); etcd != "" {
-		l.binary, l.splits = etcd, nil
+		l.binary, l.splits, l.churn = etcd, nil, ""
 	}
 	if l.binary == "" {
 		return l, errors.New("HAWSER_BINARY must name the hawser command; `make kube` sets it")
@@ -97,6 +101,9 @@ func layoutFromEnvironment() (layout, error) {
 		if l.members, err = strconv.Atoi(text); err != nil || l.members < 1 {
 			return l, fmt.Errorf("HAWSER_KUBE_MEMBERS=%s is not a number of members", text)
 		}
+	}
+	if l.churn != "" && l.members < 4 {
+		return l, errors.New("HAWSER_KUBE_CHURN needs HAWSER_KUBE_MEMBERS of 4 or more, so that replicas can move")
 	}
 	return l, nil
 }

@@ -18,7 +18,9 @@ type Etcd struct {
 	Server *Server
 
 	members []*member
-	errs    chan error
+	// proxy and churn are nil without HAWSER_KUBE_CHURN.
+	proxy, churn *member
+	errs         chan error
 }
 
 // Server has etcd's way to ask whether a server serves, and where.
@@ -41,7 +43,7 @@ func StartEtcd(cfg *Config) (*Etcd, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Etcd{errs: make(chan error, l.members)}
+	e := &Etcd{errs: make(chan error, l.members+2)}
 	e.Server = &Server{etcd: e, ready: make(chan struct{})}
 	if err := e.start(cfg, l); err != nil {
 		e.Close()
@@ -62,7 +64,7 @@ func (e *Etcd) start(cfg *Config, l layout) error {
 		cluster = append(cluster, m.name+"="+m.peer.url())
 	}
 	for _, m := range e.members {
-		if err := m.start(cfg, l.binary, strings.Join(cluster, ","), e.errs); err != nil {
+		if err := m.start(cfg, l, strings.Join(cluster, ","), e.errs); err != nil {
 			return err
 		}
 	}
@@ -80,13 +82,39 @@ func (e *Etcd) start(cfg *Config, l layout) error {
 	if out, err := split.CombinedOutput(); err != nil {
 		return fmt.Errorf("split the keyspace: %w\n%s", err, out)
 	}
+	if l.churn != "" {
+		return e.startChurn(ctx, cfg, l)
+	}
 	return nil
+}
+
+// startChurn starts the proxy, and the process that changes the ranges through it.
+func (e *Etcd) startChurn(ctx context.Context, cfg *Config, l layout) (err error) {
+	if e.proxy, err = newMember("proxy"); err != nil {
+		return err
+	}
+	args := []string{"proxy", "--log-level=error", "--join", e.members[0].peer.url(), "--listen-client-urls", e.proxy.client.url()}
+	if d := cfg.WatchProgressNotifyInterval; d != 0 {
+		args = append(args, "--watch-progress-notify-interval="+d.String())
+	}
+	if err := e.proxy.run(cfg, l.binary, args, e.errs); err != nil {
+		return err
+	}
+	if err := e.proxy.awaitReady(ctx); err != nil {
+		return err
+	}
+	if e.churn, err = newMember("churn"); err != nil {
+		return err
+	}
+	return e.churn.run(cfg, l.churn, []string{e.proxy.client.address}, e.errs)
 }
 
 // Close kills all processes and waits for their end.
 func (e *Etcd) Close() {
-	for _, m := range e.members {
-		m.kill()
+	for _, m := range append([]*member{e.churn, e.proxy}, e.members...) {
+		if m != nil {
+			m.kill()
+		}
 	}
 	close(e.errs)
 }
@@ -103,8 +131,11 @@ func (*Server) Stop() {}
 // Cluster is here because etcd has the addresses there.
 func (s *Server) Cluster() *Server { return s }
 
-// ClientURLs are where clients reach the members.
+// ClientURLs are where clients reach the members, or the proxy.
 func (s *Server) ClientURLs() []string {
+	if p := s.etcd.proxy; p != nil {
+		return []string{p.client.url()}
+	}
 	var urls []string
 	for _, m := range s.etcd.members {
 		urls = append(urls, m.client.url())

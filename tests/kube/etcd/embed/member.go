@@ -40,12 +40,21 @@ func newMember(name string) (*member, error) {
 }
 
 // start starts the process. If it ends by itself, errs gets an error.
-func (m *member) start(cfg *Config, binary, cluster string, errs chan<- error) error {
-	m.cmd = exec.Command(binary, append([]string{
+func (m *member) start(cfg *Config, l layout, cluster string, errs chan<- error) error {
+	args := append([]string{
 		"--name", m.name, "--data-dir", filepath.Join(cfg.Dir, m.name), "--initial-cluster", cluster,
 		"--listen-peer-urls", m.peer.url(), "--initial-advertise-peer-urls", m.peer.url(),
 		"--listen-client-urls", m.client.url(), "--advertise-client-urls", m.client.url(),
-	}, cfg.flags()...)...)
+	}, cfg.flags()...)
+	if l.churn != "" {
+		args = append(args, "--replicas=3")
+	}
+	return m.run(cfg, l.binary, args, errs)
+}
+
+// run is start for any command.
+func (m *member) run(cfg *Config, binary string, args []string, errs chan<- error) error {
+	m.cmd = exec.Command(binary, args...)
 	for _, v := range os.Environ() {
 		if !strings.HasPrefix(v, "ETCD_") {
 			m.cmd.Env = append(m.cmd.Env, v)

@@ -1,0 +1,32 @@
+package processes
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// StartProxy starts `hawser proxy` on the loopback address and waits until it serves. It joins at
+// the peer URLs of all members. The result is in Proxies, not in Members, and has no Peer.
+func (c *Cluster) StartProxy(ctx context.Context, flags ...string) (*Member, error) {
+	r, err := c.opt.Network.reserve(0)
+	if err != nil {
+		return nil, err
+	}
+	c.reserved = append(c.reserved, r)
+	var seeds []string
+	for _, m := range c.Members {
+		seeds = append(seeds, m.PeerURL())
+	}
+	p := &Member{Name: fmt.Sprintf("proxy%d", len(c.Proxies)+1), Client: r.Address, cluster: c}
+	p.proxyArgs = append([]string{"proxy", "--join", strings.Join(seeds, ","), "--listen-client-urls", p.ClientURL()}, flags...)
+	c.Proxies = append(c.Proxies, p)
+	if err := p.Start(); err != nil {
+		return nil, err
+	}
+	return p, c.Await(ctx, p)
+}
+
+// all returns the members and the proxies.
+func (c *Cluster) all() []*Member { return slices.Concat(c.Members, c.Proxies) }
