@@ -41,6 +41,7 @@ var memberOptions = []option{
 		func(c *Config) *[]url.URL { return &c.ListenClientHTTPURLs }, canListen)),
 	urlsOption("listen-peer-urls", "URLs to listen on for other members",
 		func(c *Config) *[]url.URL { return &c.ListenPeerURLs }, canListen),
+	boolOption("accept-proxies", "open the peer port of a single node, so that proxies can join it", func(c *Config) *bool { return &c.AcceptProxies }),
 	boolOption("socket-reuse-port", "set SO_REUSEPORT on listeners", func(c *Config) *bool { return &c.SocketOpts.ReusePort }),
 	boolOption("socket-reuse-address", "set SO_REUSEADDR on listeners", func(c *Config) *bool { return &c.SocketOpts.ReuseAddress }),
 }

@@ -36,7 +36,7 @@ func (c Counts) String() string {
 // boundary that it has seen. Moves need a node without a replica of the range.
 type Driver struct {
 	admin adminpb.AdminClient
-	seed uint64
+	seed  uint64
 
 	mu     sync.Mutex
 	keys   []string
