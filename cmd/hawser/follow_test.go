@@ -66,6 +66,10 @@ func (s *scriptedJobs) DrainNode(_ context.Context, r *adminpb.DrainNodeRequest)
 	return s.answer(r.Poll)
 }
 
+func (s *scriptedJobs) MoveRange(_ context.Context, r *adminpb.MoveRangeRequest) (*adminpb.JobProgress, error) {
+	return s.answer(r.Poll)
+}
+
 func (s *scriptedJobs) Rebalance(_ context.Context, r *adminpb.RebalanceRequest) (*adminpb.JobProgress, error) {
 	return s.answer(r.Poll)
 }
@@ -116,6 +120,14 @@ func TestJobIsFollowedOnAnotherEndpointAndNotStartedAgain(t *testing.T) {
 	}
 	if polls := other.asked(); !slices.Equal(polls, []bool{true, true}) {
 		t.Errorf("the second server's requests had poll=%v", polls)
+	}
+}
+
+func TestMoveWhoseAnswerWasLostSucceeds(t *testing.T) {
+	_, first := serveJobs(t, rpctypes.ErrGRPCTimeout)
+	_, second := serveJobs(t, status.Error(codes.FailedPrecondition, "n1 has no replica"), jobDone)
+	if code, _, stderr := execute(t, "", "range", "move", "1", "n1", "n2", "--endpoints", first+","+second); code != 0 {
+		t.Errorf("code %d, %s", code, stderr)
 	}
 }
 

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -51,8 +53,16 @@ func moveRange(ctx context.Context, f *follower, id uint64, from, to string) err
 	if err != nil {
 		return err
 	}
+	requests := 0
 	return f.run(ctx, func(ctx context.Context, srv *admin, poll bool) (*adminpb.JobProgress, error) {
-		return srv.MoveRange(ctx, &adminpb.MoveRangeRequest{RangeId: id, FromNodeId: nodes[0], ToNodeId: nodes[1], Poll: poll})
+		request := &adminpb.MoveRangeRequest{RangeId: id, FromNodeId: nodes[0], ToNodeId: nodes[1], Poll: poll}
+		progress, err := srv.MoveRange(ctx, request)
+		// The move may be impossible because an earlier request, whose answer was lost, has made it.
+		if requests++; requests > 1 && !poll && status.Code(err) == codes.FailedPrecondition {
+			request.Poll = true
+			return srv.MoveRange(ctx, request)
+		}
+		return progress, err
 	}, moveJSON{&f.result, id, nodes[0], nodes[1]}, fmt.Sprintf("Moved range %d from %s to %s.", id, printable(from), printable(to)))
 }
 
