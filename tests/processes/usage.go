@@ -1,0 +1,60 @@
+package processes
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// Usage is what a member's process has used since it started.
+type Usage struct {
+	// CPU is user and system time, in steps of 10 ms.
+	CPU time.Duration
+	// PeakBytes is its largest resident memory. WrittenBytes is what it had written to disk.
+	PeakBytes, WrittenBytes int64
+}
+
+// Usage reads the figures of a running member from /proc.
+func (m *Member) Usage() (Usage, error) {
+	var errs []error
+	// field returns the nth word after the last occurrence of a marker in a file.
+	field := func(file, marker string, n int) int64 {
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", m.Pid(), file))
+		var words []string
+		if at := strings.LastIndex(string(text), marker); at >= 0 {
+			words = strings.Fields(string(text[at+len(marker):]))
+		}
+		if len(words) <= n {
+			errs = append(errs, errors.Join(err, fmt.Errorf("%s: no %q in /proc/PID/%s", m.Name, marker, file)))
+			return 0
+		}
+		value, err := strconv.ParseInt(words[n], 10, 64)
+		errs = append(errs, err)
+		return value
+	}
+	const utime, stime, tick = 11, 12, 10 * time.Millisecond
+	u := Usage{
+		CPU:       time.Duration(field("stat", ")", utime)+field("stat", ")", stime)) * tick,
+		PeakBytes: field("status", "\nVmHWM:", 0) << 10, WrittenBytes: field("io", "\nwrite_bytes:", 0),
+	}
+	return u, errors.Join(errs...)
+}
+
+// DiskBytes returns the size of the files in the member's data directory. Files that vanish
+// meanwhile are not counted.
+func (m *Member) DiskBytes() (total int64) {
+	_ = filepath.WalkDir(m.dataDir(), func(_ string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() {
+			if info, err := entry.Info(); err == nil {
+				total += info.Size()
+			}
+		}
+		return nil
+	})
+	return total
+}
