@@ -224,8 +224,8 @@ func (b *backend) Split(_ uint64, key []byte, done func(*placementpb.SplitResult
 	if bytes.Equal(old.Start, key) {
 		res.Refused, res.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_BOUNDARY_EXISTS
 	} else {
-		res.Left = &rangepb.RangeDescriptor{RangeId: old.RangeId, Epoch: old.Epoch + 1, Start: old.Start, End: key}
-		res.Right = &rangepb.RangeDescriptor{RangeId: uint64(len(b.mu.dir) + 1), Epoch: old.Epoch + 1, Start: key, End: old.End}
+		res.Left = &rangepb.RangeDescriptor{RangeId: old.RangeId, Epoch: old.Epoch + 1, Start: old.Start, End: key, Replicas: old.Replicas}
+		res.Right = &rangepb.RangeDescriptor{RangeId: uint64(len(b.mu.dir) + 1), Epoch: old.Epoch + 1, Start: key, End: old.End, Replicas: old.Replicas}
 		b.mu.dir = append(b.mu.dir[:at:at], append([]*rangepb.RangeDescriptor{res.Left, res.Right}, b.mu.dir[at+1:]...)...)
 	}
 	b.mu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// ListJobs returns the replica changes that are in progress.
+// ListJobs returns the changes of members and the planner's work that are in progress.
 func (s *adminServer) ListJobs(ctx context.Context, _ *adminpb.ListJobsRequest) (*adminpb.ListJobsResponse, error) {
 	result, err := askMembers(ctx, s.guard, s.members, s.requestTimeout, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_LIST_JOBS})
 	if err != nil {
@@ -17,13 +17,22 @@ func (s *adminServer) ListJobs(ctx context.Context, _ *adminpb.ListJobsRequest) 
 	if result.Refused {
 		return nil, memberError(result)
 	}
-	resp := &adminpb.ListJobsResponse{}
+	resp := &adminpb.ListJobsResponse{Nodes: nodeNames(result.Nodes)}
 	for _, j := range result.Jobs {
 		resp.Jobs = append(resp.Jobs, &adminpb.JobInfo{
 			Kind:   strings.ToLower(strings.TrimPrefix(j.Kind.String(), "KIND_")),
 			NodeId: j.NodeId, NodeName: result.Nodes.Get(j.NodeId).GetName(),
 			State: jobState(j), GroupsDone: j.Total - j.Remaining, GroupsTotal: j.Total,
 		})
+	}
+	if s.hasPlanner() {
+		planned, err := s.askPlanner(ctx, &placementpb.PlacementRequest{})
+		if err != nil {
+			return nil, err
+		}
+		for _, j := range planned.Status.GetJobs() {
+			resp.PlannerJobs = append(resp.PlannerJobs, plannerJob(j))
+		}
 	}
 	return resp, nil
 }

@@ -212,6 +212,8 @@ func TestHalvingByLongKeys(t *testing.T) {
 
 func TestAdminSplitsAndDescribes(t *testing.T) {
 	b := newBackend(t, router.Config{})
+	b.mu.dir[0].Replicas = replicasOn(memberID)
+	b.router = b.newRouter(router.Config{})
 	_, addr := startServer(t, b)
 	c := newClient(t, addr)
 	admin := adminpb.NewAdminClient(dial(t, addr))

@@ -94,6 +94,9 @@ func (m *jobMeter) figures(elapsed time.Duration) (fraction float64, text string
 	if work.done == 0 || elapsed <= 0 {
 		return 0, text + ", time left unknown"
 	}
+	if work.remaining == 0 {
+		return 1, text + ", finishing"
+	}
 	rate := float64(work.done) / elapsed.Seconds()
 	rateText := strconv.FormatFloat(rate, 'f', 1, 64)
 	if inBytes {

@@ -14,8 +14,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 )
+
+// autoReplicas is the number of replicas that the admin service defines as auto.
+const autoReplicas = 5
 
 // setting is one cluster setting. parse accepts whatever format prints.
 type setting struct {
@@ -214,7 +216,7 @@ func parseSettings(args []string) (*adminpb.ClusterSettings, error) {
 
 func parseReplicas(text string) (*uint32, error) {
 	if text == "auto" {
-		return new(uint32(placementpb.AutoReplicas)), nil
+		return new(uint32(autoReplicas)), nil
 	}
 	n, err := strconv.ParseUint(text, 10, 32)
 	if err != nil || n == 0 {
@@ -224,7 +226,7 @@ func parseReplicas(text string) (*uint32, error) {
 }
 
 func replicasText(n uint32) string {
-	if n == placementpb.AutoReplicas {
+	if n == autoReplicas {
 		return "auto"
 	}
 	return decimal(uint64(n))
