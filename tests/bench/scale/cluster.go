@@ -70,14 +70,18 @@ func (o *options) start(ctx context.Context, binary string, nodes int, flags []s
 	return c, nil
 }
 
+// stop kills the cluster and removes its data.
 func (c *cluster) stop() {
 	for _, client := range c.clients {
 		_ = client.Close() // its server is killed next
 	}
 	c.Close()
-	if err := os.RemoveAll(c.dir); err != nil {
-		say("%v", err)
+	for _, m := range c.Members {
+		if err := m.Wipe(); err != nil {
+			say("%v", err)
+		}
 	}
+	say("  the logs of this cluster are in %s", c.dir)
 }
 
 func pause(ctx context.Context, d time.Duration) error {

@@ -241,7 +241,7 @@ func (g *growth) showClients(phase string, until time.Time, targets bool) map[st
 			line += " " + verdict(part.p99() <= 2*g.reference[kind], "2x") + " " + verdict(part.errors == 0, "no error")
 		}
 		if part.first != nil {
-			line += fmt.Sprintf("; the first: %v", part.first)
+			line += fmt.Sprintf("; the first at %v", part.first)
 		}
 		say("%s", line)
 	}

@@ -71,7 +71,7 @@ func (s *series) take(until time.Time) (part samples) {
 		if r := s.results[0]; r.err == nil {
 			part.latencies = append(part.latencies, r.latency)
 		} else if part.errors++; part.first == nil {
-			part.first = r.err
+			part.first = fmt.Errorf("%s: %w", r.ended.UTC().Format("15:04:05.000Z"), r.err)
 		}
 	}
 	slices.Sort(part.latencies)

@@ -66,7 +66,7 @@ func run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("scale", flag.ContinueOnError)
 	part := flags.String("part", "all", "grow, scale-out or all")
 	flags.StringVar(&o.hawser, "hawser", filepath.Join("bin", "hawser"), "binary of hawser")
-	flags.StringVar(&o.dir, "dir", filepath.Join("bin", "bench"), "directory for the data, on a disk; what is made there is removed")
+	flags.StringVar(&o.dir, "dir", filepath.Join("bin", "bench"), "directory for the data, on a disk; only the logs are left there")
 	serverFlags := flags.String("server-flags", "", "more flags for each Hawser node, separated by spaces")
 	flags.IntVar(&o.value, "value", 256, "bytes of a value of the steady load")
 	flags.DurationVar(&o.limit, "limit", time.Hour, "ends the run")

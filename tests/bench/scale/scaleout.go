@@ -14,7 +14,8 @@ import (
 )
 
 // ballastBytes are written to each range, so that the planner has equal sizes to balance.
-const ballastBytes = 1 << 20
+// More would show in the disk figures when it is flushed.
+const ballastBytes = 64 << 10
 
 // costs are what each node spends on one put of the cluster.
 type costs struct {
