@@ -21,6 +21,8 @@ SIM_SEEDS    ?= 5000
 CRASH_KILLS  ?= 500
 CRASH_FAULTS ?= 300
 CRASH_KEYS   ?= 100000
+NODES        ?= 3
+SCALEFLAGS   ?=
 BENCHCOUNT   ?= 6
 PLATFORMS    ?= linux/amd64 linux/arm64 darwin/arm64
 UNIT_TESTS   ?= ./mvcc/... ./range/... ./placement/... ./proxy/... ./cmd/config/... ./proto/...
@@ -41,8 +43,8 @@ run: build ## build and start a one-node server on 127.0.0.1:2379, data in ./dat
 	./bin/hawser --data-dir data
 
 .PHONY: cluster
-cluster: build ## build and start a cluster of three nodes on this machine, data in ./data.cluster
-	@.ci/cluster data.cluster
+cluster: build ## build and start a cluster of NODES nodes on this machine, data in ./data.cluster
+	@.ci/cluster data.cluster '$(NODES)'
 
 .PHONY: dist
 dist: build $(TOOLS)/nfpm ## archives, Debian packages and checksums for PLATFORMS, in ./dist
@@ -125,6 +127,10 @@ bench-cluster: build ## the same load on three members of etcd and of bin/hawser
 .PHONY: bench-kube
 bench-kube: build ## the load of a kube-apiserver on etcd and on bin/hawser in turn (three minutes)
 	go run ./tests/bench/kube
+
+.PHONY: bench-scale
+bench-scale: build ## grow from three nodes to six with 6 GB, drain, kill; then 3, 6 and 9 nodes (needs 40 GB of disk)
+	go run ./tests/bench/scale $(SCALEFLAGS)
 
 .PHONY: bench-snapshot
 bench-snapshot: build ## snapshots and backups of 0.5 GB and 5 GB, on etcd and on bin/hawser (needs 30 GB of disk; BENCHFLAGS=-h)
