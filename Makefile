@@ -143,6 +143,10 @@ kube: build ## Kubernetes' own tests of its storage, on bin/hawser: one node, th
 		HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_KUBE_MEMBERS=$$members \
 			go test -count=1 -p 1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(KUBE_TESTS) || exit 1; done
 
+.PHONY: kube-migration
+kube-migration: build ## a kube-apiserver's data from etcd to three nodes and back (KUBE_APISERVER names the binary)
+	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
 .PHONY: lint
 lint: $(TOOLS)/.lint ## go vet and staticcheck
 	go vet ./...

@@ -20,8 +20,6 @@ type evidence struct {
 	pieces    pieces
 	// descriptors are all that were seen, by range and epoch.
 	descriptors map[rangeEpoch]*rangepb.RangeDescriptor
-	// indexes iterate over the survivors' revision indexes.
-	indexes []*pebble.Iterator
 
 	// decided has the effects of the transactions that the meta group knows.
 	decided changes
@@ -44,13 +42,7 @@ func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err 
 	if e.meta, err = newestMeta(survivors, warn); err != nil {
 		return nil, err
 	}
-	lower, upper := mvcc.EventSpan(0, math.MaxInt64)
 	for _, s := range survivors {
-		index, err := s.DB.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-		if err != nil {
-			return nil, errors.Join(err, e.close())
-		}
-		e.indexes = append(e.indexes, index)
 		for _, d := range s.pending.spans {
 			e.partial = append(e.partial, d.Revision)
 		}
@@ -67,22 +59,15 @@ func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err 
 	slices.Sort(e.partial)
 	e.tile()
 	if err := e.meta.replay(e.isVoid); err != nil {
-		return nil, errors.Join(err, e.close())
+		return nil, err
 	}
 	e.tile() // The tail may have changed the directory.
 	if err := errors.Join(e.readFloors(), e.readTransactions()); err != nil {
-		return nil, errors.Join(err, e.close())
+		return nil, err
 	}
 	e.readMarks()
 	e.countQuorums()
 	return e, nil
-}
-
-func (e *evidence) close() (err error) {
-	for _, index := range e.indexes {
-		err = errors.Join(err, index.Close())
-	}
-	return err
 }
 
 // tile cuts the keyspace into pieces and chooses their sources.
@@ -292,25 +277,35 @@ func (e *evidence) prefix() (end, proven int64, err error) {
 	if proven, err = e.pieces.extend(0, e.newest, false, inLog); err != nil {
 		return 0, 0, err
 	}
+	var indexes []*pebble.Iterator
+	lower, upper := mvcc.EventSpan(0, e.newest)
+	for _, s := range e.survivors {
+		index, err := s.DB.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+		if err != nil {
+			return 0, 0, err
+		}
+		defer index.Close() // Each seek reports its own error.
+		indexes = append(indexes, index)
+	}
 	lagging := e.pieces.lagging()
 	end, err = e.pieces.extend(proven, e.newest, true, func(revision int64) (bool, error) {
 		if found, _ := inLog(revision); found || revision >= e.unknownTxn || lagging.mayLack(revision) {
 			return found, nil
 		}
-		return e.isApplied(revision)
+		return e.isApplied(revision, indexes)
 	})
 	return end, proven, err
 }
 
 // isApplied reports whether a source has some change of a revision. The engine does not record
 // whether the revision had changes in other ranges.
-func (e *evidence) isApplied(revision int64) (bool, error) {
+func (e *evidence) isApplied(revision int64, indexes []*pebble.Iterator) (bool, error) {
 	if _, found := slices.BinarySearch(e.partial, revision); found {
 		return true, nil
 	}
-	for _, index := range e.indexes {
+	for _, index := range indexes {
 		key, err := mvcc.FirstEventKey(index, revision)
-		if err != nil {
+		if err != nil && !isDamage(err) {
 			return false, err
 		}
 		// Index rows outlive an erased replica.

@@ -114,7 +114,7 @@ func NewPlan(ctx context.Context, from []Survivor, opts Options) (*Plan, error) 
 			return nil, err
 		}
 		p := &Plan{ClusterID: from[0].ClusterID, options: opts, evidence: e}
-		if err := errors.Join(p.chooseRevision(), e.close()); err != nil {
+		if err := p.chooseRevision(); err != nil {
 			return nil, err
 		}
 		failed, err := p.measure(ctx)

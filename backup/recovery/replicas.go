@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -73,7 +74,10 @@ func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err er
 	ids, listErr := replica.List(s.DB)
 	deletions, pendingErr := mvcc.PendingDeletionsIn(s.DB)
 	s.forgotten, err = mvcc.ForgottenIn(s.DB)
-	if err := errors.Join(listErr, pendingErr, err); err != nil {
+	if err = cmp.Or(listErr, pendingErr, err); isDamage(err) {
+		warn("%s is damaged, and its ranges are not used: %v", s.Dir, err)
+		return s, nil
+	} else if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.Dir, err)
 	}
 	s.pending.spans = deletions

@@ -64,8 +64,9 @@ func (s *Stopped) open() (err error) {
 	if err := d.checkLogs(firstLog); err != nil {
 		return err
 	}
-	opts := mvcc.EngineOptions(d.fs)
-	opts.ReadOnly, opts.CacheSize, opts.Logger = true, stoppedCacheBytes, newLogger(d.log)
+	log := newLogger(d.log)
+	opts := mvcc.EngineOptions(&blobFS{FS: d.fs, log: log})
+	opts.ReadOnly, opts.CacheSize, opts.Logger = true, stoppedCacheBytes, log
 	// The reader gets the error. Pebble's default would end the process.
 	opts.EventListener = &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}}
 	if s.DB, err = pebble.Open(d.enginePath(), opts); err != nil {

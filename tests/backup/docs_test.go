@@ -82,8 +82,8 @@ func TestBackupPage(t *testing.T) {
 	n := testcluster.Start(t, testcluster.Options{})
 	must(n.Client().Put(t.Context(), "/greeting", "hello"))(t)
 	out := runPage(t, "backup.md", address(n))
-	wantOutput(t, out, 1, 3)
-	for _, want := range []string{"Wrote full", "Wrote incremental", "Restored revision 2 of backup", "/app/mode\nfast\n"} {
+	wantOutput(t, out, 2, 3)
+	for _, want := range []string{"Wrote full", "Created recovered", "Wrote incremental", "Restored revision 2 of backup", "/app/mode\nfast\n"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("want %q in:\n%s", want, out)
 		}
