@@ -125,6 +125,10 @@ func (d *directory) fill(cut *placementpb.Cut) {
 			cut.Descriptors = append(cut.Descriptors, x.committed)
 			cut.Marks = append(cut.Marks, &placementpb.Mark{RangeId: x.id, Revision: x.last})
 		}
+		if y := x.absorbed(); y != nil {
+			cut.Descriptors = append(cut.Descriptors, y.committed)
+			cut.Marks = append(cut.Marks, &placementpb.Mark{RangeId: y.id, Revision: y.last})
+		}
 	})
 }
 

@@ -3,7 +3,9 @@ package sequencer
 import (
 	"slices"
 
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // This file merges a range with its right neighbour (R11):
@@ -40,9 +42,143 @@ func (x *ledger) merging() bool {
 // frozen reports whether the range must get no revision.
 func (x *ledger) frozen() bool { return x.merge != nil && x.merge.frozen && x.merge.right == x }
 
-// startMerge begins to merge x with its right neighbour, and reports whether it did. It
-// refuses until the replicas can apply a merge.
-func (s *Sequencer) startMerge(x *ledger) bool { return false }
+// mergeable reports whether the range's descriptor is committed, stable, and has only voters.
+func (x *ledger) mergeable() bool {
+	return x.desc == x.committed && x.replicas.intent == nil && !x.splitPending() && !x.merging() &&
+		len(x.desc.Voters()) == len(x.desc.Replicas)
+}
+
+func sameNodes(a, b *rangepb.RangeDescriptor) bool {
+	return len(a.Replicas) == len(b.Replicas) &&
+		!slices.ContainsFunc(a.Replicas, func(r *rangepb.Replica) bool { return b.ReplicaOn(r.NodeId) == nil })
+}
+
+// startMerge begins to merge x with its right neighbour, and reports whether it did. The
+// attempt ends by itself, in a merge or a thaw.
+func (s *Sequencer) startMerge(x *ledger) bool {
+	if s.phase != serving || s.version.committed.Number() < placementpb.Version2 || len(x.desc.End) == 0 || !x.mergeable() {
+		return false
+	}
+	y := s.directory.lookup(x.desc.End)
+	if !y.mergeable() || !sameNodes(x.desc, y.desc) {
+		return false
+	}
+	m := &merge{left: x, right: y}
+	x.merge, y.merge = m, m
+	s.reconciler.merges = append(s.reconciler.merges, m)
+	// The left replicas need only their current span: they apply the merge in log order.
+	m.await(x, 0)
+	m.await(y, y.last)
+	s.pollMerge(m)
+	return true
+}
+
+// await requires a report from every replica of a range.
+func (m *merge) await(x *ledger, resolved int64) {
+	p := &placementpb.ReplicaPosition{RangeId: x.id, Epoch: x.desc.Epoch, ReplicaSetVersion: x.desc.ReplicaSetVersion, Resolved: resolved}
+	for _, r := range x.desc.Replicas {
+		m.missing = append(m.missing, awaitedReport{r.NodeId, p})
+	}
+}
+
+func (s *Sequencer) pollMerge(m *merge) {
+	for _, a := range m.missing {
+		if n := s.sessions.get(a.node); n != nil && n.began {
+			poll := s.speech.to(n)
+			poll.Body = &placementpb.FromSequencer_MergePoll{MergePoll: a.position}
+			s.speech.emit(n, poll)
+		}
+	}
+}
+
+// mergeReported takes a replica's report. One that answers an earlier poll counts only if it
+// covers everything that is required now.
+func (s *Sequencer) mergeReported(n *node, p *placementpb.ReplicaPosition) {
+	x := s.directory.get(p.RangeId)
+	if x == nil || x.merge == nil || x.merge.proposed {
+		return
+	}
+	m := x.merge
+	m.missing = slices.DeleteFunc(m.missing, func(a awaitedReport) bool {
+		return a.node == n.id && a.position.RangeId == p.RangeId && a.position.Epoch == p.Epoch &&
+			a.position.ReplicaSetVersion == p.ReplicaSetVersion && a.position.Resolved <= p.Resolved
+	})
+	s.advanceMerge(m)
+}
+
+func (s *Sequencer) advanceMerge(m *merge) {
+	y := m.right
+	switch {
+	case len(m.missing) > 0:
+	case !m.frozen:
+		// Every replica is up and close behind, so the freeze will be short.
+		m.frozen, m.ticks = true, 0
+		m.await(y, y.last)
+		s.pollMerge(m)
+	case len(y.outbox.items) == 0 && s.speech.settled(y.outbox.barrier):
+		// Later answers to y's leader bypass the outbox, and must not overtake earlier ones.
+		s.proposeMerge(m)
+	}
+}
+
+// tickMerges repeats the polls, and thaws what has taken too long.
+func (s *Sequencer) tickMerges() {
+	for _, m := range slices.Clone(s.reconciler.merges) {
+		if m.ticks++; m.ticks >= mergeTicks {
+			s.stopPolling(m)
+			m.left.merge, m.right.merge = nil, nil
+			continue
+		}
+		s.pollMerge(m)
+		s.advanceMerge(m)
+	}
+}
+
+func (s *Sequencer) stopPolling(m *merge) {
+	s.reconciler.merges = slices.DeleteFunc(s.reconciler.merges, func(other *merge) bool { return other == m })
+}
+
+// proposeMerge decides the merge. From here on requests that name either old range are rejected.
+func (s *Sequencer) proposeMerge(m *merge) {
+	x, y := m.left, m.right
+	s.stopPolling(m)
+	m.proposed = true
+	if !x.active {
+		s.activate(x)
+	}
+	cmd := &placementpb.Merge{
+		Merged: placementpb.MergedDescriptor(x.desc, y.desc), Right: y.desc, RightMark: y.last, Revision: max(x.last, y.last),
+	}
+	entry := cmd.Decided()
+	x.mark(cmd.Revision)
+	x.decided = append(x.decided, decided{entry: entry})
+	barrier := s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Merge{Merge: cmd}},
+		proposal{ledgers: []*ledger{x}, decided: []*placementpb.Decided{entry}})
+	x.outbox.barrier, s.directory.barrier = barrier, barrier
+	if x.open { // otherwise the next registration delivers it
+		s.speech.decided(x, s.sessions.get(x.reg.node), entry)
+	}
+
+	s.directory.merge(x, y, cmd.Merged)
+	s.leasing.former[y.id] = formerRange{y.desc, y.ends}
+	y.active, y.open, y.asking = false, false, nil
+	s.wakes.remove(y)
+	for _, r := range s.splitting.take(y) {
+		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, barrier)
+	}
+	s.rangeMerged(x, y)
+}
+
+// merge gives x the keys of y, in the proposed state.
+func (d *directory) merge(x, y *ledger, merged *rangepb.RangeDescriptor) {
+	x.ends = append(x.ends[:len(x.ends):len(x.ends)], meta.FormerEnd{Epoch: x.desc.Epoch, End: x.desc.End})
+	x.desc = merged
+	d.byStart.Delete(startEntry{start: y.desc.Start})
+	if y.id < uint64(len(d.byID.dense)) {
+		d.byID.dense[y.id] = nil
+	}
+	delete(d.byID.rest, y.id)
+}
 
 // mergeApplied publishes the merge: one cut widens the left range and removes the right one.
 func (s *Sequencer) mergeApplied(x *ledger, cmd *placementpb.Merge) {
@@ -51,4 +187,13 @@ func (s *Sequencer) mergeApplied(x *ledger, cmd *placementpb.Merge) {
 	s.changes.remove(y)
 	s.changes.describe(x)
 	s.changes.now = true
+}
+
+// absorbed returns the range that x takes over in a merge that is proposed and not applied, or
+// nil. That range is still in the committed directory.
+func (x *ledger) absorbed() *ledger {
+	if x.merge == nil || !x.merge.proposed {
+		return nil
+	}
+	return x.merge.right
 }

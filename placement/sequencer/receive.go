@@ -87,6 +87,8 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 		s.askMembers(n, b.Member)
 	case *placementpb.ToSequencer_ReplicaReport:
 		s.replicasReported(b.ReplicaReport)
+	case *placementpb.ToSequencer_MergeReport:
+		s.mergeReported(n, b.MergeReport)
 	case *placementpb.ToSequencer_Placement:
 		s.askPlacement(n, b.Placement)
 	case *placementpb.ToSequencer_StoreReport:
@@ -154,7 +156,7 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 		s.speech.memberResult(n, &placementpb.MemberResult{Id: b.Member.Id, Refused: true, Reason: reason}, 0, 0)
 	case *placementpb.ToSequencer_Placement:
 		s.speech.placementResult(n, &placementpb.PlacementResult{Id: b.Placement.Id, Refused: true, Reason: reason}, 0, 0)
-	case *placementpb.ToSequencer_ReplicaReport: // the next poll brings another
+	case *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_MergeReport: // the next poll brings another
 	default:
 		s.leasing.refuseUnjudged(n, m, reason)
 	}

@@ -41,6 +41,8 @@ type reconciler struct {
 	stranded bool
 	// queue waits for a place among active, the ranges that are being reconfigured.
 	queue, active []*ledger
+	// merges are those that still collect reports.
+	merges []*merge
 
 	// promotionAge is the ticks since the last request for each promotion.
 	promotionAge map[uint64]int
@@ -286,6 +288,7 @@ func (s *Sequencer) tickReconciler() {
 	r.due = true
 	s.planning.now += s.cfg.TickInterval
 	s.tickRanges()
+	s.tickMerges()
 	for _, m := range s.membership.proposed {
 		if m.Role != rolePromoting {
 			delete(r.promotionAge, m.NodeId)

@@ -28,4 +28,7 @@ type FeedChunk struct {
 	// After and UpTo are a and b. UpTo is what the replica has resolved, or less if the
 	// chunk is full.
 	After, UpTo int64
+	// Merged marks the chunk with which a range takes over Span from its right neighbour at
+	// UpTo. It does not continue the chunk before it, and never leaves the node.
+	Merged bool
 }

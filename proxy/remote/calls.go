@@ -94,6 +94,8 @@ func (r *Ranges) Unlatch(rangeID uint64, owner *placementpb.TxnID) {
 // is Unresolved, and the router asks again.
 func (r *Ranges) Await(rangeID, epoch uint64, rev int64, done func(error)) {
 	switch {
+	case r.elsewhere.Load() > 0 && r.cfg.Descriptor(rangeID) == nil:
+		done(gone(rangeID)) // merged away
 	case r.IsHere(rangeID):
 		r.cfg.Local.Await(rangeID, epoch, rev, done)
 	case r.has(rangeID, epoch, rev):

@@ -126,11 +126,13 @@ func (f *Feeds) followLocked(d *rangepb.RangeDescriptor) {
 		x = &feed{widest: d.Span()}
 		f.mu.feeds[d.RangeId] = x
 	}
+	// After a merge, less may have been taken of the new keys than of the old ones.
+	merged := x.desc != nil && !x.desc.Span().Covers(d.Span())
 	x.desc = d
-	if !x.widest.Covers(d.Span()) { // merged
+	if !x.widest.Covers(d.Span()) {
 		x.widest = d.Span()
 	}
-	if x.node == 0 || !hasReplica(d, x.node) {
+	if merged || x.node == 0 || !hasReplica(d, x.node) {
 		f.askLocked(d.RangeId, x)
 	}
 }

@@ -219,7 +219,8 @@ func (e *Eraser) withdraw(dir Directory, id uint64) {
 func (e *Eraser) eraseNext() {
 	if id, v := e.pick(); id != 0 {
 		corrupt := e.h.Damaged.Has(id)
-		e.h.Snapshots.RemoveReplica(id, v.firstKept-1, v.start, func(err error) { e.ended(id, corrupt, err) })
+		epoch := max(e.h.Readers.Known(id).GetEpoch(), e.cfg.Directory().ByID(id).GetEpoch())
+		e.h.Snapshots.RemoveReplica(id, v.firstKept-1, v.start, epoch, func(err error) { e.ended(id, corrupt, err) })
 	}
 }
 

@@ -94,6 +94,7 @@ type Host struct {
 	hashAwaited atomic.Int64
 	splits      splitLog
 	roster      *roster
+	merges      *merges
 	// leaving: Leaders.Leave was called.
 	leaving atomic.Bool
 
@@ -115,6 +116,7 @@ func New(cfg Config) *Host {
 	}
 	h.History = History{h}
 	h.Leaders = Leaders{h}
+	h.merges = &merges{h: h, stopping: map[uint64]bool{}}
 	h.Readers.Failed = h.failed
 	h.mu.gone = slices.Clone(cfg.Others)
 	h.Eraser = newEraser(h)

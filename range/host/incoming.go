@@ -21,7 +21,9 @@ type IncomingSnapshot struct {
 	breaks *engine.Breaks
 	// reserved: its range has no other snapshot here.
 	reserved bool
-	done     func(error)
+	// checked: the tombstones were checked with the snapshot's epoch.
+	checked bool
+	done    func(error)
 }
 
 var (
@@ -64,27 +66,49 @@ func (i *IncomingSnapshot) Take(chunk []byte) error {
 		return err
 	}
 	// The meta group has no span, and raft takes one snapshot at a time.
-	if h := i.in.Header(); h != nil && h.HasData && !i.reserved {
-		// Otherwise the snapshots of its successor could keep a removed replica from being erased.
-		if i.s.h.Readers.Retired(h.Group) {
-			return errNotErased
-		}
-		if err := i.s.spans.Reserve(h.Group, h.Span); err != nil {
-			var held *snapshot.HeldError
-			switch {
-			case !errors.As(err, &held), i.s.h.Readers.Retired(held.RangeID):
-			case i.s.h.Damaged.Has(held.RangeID):
-				i.s.h.Readers.Lose(h.Group)
-			default:
-				// It may have been down when the range was split, and sleep since.
-				i.s.h.Nudge(held.RangeID)
-			}
+	h := i.in.Header()
+	if h == nil || !h.HasData || i.checked {
+		return nil
+	}
+	if !i.reserved {
+		if err := i.reserve(h); err != nil || !i.reserved {
 			return err
 		}
-		i.reserved = true
-		return snapshot.CheckTombstones(i.s.h.cfg.DB, h)
 	}
-	return nil
+	i.checked = h.Epoch != 0
+	return snapshot.CheckTombstones(i.s.h.cfg.DB, h)
+}
+
+// reserve keeps the snapshot's span. One that is wider than its replica waits for its
+// descriptor, whose epoch tells a merge from an old split.
+func (i *IncomingSnapshot) reserve(h *snapshot.Header) error {
+	// Otherwise the snapshots of its successor could keep a removed replica from being erased.
+	if i.s.h.Readers.Retired(h.Group) {
+		return errNotErased
+	}
+	merges := i.s.h.merges
+	if merges.wider(h) {
+		if h.Epoch == 0 {
+			return nil
+		}
+		if i.in.Absorbs = merges.absorbedBy(h); i.in.Absorbs != 0 && !merges.Stop(h.Group, i.in.Absorbs) {
+			return fmt.Errorf("%w: range %d is being stopped", snapshot.ErrOverlap, i.in.Absorbs)
+		}
+	}
+	if err := i.s.spans.ReserveAbsorbing(h.Group, h.Span, i.in.Absorbs); err != nil {
+		var held *snapshot.HeldError
+		switch {
+		case !errors.As(err, &held), i.s.h.Readers.Retired(held.RangeID):
+		case i.s.h.Damaged.Has(held.RangeID):
+			i.s.h.Readers.Lose(h.Group)
+		default:
+			// It may have been down when the range was split, and sleep since.
+			i.s.h.Nudge(held.RangeID)
+		}
+		return err
+	}
+	i.reserved = true
+	return merges.admit(h.Group)
 }
 
 // Received says that there are no more chunks. done is called once: with nil when the

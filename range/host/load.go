@@ -26,6 +26,9 @@ func (h *Host) load(id uint64) (store.Member, error) {
 	if err := h.checkCorruptMark(id); err != nil {
 		return nil, notLoaded(h.Readers, id, err)
 	}
+	if err := h.merges.admit(id); err != nil {
+		return nil, err
+	}
 	r, err := replica.New(h.replicaConfig(id))
 	// A replica that has applied its own removal keeps its rows until it is erased, but never runs again.
 	if errors.Is(err, replica.ErrNoReplica) && !errors.Is(err, replica.ErrRemoved) {
@@ -89,7 +92,7 @@ func (h *Host) replicaConfig(id uint64) replica.Config {
 	return replica.Config{
 		RangeID: id, NodeID: h.cfg.NodeID, DB: h.cfg.DB, MVCC: h.cfg.MVCC, Readers: h.Readers,
 		Link: h.cfg.Link, Events: h.cfg.Events, Logger: h.log, Limits: h.cfg.Limits,
-		ElectionTicks: h.cfg.ElectionTicks, Seed: h.cfg.Seed, LogBudget: h.logBudget, Began: h.began, Silent: h.cfg.Silent,
+		ElectionTicks: h.cfg.ElectionTicks, Seed: h.cfg.Seed, LogBudget: h.logBudget, Began: h.began, Merges: h.merges, Silent: h.cfg.Silent,
 		Carrier: h.Snapshots.Carrier(), KeepEntries: h.cfg.KeepEntries, MaxLogBytes: h.cfg.MaxLogBytes,
 	}
 }

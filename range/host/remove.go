@@ -20,8 +20,9 @@ import (
 var errBadRemoval = errors.New("host: bad removal")
 
 // RemoveReplica removes a replica from this node for good, whether it has data, is blank, or has not
-// come yet, and bars all lower ids with it. start is the first key of the range. done is called
-// once, on any goroutine, and must not block. With nil the removal is durable; after an error
+// come yet, and bars all lower ids with it. start is the first key of the range, and epoch one
+// that it has had. done is called once, on any goroutine, and must not block.
+// With nil the removal is durable; after an error
 // or a crash it has happened wholly or not at all, and the caller asks again. Errors that pass
 // with time: snapshot.ErrOverlap (a snapshot or a removal is under way, or the split that
 // begins the range is not applied here), snapshot.ErrPending, store.ErrReloaded, errEntangled,
@@ -30,7 +31,7 @@ var errBadRemoval = errors.New("host: bad removal")
 // The group must have committed a configuration without the replica, and must not give this
 // node another before done has said nil: the votes of a blank replica do not name its id, and
 // would go, too. The Eraser calls it.
-func (s *Snapshots) RemoveReplica(rangeID, replicaID uint64, start []byte, done func(error)) {
+func (s *Snapshots) RemoveReplica(rangeID, replicaID uint64, start []byte, epoch uint64, done func(error)) {
 	h := s.h
 	if s.cfg == nil {
 		done(errNoSnapshots)
@@ -40,7 +41,7 @@ func (s *Snapshots) RemoveReplica(rangeID, replicaID uint64, start []byte, done 
 		done(fmt.Errorf("%w: replica %d of group %d", errBadRemoval, replicaID, rangeID))
 		return
 	}
-	t := replica.Tombstone{RangeID: rangeID, MinReplicaID: replicaID + 1, Start: bytes.Clone(start)}
+	t := replica.Tombstone{RangeID: rangeID, MinReplicaID: replicaID + 1, Start: bytes.Clone(start), Epoch: epoch}
 	// The first key is enough to keep away the range's snapshots and every range that it could
 	// still be split from. The replica owns its other keys until they are gone.
 	if err := s.spans.Reserve(rangeID, rangepb.Span{Start: t.Start, End: append(bytes.Clone(start), 0)}); err != nil {

@@ -29,7 +29,7 @@ func (r *receiver) await(e *ending) error {
 
 func (r *receiver) remove(d *rangepb.RangeDescriptor, replicaID uint64) *ending {
 	e := &ending{}
-	r.Snapshots.RemoveReplica(d.RangeId, replicaID, d.Start, func(err error) { e.calls++; e.err = err })
+	r.Snapshots.RemoveReplica(d.RangeId, replicaID, d.Start, d.Epoch, func(err error) { e.calls++; e.err = err })
 	return e
 }
 
@@ -156,8 +156,8 @@ func TestRemovalIsRefusedUntilTheSplitIsApplied(t *testing.T) {
 // The left range would apply the split after such a snapshot, and begin the removed replica.
 func TestSnapshotOlderThanTheSplitOfARemovedReplicaIsRefused(t *testing.T) {
 	r := newReceiver(t)
-	must(t, r.await(r.remove(descriptor(2, "m", ""), 2)))
-	if err := r.offer(descriptor(1, "", "")); !errors.Is(err, replica.ErrRemoved) {
+	must(t, r.await(r.remove(atEpoch(descriptor(2, "m", ""), 2), 2)))
+	if err := r.takeAll(stream(t, descriptor(1, "", ""), "n")); !errors.Is(err, replica.ErrRemoved) {
 		t.Errorf("older than the split: %v", err)
 	}
 	must(t, r.offer(descriptor(1, "", "m")))

@@ -46,11 +46,14 @@ func (r *roster) unload(id uint64) {
 }
 
 // whenUnloaded calls then when the replica of a range has left memory, at once if it is not
-// there. One caller at a time may wait for a range.
+// there.
 func (r *roster) whenUnloaded(id uint64, then func()) {
 	r.mu.Lock()
-	_, loaded := r.mu.loaded[id]
-	if loaded {
+	before, loaded := r.mu.loaded[id]
+	switch {
+	case before != nil:
+		r.mu.loaded[id] = func() { before(); then() }
+	case loaded:
 		r.mu.loaded[id] = then
 	}
 	r.mu.Unlock()

@@ -57,6 +57,8 @@ type Snapshots struct {
 		// replacing are the ranges whose data is being replaced: no replica begins from
 		// it. false: that was interrupted, and is to be gone on with.
 		replacing map[uint64]bool
+		// absorbing has, for those of them with a wider snapshot, the range that it replaces too.
+		absorbing map[uint64]uint64
 	}
 }
 
@@ -67,6 +69,7 @@ func newSnapshots(h *Host, cfg *SnapshotConfig) *Snapshots {
 	s.mu.received = make(map[string]*IncomingSnapshot)
 	s.mu.sending = make(map[*OutgoingSnapshot]struct{})
 	s.mu.replacing = make(map[uint64]bool)
+	s.mu.absorbing = make(map[uint64]uint64)
 	return s
 }
 
@@ -135,6 +138,12 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 			defer s.cfg.Installing(group)()
 		}
 		err := s.h.Readers.Replacing(group)
+		if right := i.in.Absorbs; err == nil && right != 0 {
+			s.mu.Lock()
+			s.mu.absorbing[group] = right
+			s.mu.Unlock()
+			err = s.h.Readers.Replacing(right)
+		}
 		if err == nil {
 			err = s.put(i, in)
 		}
@@ -151,6 +160,13 @@ func (s *Snapshots) Install(group uint64, in *raftgroup.Install) {
 func (s *Snapshots) hold(group uint64) {
 	s.mu.Lock()
 	s.mu.replacing[group] = true
+	s.mu.Unlock()
+	s.abandonSending(group)
+}
+
+// abandonSending gives up the snapshots that a range sends.
+func (s *Snapshots) abandonSending(group uint64) {
+	s.mu.Lock()
 	for o := range s.mu.sending { // any order will do
 		if o.Group == group {
 			o.stale.Store(true)
@@ -192,6 +208,12 @@ func (s *Snapshots) complete(group uint64, why error) error {
 	if err == nil {
 		saved, err = h.Readers.Replaced(group)
 	}
+	if !shortage.Is(err) {
+		// Only now, so that its keys have an owner at every moment.
+		if short := s.completeAbsorbed(group); short != nil {
+			err = short
+		}
+	}
 	switch {
 	case errors.Is(err, replica.ErrNoReplica), errors.Is(err, replica.ErrFailed):
 		// There was none before, or it was removed; or it is damaged, and who loads it finds that, too.
@@ -224,6 +246,27 @@ func (s *Snapshots) complete(group uint64, why error) error {
 	delete(s.mu.replacing, group)
 	s.mu.Unlock()
 	h.Store.Post(group, replica.Replaced{Err: why})
+	return nil
+}
+
+// completeAbsorbed publishes what a wider snapshot has left of the range that it replaces too:
+// nothing, unless the installation failed. Its only error is a shortage.
+func (s *Snapshots) completeAbsorbed(group uint64) error {
+	s.mu.Lock()
+	right := s.mu.absorbing[group]
+	s.mu.Unlock()
+	if right == 0 {
+		return nil
+	}
+	switch _, err := s.h.Readers.Replaced(right); {
+	case shortage.Is(err):
+		return err
+	case errors.Is(err, replica.ErrNoReplica):
+		s.h.merges.Merged(group, right)
+	}
+	s.mu.Lock()
+	delete(s.mu.absorbing, group)
+	s.mu.Unlock()
 	return nil
 }
 

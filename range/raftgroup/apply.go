@@ -79,6 +79,16 @@ func (g *Group) settled(b *pebble.Batch, entries []*raftpb.Entry, w *Work) (int,
 	return len(entries), nil
 }
 
+// ErrBlocked is what Machine.Apply returns for an entry that must wait. It has staged nothing.
+// The entry is tried again after Unblock or the next tick.
+var ErrBlocked = errors.New("raftgroup: the entry cannot be applied yet")
+
+// Unblock retries an entry that had to wait. Call Ready after it.
+func (g *Group) Unblock() {
+	g.dirty = g.dirty || g.short
+	g.short = false
+}
+
 // BatchCommitted says that the batches of all Readies so far are committed. Call Ready
 // after it. Only who drives the group of a Settler needs to call it.
 func (g *Group) BatchCommitted() {
@@ -93,7 +103,7 @@ func (g *Group) BatchCommitted() {
 func (g *Group) apply(b *pebble.Batch, entries []*raftpb.Entry) (done int, confChanged bool, err error) {
 	for _, e := range entries {
 		changed, applyErr := g.applyEntry(b, e)
-		if g.short = e.GetType() == raftpb.EntryNormal && shortage.Is(applyErr); g.short {
+		if g.short = e.GetType() == raftpb.EntryNormal && (shortage.Is(applyErr) || errors.Is(applyErr, ErrBlocked)); g.short {
 			break
 		}
 		if applyErr != nil {

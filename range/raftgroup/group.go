@@ -301,8 +301,7 @@ func (g *Group) Tick() (err error) {
 	if g.failed != nil {
 		return g.failed
 	}
-	g.dirty = g.dirty || g.short
-	g.short = false
+	g.Unblock()
 	if g.state != raft.StateLeader {
 		return g.tickElection()
 	}

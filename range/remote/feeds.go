@@ -80,6 +80,8 @@ type feed struct {
 	pending, news bool
 	inReady       bool
 	canceled      bool
+	// merged: the range has grown, so the client must say again what it has of the new keys.
+	merged bool
 }
 
 type appliedChunk struct {
@@ -130,6 +132,11 @@ func (st *feedStream) applied(chunk rangepb.FeedChunk, events []mvcc.Event) {
 	defer st.mu.Unlock()
 	f := st.mu.feeds[chunk.RangeID]
 	if f == nil {
+		return
+	}
+	if chunk.Merged {
+		f.merged = true
+		st.readyLocked(f)
 		return
 	}
 	c := appliedChunk{chunk, events, chunkOverhead}
@@ -193,6 +200,12 @@ func (s *Server) subscribe(st *feedStream, m *rangepb.FeedsRequest) error {
 
 // feed sends what one feed has, or a part of it.
 func (s *Server) feed(st *feedStream, f *feed, send func(*rangepb.FeedsResponse) error) error {
+	st.mu.Lock()
+	merged := f.merged
+	st.mu.Unlock()
+	if merged {
+		return s.end(st, f, &rangepb.Error{Kind: rangepb.Unresolved, RangeID: f.rangeID}, send)
+	}
 	if f.sent < 0 {
 		return s.begin(st, f, send)
 	}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/shortage"
 )
 
@@ -20,6 +22,7 @@ type applier struct {
 	nodeID      uint64
 	db          *pebble.DB
 	mvcc        *mvcc.Store
+	merges      Merges
 	wantsEvents bool
 	log         *zap.Logger
 
@@ -37,7 +40,7 @@ type applier struct {
 func newApplier(cfg *Config, log *zap.Logger, saved Saved, term uint64) *applier {
 	state := appliedState{desc: saved.Descriptor, resolved: saved.Resolved, term: term}
 	return &applier{
-		nodeID: cfg.NodeID, db: cfg.DB, mvcc: cfg.MVCC,
+		nodeID: cfg.NodeID, db: cfg.DB, mvcc: cfg.MVCC, merges: cfg.Merges,
 		wantsEvents: cfg.Events != nil, log: log, staged: state, visible: state,
 	}
 }
@@ -102,9 +105,15 @@ func (a *applier) applyEntry(b *pebble.Batch, index, term uint64, data []byte) e
 	done.commands = len(commands)
 	for i := range commands {
 		why, err := a.applyCommand(b, &commands[i])
+		if i == 0 && errors.Is(err, raftgroup.ErrBlocked) {
+			return err
+		}
 		if i > 0 && shortage.Is(err) {
 			// Only logs of before have such an entry: what reads is proposed alone (reads).
 			return fmt.Errorf("entry %d: a shortage after %d of its commands: %v", index, i, err)
+		}
+		if errors.Is(err, raftgroup.ErrBlocked) {
+			return fmt.Errorf("%w: entry %d: a merge after %d other commands", ErrCorrupt, index, i)
 		}
 		if err != nil {
 			return shortage.OrDamage(ErrCorrupt, fmt.Errorf("entry %d: %w", index, err))
@@ -160,6 +169,9 @@ func (a *applier) takeOutcome() outcome {
 // readers hear of the outcome.
 func (a *applier) committed(o *outcome) error {
 	a.visible = o.state
+	if err := a.releaseBoundaries(o); err != nil {
+		return err
+	}
 	for i := range o.began {
 		// After a shortage the replica of the new range ensures its boundaries itself,
 		// before it applies anything.
@@ -173,7 +185,7 @@ func (a *applier) committed(o *outcome) error {
 // reads says whether a command is one for which the engine is read when it is applied: that
 // may meet a shortage, and then it must be as if nothing of its entry had been applied.
 func reads(kind commandKind, effects []mvcc.Effect) bool {
-	return kind == commandSplit || slices.ContainsFunc(effects, func(e mvcc.Effect) bool { return e.IsSpan() })
+	return kind == commandSplit || kind == commandMerge || slices.ContainsFunc(effects, func(e mvcc.Effect) bool { return e.IsSpan() })
 }
 
 // applyCommand applies one command, or says why it refuses it, as every replica does. After a
@@ -207,6 +219,10 @@ func (a *applier) applyCommand(b *pebble.Batch, c *decodedCommand) (refused stri
 		}
 	case commandSplit:
 		if err := a.applySplit(b, &c.command); err != nil {
+			return "", err
+		}
+	case commandMerge:
+		if err := a.applyMerge(b, c.merge); err != nil {
 			return "", err
 		}
 	}

@@ -26,6 +26,8 @@ const (
 	// commandSplit cuts the range and acts as Resolve(s) (R11). It is the last
 	// command of its entry, because it changes the epoch.
 	commandSplit commandKind = 4
+	// commandMerge extends the range over its right neighbour, and is otherwise like a split.
+	commandMerge commandKind = 5
 )
 
 func (k commandKind) String() string {
@@ -38,6 +40,8 @@ func (k commandKind) String() string {
 		return "txn"
 	case commandSplit:
 		return "split"
+	case commandMerge:
+		return "merge"
 	}
 	return fmt.Sprintf("command(%d)", byte(k))
 }
@@ -49,11 +53,13 @@ type command struct {
 	revision int64
 	// effects is mvcc's encoding; it aliases the entry. Write and txn only.
 	effects []byte
-	// metaIndex is the index of the deciding entry in the meta log. Txn and
-	// split only.
+	// metaIndex is the index of the deciding entry in the meta log. Txn, split
+	// and merge only.
 	metaIndex uint64
 	// split only.
 	split *placementpb.DecidedSplit
+	// merge only.
+	merge *placementpb.Merge
 }
 
 // entryHeader is what holds for all commands of one Raft entry.
@@ -76,6 +82,7 @@ type entryHeader struct {
 //	  resolve  nothing
 //	  txn      meta index | length (4, big endian) | effects
 //	  split    meta index | length (4, big endian) | DecidedSplit
+//	  merge    meta index | length (4, big endian) | Merge; needs cluster version 2
 //
 // Numbers without a width are varints. The number of commands is not
 // written: they go on to the end of the entry. Integrity is the Raft log's business
@@ -118,15 +125,19 @@ func appendCommand(dst []byte, c command) []byte {
 	switch c.kind {
 	case commandResolve:
 		return dst
-	case commandTxn, commandSplit:
+	case commandTxn, commandSplit, commandMerge:
 		dst = binary.AppendUvarint(dst, c.metaIndex)
 	}
 	at := len(dst)
 	dst = append(dst, 0, 0, 0, 0)
-	if c.kind == commandSplit {
-		out, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, c.split)
+	if c.kind == commandSplit || c.kind == commandMerge {
+		body := proto.Message(c.split)
+		if c.kind == commandMerge {
+			body = c.merge
+		}
+		out, err := proto.MarshalOptions{Deterministic: true}.MarshalAppend(dst, body)
 		if err != nil {
-			panic(fmt.Sprintf("replica: encode split: %v", err))
+			panic(fmt.Sprintf("replica: encode %s: %v", c.kind, err))
 		}
 		dst = out
 	} else {
@@ -191,7 +202,7 @@ func (r *entryReader) next() (c command, ok bool, err error) {
 	case commandResolve:
 		return c, true, nil
 	case commandWrite:
-	case commandTxn, commandSplit:
+	case commandTxn, commandSplit, commandMerge:
 		if c.metaIndex, err = r.uvarint(); err != nil {
 			return c, false, err
 		}
@@ -201,6 +212,13 @@ func (r *entryReader) next() (c command, ok bool, err error) {
 	body, err := r.body()
 	if err != nil {
 		return c, false, err
+	}
+	if c.kind == commandMerge {
+		r.done, c.merge = true, new(placementpb.Merge)
+		if err := proto.Unmarshal(body, c.merge); err != nil || c.merge.Merged == nil || c.merge.Right == nil || c.merge.Revision != c.revision {
+			return c, false, fmt.Errorf("%w: unreadable or incomplete merge", errBadEntry)
+		}
+		return c, true, nil
 	}
 	if c.kind != commandSplit {
 		c.effects = body

@@ -26,6 +26,8 @@ type Config struct {
 	// Began is called, on the worker, when a split has begun a replica here and
 	// its rows are visible. May be nil.
 	Began func(*rangepb.RangeDescriptor)
+	// Merges may be nil if no other replica runs on the engine.
+	Merges Merges
 	// Silent reports whether a node does not answer this one, though its connection is open. It
 	// is asked, on the worker, about nodes without a replica, and must not block. May be nil.
 	Silent func(nodeID uint64) bool

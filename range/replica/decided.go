@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // handleDecided takes an entry that the meta log has decided, in order with the
@@ -31,6 +32,10 @@ func (l *leader) handleDecided(d *placementpb.Decided) {
 func (l *leader) takeDecided(d *placementpb.Decided) {
 	if s := d.GetSplit(); s != nil {
 		l.takeSplit(d, s)
+		return
+	}
+	if m := d.GetMerge(); m != nil {
+		l.takeMerge(d, m)
 		return
 	}
 	t := d.GetTxn()
@@ -71,22 +76,27 @@ func (l *leader) takeSplit(d *placementpb.Decided, s *placementpb.DecidedSplit) 
 		return
 	}
 	l.proposals.stage(command{kind: commandSplit, revision: d.Revision, metaIndex: d.MetaIndex, split: s}, proposed{decided: &decided{metaIndex: d.MetaIndex, left: s.Left}})
+	l.takeDescriptor(s.Left)
+}
+
+// takeDescriptor refuses the requests that do not fit the descriptor that was just staged.
+func (l *leader) takeDescriptor(desc *rangepb.RangeDescriptor) {
 	for q := l.requests.live.first; q != nil; {
 		next := q.next
 		switch q.stage {
 		case stageWaiting, stageSettling:
 			// A latch must name the epoch it is given under.
-			if q.latch != nil && q.epoch() < s.Left.Epoch || !q.within(s.Left.Span()) {
-				l.requests.refuse(q, staleEpoch(l.rangeID, s.Left))
+			if q.latch != nil && q.epoch() < desc.Epoch || !q.within(desc.Span()) {
+				l.requests.refuse(q, staleEpoch(l.rangeID, desc))
 			}
 		case stageAsked:
 			// The sequencer (S) refuses its grant, which names the old epoch; on keys that stay
 			// the refusal comes from there.
-			if !q.within(s.Left.Span()) {
-				l.requests.refuse(q, staleEpoch(l.rangeID, s.Left))
+			if !q.within(desc.Span()) {
+				l.requests.refuse(q, staleEpoch(l.rangeID, desc))
 			}
 		case stageLatched:
-			if !q.within(s.Left.Span()) {
+			if !q.within(desc.Span()) {
 				l.requests.leave(q)
 			}
 		}
@@ -99,8 +109,8 @@ func (l *leader) takeSplit(d *placementpb.Decided, s *placementpb.DecidedSplit) 
 // others are reported when they are applied.
 func (l *leader) reportIfVisible(d *placementpb.Decided) {
 	visible := d.Revision <= l.state.visibleState().resolved
-	if s := d.GetSplit(); s != nil {
-		visible = l.state.visibleState().desc.Epoch >= s.Left.GetEpoch()
+	if desc := d.NewDescriptor(); desc != nil {
+		visible = l.state.visibleState().desc.Epoch >= desc.Epoch
 	}
 	if visible {
 		l.reg.report(d.MetaIndex)

@@ -19,7 +19,7 @@ import (
 // other along.
 func (l *leader) evaluate(round Round) {
 	if l.requests.free.len() == 0 || !l.serving || l.reg.phase != regOpen || l.sleep.deactivating || l.transfer.phase >= transferDraining ||
-		l.inflightBytes() >= l.limits.MaxInflightBytes || !l.disk.canPropose(round) {
+		l.inflightBytes() >= l.limits.MaxInflightBytes || l.widening() || !l.disk.canPropose(round) {
 		return
 	}
 	view := l.proposals.overlay.Over(l.latest)

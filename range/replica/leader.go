@@ -308,7 +308,7 @@ func (l *leader) mayGather() bool {
 	p := &l.proposals
 	if p.building == nil || len(p.full) > 0 || l.transfer.under() || !l.grants.instant || l.requests.free.len() == 0 ||
 		l.gathered == maxGatheredPasses || len(p.building.items) >= maxGatheredCommands ||
-		l.reg.phase != regOpen || l.sleep.deactivating || l.inflightBytes() >= l.limits.MaxInflightBytes {
+		l.reg.phase != regOpen || l.sleep.deactivating || l.inflightBytes() >= l.limits.MaxInflightBytes || l.widening() {
 		return false
 	}
 	if !l.reg.current() {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -18,7 +19,7 @@ type outcome struct {
 	events []mvcc.Event
 	// began are the replicas that splits have begun here.
 	began []Saved
-	// splits are those that were applied, in the order of the log.
+	// splits are the splits and merges that were applied, in the order of the log.
 	splits []appliedSplit
 	// needSync: the batch must be synced.
 	needSync bool
@@ -32,10 +33,11 @@ type appliedState struct {
 	term uint64
 }
 
-// appliedSplit is a split: up to the revision the range had the span before it.
+// appliedSplit is a split or a merge: up to the revision the range had the span before it.
 type appliedSplit struct {
 	before   rangepb.Span
 	revision int64
+	merge    *placementpb.Merge // nil for a split
 }
 
 // tell gives the sink the events of the outcome, as chunks of which each names the span
@@ -50,6 +52,10 @@ func (o *outcome) tell(sink EventSink, before appliedState) {
 		}
 		c.Span, c.UpTo = s.before, s.revision
 		sink.Applied(c, events[:n:n])
+		if m := s.merge; m != nil {
+			// The right range's feed ended at its mark, and its keys had no event since.
+			sink.Applied(rangepb.FeedChunk{RangeID: c.RangeID, Span: m.Right.Span(), After: m.RightMark, UpTo: s.revision, Merged: true}, nil)
+		}
 		c.After, events = s.revision, events[n:]
 	}
 	if c.UpTo == o.state.resolved && len(o.splits) > 0 {

@@ -43,10 +43,10 @@ func TestChunksNameTheSpanThatTheRangeHad(t *testing.T) {
 		{"writes", outcome{state: appliedState{desc: desc("z"), resolved: 8}, events: []mvcc.Event{event("b", 6), event("y", 7)}},
 			[]string{`r4 ["a", "z") (5, 8] b@6 y@7`}},
 		{"a split after a write", outcome{state: appliedState{desc: desc("m"), resolved: 7}, events: []mvcc.Event{event("y", 7)},
-			splits: []appliedSplit{{span("z"), 7}}}, []string{`r4 ["a", "z") (5, 7] y@7`}},
+			splits: []appliedSplit{{span("z"), 7, nil}}}, []string{`r4 ["a", "z") (5, 7] y@7`}},
 		{"writes between splits", outcome{state: appliedState{desc: desc("c"), resolved: 9},
 			events: []mvcc.Event{event("y", 6), event("b", 7), event("l", 7), event("b", 9)},
-			splits: []appliedSplit{{span("z"), 6}, {span("m"), 8}}},
+			splits: []appliedSplit{{span("z"), 6, nil}, {span("m"), 8, nil}}},
 			[]string{`r4 ["a", "z") (5, 6] y@6`, `r4 ["a", "m") (6, 8] b@7 l@7`, `r4 ["a", "c") (8, 9] b@9`}},
 	} {
 		var got chunks

@@ -63,7 +63,7 @@ type decided struct {
 	// commands of the same entry follow.
 	metaIndex uint64
 	effects   []mvcc.Effect            // of a transaction
-	left      *rangepb.RangeDescriptor // of a split
+	left      *rangepb.RangeDescriptor // of a split or a merge
 }
 
 // effects returns those of a command.
@@ -143,11 +143,11 @@ func (p *proposals) layOver(c *proposed) {
 }
 
 // has reports that the log, uncommitted tail included, has a decided entry: a
-// transaction if its highest revision is not below it, a split if its epoch is
+// transaction if its highest revision is not below it, a split or merge if its epoch is
 // past it (R3 c).
 func (p *proposals) has(d *placementpb.Decided) bool {
-	if s := d.GetSplit(); s != nil {
-		return p.desc.Epoch >= s.Left.GetEpoch()
+	if desc := d.NewDescriptor(); desc != nil {
+		return p.desc.Epoch >= desc.Epoch
 	}
 	return d.Revision <= p.revision
 }

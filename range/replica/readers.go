@@ -109,6 +109,9 @@ func (r *Readers) Await(rangeID, epoch uint64, rev int64, done func(error)) {
 	for !s.wait(w) {
 		s = r.begin(rangeID, nil) // dropped meanwhile
 	}
+	if s.desc.Load() == nil {
+		r.refuseIfMerged(s)
+	}
 }
 
 // View opens one engine view at revision rev (math.MaxInt64: what is applied)
@@ -357,15 +360,20 @@ func (r *Readers) Lose(rangeID uint64) { r.begin(rangeID, nil).fail() }
 // fail ends the reading of a replica that found damage.
 func (s *readState) fail() {
 	first := !s.failed.Swap(true)
+	s.refuse(fmt.Errorf("%w: range %d", ErrFailed, s.rangeID))
+	if first && s.onFail != nil {
+		s.onFail(s.rangeID)
+	}
+}
+
+// refuse ends all reads that wait.
+func (s *readState) refuse(err error) {
 	s.mu.Lock()
 	waiters := append(s.mu.early, s.mu.waiters...)
 	s.mu.early, s.mu.waiters = nil, nil
 	s.awaiting.Add(int64(-len(waiters)))
 	s.mu.Unlock()
 	for _, w := range waiters {
-		w.done(fmt.Errorf("%w: range %d", ErrFailed, s.rangeID))
-	}
-	if first && s.onFail != nil {
-		s.onFail(s.rangeID)
+		w.done(err)
 	}
 }

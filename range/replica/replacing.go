@@ -70,6 +70,7 @@ func (r *Readers) Replaced(rangeID uint64) (Saved, error) {
 		}
 		r.mu.Unlock()
 		s.replacing.Store(false)
+		r.refuseIfMerged(s)
 		r.drop(s)
 		return saved, err
 	case shortage.Is(err):

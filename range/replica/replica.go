@@ -34,6 +34,8 @@ type Replica struct {
 	failed  error
 	// reload: a snapshot was put in the place of the rows, or should have been; or Stop came.
 	reload bool
+	// poll is the sequencer's newest unanswered merge poll.
+	poll *placementpb.FromSequencer
 }
 
 // New starts the replica of a range from its rows. Errors: ErrNoReplica;
@@ -94,7 +96,7 @@ func (r *Replica) String() string { return r.leader.String() }
 
 // Handle takes one item of the inbox: *Write, *Latch, *Unlatch, Nudge, Wake, Unreachable, NodeGone,
 // Damage, SessionChanged, *AskStatus, *placementpb.FromSequencer, *raftpb.Message, raftgroup.Received,
-// raftgroup.Sent, Replaced, Stop or Begun.
+// raftgroup.Sent, Replaced, Stop, Unblock or Begun.
 func (r *Replica) Handle(ev any) {
 	if r.failed != nil {
 		r.refuse(ev)
@@ -135,7 +137,13 @@ func (r *Replica) Handle(ev any) {
 	case *AskStatus:
 		ev.Done(r.Status(), nil)
 	case *placementpb.FromSequencer:
-		r.leader.handleSequencer(ev)
+		if ev.GetMergePoll() != nil {
+			r.takeMergePoll(ev)
+		} else {
+			r.leader.handleSequencer(ev)
+		}
+	case Unblock:
+		r.group.Unblock()
 	case *raftpb.Message, raftgroup.Received, raftgroup.Sent:
 		if m, ok := ev.(*raftpb.Message); !ok || raftgroup.Wakes(m) {
 			r.leader.wake() // another replica has woken the group
@@ -187,6 +195,7 @@ func (r *Replica) Flush(b *pebble.Batch, round Round) {
 	}
 	if r.failed == nil {
 		r.leader.afterRaft()
+		r.answerMergePoll(b, round)
 		r.lookAtFault()
 	}
 	if r.failed != nil {
@@ -257,13 +266,23 @@ func (r *Replica) committed(o *outcome, a *answers) {
 		y := &o.began[i]
 		r.cfg.Readers.begin(y.Descriptor.RangeId, y)
 	}
-	r.read.publish(o.state.desc, o.state.resolved)
+	merged := o.merged()
+	if len(merged) > 0 {
+		r.cfg.Readers.publishMerge(r.read, o.state, merged)
+	} else {
+		r.read.publish(o.state.desc, o.state.resolved)
+	}
 	if r.cfg.Events != nil {
 		o.tell(r.cfg.Events, before)
 	}
 	for _, y := range o.began {
 		if r.cfg.Began != nil {
 			r.cfg.Began(y.Descriptor)
+		}
+	}
+	for _, id := range merged {
+		if r.cfg.Merges != nil {
+			r.cfg.Merges.Merged(r.cfg.RangeID, id)
 		}
 	}
 	r.leader.say(a)

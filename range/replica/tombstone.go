@@ -5,10 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
@@ -22,13 +24,24 @@ type Tombstone struct {
 	RangeID uint64
 	// MinReplicaID is the smallest replica id still allowed on this node. It only grows.
 	MinReplicaID uint64
-	// Start is the first key of the range. Another range that has this key has not applied
-	// the split that begins the removed replica.
+	// Start is the first key of the range, and Epoch one that the range has had. Another range
+	// that has this key at a lower epoch has not applied the split that begins the removed
+	// replica. One that has it at a higher epoch got it by a merge.
 	Start []byte
+	Epoch uint64
 }
 
-// tombstoneFormat is the version of the row: MinReplicaID (8, big endian) | Start.
-const tombstoneFormat = 1
+// MergedAway returns the tombstone of a range that a merge has ended. It allows no replica.
+func MergedAway(last *rangepb.RangeDescriptor) Tombstone {
+	return Tombstone{RangeID: last.RangeId, MinReplicaID: math.MaxUint64, Start: last.Start, Epoch: last.Epoch}
+}
+
+// IsMergedAway reports whether the range has ended.
+func (t Tombstone) IsMergedAway() bool { return t.MinReplicaID == math.MaxUint64 }
+
+// tombstoneFormat is the version of the row: MinReplicaID | Epoch (8 each, big endian) | Start.
+// No release wrote format 1, which had no epoch.
+const tombstoneFormat = 2
 
 var tombstoneRows = durable.Rows{Format: tombstoneFormat, BigEndian: true}
 
@@ -39,6 +52,7 @@ func (t Tombstone) Allows(replicaID uint64) bool { return replicaID >= t.MinRepl
 func (t Tombstone) Row() raftlog.Row {
 	key := keys.Tombstone(t.RangeID)
 	row := binary.BigEndian.AppendUint64(tombstoneRows.Begin(nil), t.MinReplicaID)
+	row = binary.BigEndian.AppendUint64(row, t.Epoch)
 	return raftlog.Row{Key: key, Value: tombstoneRows.Seal(append(row, t.Start...), 0, key)}
 }
 
@@ -87,12 +101,13 @@ func decodeTombstone(key, row []byte) (Tombstone, error) {
 		return Tombstone{}, fmt.Errorf("%w: tombstone row %x: %s", ErrCorrupt, key, damaged.Reason)
 	case err != nil:
 		return Tombstone{}, err
-	case len(payload) < 8:
+	case len(payload) < 16:
 		return Tombstone{}, fmt.Errorf("%w: tombstone row %x: a payload of %d bytes", ErrCorrupt, key, len(payload))
 	}
 	return Tombstone{
 		RangeID:      binary.BigEndian.Uint64(key[len(key)-8:]),
 		MinReplicaID: binary.BigEndian.Uint64(payload),
-		Start:        bytes.Clone(payload[8:]),
+		Start:        bytes.Clone(payload[16:]),
+		Epoch:        binary.BigEndian.Uint64(payload[8:]),
 	}, nil
 }

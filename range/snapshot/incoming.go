@@ -35,6 +35,9 @@ const maxGroupRows = 256 << 20
 type Incoming struct {
 	// Rest, if it is set, is called between the steps of an install, which may be many.
 	Rest func()
+	// Absorbs is the local range, if any, that was merged into the snapshot's. Install replaces it
+	// with a tombstone. The caller has stopped it.
+	Absorbs uint64
 
 	fs   vfs.FS
 	dir  string
@@ -157,7 +160,7 @@ func (in *Incoming) addGroupRow(key, value []byte) error {
 		if desc.RangeId != in.header.Group || !bytes.Equal(desc.Start, in.header.Span.Start) || !bytes.Equal(desc.End, in.header.Span.End) {
 			return fmt.Errorf("%w: descriptor %v, announced was %v", ErrStream, desc, in.header.Span)
 		}
-		in.descriptor = true
+		in.descriptor, in.header.Epoch = true, desc.Epoch
 	case keys.KindConfState, keys.KindState:
 	default:
 		return fmt.Errorf("%w: row of kind %q", ErrStream, kind)

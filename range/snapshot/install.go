@@ -50,7 +50,7 @@ func (in *Incoming) Install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 }
 
 func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row) (err error) {
-	span, err := in.replaced(db)
+	span, absorbed, err := in.replaced(db)
 	if err != nil {
 		return err
 	}
@@ -75,7 +75,11 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 			return err
 		}
 	}
-	groupTable, err := in.writeGroupTable(rows)
+	groups := []uint64{in.header.Group}
+	if absorbed != nil {
+		groups, rows = append(groups, absorbed.RangeId), append(rows, replica.MergedAway(absorbed).Row())
+	}
+	groupTable, err := in.writeGroupTable(groups, rows)
 	if err != nil {
 		return err
 	}
@@ -119,29 +123,40 @@ func (in *Incoming) step(name string) {
 }
 
 // replaced returns the span whose versions are replaced: that of the snapshot, with what
-// the replica has of it today. A replica only ever shrinks by what it splits off, and
-// what it has not split off yet is nobody else's here.
-func (in *Incoming) replaced(db *pebble.DB) (rangepb.Span, error) {
-	span := in.header.Span
+// the replica and the absorbed range have today. What they have not split off yet is nobody
+// else's here. absorbed is nil if there is none, or if the replica has applied the merge meanwhile.
+func (in *Incoming) replaced(db *pebble.DB) (span rangepb.Span, absorbed *rangepb.RangeDescriptor, err error) {
+	span = in.header.Span
 	if !in.descriptor { // the meta group has no span, and a removal names its own
-		return span, nil
+		return span, nil, nil
 	}
-	saved, err := replica.Load(db, in.header.Group)
-	if errors.Is(err, replica.ErrNoReplica) {
-		return span, nil
+	for _, id := range []uint64{in.header.Group, in.Absorbs} {
+		if id == 0 {
+			continue
+		}
+		saved, err := replica.Load(db, id)
+		if errors.Is(err, replica.ErrNoReplica) {
+			continue
+		}
+		if err != nil {
+			return span, nil, err
+		}
+		old := saved.Descriptor.Span()
+		if id == in.Absorbs {
+			absorbed = saved.Descriptor
+		} else if merged := bytes.Equal(old.Start, span.Start) && in.header.Epoch > saved.Descriptor.Epoch; !merged && !old.Covers(span) {
+			return span, nil, fmt.Errorf("the replica has %v, the snapshot has %v", old, span)
+		}
+		if !span.Covers(old) {
+			span.End = old.End
+		}
 	}
-	if err != nil {
-		return span, err
-	}
-	old := saved.Descriptor.Span()
-	if !old.Covers(span) {
-		return span, fmt.Errorf("the replica has %v, the snapshot has %v", old, span)
-	}
-	return old, nil
+	return span, absorbed, nil
 }
 
-// writeGroupTable writes the rows of the group, in order, and the deletion of all it had.
-func (in *Incoming) writeGroupTable(rows []raftlog.Row) (path string, err error) {
+// writeGroupTable writes the rows of the group, in order, and the deletion of all that the
+// groups had.
+func (in *Incoming) writeGroupTable(groups []uint64, rows []raftlog.Row) (path string, err error) {
 	slices.SortFunc(rows, func(a, b raftlog.Row) int { return bytes.Compare(a.Key, b.Key) })
 	path = in.fs.PathJoin(in.dir, "group.sst")
 	file, err := in.fs.Create(path, "snapshot")
@@ -149,7 +164,11 @@ func (in *Incoming) writeGroupTable(rows []raftlog.Row) (path string, err error)
 		return "", err
 	}
 	w := sstable.NewWriter(objstorageprovider.NewFileWritable(file), in.opts)
-	err = w.DeleteRange(keys.Group(in.header.Group, 0), keys.Group(in.header.Group+1, 0))
+	for _, id := range slices.Sorted(slices.Values(groups)) {
+		if err == nil {
+			err = w.DeleteRange(keys.Group(id, 0), keys.Group(id+1, 0))
+		}
+	}
 	for _, r := range rows {
 		if err == nil {
 			err = w.Set(r.Key, r.Value)

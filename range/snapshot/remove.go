@@ -34,7 +34,8 @@ func (in *Incoming) Remove(db *pebble.DB, store *mvcc.Store, t replica.Tombstone
 
 // CheckTombstones returns replica.ErrRemoved if the snapshot of a range would bring a removed
 // replica back: it is addressed to one, or it is older than the split that begins one, which
-// its replica would go on to apply. The answer holds while the span is reserved (Spans).
+// its replica would go on to apply. The second check needs the snapshot's epoch. The answer holds
+// while the span is reserved (Spans).
 func CheckTombstones(db pebble.Reader, h *Header) error {
 	all, err := replica.Tombstones(db)
 	if err != nil {
@@ -44,7 +45,7 @@ func CheckTombstones(db pebble.Reader, h *Header) error {
 		switch {
 		case t.RangeID == h.Group && !t.Allows(h.Message.GetTo()):
 			return fmt.Errorf("%s: %w", h, replica.ErrRemoved)
-		case t.RangeID != h.Group && h.Span.Contains(t.Start):
+		case t.RangeID != h.Group && h.Span.Contains(t.Start) && h.Epoch != 0 && h.Epoch < t.Epoch:
 			return fmt.Errorf("%s is older than the split that begins range %d: %w", h, t.RangeID, replica.ErrRemoved)
 		}
 	}

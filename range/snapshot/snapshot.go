@@ -55,6 +55,9 @@ type Header struct {
 	HasData bool
 	// Floor is the revision from which on the versions are complete.
 	Floor int64
+	// Epoch is the range's. The receiver takes it from the descriptor, which comes before the
+	// versions; it is 0 until then.
+	Epoch uint64
 }
 
 func (h *Header) String() string {

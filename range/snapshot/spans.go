@@ -30,8 +30,8 @@ func CheckSpans(replicas map[uint64]rangepb.Span) error {
 // Spans keep the snapshots that a node receives apart, from each other and from the
 // replicas that it has. A snapshot reserves its span before its first row is taken; one for
 // a range whose keys another replica still has is refused: a split that is not applied
-// here yet. A replica's span only becomes smaller while it is here, so what holds when a
-// span is reserved goes on to hold. Safe for concurrent use.
+// here yet. A replica's span grows only by keys that another replica here had, so what holds
+// when a span is reserved goes on to hold. Safe for concurrent use.
 type Spans struct {
 	// owned returns the spans of the replicas that are here, of one moment.
 	owned func() map[uint64]rangepb.Span
@@ -66,7 +66,18 @@ func (e *HeldError) Unwrap() error { return ErrOverlap }
 
 // Reserve keeps a span for a snapshot of a range, until Release. Errors: *HeldError, and
 // ErrOverlap for another snapshot, also if one of that range is being received already.
-func (s *Spans) Reserve(id uint64, span rangepb.Span) error {
+func (s *Spans) Reserve(id uint64, span rangepb.Span) error { return s.ReserveAbsorbing(id, span, 0) }
+
+// Reserved reports whether a range has a reservation.
+func (s *Spans) Reserved(id uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, ok := s.reserved[id]
+	return ok
+}
+
+// ReserveAbsorbing is Reserve for a snapshot that also replaces the replica of the range absorbed.
+func (s *Spans) ReserveAbsorbing(id uint64, span rangepb.Span, absorbed uint64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, ok := s.reserved[id]; ok {
@@ -78,7 +89,7 @@ func (s *Spans) Reserve(id uint64, span rangepb.Span) error {
 		}
 	}
 	for other, has := range s.owned() { // any of them will do
-		if other != id && has.Overlaps(span) {
+		if other != id && other != absorbed && has.Overlaps(span) {
 			return &HeldError{RangeID: other, Has: has, Of: id, Span: span}
 		}
 	}

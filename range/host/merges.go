@@ -1,0 +1,90 @@
+package host
+
+import (
+	"fmt"
+	"sync"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/range/snapshot"
+)
+
+// merges stops the replicas of ranges that were merged away, so that the left range can take
+// their keys. It implements replica.Merges.
+//
+// A merge is decided only after every replica of the right range has all its data, so stopping
+// one needs no quorum and is never undone. After a restart the left replica asks again.
+type merges struct {
+	h  *Host
+	mu sync.Mutex
+	// stopping has the ranges that cannot be loaded; true once the replica has left memory.
+	stopping map[uint64]bool
+}
+
+func (m *merges) Stop(left, right uint64) bool {
+	h := m.h
+	m.mu.Lock()
+	stopped, begun := m.stopping[right]
+	m.stopping[right] = stopped
+	m.mu.Unlock()
+	if !begun {
+		// The answer comes from the right range's worker, so after any load that is in progress.
+		h.Store.Post(right, replica.Stop{Heard: func(error) {
+			h.roster.whenUnloaded(right, func() { m.stopped(left, right) })
+		}})
+	}
+	// A snapshot that was accepted earlier may still replace the rows. The caller retries.
+	return stopped && !h.Snapshots.spans.Reserved(right) && !h.Snapshots.replaces(right)
+}
+
+func (m *merges) stopped(left, right uint64) {
+	m.h.Snapshots.abandonSending(right)
+	m.mu.Lock()
+	if _, ok := m.stopping[right]; ok {
+		m.stopping[right] = true
+	}
+	m.mu.Unlock()
+	m.h.Store.Post(left, replica.Unblock{})
+}
+
+func (m *merges) Merged(left, right uint64) {
+	m.mu.Lock()
+	delete(m.stopping, right) // its tombstone takes over
+	m.mu.Unlock()
+	m.h.forgetReplica(right)
+	m.h.log.Info("ranges merged", zap.Uint64("range", left), zap.Uint64("removed-range", right))
+}
+
+// admit returns replica.ErrRemoved for a range that is being merged away.
+func (m *merges) admit(id uint64) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if _, ok := m.stopping[id]; ok {
+		return fmt.Errorf("range %d is merged away: %w", id, replica.ErrRemoved)
+	}
+	return nil
+}
+
+// wider reports whether a snapshot has keys beyond those of its local replica.
+func (m *merges) wider(h *snapshot.Header) bool {
+	local := m.h.Readers.Descriptor(h.Group)
+	return local != nil && !local.Span().Covers(h.Span)
+}
+
+// absorbedBy returns the local right neighbour whose first key a snapshot holds at a later
+// epoch, or 0. A range keeps its first key for life, so that neighbour was merged away.
+func (m *merges) absorbedBy(h *snapshot.Header) uint64 {
+	local := m.h.Readers.Descriptor(h.Group)
+	if local == nil {
+		return 0
+	}
+	for id, span := range m.h.Readers.Spans() { // in any order: at most one matches
+		if local.Span().Meets(span) && h.Span.Contains(span.Start) {
+			if d := m.h.Readers.Descriptor(id); d != nil && d.Epoch < h.Epoch {
+				return id
+			}
+		}
+	}
+	return 0
+}

@@ -1,0 +1,178 @@
+package replica
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/raftgroup"
+)
+
+// Merges is what a replica needs from its node to apply a merge (R11). Both methods are called
+// on the worker and must not block.
+type Merges interface {
+	// Stop stops the replica of the range right for good, and reports whether it has stopped
+	// and nothing changes its rows any more. When that may have become true, it posts Unblock to
+	// the range left.
+	Stop(left, right uint64) bool
+	// Merged says that the rows of the range right are gone.
+	Merged(left, right uint64)
+}
+
+// Unblock says that a merge that was waiting may now be applied. It is an inbox item.
+type Unblock struct{}
+
+// takeMerge stages a merge. Like a split, it ends the latches that wait under the old epoch.
+func (l *leader) takeMerge(d *placementpb.Decided, m *placementpb.Merge) {
+	// The log's descriptor lacks the replica changes of this leadership, so only spans are compared.
+	if d.Revision < l.proposals.revision || m.Merged.GetRangeId() != l.rangeID || m.Right == nil || !l.proposals.desc.Span().Meets(m.Right.Span()) {
+		l.distrust("a merge that does not fit", zap.Stringer("merge", d))
+		return
+	}
+	l.proposals.stage(command{kind: commandMerge, revision: d.Revision, metaIndex: d.MetaIndex, merge: m},
+		proposed{decided: &decided{metaIndex: d.MetaIndex, left: m.Merged}})
+	l.takeDescriptor(m.Merged)
+}
+
+// widening reports whether the log has a merge that is not visible yet. Until then the new
+// keys belong to another replica, so the leader evaluates nothing.
+func (l *leader) widening() bool {
+	visible, logged := l.state.visibleState().desc, l.proposals.desc
+	return visible.Epoch != logged.Epoch && !visible.Span().Covers(logged.Span())
+}
+
+// applyMerge widens the range and replaces the rows of the right replica with its tombstone, in
+// one synced batch. The versions stay where they are.
+func (a *applier) applyMerge(b *pebble.Batch, m *placementpb.Merge) error {
+	left, id := a.staged.desc, m.Right.RangeId
+	if !m.Extends(left) {
+		return fmt.Errorf("merge %v applied to %v", m, left)
+	}
+	if a.merges != nil && !a.merges.Stop(left.RangeId, id) {
+		return raftgroup.ErrBlocked
+	}
+	right, err := load(a.db, id)
+	if err == nil {
+		err = CheckCorruptMark(a.db, right.Descriptor, a.nodeID) // the mark goes with the rows
+	}
+	if err != nil {
+		return fmt.Errorf("merge lacks the data of range %d: %w", id, err)
+	}
+	if right.Descriptor.Epoch != m.Right.Epoch || right.Resolved < m.RightMark {
+		return fmt.Errorf("merge lacks the data of range %d: it needs epoch %d and revision %d, the replica has %d and %d",
+			id, m.Right.Epoch, m.RightMark, right.Descriptor.Epoch, right.Resolved)
+	}
+	tombstone := MergedAway(m.Right).Row()
+	if err := errors.Join(
+		b.DeleteRange(keys.Group(id, 0), keys.Group(id+1, 0), nil),
+		b.Set(tombstone.Key, tombstone.Value, nil),
+		stageDescriptor(b, m.Merged),
+	); err != nil {
+		return err
+	}
+	a.outcome.splits = append(a.outcome.splits, appliedSplit{before: left.Span(), revision: m.Revision, merge: m})
+	a.staged.desc = m.Merged
+	a.outcome.needSync = true
+	return nil
+}
+
+// merged returns the ranges that the outcome's merges have ended.
+func (o *outcome) merged() (ids []uint64) {
+	for _, s := range o.splits {
+		if s.merge != nil {
+			ids = append(ids, s.merge.Right.RangeId)
+		}
+	}
+	return ids
+}
+
+// releaseBoundaries lets the counts join runs across the boundaries that merges have removed.
+// It runs after the commit, or a checkpoint could store a joined run and a crash lose the merge.
+func (a *applier) releaseBoundaries(o *outcome) error {
+	for _, s := range o.splits {
+		// A split in the same batch may have made the key a boundary again.
+		if s.merge == nil || !o.state.desc.Span().Contains(s.before.End) {
+			continue
+		}
+		b := a.db.NewBatch()
+		err := a.mvcc.ReleaseBoundary(b, bytes.Clone(s.before.End))
+		if err == nil {
+			err = b.Commit(pebble.NoSync)
+		}
+		if err = errors.Join(err, b.Close()); err != nil {
+			return fmt.Errorf("release boundary %q: %w", s.before.End, err)
+		}
+	}
+	return nil
+}
+
+// publishMerge is publish for a state that includes merges. The keys pass from the right
+// replicas to the left one in one step.
+func (r *Readers) publishMerge(left *readState, state appliedState, merged []uint64) {
+	var gone []*readState
+	r.mu.Lock()
+	left.set(state.desc, state.resolved)
+	for _, id := range merged {
+		if s := r.mu.ranges[id]; s != nil {
+			s.desc.Store(nil)
+			gone = append(gone, s)
+		}
+	}
+	r.mu.removals++
+	r.changedLocked()
+	r.mu.Unlock()
+	left.release(state.resolved, true)
+	for _, s := range gone {
+		r.refuseIfMerged(s)
+	}
+}
+
+// refuseIfMerged ends the reads that wait for a range that was merged away. They start again
+// with a newer directory.
+func (r *Readers) refuseIfMerged(s *readState) {
+	if t, err := ReadTombstone(r.db, s.rangeID); err != nil || !t.IsMergedAway() {
+		return
+	}
+	s.refuse(fmt.Errorf("range %d: %w", s.rangeID, ErrRemoved))
+	r.drop(s)
+}
+
+// answerMergePoll reports the polled position once this replica has reached it. The sync of
+// this round covers every batch before it.
+func (r *Replica) answerMergePoll(b *pebble.Batch, round Round) {
+	if r.poll == nil {
+		return
+	}
+	p, session, state := r.poll.GetMergePoll(), r.poll.Session, r.applier.visibleState()
+	if state.desc.Epoch != p.Epoch || state.desc.ReplicaSetVersion != p.ReplicaSetVersion || state.resolved < p.Resolved {
+		return
+	}
+	r.poll = nil
+	if err := b.LogData(nil, nil); err != nil {
+		round.FailStore(err)
+		return
+	}
+	round.NeedSync()
+	round.OnDurable(func() {
+		r.cfg.Link.Send(&placementpb.ToSequencer{Session: session, Body: &placementpb.ToSequencer_MergeReport{MergeReport: p}})
+	})
+}
+
+// takeMergePoll keeps the newest poll. If the one before it is still unanswered, the replica
+// may be asleep with an old state, or a grant was lost.
+func (r *Replica) takeMergePoll(m *placementpb.FromSequencer) {
+	p, state := m.GetMergePoll(), r.applier.visibleState()
+	switch {
+	case state.desc.Epoch >= p.Epoch && state.desc.ReplicaSetVersion >= p.ReplicaSetVersion && state.resolved >= p.Resolved:
+	case r.poll != nil:
+		r.leader.handleNudge()
+	default:
+		r.leader.need()
+	}
+	r.poll = m
+}
