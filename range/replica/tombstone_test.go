@@ -13,7 +13,7 @@ import (
 func TestTombstoneRow(t *testing.T) {
 	want := Tombstone{RangeID: 7, MinReplicaID: 3, Start: []byte("m"), Epoch: 4}
 	row := want.Row()
-	const recorded = "01746f6d6273746f6e652f0000000000000007=0100000000000000036d95cd29c2"
+	const recorded = "01746f6d6273746f6e652f0000000000000007=02000000000000000300000000000000046d15b7caa4"
 	if got := fmt.Sprintf("%x=%x", row.Key, row.Value); got != recorded {
 		t.Errorf("the bytes have changed: %s", got)
 	}
