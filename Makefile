@@ -147,6 +147,12 @@ kube: build ## Kubernetes' own tests of its storage, on bin/hawser: one node, th
 kube-migration: build ## a kube-apiserver's data from etcd to three nodes and back (KUBE_APISERVER names the binary)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
+.PHONY: kube-churn
+kube-churn: build ## the same through `hawser proxy`, while the ranges of four nodes split, move and merge
+	go build -o bin/churn ./tests/churn/churn
+	cd tests/kube && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_KUBE_MEMBERS=4 HAWSER_KUBE_CHURN=$(CURDIR)/bin/churn \
+		go test -count=1 -p 1 -timeout $(LONG_TIMEOUT) $(TESTFLAGS) $(KUBE_TESTS)
+
 .PHONY: lint
 lint: $(TOOLS)/.lint ## go vet and staticcheck
 	go vet ./...

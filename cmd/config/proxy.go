@@ -21,14 +21,15 @@ var proxyOptions = []string{
 
 var proxyGroups = [][]option{requestOptions, tlsOptions, accessOptions, monitoringOptions}
 
-// peerPortOptions protect a member's peer port, which a proxy does not have.
-var peerPortOptions = []string{
+// memberOnlyOptions are in those groups, but concern a peer port or replicas.
+var memberOnlyOptions = []string{
 	"peer-client-cert-auth", "peer-cert-allowed-cn", "peer-cert-allowed-hostname", "peer-skip-client-san-verification",
+	"corrupt-check-time",
 }
 
 func appliesToProxy(name string) bool {
 	named := func(o option) bool { return o.name == name }
-	return slices.Contains(proxyOptions, name) || !slices.Contains(peerPortOptions, name) &&
+	return slices.Contains(proxyOptions, name) || !slices.Contains(memberOnlyOptions, name) &&
 		slices.ContainsFunc(proxyGroups, func(g []option) bool { return slices.ContainsFunc(g, named) })
 }
 
@@ -44,7 +45,7 @@ func NewProxySource(fs *pflag.FlagSet) *ProxySource {
 	s := NewSource(fs)
 	fs.VisitAll(func(f *pflag.Flag) {
 		o, known := findOption(f.Name)
-		if f.Hidden = !known || !appliesToProxy(f.Name); !f.Hidden && o.kind != boolean {
+		if f.Hidden = !known || !appliesToProxy(f.Name); !f.Hidden && o.defaultText() != "false" {
 			f.DefValue = o.defaultText()
 		}
 	})
