@@ -67,7 +67,7 @@ func (r *Replacement) Finish() error {
 	r.s.counts.skipEventsUpTo(last)
 	r.s.recent.clear()
 	r.s.compaction.again()
-	if err := r.s.counts.index.Reset(r.start, r.end, r.s.counts.keys()); err != nil {
+	if err := r.s.counts.index.Reset(r.start, r.end, restingScanner{r.s.counts.keys(), r.Rest}); err != nil {
 		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
 	}
 	return r.s.counts.commitNotes(func(b *pebble.Batch) error {
@@ -79,6 +79,25 @@ func (r *Replacement) Finish() error {
 			left = append(left, newGap(r.start, r.end, r.floor))
 		}
 		return r.s.reader.gaps.change(b, func(g *gap) bool { return !within(g) }, left...)
+	})
+}
+
+// restingScanner calls rest, unless it is nil, between the steps of a long history.
+type restingScanner struct {
+	keyScanner
+	rest func()
+}
+
+// restEveryChanges take about a millisecond.
+const restEveryChanges = 2048
+
+func (s restingScanner) History(start, end []byte, after int64, fn func(key []byte, rev int64, delta int) error) error {
+	changes := 0
+	return s.keyScanner.History(start, end, after, func(key []byte, rev int64, delta int) error {
+		if changes++; changes%restEveryChanges == 0 && s.rest != nil {
+			s.rest()
+		}
+		return fn(key, rev, delta)
 	})
 }
 

@@ -36,44 +36,60 @@ func (x *Index) Invalidate(b *pebble.Batch, start, end []byte) error {
 // between them. Nothing is applied to the span meanwhile, and everything that
 // was is committed.
 func (x *Index) Reset(start, end []byte, scan Scanner) error {
-	start, end = slices.Clone(start), slices.Clone(end)
-	// The runs at the edges may reach further: what lies outside is made again, too.
-	x.mu.RLock()
-	lo, hi := x.mu.dir.around(start, end)
-	forgotten := x.mu.forgotten
-	x.mu.RUnlock()
-	changes, err := scanChanges(scan, lo, hi, forgotten)
-	if err != nil {
-		return err
+	s := span{slices.Clone(start), slices.Clone(end)}
+	// The runs are made without a lock, which every write needs.
+	var inner []*run
+	var cut cutter
+	for {
+		x.mu.RLock()
+		now := x.cutterLocked()
+		x.mu.RUnlock()
+		if inner == nil || now != cut {
+			var err error
+			if inner, err = now.rebuild(scan, s.start, s.end); err != nil {
+				return err
+			}
+			cut, inner[0].boundary = now, true
+		}
+		if done, err := x.install(s, inner, cut, scan); done || err != nil {
+			return err
+		}
 	}
-	before, inside := cutChanges(changes, start)
-	var after []keyChange
-	if end != nil {
-		inside, after = cutChanges(inside, end)
-	}
+}
 
+// install puts the runs of a span in place and ends its invalidity. The runs at its edges may reach
+// further, so what lies outside is made again too. It reports false if a compaction or the reset of
+// a neighbour has made that work stale.
+func (x *Index) install(s span, inner []*run, cut cutter, scan Scanner) (done bool, err error) {
+	x.mu.RLock()
+	lo, hi := x.mu.dir.around(s.start, s.end)
+	x.mu.RUnlock()
+	var before, after []*run
+	if bytes.Compare(lo, s.start) < 0 {
+		if before, err = cut.rebuild(scan, lo, s.start); err != nil {
+			return false, err
+		}
+	}
+	if endBefore(s.end, hi) {
+		if after, err = cut.rebuild(scan, s.end, hi); err != nil {
+			return false, err
+		}
+		after[0].boundary = true
+	}
 	x.checkpointMu.RLock()
 	defer x.checkpointMu.RUnlock()
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	cut := x.cutterLocked()
-	var runs []*run
-	if bytes.Compare(lo, start) < 0 {
-		runs = cut.runsOf(lo, before)
+	if nowLo, nowHi := x.mu.dir.around(s.start, s.end); x.cutterLocked() != cut || !bytes.Equal(nowLo, lo) || !bytes.Equal(nowHi, hi) {
+		return false, nil
+	}
+	if before != nil {
 		_, first := x.mu.dir.run(lo)
-		runs[0].boundary = first.boundary
+		before[0].boundary = first.boundary
 	}
-	inner := cut.runsOf(start, inside)
-	inner[0].boundary = true
-	runs = append(runs, inner...)
-	if endBefore(end, hi) {
-		outer := cut.runsOf(end, after)
-		outer[0].boundary = true
-		runs = append(runs, outer...)
-	}
-	x.mu.dir.replaceSpan(lo, hi, runs)
-	x.mu.invalid.end(span{start, end})
-	return nil
+	x.mu.dir.replaceSpan(lo, hi, slices.Concat(before, inner, after))
+	x.mu.invalid.end(s)
+	return true, nil
 }
 
 // Recover ends a load, after the replay: it resets what was invalid and makes
