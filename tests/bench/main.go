@@ -3,6 +3,7 @@
 //
 //	go run ./tests/bench            everything, about forty minutes
 //	go run ./tests/bench -short     the works on a small store, about two minutes
+//	go run ./tests/bench -works objects    4 KB values on a large store
 //	go run ./tests/bench -h         all options
 package main
 
@@ -27,6 +28,7 @@ import (
 
 // options are the sizes of a run; they are kept with its figures.
 type options struct {
+	objectOptions
 	Targets, Works          []string
 	Rounds, Members         int
 	Clients, Conns          int
@@ -97,7 +99,12 @@ func run(ctx context.Context, args []string) error {
 		m.FileSystem, m.Kernel, m.SyncMillis, m.Load, m.Go)
 	runErr := b.measureAll(ctx)
 	// What was measured before a failure is still worth reading.
-	b.report(os.Stdout)
+	if !slices.Equal(b.Works, []string{objectsName}) {
+		b.report(os.Stdout)
+	}
+	if b.wants(objectsName) {
+		b.reportObjects(os.Stdout)
+	}
 	if b.JSON != "" {
 		runErr = errors.Join(runErr, b.writeJSON(m))
 	}
@@ -134,6 +141,7 @@ func parse(args []string) (*bench, error) {
 	flags.StringVar(&o.Profiles, "profiles", "", "directory for CPU profiles of every work")
 	flags.StringVar(&o.JSON, "json", filepath.Join("bin", "bench.json"), "file for all figures; none if empty")
 	flags.BoolVar(&o.Keep, "keep", false, "leave the data and logs of the servers in -dir")
+	o.register(flags)
 	short := flags.Bool("short", false, "small sizes, one round, without large, compact and split; what is set explicitly stays")
 	if err := flags.Parse(args); err != nil {
 		return nil, err
@@ -175,6 +183,9 @@ func parse(args []string) (*bench, error) {
 		if n < 1 {
 			return nil, fmt.Errorf("-%s %d: at least 1", name, n)
 		}
+	}
+	if err := o.check(); err != nil {
+		return nil, err
 	}
 	b.values = newValues(o.ValueBytes)
 	return b, nil
@@ -228,6 +239,11 @@ func (b *bench) wants(name string) bool { return slices.Contains(b.Works, name) 
 func (b *bench) measureTarget(ctx context.Context, t target) error {
 	if slices.ContainsFunc(works, func(w work) bool { return b.wants(w.name) }) {
 		if err := b.onFresh(ctx, t, b.runWorks); err != nil {
+			return err
+		}
+	}
+	if b.wants(objectsName) {
+		if err := b.onFresh(ctx, t, b.runObjects); err != nil {
 			return err
 		}
 	}

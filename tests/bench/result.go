@@ -188,7 +188,6 @@ func (b *bench) report(w io.Writer) {
 	}
 	fmt.Fprintln(t)
 	for _, work := range b.Works {
-		base := b.of(work, b.targets[0].name)
 		for i, target := range b.targets {
 			rs := b.of(work, target.name)
 			if len(rs) == 0 {
@@ -196,21 +195,34 @@ func (b *bench) report(w io.Writer) {
 			}
 			fmt.Fprintf(t, "%s\t%s\t", work, target.name)
 			for _, f := range figures {
-				fmt.Fprintf(t, "%.4g", median(rs, f.value))
-				if n := min(len(rs), len(base)); i > 0 && n > 0 {
-					ratios := make([]float64, n)
-					for j := range n {
-						ratios[j] = f.value(rs[j]) / f.value(base[j])
-					}
-					fmt.Fprintf(t, " (%.2fx)", medianOf(ratios))
-				}
-				fmt.Fprint(t, "\t")
+				printFigure(t, rs, b.baseOf(work, i), f.value)
 			}
 			fmt.Fprintln(t)
 		}
 	}
 	t.Flush()
 	b.reportExtras(w)
+}
+
+// baseOf returns the results that those of the i-th target are compared with; none for the first.
+func (b *bench) baseOf(work string, i int) []*result {
+	if i == 0 {
+		return nil
+	}
+	return b.of(work, b.targets[0].name)
+}
+
+// printFigure prints one cell: the median, and the median of the ratios to base.
+func printFigure(w io.Writer, rs, base []*result, value func(*result) float64) {
+	fmt.Fprintf(w, "%.4g", median(rs, value))
+	if n := min(len(rs), len(base)); n > 0 {
+		ratios := make([]float64, n)
+		for j := range n {
+			ratios[j] = value(rs[j]) / value(base[j])
+		}
+		fmt.Fprintf(w, " (%.2fx)", medianOf(ratios))
+	}
+	fmt.Fprint(w, "\t")
 }
 
 // reportExtras prints the figures that one work alone has.
