@@ -192,6 +192,7 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 }
 
 func (c *Core) open() (err error) {
+	c.cfg.MVCC.SeparatesValues = c.engine.SeparatesValues
 	if c.MVCC, err = mvcc.Open(c.DB, c.cfg.MVCC); err != nil {
 		return c.explain("open the engine", err)
 	}

@@ -3,10 +3,12 @@ package node
 import (
 	"crypto/rand"
 	"encoding/binary"
+	"os"
 	"strconv"
 	"time"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -65,17 +67,23 @@ func (c *CoreConfig) electionTimeout() time.Duration {
 	return time.Duration(c.ElectionTicks) * c.Store.TickInterval
 }
 
+// limitPerRecentByte shrinks the cache of recent versions under a memory limit below 1 GiB.
+const limitPerRecentByte = 16
+
 func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	c := &n.cfg
 	ticks := func(d time.Duration) int { return ticksOf(d, c.HeartbeatInterval) }
 	// A wait may begin just before a tick, so it needs one more to last d.
 	atLeast := func(d time.Duration) int { return ticks(d) + 1 }
+	memoryLimit := engine.MemoryLimit(os.DirFS("/"))
 	return CoreConfig{
 		Engine: engine.Config{
 			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,
 			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.openFiles, NoSync: c.UnsafeNoFsync,
+			MemoryLimit: memoryLimit,
 		},
+		MVCC:         mvcc.Options{RecentBytes: min(memoryLimit/limitPerRecentByte, mvcc.DefaultRecentBytes)},
 		Logger:       n.log,
 		Founding:     foundingOf(cluster, c.Replicas),
 		Replicas:     c.Replicas,

@@ -2,7 +2,8 @@ package engine
 
 import "time"
 
-// MaxPressure is the pressure at which the engine should get no more writes from clients.
+// MaxPressure is the pressure at which the engine should get no more writes from clients. It
+// equals replica.MaxPressure.
 const MaxPressure = 16
 
 const (
