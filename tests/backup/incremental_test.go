@@ -48,8 +48,10 @@ func (r *recorder) Wrote(f *archive.File, reason online.Reason) {
 	r.revision.Store(f.Revision)
 }
 
-func connect(t testing.TB, n *testcluster.Node) online.Cluster {
-	conn := must(grpc.NewClient("passthrough:///"+address(n), grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
+func connect(t testing.TB, n *testcluster.Node) online.Cluster { return connectTo(t, address(n)) }
+
+func connectTo(t testing.TB, address string) online.Cluster {
+	conn := must(grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
 	t.Cleanup(func() { _ = conn.Close() })
 	return online.Cluster{Conn: conn, Timeout: hangLimit}
 }

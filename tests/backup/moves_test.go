@@ -51,28 +51,44 @@ func moveRange(ctx context.Context, c *clientv3.Client, round int) error {
 	return errors.New("every node has a replica")
 }
 
+// mergeFirstRanges merges the first two ranges, if there are two.
+func mergeFirstRanges(ctx context.Context, c *clientv3.Client) error {
+	admin := adminpb.NewAdminClient(c.ActiveConnection())
+	list, err := admin.ListRanges(ctx, &adminpb.ListRangesRequest{})
+	if err != nil || len(list.Ranges) < 2 {
+		return err
+	}
+	return awaitJob(func(poll bool) (*adminpb.JobProgress, error) {
+		return admin.MergeRange(ctx, &adminpb.MergeRangeRequest{RangeId: list.Ranges[0].Desc.RangeId, RightRangeId: list.Ranges[1].Desc.RangeId, Poll: poll})
+	})
+}
+
 // With one replica, each move takes the data away from the node that was being read.
-func TestSnapshotsAndBackupsWhileRangesMove(t *testing.T) {
+func TestSnapshotsAndBackupsWhileRangesMoveAndMerge(t *testing.T) {
 	t.Parallel() // It mostly waits for moves.
 	cluster := testcluster.StartCluster(t, 3, testcluster.Options{
 		Splits: []string{account(10), account(20)}, Configure: func(c *config.Config) { c.Replicas = 1 },
 	})
 	c := cluster.Nodes[0].Client()
-	var changes atomic.Int64
+	var moves, merges atomic.Int64
 	_, stopLoad := transferLoad(t, c, func(ctx context.Context, round int) {
 		if moveRange(ctx, c, round) == nil {
-			changes.Add(1)
+			moves.Add(1)
+		}
+		if mergeFirstRanges(ctx, c) == nil {
+			merges.Add(1)
 		}
 	})
 	followed, clients := t.TempDir(), []*clientv3.Client{c, cluster.Nodes[1].Client(), cluster.Nodes[2].Client()}
-	wait, stop := follow(t, followed, connect(t, cluster.Nodes[1]))
+	proxy := testcluster.StartProxy(t, testcluster.Options{}, cluster.PeerURL(0))
+	wait, stop := follow(t, followed, connectTo(t, proxy.ClientAddr()))
 	var snapshots []string
 	dirs := []string{followed}
-	testcluster.Wait(t, func() string { return "ranges to move" }, func() bool {
+	testcluster.Wait(t, func() string { return "ranges to move and merge" }, func() bool {
 		i, dir := len(snapshots)%len(clients), t.TempDir()
 		create(t, dir, cluster.Nodes[i], online.First)
 		snapshots, dirs = append(snapshots, save(t, clients[i])), append(dirs, dir)
-		return changes.Load() >= 3 && len(snapshots) >= len(clients)
+		return moves.Load() >= 1 && merges.Load() >= 1 && len(snapshots) >= len(clients)
 	})
 	stopLoad()
 	last := must(c.Put(t.Context(), "last", ""))(t).Header.Revision
