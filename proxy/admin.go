@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -29,6 +30,7 @@ type adminServer struct {
 	members             Members
 	clusterVersion      VersionGate
 	placement           Placement
+	inspector           *inspect.Inspector
 	meta                Meta
 	warnings            *warnings
 	nodeLoads           func(context.Context) map[uint64]*placementpb.NodeLoad

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -171,6 +172,8 @@ type Config struct {
 	// Awaited says what reads on this node wait for at this moment, "" if for nothing
 	// that lasts; for who asks for its health. nil: it is not said.
 	Awaited func() string
+	// Inspector samples the clients' traffic, and answers for usage and top. May be nil.
+	Inspector *inspect.Inspector
 	// NodeLoads asks all nodes how busy they are, and returns what those say that answer
 	// before ctx ends, by id. nil: none is asked.
 	NodeLoads func(ctx context.Context) map[uint64]*placementpb.NodeLoad

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/traffic"
 )
 
 // kvServer is etcd's KV service.
@@ -25,6 +26,8 @@ type kvServer struct {
 	// warnings refuse puts.
 	warnings *warnings
 	metrics  *Metrics
+	// sampler may be nil.
+	sampler *traffic.Sampler
 
 	limits          mvcc.Limits
 	maxRequestBytes int
@@ -84,6 +87,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 				return router.ErrStalePermit
 			}
 			sent = true
+			sampling{s.sampler, stream.Context(), c.User}.read(r, chunk)
 			if chunk.Header != nil {
 				s.hdr.fillWithoutRevision(chunk.Header)
 			}
@@ -132,6 +136,7 @@ func (s *kvServer) run(ctx context.Context, c caller, req *mvcc.Request) (*mvcc.
 			err = router.ErrStalePermit
 		}
 		if !s.guard.again(ctx, &c, err) {
+			sampling{s.sampler, ctx, c.User}.request(req, res)
 			return res, share, err
 		}
 		if c, err = s.guard.who(ctx); err != nil {

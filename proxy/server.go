@@ -149,12 +149,12 @@ func (s *Server) register() (*etcdServices, error) {
 	kv := &kvServer{
 		router: c.Router, guard: c.Guard, hdr: hdr, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
 		limits: mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
-		logID: c.MemberID<<48 | 1,
+		logID: c.MemberID<<48 | 1, sampler: c.sampler(),
 	}
 	lease := &leaseServer{fallback: c.Fallback, leases: c.Router.Leasing(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
 	adminpb.RegisterAdminServer(s.grpc, &adminServer{
 		router: c.Router, guard: c.Guard, replicas: c.Replicas, members: c.Members, nodeLoads: c.NodeLoads, transferLeader: c.TransferLeader,
-		placement: c.Placement, meta: c.Meta, warnings: c.warnings(),
+		placement: c.Placement, inspector: c.Inspector, meta: c.Meta, warnings: c.warnings(),
 		clusterID: c.ClusterID, memberID: c.MemberID, version: c.Version, clusterVersion: c.ClusterVersion, requestTimeout: c.RequestTimeout,
 		storage: c.Storage, draining: s.draining,
 	})
@@ -167,7 +167,7 @@ func (s *Server) register() (*etcdServices, error) {
 	}
 	own := sessions{s.inProcess.client, s.draining}
 	services := &etcdServices{
-		kv: kv, watch: c.Watch, lease: lease,
+		kv: kv, watch: c.sampledWatch(), lease: lease,
 		auth:    &authServer{hdr: hdr, router: c.Router, guard: c.Guard, passwords: c.Passwords, logger: c.Logger, timeout: c.RequestTimeout},
 		cluster: &clusterServer{hdr: hdr, guard: c.Guard, members: c.Members, metrics: s.metrics, requestTimeout: c.RequestTimeout},
 		maintenance: &maintenanceServer{

@@ -162,6 +162,7 @@ func (p *peering) begin(ctx context.Context) error {
 		grpc.MaxRecvMsgSize(max(rangewire.MaxMessageBytes, transport.MaxFrameBytes)), grpc.MaxSendMsgSize(math.MaxInt32))...)
 	p.transport.Register(p.server)
 	c.Remote.Register(p.server)
+	c.Statistics.inspector.Register(p.server)
 	placementpb.RegisterNodesServer(p.server, nodesServer{core: c})
 	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c})
 	placementremote.NewServer(placementremote.ServerConfig{

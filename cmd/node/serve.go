@@ -45,7 +45,8 @@ func (n *Node) serve(ready <-chan struct{}) error {
 		RequestTimeout: 5*time.Second + 2*n.cfg.ElectionTimeout, ElectionTimeout: n.cfg.ElectionTimeout,
 		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), ExtensiveMetrics: n.cfg.Metrics == "extensive", SlowRequest: n.cfg.WarningUnaryRequestDuration,
 		NoGateway: n.cfg.NoGRPCGateway, Origins: n.cfg.CORS, Hosts: n.cfg.HostWhitelist, Debug: debug,
-		Ready: ready, LocalRead: c.readLocally,
+		Inspector: n.startInspector(),
+		Ready:     ready, LocalRead: c.readLocally,
 		Stalled: func() error {
 			_, err := c.stalled()
 			return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/range/stats"
 )
 
@@ -16,6 +17,8 @@ type statistics struct {
 	*stats.Monitor
 	// Corrupt lists the corrupt local replicas for each report. Set it before ReportStatistics.
 	Corrupt func() []*placementpb.ReplicaRef
+	// inspector is nil until the node serves.
+	inspector *inspect.Inspector
 }
 
 func (c *Core) wireStatistics() {

@@ -42,6 +42,9 @@ const (
 	Admin_UndrainNode_FullMethodName    = "/hawser.adminpb.Admin/UndrainNode"
 	Admin_CancelJob_FullMethodName      = "/hawser.adminpb.Admin/CancelJob"
 	Admin_CheckRanges_FullMethodName    = "/hawser.adminpb.Admin/CheckRanges"
+	Admin_Usage_FullMethodName          = "/hawser.adminpb.Admin/Usage"
+	Admin_Top_FullMethodName            = "/hawser.adminpb.Admin/Top"
+	Admin_HeatMap_FullMethodName        = "/hawser.adminpb.Admin/HeatMap"
 	Admin_ServerInfo_FullMethodName     = "/hawser.adminpb.Admin/ServerInfo"
 )
 
@@ -105,6 +108,13 @@ type AdminClient interface {
 	// CheckRanges compares the replicas of ranges by hash, and has corrupt ones replaced. It ends
 	// with its stream. NotFound: no such range. FailedPrecondition: the cluster version is 1.
 	CheckRanges(ctx context.Context, in *CheckRangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[CheckRangesResponse], error)
+	// Usage returns the keys and bytes under a prefix. Like Top and HeatMap, it needs no quorum,
+	// and names the servers that do not answer. InvalidArgument: a field is above its limit.
+	Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageResponse, error)
+	// Top returns the busiest prefixes, keys and clients.
+	Top(ctx context.Context, in *TopRequest, opts ...grpc.CallOption) (*TopResponse, error)
+	// HeatMap returns the traffic by key span and time.
+	HeatMap(ctx context.Context, in *HeatMapRequest, opts ...grpc.CallOption) (*HeatMapResponse, error)
 	// ServerInfo says what the server is.
 	ServerInfo(ctx context.Context, in *ServerInfoRequest, opts ...grpc.CallOption) (*ServerInfoResponse, error)
 }
@@ -335,6 +345,36 @@ func (c *adminClient) CheckRanges(ctx context.Context, in *CheckRangesRequest, o
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Admin_CheckRangesClient = grpc.ServerStreamingClient[CheckRangesResponse]
 
+func (c *adminClient) Usage(ctx context.Context, in *UsageRequest, opts ...grpc.CallOption) (*UsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UsageResponse)
+	err := c.cc.Invoke(ctx, Admin_Usage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) Top(ctx context.Context, in *TopRequest, opts ...grpc.CallOption) (*TopResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TopResponse)
+	err := c.cc.Invoke(ctx, Admin_Top_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) HeatMap(ctx context.Context, in *HeatMapRequest, opts ...grpc.CallOption) (*HeatMapResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HeatMapResponse)
+	err := c.cc.Invoke(ctx, Admin_HeatMap_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) ServerInfo(ctx context.Context, in *ServerInfoRequest, opts ...grpc.CallOption) (*ServerInfoResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ServerInfoResponse)
@@ -405,6 +445,13 @@ type AdminServer interface {
 	// CheckRanges compares the replicas of ranges by hash, and has corrupt ones replaced. It ends
 	// with its stream. NotFound: no such range. FailedPrecondition: the cluster version is 1.
 	CheckRanges(*CheckRangesRequest, grpc.ServerStreamingServer[CheckRangesResponse]) error
+	// Usage returns the keys and bytes under a prefix. Like Top and HeatMap, it needs no quorum,
+	// and names the servers that do not answer. InvalidArgument: a field is above its limit.
+	Usage(context.Context, *UsageRequest) (*UsageResponse, error)
+	// Top returns the busiest prefixes, keys and clients.
+	Top(context.Context, *TopRequest) (*TopResponse, error)
+	// HeatMap returns the traffic by key span and time.
+	HeatMap(context.Context, *HeatMapRequest) (*HeatMapResponse, error)
 	// ServerInfo says what the server is.
 	ServerInfo(context.Context, *ServerInfoRequest) (*ServerInfoResponse, error)
 	mustEmbedUnimplementedAdminServer()
@@ -476,6 +523,15 @@ func (UnimplementedAdminServer) CancelJob(context.Context, *CancelJobRequest) (*
 }
 func (UnimplementedAdminServer) CheckRanges(*CheckRangesRequest, grpc.ServerStreamingServer[CheckRangesResponse]) error {
 	return status.Error(codes.Unimplemented, "method CheckRanges not implemented")
+}
+func (UnimplementedAdminServer) Usage(context.Context, *UsageRequest) (*UsageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Usage not implemented")
+}
+func (UnimplementedAdminServer) Top(context.Context, *TopRequest) (*TopResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Top not implemented")
+}
+func (UnimplementedAdminServer) HeatMap(context.Context, *HeatMapRequest) (*HeatMapResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method HeatMap not implemented")
 }
 func (UnimplementedAdminServer) ServerInfo(context.Context, *ServerInfoRequest) (*ServerInfoResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ServerInfo not implemented")
@@ -847,6 +903,60 @@ func _Admin_CheckRanges_Handler(srv interface{}, stream grpc.ServerStream) error
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Admin_CheckRangesServer = grpc.ServerStreamingServer[CheckRangesResponse]
 
+func _Admin_Usage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Usage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Usage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Usage(ctx, req.(*UsageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_Top_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TopRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Top(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Top_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Top(ctx, req.(*TopRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_HeatMap_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HeatMapRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).HeatMap(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_HeatMap_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).HeatMap(ctx, req.(*HeatMapRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_ServerInfo_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ServerInfoRequest)
 	if err := dec(in); err != nil {
@@ -943,6 +1053,18 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CancelJob",
 			Handler:    _Admin_CancelJob_Handler,
+		},
+		{
+			MethodName: "Usage",
+			Handler:    _Admin_Usage_Handler,
+		},
+		{
+			MethodName: "Top",
+			Handler:    _Admin_Top_Handler,
+		},
+		{
+			MethodName: "HeatMap",
+			Handler:    _Admin_HeatMap_Handler,
 		},
 		{
 			MethodName: "ServerInfo",

@@ -12,6 +12,7 @@ import (
 // Data is the node's keyspace. *mvcc.Store implements it.
 type Data interface {
 	ScanFootprints(start, end []byte, visit func(key []byte, f mvcc.Footprint) bool) error
+	SeekKeys(start, end []byte, visit func(key []byte, deleted bool) (next []byte)) error
 	DiskBytes(start, end []byte) (uint64, error)
 }
 
@@ -64,8 +65,8 @@ func (b *bucket) add(c change) {
 // sizes knows the uncompressed size of all versions in any part of the keyspace. It divides the
 // keyspace into buckets, which applied events keep up to date. See DESIGN.md.
 //
-// apply and estimate are safe for concurrent use. The other methods add or remove buckets, and
-// their callers take turns.
+// apply, and reading under the lock, are safe at any time. The other methods add or remove
+// buckets, and their callers take turns.
 type sizes struct {
 	data Data
 	// target is the cost at which a scan begins a new bucket.

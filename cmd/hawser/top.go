@@ -1,0 +1,156 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+func (a *app) topCommand() *cobra.Command {
+	conn := &connection{environ: a.environ}
+	var format outputFormat
+	var r adminpb.TopRequest
+	var window time.Duration
+	var order string
+	cmd := &cobra.Command{
+		Use:   "top [PREFIX]",
+		Short: "Show the busiest prefixes, keys and clients",
+		Long: `Show the prefixes, keys and clients with the most reads, writes and watch events, over all nodes
+and proxies. The figures are per second, and estimated from samples.`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			value, known := adminpb.TopRequest_Order_value["ORDER_"+strings.ToUpper(order)]
+			switch {
+			case !known:
+				return failf(exitUsage, "--sort must be total, reads, writes, watch or bytes")
+			case window < time.Second || window > time.Minute:
+				return failf(exitUsage, "--window must be between 1s and 1m")
+			case r.Limit == 0 || r.Depth == 0:
+				return failf(exitUsage, "--limit and --depth must be at least 1")
+			}
+			r.Prefix, r.Order, r.WindowSeconds = []byte(strings.Join(args, "")), adminpb.TopRequest_Order(value), uint32(window/time.Second)
+			return a.top(cmd.Context(), conn, &r, format)
+		},
+	}
+	f := cmd.Flags()
+	f.Uint32Var(&r.Depth, "depth", 2, "levels below PREFIX by which keys are grouped")
+	f.Uint32Var(&r.Limit, "limit", 10, "length of each list")
+	f.DurationVar(&window, "window", 10*time.Second, "how far to look back, at most 1m")
+	f.StringVar(&order, "sort", "total", "total, reads, writes, watch or bytes")
+	f.BoolVar(&r.ByConnection, "connections", false, "list each connection of a client by itself")
+	conn.addFlags(cmd)
+	format.addFlag(cmd)
+	return cmd
+}
+
+// The JSON of `top`.
+type (
+	topJSON struct {
+		WindowSeconds uint32          `json:"window_seconds"`
+		Total         trafficJSON     `json:"total"`
+		Prefixes      []topPrefixJSON `json:"prefixes"`
+		Keys          []topKeyJSON    `json:"keys"`
+		Clients       []topClientJSON `json:"clients"`
+		Servers       []serverJSON    `json:"servers"`
+	}
+	trafficJSON struct {
+		Reads       float32 `json:"reads_per_second"`
+		ReadBytes   float32 `json:"read_bytes_per_second"`
+		Writes      float32 `json:"writes_per_second"`
+		WriteBytes  float32 `json:"write_bytes_per_second"`
+		WatchEvents float32 `json:"watch_events_per_second"`
+		WatchBytes  float32 `json:"watch_bytes_per_second"`
+	}
+	topPrefixJSON struct {
+		Prefix []byte `json:"prefix"`
+		trafficJSON
+	}
+	topKeyJSON struct {
+		Key       []byte `json:"key"`
+		Truncated bool   `json:"truncated"`
+		IsRange   bool   `json:"is_range"`
+		trafficJSON
+	}
+	topClientJSON struct {
+		Address string `json:"address"`
+		User    string `json:"user"`
+		trafficJSON
+	}
+)
+
+func trafficOf(t *adminpb.Traffic) trafficJSON {
+	return trafficJSON{t.GetReads(), t.GetReadBytes(), t.GetWrites(), t.GetWriteBytes(), t.GetWatchEvents(), t.GetWatchBytes()}
+}
+
+func (t trafficJSON) row(name string) []string {
+	rate := func(r float32) string {
+		if r == 0 || r >= 100 {
+			return strconv.FormatFloat(float64(r), 'f', 0, 32)
+		}
+		return strconv.FormatFloat(float64(max(r, 0.1)), 'f', 1, 32)
+	}
+	size := func(r float32) string { return sizeText(uint64(r + 0.5)) }
+	return []string{rate(t.Reads), rate(t.Writes), rate(t.WatchEvents), size(t.ReadBytes), size(t.WriteBytes), size(t.WatchBytes), name}
+}
+
+func (a *app) top(ctx context.Context, conn *connection, r *adminpb.TopRequest, format outputFormat) error {
+	srv, err := conn.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer closeQuietly(srv.conn)
+	resp, err := call(ctx, srv, srv.Top, r)
+	if err != nil {
+		return err
+	}
+	out := topJSON{
+		WindowSeconds: r.WindowSeconds, Total: trafficOf(resp.Total), Servers: a.warnOfServers(resp.Servers),
+		Prefixes: []topPrefixJSON{}, Keys: []topKeyJSON{}, Clients: []topClientJSON{},
+	}
+	prefixes := [][]string{out.Total.row("(total)")}
+	var keys, clients [][]string
+	for _, e := range resp.Prefixes {
+		t := trafficOf(e.Traffic)
+		out.Prefixes, prefixes = append(out.Prefixes, topPrefixJSON{notNil(e.Key), t}), append(prefixes, t.row(adminpb.KeyText(e.Key)))
+	}
+	for _, e := range resp.Keys {
+		t, name := trafficOf(e.Traffic), adminpb.KeyText(e.Key)
+		if e.Truncated {
+			name += " (truncated)"
+		}
+		if e.IsRange {
+			name += " (range)"
+		}
+		out.Keys, keys = append(out.Keys, topKeyJSON{notNil(e.Key), e.Truncated, e.IsRange, t}), append(keys, t.row(name))
+	}
+	for _, e := range resp.Clients {
+		t, name := trafficOf(e.Traffic), e.Address
+		if e.User != "" {
+			name += " user " + strconv.Quote(e.User)
+		}
+		out.Clients, clients = append(out.Clients, topClientJSON{e.Address, e.User, t}), append(clients, t.row(name))
+	}
+	if format == outputJSON {
+		return writeJSON(a.stdout, out)
+	}
+	if len(resp.Prefixes) == 0 {
+		_, err := fmt.Fprintf(a.stdout, "No such traffic in the last %d s.\n", r.WindowSeconds)
+		return err
+	}
+	for i, rows := range [][][]string{prefixes, keys, clients} {
+		if i > 0 {
+			fmt.Fprintln(a.stdout)
+		}
+		header := []string{"READS/S", "WRITES/S", "EVENTS/S", "READ/S", "WRITTEN/S", "WATCHED/S", []string{"PREFIX", "KEY", "CLIENT"}[i]}
+		if err := writeTable(a.stdout, header, rows); err != nil {
+			return err
+		}
+	}
+	return nil
+}

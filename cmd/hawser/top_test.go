@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// hostile would clear the screen and begin a line.
+const hostile = "\x1b[2J\n"
+
+// statsAdmin answers with keys and names that must stay text.
+type statsAdmin struct {
+	adminpb.UnimplementedAdminServer
+}
+
+var deadNode = []*adminpb.ServerAnswer{{Id: 1, Name: "n1"}, {Id: 0xb, Name: "n2" + hostile, Error: "does not answer" + hostile}}
+
+func (statsAdmin) ServerInfo(context.Context, *adminpb.ServerInfoRequest) (*adminpb.ServerInfoResponse, error) {
+	return &adminpb.ServerInfoResponse{}, nil
+}
+
+func (statsAdmin) Usage(_ context.Context, r *adminpb.UsageRequest) (*adminpb.UsageResponse, error) {
+	resp := &adminpb.UsageResponse{Revision: 9, Servers: deadNode, Root: &adminpb.UsageEntry{
+		Prefix: r.Prefix, Keys: 1_000_001, Bytes: 50 << 20, OmittedKeys: 1_000_000, OmittedBytes: 49 << 20,
+		Children: []*adminpb.UsageEntry{{Prefix: []byte("/a/\xff" + hostile), IsKey: true, Keys: 1, Bytes: 1 << 20}},
+	}}
+	if string(r.Prefix) == "/lost/" {
+		resp.MissingRanges = []uint64{4}
+	}
+	return resp, nil
+}
+
+func (statsAdmin) Top(context.Context, *adminpb.TopRequest) (*adminpb.TopResponse, error) {
+	load := &adminpb.Traffic{Reads: 1234.4, Writes: 0.5, WriteBytes: 20 << 10}
+	keys := []*adminpb.TopEntry{{Key: []byte("/a/" + hostile), IsRange: true, Traffic: load}}
+	clients := []*adminpb.TopEntry{{Address: "10.0.0.1", User: hostile, Traffic: load}, {Address: hostile, Traffic: load}}
+	return &adminpb.TopResponse{Total: load, Prefixes: keys, Keys: keys, Clients: clients, Servers: deadNode}, nil
+}
+
+func TestUsageAndTop(t *testing.T) {
+	endpoint := listen(t, func(s *grpc.Server) { adminpb.RegisterAdminServer(s, statsAdmin{}) })
+	for _, c := range []struct {
+		args string
+		code int
+		want []string
+	}{
+		{"usage /a/ --depth 2", 0, []string{`1000001 50 MiB "/a/"`, `1 1024 KiB "/a/\xff\x1b[2J\n" (key)`, "1000000 49 MiB (not listed)", "cut off", `(b) does not answer`}},
+		{"usage -o json", 0, []string{`"omitted_keys": 1000000`, `"missing_ranges": []`}},
+		{"usage /lost/", exitNoAnswer, []string{"1000001", "exclude 1 unavailable ranges"}},
+		{"usage a b", exitUsage, nil},
+		{"usage --depth -1", exitUsage, nil},
+		{"top", 0, []string{`1234 0.5 0 0 B 20 KiB 0 B "/a/\x1b[2J\n" (range)`, `10.0.0.1 user "\x1b[2J\n"`, "does not answer"}},
+		{"top -o json --sort writes", 0, []string{`"writes_per_second": 0.5`, `"is_range": true`}},
+		{"top --sort size", exitUsage, []string{"--sort must be"}},
+		{"top --window 2m", exitUsage, []string{"--window must be"}},
+	} {
+		code, stdout, stderr := execute(t, "", append(strings.Fields(c.args), "--endpoints", endpoint)...)
+		all := strings.Join(strings.Fields(stdout+stderr), " ")
+		if code != c.code || strings.Contains(all, "\x1b") || strings.Contains(c.args, "json") && !json.Valid([]byte(stdout)) {
+			t.Errorf("%s: exit code %d, output %q", c.args, code, all)
+		}
+		for _, want := range c.want {
+			if !strings.Contains(all, want) {
+				t.Errorf("%s: no %q in %q", c.args, want, all)
+			}
+		}
+	}
+}

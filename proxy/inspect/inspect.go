@@ -1,0 +1,201 @@
+// Package inspect answers what fills the keyspace and who uses it, from the parts that all servers
+// contribute. It needs no quorum, and it names the servers that do not answer. See DESIGN.md.
+package inspect
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/traffic"
+)
+
+// Config is what an Inspector is made of.
+type Config struct {
+	ClusterID, ID uint64
+	// Name names a standalone proxy.
+	Name string
+	// Members returns the members as this server knows them.
+	Members func() []*placementpb.Node
+	// Directory returns the ranges as this server knows them, or nil.
+	Directory func() *router.Directory
+	// Query asks the sequencer for the current revision, and the last of each range.
+	Query func(context.Context, []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error)
+	// Call sends a request to another member.
+	Call func(ctx context.Context, node uint64, method string, in, out proto.Message) error
+	// Measure reads the local replicas. It is nil on a standalone proxy.
+	Measure func(context.Context, *adminpb.MeasureRequest) (*adminpb.MeasureResponse, error)
+}
+
+const (
+	// answerTimeout is how long a server is given to answer.
+	answerTimeout = 1500 * time.Millisecond
+	maxDepth      = 16
+)
+
+// Inspector is one server's part in inspecting the cluster. It is safe for concurrent use.
+type Inspector struct {
+	// Sampler takes the traffic of this server's clients.
+	Sampler *traffic.Sampler
+
+	cfg     Config
+	proxies proxies
+	// reading is held for reading while Measure runs, so that stopping can wait for it.
+	reading struct {
+		sync.RWMutex
+		stopped bool
+	}
+}
+
+// New returns an Inspector. Its samples are bounded in time only while Run runs.
+func New(cfg Config) *Inspector {
+	return &Inspector{cfg: cfg, Sampler: traffic.NewSampler(time.Now())}
+}
+
+// Run does the background work until stop is closed. After it returns, Measure is not called.
+func (x *Inspector) Run(stop <-chan struct{}) {
+	var polling sync.WaitGroup
+	defer polling.Wait()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	if x.standalone() {
+		polling.Go(func() { x.poll(ctx) })
+	}
+	t := time.NewTicker(time.Second)
+	defer t.Stop()
+	for {
+		select {
+		case <-stop:
+			x.reading.Lock()
+			defer x.reading.Unlock()
+			x.reading.stopped = true
+			return
+		case <-t.C:
+			x.Sampler.Tick(time.Now())
+			x.proxies.list() // forgets those that are gone
+		}
+	}
+}
+
+func (x *Inspector) standalone() bool { return x.cfg.Measure == nil }
+
+// bound is an argument with its largest allowed value.
+type bound struct {
+	name       string
+	value, max int
+}
+
+func check(bounds ...bound) error {
+	for _, b := range bounds {
+		if b.value > b.max {
+			return status.Errorf(codes.InvalidArgument, "hawser: %s is %d; use at most %d", b.name, b.value, b.max)
+		}
+	}
+	return nil
+}
+
+// Top returns the busiest prefixes, keys and clients of the cluster.
+func (x *Inspector) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.TopResponse, error) {
+	if _, known := adminpb.TopRequest_Order_name[int32(r.Order)]; !known {
+		return nil, status.Errorf(codes.InvalidArgument, "hawser: unknown order %d", r.Order)
+	}
+	if err := check(
+		bound{"the length of the prefix", len(r.Prefix), traffic.MaxKeyBytes}, bound{"the depth", int(r.Depth), maxDepth},
+		bound{"the limit", int(r.Limit), traffic.MaxTopEntries}, bound{"the window in seconds", int(r.WindowSeconds), traffic.MaxWindowSeconds},
+	); err != nil {
+		return nil, err
+	}
+	r = proto.CloneOf(r)
+	r.Depth, r.Limit, r.WindowSeconds = cmp.Or(r.Depth, 2), cmp.Or(r.Limit, 10), cmp.Or(r.WindowSeconds, 10)
+	return traffic.MergeTop(r, x.gather(ctx, &adminpb.SampleRequest{Top: r})), nil
+}
+
+// HeatMap returns the cluster's traffic by key span and time.
+func (x *Inspector) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*adminpb.HeatMapResponse, error) {
+	if err := check(
+		bound{"the length of the prefix", len(r.Prefix), traffic.MaxHeatKeyBytes}, bound{"the number of rows", int(r.MaxRows), 256},
+		bound{"the window in seconds", int(r.WindowSeconds), traffic.MaxHistorySeconds},
+	); err != nil {
+		return nil, err
+	}
+	r = proto.CloneOf(r)
+	r.MaxRows, r.WindowSeconds = cmp.Or(r.MaxRows, 48), cmp.Or(r.WindowSeconds, 600)
+	return traffic.MergeHeat(r, x.gather(ctx, &adminpb.SampleRequest{HeatMap: r}), time.Now()), nil
+}
+
+// gather returns one sample for each server, members first.
+func (x *Inspector) gather(ctx context.Context, r *adminpb.SampleRequest) []*adminpb.ServerSample {
+	r.ClusterId = x.cfg.ClusterID
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	defer cancel()
+	members := x.cfg.Members()
+	answers := make([][]*adminpb.ServerSample, len(members))
+	var asking sync.WaitGroup
+	for i, m := range members {
+		asking.Go(func() {
+			resp, err := &adminpb.SampleResponse{}, error(nil)
+			if m.NodeId == x.cfg.ID {
+				resp = x.sampleWithProxies(ctx, r)
+			} else {
+				err = x.cfg.Call(ctx, m.NodeId, adminpb.Inspection_Sample_FullMethodName, r, resp)
+			}
+			if err != nil || len(resp.Servers) == 0 {
+				resp = &adminpb.SampleResponse{Servers: []*adminpb.ServerSample{{}}}
+			}
+			resp.Servers[0].Server = answerOf(m, err)
+			answers[i] = resp.Servers
+		})
+	}
+	asking.Wait()
+	var all, proxies []*adminpb.ServerSample
+	if x.standalone() {
+		proxies = append(proxies, x.sample(r))
+	}
+	for _, a := range answers {
+		all, proxies = append(all, a[0]), append(proxies, a[1:]...)
+	}
+	// A proxy that has changed its member is listed by both. Its answer sorts before an error.
+	proxies = slices.DeleteFunc(proxies, func(s *adminpb.ServerSample) bool { return s.Server == nil })
+	slices.SortStableFunc(proxies, func(a, b *adminpb.ServerSample) int {
+		return cmp.Or(cmp.Compare(a.Server.Id, b.Server.Id), cmp.Compare(a.Server.Error, b.Server.Error))
+	})
+	return append(all, slices.CompactFunc(proxies, func(a, b *adminpb.ServerSample) bool { return a.Server.Id == b.Server.Id })...)
+}
+
+const noAnswer = "does not answer"
+
+func answerOf(m *placementpb.Node, err error) *adminpb.ServerAnswer {
+	a := &adminpb.ServerAnswer{Id: m.NodeId, Name: m.Name}
+	switch status.Code(err) {
+	case codes.OK:
+	case codes.Unimplemented:
+		a.Error = "runs an earlier release; upgrade it"
+	case codes.Internal:
+		a.Error = strings.ToValidUTF8(status.Convert(err).Message(), "?")
+	default:
+		a.Error = noAnswer
+	}
+	return a
+}
+
+// sample returns this server's own traffic.
+func (x *Inspector) sample(r *adminpb.SampleRequest) *adminpb.ServerSample {
+	s := &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: x.cfg.ID, Name: x.cfg.Name, Proxy: x.standalone()}}
+	if top := r.GetTop(); top != nil {
+		s.Top = x.Sampler.Top(top, time.Now())
+	}
+	if heat := r.GetHeatMap(); heat != nil {
+		s.Periods = x.Sampler.Heat(heat, time.Now())
+	}
+	return s
+}

@@ -1,0 +1,66 @@
+package inspect
+
+import (
+	"context"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// Register serves a member's part to the other servers.
+func (x *Inspector) Register(s grpc.ServiceRegistrar) {
+	adminpb.RegisterInspectionServer(s, peerServer{x: x})
+}
+
+type peerServer struct {
+	adminpb.UnimplementedInspectionServer
+	x *Inspector
+}
+
+func (s peerServer) admit(clusterID uint64) error {
+	if ours := s.x.cfg.ClusterID; clusterID != ours || s.x.standalone() {
+		return status.Errorf(codes.FailedPrecondition, "this server is no member of cluster %x", clusterID)
+	}
+	return nil
+}
+
+func (s peerServer) Measure(ctx context.Context, r *adminpb.MeasureRequest) (*adminpb.MeasureResponse, error) {
+	if err := s.admit(r.ClusterId); err != nil {
+		return nil, err
+	}
+	return s.x.measureHere(ctx, r)
+}
+
+func (x *Inspector) measureHere(ctx context.Context, r *adminpb.MeasureRequest) (*adminpb.MeasureResponse, error) {
+	x.reading.RLock()
+	defer x.reading.RUnlock()
+	if x.reading.stopped {
+		return nil, status.Error(codes.Unavailable, "the member is stopping")
+	}
+	resp, err := x.cfg.Measure(ctx, r)
+	if err != nil {
+		return nil, status.Error(codes.Internal, strings.ToValidUTF8("cannot read its replicas: "+err.Error(), "?"))
+	}
+	return resp, nil
+}
+
+func (s peerServer) Sample(ctx context.Context, r *adminpb.SampleRequest) (*adminpb.SampleResponse, error) {
+	if err := s.admit(r.ClusterId); err != nil {
+		return nil, err
+	}
+	return s.x.sampleWithProxies(ctx, r), nil
+}
+
+func (s peerServer) Poll(ctx context.Context, r *adminpb.PollRequest) (*adminpb.PollResponse, error) {
+	if err := s.admit(r.ClusterId); err != nil {
+		return nil, err
+	}
+	if r.Sample.GetServer() == nil {
+		return nil, status.Error(codes.InvalidArgument, "the request names no proxy")
+	}
+	return s.x.proxies.polled(ctx, r)
+}

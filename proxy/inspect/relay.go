@@ -1,0 +1,153 @@
+package inspect
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+const (
+	// A poll without a request ends after pollTimeout. One that failed is repeated after pollPause.
+	pollTimeout = 10 * time.Second
+	pollPause   = 500 * time.Millisecond
+	// A proxy that stops polling is listed as not answering until forgetAfter.
+	forgetAfter = time.Minute
+	maxProxies  = 1000
+)
+
+// proxies are the standalone proxies that poll this member.
+type proxies struct {
+	sync.Mutex
+	byID map[uint64]*proxy
+	// pending has the channel for the answer of each request in flight, by its number.
+	pending map[uint64]chan *adminpb.ServerSample
+}
+
+type proxy struct {
+	id       uint64
+	name     string
+	requests chan *adminpb.PollResponse
+	// polledAt is when the last poll began, and gone whether it was broken off. Both are guarded
+	// by the lock of proxies.
+	polledAt time.Time
+	gone     bool
+}
+
+// list forgets the proxies that are long gone, and returns the others.
+func (p *proxies) list() []*proxy {
+	p.Lock()
+	defer p.Unlock()
+	maps.DeleteFunc(p.byID, func(_ uint64, one *proxy) bool { return time.Since(one.polledAt) > forgetAfter })
+	return slices.Collect(maps.Values(p.byID))
+}
+
+// polled takes a proxy's answer, and waits for its next request.
+func (p *proxies) polled(ctx context.Context, r *adminpb.PollRequest) (*adminpb.PollResponse, error) {
+	who := r.Sample.Server
+	p.Lock()
+	if p.byID == nil {
+		p.byID, p.pending = map[uint64]*proxy{}, map[uint64]chan *adminpb.ServerSample{}
+	}
+	one := p.byID[who.Id]
+	if one == nil {
+		if len(p.byID) >= maxProxies {
+			p.Unlock()
+			return nil, status.Error(codes.ResourceExhausted, "too many proxies poll this member; try another")
+		}
+		one = &proxy{id: who.Id, name: who.Name, requests: make(chan *adminpb.PollResponse)}
+		p.byID[who.Id] = one
+	}
+	one.polledAt, one.gone = time.Now(), false
+	if answer := p.pending[r.Answers]; answer != nil {
+		delete(p.pending, r.Answers)
+		answer <- r.Sample
+	}
+	p.Unlock()
+
+	idle := time.NewTimer(pollTimeout)
+	defer idle.Stop()
+	select {
+	case request := <-one.requests:
+		return request, nil
+	case <-idle.C:
+		return &adminpb.PollResponse{}, nil
+	case <-ctx.Done():
+		p.Lock()
+		defer p.Unlock()
+		one.gone = true
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
+}
+
+// ask passes a request to a proxy. A proxy that does not answer is named in an empty sample.
+func (p *proxies) ask(ctx context.Context, one *proxy, r *adminpb.SampleRequest) *adminpb.ServerSample {
+	silent := &adminpb.ServerSample{Server: &adminpb.ServerAnswer{Id: one.id, Name: one.name, Proxy: true, Error: noAnswer}}
+	number, answer := rand.Uint64()|1, make(chan *adminpb.ServerSample, 1)
+	p.Lock()
+	gone := one.gone
+	p.pending[number] = answer
+	p.Unlock()
+	defer func() {
+		p.Lock()
+		defer p.Unlock()
+		delete(p.pending, number)
+	}()
+	if gone {
+		return silent
+	}
+	select {
+	case one.requests <- &adminpb.PollResponse{Number: number, Request: r}:
+	case <-ctx.Done():
+		return silent
+	}
+	select {
+	case sample := <-answer:
+		return sample
+	case <-ctx.Done():
+		return silent
+	}
+}
+
+// sampleWithProxies returns this member's traffic, then that of its proxies.
+func (x *Inspector) sampleWithProxies(ctx context.Context, r *adminpb.SampleRequest) *adminpb.SampleResponse {
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout/2)
+	defer cancel()
+	proxies := x.proxies.list()
+	samples := make([]*adminpb.ServerSample, 1+len(proxies))
+	var asking sync.WaitGroup
+	for i, one := range proxies {
+		asking.Go(func() { samples[1+i] = x.proxies.ask(ctx, one, r) })
+	}
+	samples[0] = x.sample(r)
+	asking.Wait()
+	return &adminpb.SampleResponse{Servers: samples}
+}
+
+// poll serves the requests for a standalone proxy through one member, or another if that fails.
+func (x *Inspector) poll(ctx context.Context) {
+	turn, request := x.cfg.ID, &adminpb.PollResponse{}
+	for ctx.Err() == nil {
+		in := &adminpb.PollRequest{ClusterId: x.cfg.ClusterID, Sample: x.sample(request.Request), Answers: request.Number}
+		out, err := &adminpb.PollResponse{}, context.Canceled
+		if members := x.cfg.Members(); len(members) > 0 {
+			call, cancel := context.WithTimeout(ctx, pollTimeout+answerTimeout)
+			err = x.cfg.Call(call, members[turn%uint64(len(members))].NodeId, adminpb.Inspection_Poll_FullMethodName, in, out)
+			cancel()
+		}
+		if request = out; err != nil {
+			turn, request = turn+1, &adminpb.PollResponse{}
+			select {
+			case <-time.After(pollPause):
+			case <-ctx.Done():
+			}
+		}
+	}
+}

@@ -1,0 +1,45 @@
+package proxy
+
+import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// mayInspect returns the error for a caller who is not root, or a server without statistics.
+func (s *adminServer) mayInspect(ctx context.Context) error {
+	if _, err := s.guard.admin(ctx); err != nil {
+		return toGRPC(err)
+	}
+	if s.inspector == nil {
+		return status.Error(codes.Unimplemented, "hawser: this server keeps no statistics")
+	}
+	return nil
+}
+
+// Usage returns the keys and bytes under a prefix.
+func (s *adminServer) Usage(ctx context.Context, r *adminpb.UsageRequest) (*adminpb.UsageResponse, error) {
+	if err := s.mayInspect(ctx); err != nil {
+		return nil, err
+	}
+	return s.inspector.Usage(ctx, r)
+}
+
+// Top returns the busiest prefixes, keys and clients.
+func (s *adminServer) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.TopResponse, error) {
+	if err := s.mayInspect(ctx); err != nil {
+		return nil, err
+	}
+	return s.inspector.Top(ctx, r)
+}
+
+// HeatMap returns the traffic by key span and time.
+func (s *adminServer) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*adminpb.HeatMapResponse, error) {
+	if err := s.mayInspect(ctx); err != nil {
+		return nil, err
+	}
+	return s.inspector.HeatMap(ctx, r)
+}

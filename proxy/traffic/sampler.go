@@ -1,0 +1,174 @@
+// Package traffic keeps bounded samples of the requests of one server's clients, and summarizes
+// the samples of many servers. It never sees a value, and it has no clock of its own.
+package traffic
+
+import (
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// Kind is a kind of traffic.
+type Kind uint8
+
+// The kinds of traffic.
+const (
+	Read Kind = iota
+	Write
+	Watch
+	kinds
+)
+
+const (
+	// MaxWindowSeconds is how many ticks of samples are kept.
+	MaxWindowSeconds = 60
+	// MaxKeyBytes and maxNameBytes truncate what a sample holds.
+	MaxKeyBytes  = 200
+	maxNameBytes = 64
+	// maxSamples bounds the samples of each kind in one tick.
+	maxSamples = 256
+	// weightBytes of an operation raise its chance to be sampled as much as another operation
+	// would, so that rare large responses are not missed.
+	weightBytes = 4 << 10
+)
+
+// Operation is a read, a write, or an event sent to a watcher.
+type Operation struct {
+	Key []byte
+	// IsRange is set if Key starts an interval.
+	IsRange       bool
+	Address, User string
+}
+
+type sample struct {
+	key, address, user string
+	truncated, isRange bool
+	bytes              int64
+	priority           float64
+}
+
+// tickSamples are the operations of one kind and tick whose priority is at least threshold.
+type tickSamples struct {
+	samples   []sample
+	threshold float64
+}
+
+func weight(bytes int64) float64 { return 1 + float64(bytes)/weightBytes }
+
+// count is how many operations a sample stands for.
+func (t *tickSamples) count(s *sample) float64 { return max(1, t.threshold/weight(s.bytes)) }
+
+type tick struct {
+	start time.Time
+	kinds [kinds]tickSamples
+}
+
+// Sampler is a priority sample of each tick's operations. An operation draws a priority, which is
+// its weight divided by a uniform random number. Whenever a tick's sample is full, the priority
+// that it takes to stay doubles. So light traffic is counted exactly, and heavy traffic costs one
+// random number per operation. A Sampler is safe for concurrent use.
+type Sampler struct {
+	// thresholds repeats those of the current tick, as float64 bits.
+	thresholds [kinds]atomic.Uint64
+
+	mu struct {
+		sync.Mutex
+		// ticks are the oldest first. All but the last are immutable.
+		ticks []*tick
+		// periods are the finished ones of the heat map, the oldest first, and immutable.
+		periods []*period
+	}
+}
+
+// NewSampler returns a Sampler whose first tick starts now.
+func NewSampler(now time.Time) *Sampler {
+	s := &Sampler{}
+	s.mu.ticks = []*tick{{start: now}}
+	return s
+}
+
+// Ticket admits an operation to the sample.
+type Ticket struct {
+	kind     Kind
+	bytes    int64
+	priority float64
+}
+
+// Draw decides whether an operation with so many bytes of keys and values is sampled. If so, the
+// caller passes the ticket to Record.
+func (s *Sampler) Draw(kind Kind, bytes int) (_ Ticket, sampled bool) {
+	t := Ticket{kind, int64(bytes), weight(int64(bytes)) / (1 - rand.Float64())}
+	return t, t.priority >= math.Float64frombits(s.thresholds[kind].Load())
+}
+
+// Record adds an operation to the sample. It copies what it keeps.
+func (s *Sampler) Record(t Ticket, op Operation) {
+	x := sample{
+		key: string(op.Key[:min(len(op.Key), MaxKeyBytes)]), truncated: len(op.Key) > MaxKeyBytes, isRange: op.IsRange,
+		address: shortName(op.Address), user: shortName(op.User), bytes: t.bytes, priority: t.priority,
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	current := &s.mu.ticks[len(s.mu.ticks)-1].kinds[t.kind]
+	for len(current.samples) == maxSamples {
+		current.threshold = max(2*current.threshold, 2)
+		current.samples = slices.DeleteFunc(current.samples, func(o sample) bool { return o.priority < current.threshold })
+		s.thresholds[t.kind].Store(math.Float64bits(current.threshold))
+	}
+	if x.priority >= current.threshold {
+		current.samples = append(current.samples, x)
+	}
+}
+
+func shortName(name string) string {
+	return strings.Clone(strings.ToValidUTF8(name[:min(len(name), maxNameBytes)], "?"))
+}
+
+// Tick starts the next tick. One goroutine calls it, about every second.
+func (s *Sampler) Tick(now time.Time) {
+	s.mu.Lock()
+	ended := s.mu.ticks
+	s.mu.ticks = append(slices.Clone(ended[max(len(ended)-MaxWindowSeconds, 0):]), &tick{start: now})
+	for i := range s.thresholds {
+		s.thresholds[i].Store(0)
+	}
+	s.mu.Unlock()
+	if periodOf(ended[len(ended)-1].start) == periodOf(now) {
+		return
+	}
+	p := lastPeriod(ended, now)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.periods = append(slices.Clone(s.mu.periods[max(len(s.mu.periods)+1-maxPeriods, 0):]), p)
+}
+
+// snapshot returns the ticks and periods so far, which the caller must not change.
+func (s *Sampler) snapshot() ([]*tick, []*period) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	ticks := slices.Clone(s.mu.ticks)
+	current := *ticks[len(ticks)-1]
+	for i := range current.kinds {
+		current.kinds[i].samples = slices.Clone(current.kinds[i].samples)
+	}
+	ticks[len(ticks)-1] = &current
+	return ticks, s.mu.periods
+}
+
+// eachSample visits the samples of consecutive ticks that end now. rate is how many operations
+// per second a sample stands for.
+func eachSample(ticks []*tick, now time.Time, visit func(kind Kind, s *sample, rate float64)) {
+	seconds := max(now.Sub(ticks[0].start).Seconds(), 1)
+	for _, t := range ticks {
+		for kind := range kinds {
+			of := &t.kinds[kind]
+			for i := range of.samples {
+				visit(kind, &of.samples[i], of.count(&of.samples[i])/seconds)
+			}
+		}
+	}
+}

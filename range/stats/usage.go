@@ -1,0 +1,176 @@
+package stats
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"sort"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+const (
+	// edgeBudget is what one request may spend on scans of buckets that its entries cover in part.
+	edgeBudget = 48 << 20
+	// edgeShare: edges are not scanned if they are less than one part in so many of the entry.
+	edgeShare = 16
+	// largeChildren is how many children are named for their size.
+	largeChildren = 20
+	// maxChildBytes bounds the name of a child. Longer ones are not listed.
+	maxChildBytes = 1024
+	// maxSkips bounds the deleted or overlong children that one request steps over.
+	maxSkips = 20_000
+)
+
+// Measure answers the entries of a request from the keys in spans, which ascend. view must be
+// complete for them.
+func (m *Monitor) Measure(ctx context.Context, view mvcc.View, spans []rangepb.Span, entries []*adminpb.MeasureEntry) (*adminpb.MeasureResponse, error) {
+	u := measurement{sizes: m.sizes, budget: edgeBudget, skips: maxSkips}
+	resp := &adminpb.MeasureResponse{}
+	for _, e := range entries {
+		sum, large := &adminpb.UsageEntry{}, map[string]int64{}
+		whole := rangepb.Span{Start: e.Prefix, End: adminpb.EntryEnd(e.Prefix, e.IsKey)}
+		first := sort.Search(len(spans), func(i int) bool { return spans[i].End == nil || bytes.Compare(spans[i].End, whole.Start) > 0 })
+		for _, span := range spans[first:] {
+			if !span.Overlaps(whole) {
+				break
+			}
+			span = span.Clip(whole)
+			keys, err := view.Count(span.Start, span.End)
+			if err = cmp.Or(err, ctx.Err()); err != nil {
+				return nil, err
+			}
+			size, err := u.bytes(span, keys)
+			if err == nil && e.Children > 0 {
+				err = u.listChildren(e, span, sum)
+				u.weighChildren(e.Prefix, span, large)
+			}
+			if err != nil {
+				return nil, err
+			}
+			sum.Keys, sum.Bytes = sum.Keys+keys, sum.Bytes+size
+		}
+		resp.Entries, resp.Large = append(resp.Entries, sum), append(resp.Large, largest(large))
+	}
+	return resp, nil
+}
+
+// measurement is what is left of the limits of one request.
+type measurement struct {
+	sizes  *sizes
+	budget int64
+	skips  int
+}
+
+// bytes estimates the size of a span with the given number of live keys.
+func (u *measurement) bytes(span rangepb.Span, keys int64) (int64, error) {
+	var inner, edge bucket
+	var edges []rangepb.Span
+	known := true
+	s := u.sizes
+	s.mu.Lock()
+	all := s.mu.buckets[find(s.mu.buckets, span.Start):]
+	for i, b := range overlapping(all, span.Start, span.End) {
+		extent, total := rangepb.Span{Start: b.start}, &inner
+		if i+1 < len(all) {
+			extent.End = all[i+1].start
+		}
+		if !span.Covers(extent) {
+			edges, total = append(edges, span.Clip(extent)), &edge
+		}
+		total.bytes, total.versions, total.garbage = total.bytes+b.bytes, total.versions+b.versions, total.garbage+b.garbage
+		known = known && b.state == measured
+	}
+	s.mu.Unlock()
+
+	size, scan := inner.bytes, edge.bytes*edgeShare > inner.bytes
+	if !known {
+		// Nothing bounds the size of such buckets, so only a small span is read.
+		disk, err := s.data.DiskBytes(span.Start, span.End)
+		if size = int64(disk); err != nil || size > u.budget {
+			return max(size, inner.bytes), err
+		}
+		edges, scan = []rangepb.Span{span}, true
+	}
+	if scan && u.budget > 0 {
+		scanned, err := u.scan(edges)
+		switch {
+		case err != nil:
+			return 0, err
+		case u.budget > 0 && known:
+			return size + scanned, nil
+		case u.budget > 0:
+			return scanned, nil
+		}
+	}
+	if !known {
+		return max(size, inner.bytes), nil
+	}
+	// The edges get their share by live keys.
+	share := float64(keys-(inner.versions-inner.garbage)) / float64(max(edge.versions-edge.garbage, 1))
+	return size + int64(float64(edge.bytes)*min(max(share, 0), 1)), nil
+}
+
+// scan sums the versions of spans until the budget is spent.
+func (u *measurement) scan(spans []rangepb.Span) (sum int64, err error) {
+	for _, span := range spans {
+		err = cmp.Or(err, u.sizes.data.ScanFootprints(span.Start, span.End, func(_ []byte, f mvcc.Footprint) bool {
+			sum, u.budget = sum+f.Bytes, u.budget-f.Bytes-versionCost*f.Versions
+			return u.budget > 0
+		}))
+	}
+	return sum, err
+}
+
+// listChildren adds the first children of e in span to sum, with one seek for each.
+func (u *measurement) listChildren(e *adminpb.MeasureEntry, span rangepb.Span, sum *adminpb.UsageEntry) error {
+	if len(sum.Children) >= int(e.Children) {
+		return nil
+	}
+	return u.sizes.data.SeekKeys(span.Start, span.End, func(key []byte, deleted bool) []byte {
+		child, isKey := adminpb.Child(e.Prefix, key)
+		switch n := len(sum.Children); {
+		case isKey && deleted || len(child) > maxChildBytes:
+			if u.skips--; u.skips < 0 {
+				return nil
+			}
+		case n == 0 || !bytes.Equal(sum.Children[n-1].Prefix, child): // the previous span may have had it
+			sum.Children = append(sum.Children, &adminpb.UsageEntry{Prefix: bytes.Clone(child), IsKey: isKey})
+			if n+1 == int(e.Children) {
+				return nil
+			}
+		}
+		return adminpb.EntryEnd(child, isKey)
+	})
+}
+
+// weighChildren adds each bucket in span to the child of prefix that holds all of it.
+func (u *measurement) weighChildren(prefix []byte, span rangepb.Span, weights map[string]int64) {
+	s := u.sizes
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	buckets := overlapping(s.mu.buckets, span.Start, span.End)
+	for i := 1; i < len(buckets); i++ {
+		b := buckets[i-1]
+		if !bytes.HasPrefix(b.start, prefix) {
+			continue
+		}
+		if child, isKey := adminpb.Child(prefix, b.start); !isKey && len(child) <= maxChildBytes && bytes.HasPrefix(buckets[i].start, child) {
+			weights[string(child)] += b.bytes
+		}
+	}
+}
+
+func largest(weights map[string]int64) *adminpb.UsageEntry {
+	var children []*adminpb.UsageEntry
+	for prefix, size := range weights { // in any order: sorted below
+		children = append(children, &adminpb.UsageEntry{Prefix: []byte(prefix), Bytes: size})
+	}
+	slices.SortFunc(children, func(a, b *adminpb.UsageEntry) int {
+		return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), bytes.Compare(a.Prefix, b.Prefix))
+	})
+	return &adminpb.UsageEntry{Children: children[:min(len(children), largeChildren)]}
+}
