@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -198,10 +199,7 @@ func (f *follower) wait(ctx context.Context, job jobCall) error {
 			return nil
 		case err == nil && progress.State == adminpb.JobProgress_STATE_CANCELLED:
 			f.result.State = "cancelled"
-			if progress.Message != "" {
-				return failf(exitCancelled, "the job was cancelled: %s", printable(progress.Message))
-			}
-			return failf(exitCancelled, "the job was cancelled; what it had completed stays")
+			return failf(exitCancelled, "%s; what it had completed stays", printable(cmp.Or(progress.Message, "the job was cancelled")))
 		case err == nil:
 			f.result, answered = jobResultJSON{State: "running", JobID: progress.Job.GetId()}, time.Now()
 			if f.opt.noWait {

@@ -177,10 +177,11 @@ func TestMeterShowsRateAndTimeLeft(t *testing.T) {
 		return out.String()
 	}
 	left := func(mib uint64) *adminpb.PlannerJob { return &adminpb.PlannerJob{Id: "j", RemainingBytes: mib << 20} }
-	// When the work grows, what was done stays done.
-	if got, want := show(false, left(1000), left(800), left(1800)), `j: 0%, 0 B of 1000 MiB, time left unknown
+	// A new sequencer at first reports no work, which must not count as progress afterwards.
+	if got, want := show(false, left(1000), left(800), left(0), left(700)), `j: 0%, 0 B of 1000 MiB, time left unknown
 j: 20%, 200 MiB of 1000 MiB, 20 MiB/s, 40s left
-j: 10%, 200 MiB of 2000 MiB, 10 MiB/s, 3m0s left
+j: 100%, 1000 MiB of 1000 MiB, finishing
+j: 30%, 300 MiB of 1000 MiB, 10 MiB/s, 1m10s left
 `; got != want {
 		t.Errorf("lines:\n%s", got)
 	}

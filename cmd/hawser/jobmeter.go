@@ -20,24 +20,29 @@ const (
 
 // jobMeter shows the progress of a job: one redrawn bar on a terminal, lines elsewhere.
 //
-// The planner reports only what remains, and that can grow. So the work done is the sum of all
-// decreases, and the total is that plus what remains.
+// The planner reports only what remains. That can grow, and is too low while a new sequencer
+// learns the sizes. So the total is the most that has remained, and the rate counts from then.
 type jobMeter struct {
 	out      io.Writer
 	terminal bool
 
-	began, printed time.Time
-	bytes, ranges  workCounter
+	printed       time.Time
+	bytes, ranges workCounter
 	// notice is the last reason for a stall that was printed.
 	notice string
 	// drawn is the width of the bar on the current line, or 0.
 	drawn int
 }
 
-type workCounter struct{ done, remaining uint64 }
+type workCounter struct {
+	total, remaining uint64
+	since            time.Time
+}
 
-func (c *workCounter) observe(remaining uint64) {
-	c.done += c.remaining - min(c.remaining, remaining)
+func (c *workCounter) observe(now time.Time, remaining uint64) {
+	if remaining > c.total {
+		c.total, c.since = remaining, now
+	}
 	c.remaining = remaining
 }
 
@@ -46,17 +51,14 @@ func newJobMeter(out io.Writer) *jobMeter {
 }
 
 func (m *jobMeter) update(now time.Time, job *adminpb.PlannerJob) {
-	if m.began.IsZero() {
-		m.began = now
-	}
-	m.bytes.observe(job.GetRemainingBytes())
-	m.ranges.observe(job.GetRemainingRanges())
+	m.bytes.observe(now, job.GetRemainingBytes())
+	m.ranges.observe(now, job.GetRemainingRanges())
 	if job.GetBlocked() != "" {
 		m.notify("blocked: " + printable(job.GetBlocked()))
 	} else {
 		m.notice = ""
 	}
-	fraction, figures := m.figures(now.Sub(m.began))
+	fraction, figures := m.figures(now)
 	switch {
 	case m.terminal:
 		line := fmt.Sprintf("[%-*s] %3.0f%% %s", meterBarWidth, strings.Repeat("=", int(meterBarWidth*fraction)), 100*fraction, figures)
@@ -81,29 +83,29 @@ func (m *jobMeter) notify(notice string) {
 }
 
 // figures measures in bytes, or in ranges if the job copies nothing.
-func (m *jobMeter) figures(elapsed time.Duration) (fraction float64, text string) {
-	work, inBytes := m.bytes, m.bytes != workCounter{}
+func (m *jobMeter) figures(now time.Time) (fraction float64, text string) {
+	work, inBytes := m.bytes, m.bytes.total > 0
 	if !inBytes {
 		work = m.ranges
 	}
-	total := work.done + work.remaining
-	text = fmt.Sprintf("%d of %d ranges", work.done, total)
+	total, done, elapsed := work.total, work.total-work.remaining, now.Sub(work.since)
+	text = fmt.Sprintf("%d of %d ranges", done, total)
 	if inBytes {
-		text = sizeText(work.done) + " of " + sizeText(total)
+		text = sizeText(done) + " of " + sizeText(total)
 	}
-	if work.done == 0 || elapsed <= 0 {
+	if done == 0 || elapsed <= 0 {
 		return 0, text + ", time left unknown"
 	}
 	if work.remaining == 0 {
 		return 1, text + ", finishing"
 	}
-	rate := float64(work.done) / elapsed.Seconds()
+	rate := float64(done) / elapsed.Seconds()
 	rateText := strconv.FormatFloat(rate, 'f', 1, 64)
 	if inBytes {
 		rateText = sizeText(uint64(rate))
 	}
 	left := time.Duration(min(float64(work.remaining)/rate, 1e9)+0.5) * time.Second
-	return float64(work.done) / float64(total), fmt.Sprintf("%s, %s/s, %s left", text, rateText, left)
+	return float64(done) / float64(total), fmt.Sprintf("%s, %s/s, %s left", text, rateText, left)
 }
 
 // end erases the bar.
