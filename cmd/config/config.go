@@ -52,7 +52,7 @@ const (
 	// server's memory. 16,384 is above what one Kubernetes API server opens.
 	DefaultMaxConcurrentStreams = 16384
 
-	// Of the engine; etcd has none like these.
+	// What the engine gives a small store; etcd has none like these.
 	DefaultEngineCacheBytes = 128 << 20
 	// Of a cluster; etcd has none like these.
 	DefaultSnapshotRateBytes   = 64 << 20
@@ -186,6 +186,7 @@ type Config struct {
 	Shards int
 	// EngineCacheBytes bounds the engine's memory: blocks of tables that were read,
 	// and memtables. It is taken as it is needed.
+	// 0, here and below, follows the size of the store and the memory limit.
 	EngineCacheBytes int64
 	// EngineMemTableBytes is how much of what was written is gathered in memory
 	// before it goes to a table, at most half of EngineCacheBytes.
@@ -296,8 +297,6 @@ func (c *Config) EnsureDefaults() {
 	setDefault(&c.HeartbeatInterval, DefaultHeartbeatInterval)
 	setDefault(&c.ElectionTimeout, DefaultElectionTimeout)
 	setDefault(&c.Shards, DefaultShards())
-	setDefault(&c.EngineCacheBytes, DefaultEngineCacheBytes)
-	setDefault(&c.EngineMemTableBytes, DefaultEngineMemTableBytes)
 	setDefault(&c.MaxTxnOps, DefaultMaxTxnOps)
 	setDefault(&c.MaxRequestBytes, DefaultMaxRequestBytes)
 	setDefault(&c.MaxResponseBytes, DefaultMaxResponseBytes)

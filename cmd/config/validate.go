@@ -37,7 +37,7 @@ func (c *Config) Validate() error {
 		report("--election-timeout[%vms] should be at least as 5 times as --heartbeat-interval[%vms]",
 			c.ElectionTimeout.Milliseconds(), c.HeartbeatInterval.Milliseconds())
 	}
-	if c.EngineCacheBytes < 2*c.EngineMemTableBytes {
+	if c.EngineCacheBytes != 0 && c.EngineCacheBytes < 2*c.EngineMemTableBytes {
 		report("--engine-cache-bytes=%d must be at least twice --engine-memtable-bytes=%d: memtables are counted in it",
 			c.EngineCacheBytes, c.EngineMemTableBytes)
 	}

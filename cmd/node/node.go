@@ -187,6 +187,7 @@ func (n *Node) begin(ctx context.Context) error {
 	n.background(n.logSplits)
 	n.background(n.giveMemoryBack)
 	n.background(n.reclaim)
+	n.background(func() { c.Ranges.Prefetch(n.stopping) })
 	n.background(func() { c.engine.Tend(n.stopping) })
 	n.background(n.tellDamage)
 	n.background(n.storeMarks)

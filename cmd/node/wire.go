@@ -114,7 +114,7 @@ func (c *Core) hostConfig() host.Config {
 		NodeID: c.NodeID, DB: c.DB, MVCC: c.MVCC, Link: c.Client, Events: c, Failed: c.tellWatchers,
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
 	}
-	hc.Meta = c.metaMember
+	hc.Meta, hc.Pressure = c.metaMember, c.WritePressure
 	if c.measures != nil {
 		hc.Measures = c.measures
 	}

@@ -18,7 +18,7 @@ func (h *Host) Write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.R
 	if m != nil {
 		began = time.Now()
 	}
-	h.Store.Post(rangeID, &replica.Write{Epoch: epoch, Req: req, Done: func(res *mvcc.Result, a rangepb.WriteAnswer) {
+	h.postWrite(rangeID, &replica.Write{Epoch: epoch, Req: req, Done: func(res *mvcc.Result, a rangepb.WriteAnswer) {
 		if m != nil {
 			m.Wrote(rangeID, req, time.Since(began), a.Err)
 		}

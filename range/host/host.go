@@ -35,6 +35,8 @@ type Config struct {
 	Elsewhere func(rangeID uint64) bool
 	// Silent is that of replica.Config. May be nil.
 	Silent func(nodeID uint64) bool
+	// Pressure is that of the engine, which slows the writers. May be nil.
+	Pressure func() int
 	// Meta is the member of the meta group, which the store drives beside the replicas.
 	Meta store.Member
 	// Measures takes what the ranges do. nil: nothing is measured, and no clock is
@@ -94,6 +96,7 @@ type Host struct {
 	hashAwaited atomic.Int64
 	splits      splitLog
 	roster      *roster
+	prefetch    prefetchQueue
 	merges      *merges
 	// leaving: Leaders.Leave was called.
 	leaving atomic.Bool

@@ -31,6 +31,8 @@ type Config struct {
 	// Silent reports whether a node does not answer this one, though its connection is open. It
 	// is asked, on the worker, about nodes without a replica, and must not block. May be nil.
 	Silent func(nodeID uint64) bool
+	// Pressure says how far the engine is behind, from 0 to MaxPressure. It must not block. May be nil.
+	Pressure func() int
 	// Carrier sends and installs snapshots. nil: there are none, and a replica that lacks
 	// what is cut off the logs of others stays behind.
 	Carrier raftgroup.Carrier

@@ -48,6 +48,7 @@ func (l *leader) takeDecided(d *placementpb.Decided) {
 			l.fail(fmt.Errorf("%w: decided transaction at %d with %d effects: %v", ErrCorrupt, s.Revision, len(effects), err))
 			return
 		}
+		l.throttle.charge(mvcc.EffectsWeight(effects), len(effects))
 		what := &decided{effects: effects}
 		if s.Revision == d.Revision { // the last one: then all are in the log
 			what.metaIndex = d.MetaIndex

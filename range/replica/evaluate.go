@@ -22,8 +22,12 @@ func (l *leader) evaluate(round Round) {
 		l.inflightBytes() >= l.limits.MaxInflightBytes || l.widening() || !l.disk.canPropose(round) {
 		return
 	}
+	if !l.throttle.admits() {
+		l.disk.heldBack = l.throttle.stuckAlone()
+		return
+	}
 	view := l.proposals.overlay.Over(l.latest)
-	for l.requests.free.len() > 0 && l.inflightBytes() < l.limits.MaxInflightBytes && l.fault == nil {
+	for l.requests.free.len() > 0 && l.inflightBytes() < l.limits.MaxInflightBytes && l.fault == nil && l.throttle.admits() {
 		q := l.requests.free.pop()
 		switch {
 		case q.stage != stageWaiting:
@@ -64,7 +68,9 @@ func (l *leader) evaluateWrite(view mvcc.View, q *request) {
 		return
 	}
 	q.result = res
-	l.grants.push(q, int(mvcc.EffectsWeight(res.Effects)))
+	weight := mvcc.EffectsWeight(res.Effects)
+	l.throttle.charge(weight, len(res.Effects))
+	l.grants.push(q, int(weight))
 }
 
 // mvccRefusals are the errors with which an evaluation answers a request, as

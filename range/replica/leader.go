@@ -29,6 +29,7 @@ type leader struct {
 	election *election
 	sleep    sleep
 	transfer transfer
+	throttle throttle
 	leadership
 
 	tick    uint64
@@ -96,7 +97,7 @@ func newLeader(cfg *Config, log *zap.Logger, group *raftgroup.Group, state range
 	return &leader{
 		rangeID: cfg.RangeID, limits: cfg.Limits, log: log, group: group,
 		link: cfg.Link, state: state, latest: cfg.MVCC.Latest(), requests: newRequests(cfg.RangeID),
-		election: e, transfer: transfer{election: e},
+		election: e, transfer: transfer{election: e}, throttle: throttle{pressure: cfg.Pressure},
 	}
 }
 
@@ -135,6 +136,7 @@ func (l *leader) afterRaft() {
 // timePassed says that one heartbeat interval has passed.
 func (l *leader) timePassed() {
 	l.tick++
+	l.throttle.tick()
 	l.requests.expire(l.tick, uint64(l.limits.WaitTicks))
 	l.askAboutSilent()
 	l.sleep.idleTicks++

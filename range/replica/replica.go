@@ -148,6 +148,9 @@ func (r *Replica) Handle(ev any) {
 		if m, ok := ev.(*raftpb.Message); !ok || raftgroup.Wakes(m) {
 			r.leader.wake() // another replica has woken the group
 		}
+		if m, ok := ev.(*raftpb.Message); ok && !r.leader.throttle.receive(m) {
+			break
+		}
 		if err := r.raft.Handle(ev); err != nil {
 			r.log.Debug("raft message dropped", zap.Error(err))
 		}
@@ -184,6 +187,7 @@ func (r *Replica) Flush(b *pebble.Batch, round Round) {
 		round.Reload()
 		return
 	}
+	round = r.leader.throttle.reporting(round)
 	if err := r.raft.Begin(round); err != nil {
 		r.fail(err)
 	}

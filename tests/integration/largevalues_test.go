@@ -2,18 +2,23 @@ package integration
 
 import (
 	"bytes"
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/cmd/config"
@@ -157,6 +162,47 @@ func TestCorruptBlobFileStopsOnlyItsRange(t *testing.T) {
 		t.Errorf("corrupt ranges: %v, and outside them: %t", ranges, outside)
 	}
 	wantObjects(t, c, "z", 100, 2000)
+}
+
+// slowBlobFS makes reads of blob files wait for release while slow is set.
+type slowBlobFS struct {
+	slow, waiting atomic.Bool
+	release       chan struct{}
+}
+
+func (s *slowBlobFS) wait(op errorfs.Op) error {
+	if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".blob") && s.slow.Load() {
+		s.waiting.Store(true)
+		<-s.release
+	}
+	return nil
+}
+
+func TestColdReadDoesNotHoldUpOtherWrites(t *testing.T) {
+	disk := &slowBlobFS{release: make(chan struct{})}
+	release := sync.OnceFunc(func() { close(disk.release) })
+	defer release()
+	n := testcluster.Start(t, testcluster.Options{FS: errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(disk.wait))})
+	c := n.Client()
+	putObjects(t, c, "k", 100, 0)
+	n.Close()
+	n.Restart()
+	must(t)(c.Put(t.Context(), "warm", "1"))
+	disk.slow.Store(true)
+	cold := make(chan error, 1)
+	go func() {
+		resp, err := c.Put(t.Context(), objectKey("k", 7), "new", clientv3.WithPrevKV())
+		if err == nil && string(resp.PrevKv.Value) != objectValue(7) {
+			err = errors.New("another previous value")
+		}
+		cold <- err
+	}()
+	testcluster.Wait(t, func() string { return "the cold read" }, disk.waiting.Load)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	must(t)(c.Put(ctx, "warm", "2"))
+	release()
+	must(t)(nil, <-cold)
 }
 
 // meteredFS counts the bytes written to its files.

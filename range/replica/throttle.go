@@ -1,0 +1,130 @@
+package replica
+
+import (
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// MaxPressure is the pressure at which a node accepts no more writes.
+const MaxPressure = 16
+
+const (
+	// unpressedTickBytes is halved for each step of pressure to give what a range may write per
+	// tick. So the rate settles where LSM compaction keeps up, whatever the number of ranges.
+	unpressedTickBytes = 12 << 20
+	// effectOverheadBytes is about what the rows of an effect take beside its key and value.
+	effectOverheadBytes = 128
+	// maxFollowerPressure keeps a minority from stopping a range.
+	maxFollowerPressure = 8
+	// reportTicks is how long a follower's report counts.
+	reportTicks = 5
+	// patienceTicks is how long writers are slowed for a follower that accepts no entries.
+	patienceTicks = 100
+)
+
+// throttle slows a range's writers while the engine of one of its replicas is behind. It acts
+// before evaluation: a write that has its revision is never held back, since reads wait for it.
+type throttle struct {
+	// pressure is that of this node. May be nil.
+	pressure func() int
+	reports  map[uint64]pressureReport
+	// followers is the highest pressure among the reports that count.
+	followers int
+	// balance is what may still be written. One write may overdraw it.
+	balance int64
+}
+
+type pressureReport struct {
+	pressure int
+	// age is the number of ticks since the report, and stuck that since the follower last had less
+	// than the highest pressure.
+	age, stuck int
+}
+
+func (t *throttle) own() int {
+	if t.pressure == nil {
+		return 0
+	}
+	return t.pressure()
+}
+
+func (t *throttle) level() int { return max(t.own(), t.followers) }
+
+// admits reports whether another write may be evaluated.
+func (t *throttle) admits() bool {
+	level := t.level()
+	return level == 0 || level < MaxPressure && t.balance >= 0
+}
+
+// stuckAlone reports whether this node admits nothing, and another would.
+func (t *throttle) stuckAlone() bool { return t.own() >= MaxPressure && len(t.reports) == 0 }
+
+func (t *throttle) charge(bytes int64, effects int) {
+	if t.level() > 0 {
+		t.balance -= bytes + int64(effects)*effectOverheadBytes
+	}
+}
+
+func (t *throttle) tick() {
+	t.followers = 0
+	for id, r := range t.reports {
+		if r.age++; r.age > reportTicks {
+			delete(t.reports, id)
+			continue
+		}
+		if r.stuck++; r.pressure < MaxPressure {
+			r.stuck = 0
+		}
+		if t.reports[id] = r; r.stuck <= patienceTicks {
+			t.followers = max(t.followers, min(r.pressure, maxFollowerPressure))
+		}
+	}
+	level := t.level()
+	if level == 0 {
+		t.balance = 0
+		return
+	}
+	allowance := int64(unpressedTickBytes >> level)
+	t.balance = min(t.balance+allowance, allowance)
+}
+
+// receive takes note of a peer's message, and reports whether Raft gets it. At the highest
+// pressure a follower drops entries, which the leader sends again later.
+func (t *throttle) receive(m *raftpb.Message) bool {
+	switch {
+	case m.GetType() == raftpb.MsgApp:
+		return len(m.GetEntries()) == 0 || t.own() < MaxPressure
+	case m.GetType() != raftpb.MsgHeartbeatResp:
+	case m.GetVote() == 0:
+		delete(t.reports, m.GetFrom())
+	default:
+		if t.reports == nil {
+			t.reports = make(map[uint64]pressureReport)
+		}
+		t.reports[m.GetFrom()] = pressureReport{pressure: int(min(m.GetVote(), MaxPressure)), stuck: t.reports[m.GetFrom()].stuck}
+	}
+	return true
+}
+
+// reporting returns a round that tells the leader of this node's pressure.
+func (t *throttle) reporting(round Round) Round {
+	if pressure := t.own(); pressure > 0 {
+		return reportingRound{round, uint64(pressure)}
+	}
+	return round
+}
+
+// reportingRound puts the pressure in the Vote field of heartbeat responses. Raft does not use the
+// field there, so earlier releases ignore it.
+type reportingRound struct {
+	Round
+	pressure uint64
+}
+
+func (r reportingRound) Send(msgs []*raftpb.Message) {
+	for _, m := range msgs {
+		if m.GetType() == raftpb.MsgHeartbeatResp {
+			m.Vote = new(r.pressure)
+		}
+	}
+	r.Round.Send(msgs)
+}

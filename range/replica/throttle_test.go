@@ -1,0 +1,91 @@
+package replica
+
+import (
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// admitted returns the bytes that a writer who never pauses gets through in some ticks.
+func admitted(t *throttle, ticks int, before func()) (bytes int64) {
+	const write, limit = 1 << 10, 1 << 24
+	for range ticks {
+		before()
+		t.tick()
+		for n := 0; t.admits() && n < limit; n += write {
+			t.charge(write, 0)
+			bytes += write
+		}
+	}
+	return bytes
+}
+
+func pressureFrom(replica, pressure uint64) *raftpb.Message {
+	return &raftpb.Message{Type: raftpb.MsgHeartbeatResp.Enum(), From: &replica, Vote: &pressure}
+}
+
+func TestThrottleHalvesTheRateWithEachStep(t *testing.T) {
+	for pressure := 1; pressure <= MaxPressure; pressure++ {
+		got := admitted(&throttle{pressure: func() int { return pressure }}, 20, func() {})
+		want := int64(20 * (unpressedTickBytes >> pressure))
+		if pressure == MaxPressure {
+			want = 0
+		}
+		if got < want || got > want+1<<10 {
+			t.Errorf("pressure %d: %d bytes, want %d", pressure, got, want)
+		}
+	}
+}
+
+func TestThrottleForgetsItsDebtWithThePressure(t *testing.T) {
+	pressure := 10
+	th := &throttle{pressure: func() int { return pressure }}
+	if th.charge(1<<30, 1); th.admits() {
+		t.Error("admitted in debt")
+	}
+	pressure = 0
+	th.tick()
+	if pressure = 10; !th.admits() {
+		t.Error("the debt has outlasted the pressure")
+	}
+}
+
+func TestFollowerSlowsItsLeaderButCannotStopIt(t *testing.T) {
+	const floor = unpressedTickBytes >> maxFollowerPressure
+	th := &throttle{}
+	report := func() { th.receive(pressureFrom(2, 1<<40)); th.receive(pressureFrom(3, 0)) }
+	if got := admitted(th, patienceTicks, report); got < patienceTicks*floor || got > (patienceTicks+1)*floor {
+		t.Errorf("%d bytes, want %d", got, patienceTicks*floor)
+	}
+	if admitted(th, 1, report); th.level() != 0 {
+		t.Error("a follower that is stuck still slows the writers")
+	}
+	if admitted(th, 1, func() { th.receive(pressureFrom(2, 3)) }); th.level() != 3 {
+		t.Errorf("level %d after a report of 3", th.level())
+	}
+	if admitted(th, reportTicks, func() {}); th.level() != 0 {
+		t.Error("a silent follower still slows the writers")
+	}
+}
+
+type sentRound struct {
+	Round
+	sent []*raftpb.Message
+}
+
+func (r *sentRound) Send(msgs []*raftpb.Message) { r.sent = append(r.sent, msgs...) }
+
+func TestOverloadedFollowerReportsAndDropsOnlyEntries(t *testing.T) {
+	follower, leader := &throttle{pressure: func() int { return MaxPressure }}, &throttle{}
+	for kind, want := range map[raftpb.MessageType]bool{raftpb.MsgApp: false, raftpb.MsgHeartbeat: true, raftpb.MsgVote: true} {
+		if got := follower.receive(&raftpb.Message{Type: &kind, Entries: []*raftpb.Entry{{}}}); got != want {
+			t.Errorf("%s is passed on: %t", kind, got)
+		}
+	}
+	round := &sentRound{}
+	follower.reporting(round).Send([]*raftpb.Message{pressureFrom(2, 0), {Type: raftpb.MsgVoteResp.Enum()}})
+	leader.receive(round.sent[0])
+	if leader.tick(); leader.level() != maxFollowerPressure || round.sent[1].Vote != nil {
+		t.Errorf("level %d after %v", leader.level(), round.sent)
+	}
+}
