@@ -117,7 +117,7 @@ fuzz: ## every fuzz target for FUZZTIME each
 	.ci/fuzz $(FUZZTIME)
 
 .PHONY: bench
-bench: build $(TOOLS)/.bench ## micro-benchmarks, then the same load on etcd and on bin/hawser
+bench: build $(TOOLS)/.bench ## 4 KB values on large stores against etcd, micro-benchmarks, then small values (hours)
 	.ci/bench $(BENCHCOUNT)
 
 .PHONY: bench-cluster
