@@ -99,7 +99,7 @@ func TestReplaceANodeAsTheManualSays(t *testing.T) {
 	id := o.find(added, `Member +(\w+) added`)
 
 	listJobs := next("hawser job list")
-	o.find(o.run(listJobs), `^KIND +NODE +NAME +STATE +PROGRESS\n(replicate) +`+id+` +- +node-not-started +0/3\n$`)
+	o.find(o.run(listJobs), `^KIND +NODE +NAME +STATE +PROGRESS +ID +DETAIL\n(replicate) +`+id+` +- +node-not-started +0/3 +- +-\n$`)
 	var list struct {
 		Jobs []map[string]json.RawMessage `json:"jobs"`
 	}

@@ -157,6 +157,7 @@ func TestClusterGrowsDrainsAndRepairs(t *testing.T) {
 		t.Errorf("after a rebalance: %+v", st)
 	}
 	cli.expect(7, "last range", fmt.Sprint("range merge ", ranges[len(ranges)-1].ID))
+	cli.expect(0, fmt.Sprintf("Merged range %d into range 1.", ranges[1].ID), "range merge 1")
 
 	cli.expect(0, "Node n1 holds no ranges.", "node drain n1")
 	cli.expect(0, "voter,drained", "node list")
@@ -169,7 +170,7 @@ func TestClusterGrowsDrainsAndRepairs(t *testing.T) {
 	// n1 is now the spare node, and every range has a replica on n2.
 	c.Members[1].Kill()
 	cli.until("a status with the dead node", func() bool { return cli.status().Quorum })
-	if st := cli.status(); st.Health != "degraded" || st.UnderReplicated != len(ranges) || st.FailuresSurvived != 0 ||
+	if st := cli.status(); st.Health != "degraded" || st.UnderReplicated != len(ranges)-1 || st.FailuresSurvived != 0 ||
 		st.Problems[0].Command != fmt.Sprintf("etcdctl member remove %x", st.node("n2").ID) {
 		t.Errorf("with a dead node: %+v", st)
 	}
