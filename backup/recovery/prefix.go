@@ -22,7 +22,7 @@ func (p *piece) reach(revision int64, assume bool) int64 {
 			}
 		}
 		for _, q := range p.likely {
-			if assume && q.after <= revision && (p.behind <= revision || p.behind > q.upTo) {
+			if assume && q.after <= revision && p.behind <= revision {
 				revision = max(revision, q.upTo)
 			}
 		}

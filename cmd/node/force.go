@@ -21,6 +21,9 @@ import (
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
+// peerWaitTimeouts is for how many election timeouts --force-new-cluster looks for a majority.
+const peerWaitTimeouts = 3
+
 // forceNewCluster carries out --force-new-cluster before the node opens its data.
 //
 // The flag may be left in a manifest, and must not split the cluster then. So it acts once: a node
@@ -134,7 +137,7 @@ func (n *Node) hasQuorum(ctx context.Context, self engine.Identity, members *pla
 		return false, err
 	}
 	n.log.Info("checking whether the other members are running", zap.Int("members", len(members.Nodes)))
-	limited, cancel := context.WithTimeout(ctx, discoverTimeouts*n.cfg.ElectionTimeout)
+	limited, cancel := context.WithTimeout(ctx, peerWaitTimeouts*n.cfg.ElectionTimeout)
 	defer cancel()
 	running := []uint64{self.NodeID}
 	for !isMajority(members, running) {

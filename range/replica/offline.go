@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -33,7 +34,8 @@ func DecodeEntry(term uint64, data []byte) (commands []LoggedCommand, err error)
 			break
 		}
 		commands = append(commands, LoggedCommand{
-			Epoch: e.epoch, Revision: c.revision, Effects: c.effects, MetaIndex: c.metaIndex, Becomes: c.split.GetLeft(),
+			Epoch: e.epoch, Revision: c.revision, Effects: c.effects, MetaIndex: c.metaIndex,
+			Becomes: cmp.Or(c.split.GetLeft(), c.merge.GetMerged()),
 		})
 	}
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
@@ -33,6 +34,8 @@ const (
 	splitPhase, splitParent, splitChild = 4, 2, 5
 	// idleRange is written in the first phase only, and stays active.
 	idleRange = 4
+	// In mergePhase, which follows the others, range 3 takes over idleRange.
+	mergePhase = phases
 )
 
 // balances are in ranges 1, 2, 3 and splitChild. Their total is 0.
@@ -42,13 +45,13 @@ type recording struct {
 	t         *testing.T
 	client    *clientv3.Client
 	nodeID    uint64
-	engines   [phases]*pebble.DB
-	revisions [phases]int64
+	engines   [phases + 1]*pebble.DB
+	revisions [phases + 1]int64
 }
 
 func memoryEngine(t *testing.T) *pebble.DB {
 	opts := mvcc.EngineOptions(vfs.NewMem())
-	opts.DisableWAL, opts.Logger = true, quietLogger{pebble.DefaultLogger}
+	opts.Logger = quietLogger{pebble.DefaultLogger}
 	return must(pebble.Open("", opts))(t)
 }
 
@@ -75,7 +78,15 @@ func record(t *testing.T) *recording {
 	r, core := &recording{t: t, client: n.Client(), nodeID: n.Inside().Core().NodeID}, n.Inside().Core()
 	must(r.client.Put(ctx, "d/idle", ""))(t)
 	amounts := make([]int, len(balances))
-	for phase := range phases {
+	admin := adminpb.NewAdminClient(r.client.ActiveConnection())
+	for phase := range phases + 1 {
+		if phase == mergePhase {
+			testcluster.Wait(t, func() string { return "the merge" }, func() bool {
+				job, _ := admin.MergeRange(ctx, &adminpb.MergeRangeRequest{RangeId: 3, RightRangeId: idleRange})
+				return job.GetState() == adminpb.JobProgress_STATE_DONE
+			})
+			must(r.client.Put(ctx, "d/merged", ""))(t)
+		}
 		if phase == splitPhase {
 			n.Split("bz")
 		}
@@ -139,6 +150,9 @@ func (r *recording) assemble(groups map[uint64]progress, marksPhase int) recover
 	}
 	for id, p := range groups {
 		if parent, ok := groups[splitParent]; id == splitChild && (p.applied < splitPhase || ok && parent.applied < splitPhase) {
+			continue
+		}
+		if id == idleRange && p.applied == mergePhase {
 			continue
 		}
 		applied := r.engines[p.applied]
@@ -264,6 +278,13 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	events, end := mvcc.EventSpan(r.revisions[1]+1, r.revisions[last])
 	check(t, deposed.DB.(*pebble.DB).DeleteRange(events, end, pebble.NoSync))
 	r.wantPrefix(t, "void transactions", r.plan(none, deposed), 1)
+
+	groups = at(last, mergePhase, true)
+	groups[idleRange] = progress{last, last, true}
+	r.wantPrefix(t, "an unapplied merge", r.plan(none, r.assemble(groups, mergePhase)), mergePhase)
+	merged := r.assemble(at(mergePhase, mergePhase, true), mergePhase)
+	merged.NodeID++
+	r.wantPrefix(t, "a missed merge", r.plan(none, r.assemble(at(1, 1, true), 1), merged), mergePhase)
 
 	// One survivor has missed the split, and the other has only its two halves.
 	groups = at(last, last, true)
