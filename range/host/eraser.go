@@ -44,9 +44,9 @@ const (
 	eraseWarnAttempts = 20
 )
 
-// Eraser erases the local replicas that their ranges have removed, one at a time. It keeps
-// nothing on disk: after a restart, the first cut shows the same replicas again. Safe for
-// concurrent use.
+// Eraser erases the local replicas that their ranges have removed. It begins at most one erasure
+// per tick, because each flushes a memtable. It keeps nothing on disk: after a restart, the first
+// cut shows the same replicas again. Safe for concurrent use.
 type Eraser struct {
 	h   *Host
 	cfg *EraserConfig
@@ -268,7 +268,6 @@ func (e *Eraser) ended(id uint64, wasCorrupt bool, err error) {
 	switch {
 	case err == nil:
 		e.cfg.Erased(id, wasCorrupt)
-		e.eraseNext()
 	case errors.As(err, &held):
 		e.cfg.Nudge(held.RangeID)
 	case attempts%eraseWarnAttempts == 0:

@@ -14,7 +14,9 @@ import (
 
 // A corruption mark keeps a replica stopped across restarts when no read would find the fault
 // again: its data is readable but wrong. The payload is the replica id (8, big endian).
-var corruptMarks = durable.Rows{Format: 1, BigEndian: true}
+const corruptMarkFormat = 1
+
+var corruptMarks = durable.Rows{Format: corruptMarkFormat, BigEndian: true}
 
 // AnyReplica in a corruption mark stands for whichever replica the range's rows belong to.
 const AnyReplica = 0
