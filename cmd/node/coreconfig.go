@@ -103,7 +103,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		QuotaBytes: c.QuotaBackendBytes,
 		Sequencer: sequencer.Config{
 			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: atLeast(5 * time.Second), UpgradeTicks: atLeast(3 * time.Second), PromoteTicks: ticks(time.Minute),
-			TickInterval: c.HeartbeatInterval, SeparateLeaseTicks: true,
+			TickMillis: c.HeartbeatInterval.Milliseconds(), SeparateLeaseTicks: true,
 			Leases: lease.Config{
 				TickMillis: leaseTick.Milliseconds(), ExtensionMillis: c.ElectionTimeout.Milliseconds(),
 				// One and a half election timeouts, in whole seconds (etcd/L2).

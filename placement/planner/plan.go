@@ -2,7 +2,6 @@ package planner
 
 import (
 	"slices"
-	"time"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -21,6 +20,15 @@ const (
 	maxMerges = 8
 )
 
+// Millis is a span of time, counted in the sequencer's ticks.
+type Millis int64
+
+// Units of Millis.
+const (
+	Second Millis = 1000
+	Minute        = 60 * Second
+)
+
 // Cluster is everything that a plan depends on.
 type Cluster struct {
 	// Members have no usage yet, except Room and Excess as they last reported them.
@@ -32,7 +40,7 @@ type Cluster struct {
 
 	MaxBytes int64
 	// MergeAfter is 0 if ranges are merged only on request.
-	MergeAfter time.Duration
+	MergeAfter Millis
 	// Paused leaves only the merges that an operator asked for.
 	Paused bool
 	// Thorough also corrects an imbalance that is too small to be worth moves by itself, and
@@ -46,7 +54,7 @@ type Range struct {
 	// Load is the work that its writes cause on each replica, in small writes per second.
 	Load float64
 	// Calm is the time since it was last split or busy.
-	Calm time.Duration
+	Calm Millis
 	// Sized is set if Bytes is at least an estimate, and Measured if it is for the current span.
 	Sized, Measured bool
 	// Overloaded: it saturates its worker, and a split would help.

@@ -28,7 +28,7 @@ type model struct {
 
 // newModel spreads ranges of 128 to 256 MiB at random over the first holders of the nodes.
 func newModel(t testing.TB, seed uint64, nodes, holders, ranges int) *model {
-	m := &model{TB: t, rng: rand.New(rand.NewPCG(seed, 0)), Cluster: Cluster{Replicas: 3, MaxBytes: 256 * mib, MergeAfter: time.Hour}}
+	m := &model{TB: t, rng: rand.New(rand.NewPCG(seed, 0)), Cluster: Cluster{Replicas: 3, MaxBytes: 256 * mib, MergeAfter: 60 * Minute}}
 	for id := range uint64(nodes) {
 		m.Members = append(m.Members, Member{NodeID: id + 1, Heard: true, Usage: Usage{Room: math.MaxInt64 / 2, Excess: math.MinInt64 / 2}})
 	}
@@ -281,11 +281,11 @@ func TestCorruptReplicaGetsANewID(t *testing.T) {
 func TestSplitsAndMergesDoNotUndoEachOther(t *testing.T) {
 	m := newModel(t, 1, 6, 6, 40)
 	for i := range m.Ranges {
-		m.Ranges[i].Bytes, m.Ranges[i].Calm = mib, time.Hour
+		m.Ranges[i].Bytes, m.Ranges[i].Calm = mib, 60*Minute
 	}
 	m.Ranges[0].Bytes = 1000 * mib
 	m.Ranges[20].Desc.AutomaticStart = false
-	m.Ranges[30].Calm = time.Minute
+	m.Ranges[30].Calm = Minute
 	m.converge()
 	var sizes []int64
 	for _, r := range m.Ranges {

@@ -2,7 +2,6 @@ package sequencer
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -44,8 +43,8 @@ type Config struct {
 	// PromoteTicks is how long after its last request an unfinished promotion is undone.
 	// Default 600.
 	PromoteTicks int
-	// TickInterval is the time for which a tick stands in the planner. Default 100 ms.
-	TickInterval time.Duration
+	// TickMillis is the time for which a tick stands in the planner. Default 100.
+	TickMillis int64
 	// SeparateLeaseTicks: the driver calls TickLeases at an interval of its own. Otherwise
 	// Tick does.
 	SeparateLeaseTicks bool
@@ -64,6 +63,6 @@ func (c *Config) EnsureDefaults() {
 	c.UpgradeTicks = cmp.Or(c.UpgradeTicks, 30)
 	c.Replicas = cmp.Or(c.Replicas, 5)
 	c.PromoteTicks = cmp.Or(c.PromoteTicks, 600)
-	c.TickInterval = cmp.Or(c.TickInterval, 100*time.Millisecond)
+	c.TickMillis = cmp.Or(c.TickMillis, 100)
 	c.Leases.EnsureDefaults()
 }

@@ -2,7 +2,6 @@ package sequencer
 
 import (
 	"slices"
-	"time"
 
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/placement/planner"
@@ -49,7 +48,7 @@ type replicaState struct {
 	mergeWith uint64
 	// cancelled: an operator cancelled the last move or merge.
 	cancelled   bool
-	pinnedUntil time.Duration
+	pinnedUntil planner.Millis
 	splitOrders splitOrders
 }
 

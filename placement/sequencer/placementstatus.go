@@ -28,7 +28,7 @@ func (s *Sequencer) placementStatus(withRanges bool) *placementpb.PlacementStatu
 			NodeId: m.NodeID, Down: m.Down, DiskUsed: st.report.GetDiskUsed(), DiskFree: st.report.GetDiskFree(), Full: st.space().Room <= 0,
 		}
 		if st.down {
-			view.SilentMs = uint64((s.planning.now - st.downSince).Milliseconds())
+			view.SilentMs = uint64(s.planning.now - st.downSince)
 		}
 		stores[m.NodeID], status.Stores = view, append(status.Stores, view)
 	}

@@ -3,7 +3,6 @@ package sequencer
 import (
 	"math"
 	"slices"
-	"time"
 
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -14,17 +13,17 @@ import (
 const (
 	// A step visits every range under the sequencer's lock, so the pause after it grows with
 	// their number. It is shorter while there is work.
-	minPlanPause      = 500 * time.Millisecond
-	idlePausePerRange = 500 * time.Microsecond
-	busyPausePerRange = 50 * time.Microsecond
+	minPlanPause         = planner.Second / 2
+	idlePausePerThousand = planner.Second / 2
+	busyPausePerThousand = planner.Second / 20
 
 	// stallAfter is how long a move waits for a destination that is down.
-	stallAfter = time.Minute
+	stallAfter = planner.Minute
 	// pinFor is how long the planner leaves a range where an operator wanted it.
-	pinFor = 10 * time.Minute
+	pinFor = 10 * planner.Minute
 	// An order to split is repeated after a pause that doubles from firstSplitPause, because a
 	// range with one huge key cannot be split at all.
-	firstSplitPause = 3 * time.Second
+	firstSplitPause = 3 * planner.Second
 	maxSplitOrders  = 8
 	// patientSplitOrders is how many orders a rebalance waits for.
 	patientSplitOrders = 2
@@ -33,13 +32,13 @@ const (
 // planning is the state of the planner between its steps.
 type planning struct {
 	// now is the time since the sequencer began to serve; last and next are those of steps.
-	now, last, next time.Duration
+	now, last, next planner.Millis
 
 	// rebalance is the outcome of the newest request to rebalance.
 	rebalance placementpb.PlacementOutcome
 	// remaining is the forecast of that rebalance, as of forecastAt.
 	remaining  *placementpb.PlacementJob
-	forecastAt time.Duration
+	forecastAt planner.Millis
 
 	// ranges and ledgers are the input of the last step, kept for their memory.
 	ranges  []planner.Range
@@ -51,15 +50,15 @@ func (p *planning) rebalancing() bool { return p.rebalance == outcomePending }
 // splitOrders records the orders to split a range at its current epoch.
 type splitOrders struct {
 	count int
-	again time.Duration
+	again planner.Millis
 }
 
 func (s *Sequencer) settings() *placementpb.Settings {
 	return s.membership.committedHeader.GetSettings().WithDefaults()
 }
 
-func milliseconds(n uint64) time.Duration {
-	return time.Duration(min(n, uint64(math.MaxInt64/time.Millisecond))) * time.Millisecond
+func milliseconds(n uint64) planner.Millis {
+	return planner.Millis(min(n, math.MaxInt64))
 }
 
 // paused reports whether only requested work may begin.
@@ -130,11 +129,11 @@ func (s *Sequencer) planIfDue() {
 	if p.rebalancing() {
 		s.followRebalance(c, busy)
 	}
-	pause := idlePausePerRange
+	pause := idlePausePerThousand
 	if busy || p.rebalancing() {
-		pause = busyPausePerRange
+		pause = busyPausePerThousand
 	}
-	p.last, p.next = p.now, p.now+max(minPlanPause, pause*time.Duration(len(c.Ranges)))
+	p.last, p.next = p.now, p.now+max(minPlanPause, pause*planner.Millis(len(c.Ranges))/1000)
 	// Space may have become free for a replica that has had nowhere to go.
 	r.stale = r.stale || r.stranded
 }

@@ -2,7 +2,6 @@ package sequencer
 
 import (
 	"slices"
-	"time"
 
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -37,7 +36,7 @@ type reconciler struct {
 	stale     bool
 	// scanned is the time of that scan. stranded: it found a range that is not as it should
 	// be, and for which nothing can be done now.
-	scanned  time.Duration
+	scanned  planner.Millis
 	stranded bool
 	// queue waits for a place among active, the ranges that are being reconfigured.
 	queue, active []*ledger
@@ -92,7 +91,7 @@ func (s *Sequencer) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) Me
 }
 
 // scanPause is the least time between two scans of all ranges: 50 ms for each full thousand.
-func scanPause(ranges int) time.Duration { return time.Duration(ranges/1000) * 50 * time.Millisecond }
+func scanPause(ranges int) planner.Millis { return planner.Millis(ranges/1000) * 50 }
 
 // observe updates the view of the members and of the meta group.
 func (s *Sequencer) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaProgress, busy bool) {
@@ -286,7 +285,7 @@ func (s *Sequencer) jobs() (jobs []*placementpb.Job) {
 func (s *Sequencer) tickReconciler() {
 	r := &s.reconciler
 	r.due = true
-	s.planning.now += s.cfg.TickInterval
+	s.planning.now += planner.Millis(s.cfg.TickMillis)
 	s.tickRanges()
 	s.tickMerges()
 	for _, m := range s.membership.proposed {

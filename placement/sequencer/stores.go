@@ -3,7 +3,6 @@ package sequencer
 import (
 	"math"
 	"slices"
-	"time"
 
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -20,7 +19,7 @@ const (
 	// bytesPerLoad is how many written bytes cost as much as one small write.
 	bytesPerLoad = 4096
 	// loadMemory is the time constant of a range's load, so that a burst moves nothing.
-	loadMemory = 30 * time.Second
+	loadMemory = 30 * planner.Second
 	// calmLoad is the load up to which a range counts as idle.
 	calmLoad = 20
 )
@@ -31,7 +30,7 @@ type store struct {
 	report *placementpb.StoreReport
 	// downSince is valid while down is set.
 	down      bool
-	downSince time.Duration
+	downSince planner.Millis
 }
 
 // space returns the room and the excess of a store. One that has not reported has no limit.
@@ -64,7 +63,7 @@ type rangeFigures struct {
 	// overloadedOn is the node that finds the range overloaded, or 0.
 	overloadedOn uint64
 	// busyAt is when the range was last split or had more than calmLoad.
-	busyAt time.Duration
+	busyAt planner.Millis
 }
 
 type nodeRate struct {
@@ -77,7 +76,7 @@ func (f *rangeFigures) currentLoad() float64 {
 }
 
 // advance moves the load by a share of the way to its current value.
-func (f *rangeFigures) advance(now time.Duration, share float64) {
+func (f *rangeFigures) advance(now planner.Millis, share float64) {
 	current := f.currentLoad()
 	f.load += share * (current - f.load)
 	if current > calmLoad {
@@ -86,7 +85,7 @@ func (f *rangeFigures) advance(now time.Duration, share float64) {
 }
 
 // halved returns the estimate for both halves of a split.
-func (f *rangeFigures) halved(now time.Duration) rangeFigures {
+func (f *rangeFigures) halved(now planner.Millis) rangeFigures {
 	return rangeFigures{bytes: f.bytes / 2, sized: f.sized, writes: f.writes / 2, writeBytes: f.writeBytes / 2, load: f.load / 2, busyAt: now}
 }
 
