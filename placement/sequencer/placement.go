@@ -325,7 +325,8 @@ func (s *Sequencer) drainObstacle(nodeID uint64) string {
 	}
 	for i := range c.Ranges {
 		g := &c.Ranges[i].Group
-		if from, _ := g.PendingMove(); !g.Desc.HasVoterOn(nodeID) || from == nodeID || len(g.Desc.Voters()) > layout.Voters() {
+		// A range that is moving frees a node when it has moved.
+		if from, _ := g.PendingMove(); !g.Desc.HasVoterOn(nodeID) || from != 0 || len(g.Desc.Voters()) > layout.Voters() {
 			continue
 		}
 		to := layout.Destination(g, nodeID)

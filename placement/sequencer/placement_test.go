@@ -195,3 +195,17 @@ func TestSplitOrdersBackOff(t *testing.T) {
 		t.Errorf("%d orders in 100 s", orders)
 	}
 }
+
+func TestDrainIsAcceptedWhileAMoveOccupiesTheSpareNode(t *testing.T) {
+	m := newElasticModel(t, 1, 4, 3, 1)
+	m.deaf = true
+	m.askPlacement(&placementpb.PlacementRequest{Action: actionMove, RangeId: 1, NodeId: 2, TargetNodeId: 4})
+	m.until("an intent", func() bool { return m.state.Range(1).Intent != nil })
+	added := m.after(m.ranges[1], m.state.Range(1).Intent.Change)
+	m.ranges[1] = added
+	m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_ReplicaReport{ReplicaReport: &placementpb.ReplicaReport{Desc: added}}})
+	drain := &placementpb.PlacementRequest{Action: actionDrain, NodeId: 3}
+	m.wantOutcome(outcomePending, "", m.askPlacement(drain))
+	m.deaf = false
+	m.wantOutcome(outcomeDone, "", m.run(drain))
+}
