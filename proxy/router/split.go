@@ -33,7 +33,7 @@ func (r *Router) Split(ctx context.Context, permit uint64, key []byte) (left, ri
 		r.cfg.Ranges.PrepareSplit(key)
 	}
 	res, err := wait(ctx, r, true, func(_ Exec, done func(*placementpb.SplitResult, error)) func() {
-		return r.startSplit(r.requestedSplit(permit), key, done)
+		return r.startSplit(permit, key, done)
 	})
 	if err != nil {
 		return nil, nil, err
@@ -63,7 +63,7 @@ type SplitRequester func(key []byte, done func(*placementpb.SplitResult, error))
 // StartSplitWith is StartSplit for a caller that makes its own requests to the sequencer.
 func (r *Router) StartSplitWith(request SplitRequester, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
 	r.cfg.Ranges.PrepareSplit(key)
-	return r.startSplit(request, key, done)
+	return r.startSplitWith(request, key, done)
 }
 
 // requestedSplit requests a client's split under the permit that allowed it (R9).
@@ -73,7 +73,11 @@ func (r *Router) requestedSplit(permit uint64) SplitRequester {
 	}
 }
 
-func (r *Router) startSplit(request SplitRequester, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
+func (r *Router) startSplit(permit uint64, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
+	return r.startSplitWith(r.requestedSplit(permit), key, done)
+}
+
+func (r *Router) startSplitWith(request SplitRequester, key []byte, done func(*placementpb.SplitResult, error)) (cancel func()) {
 	o := &ask[*placementpb.SplitResult]{r: r, done: done}
 	o.send = func(attempt int, f func(*placementpb.SplitResult, error)) func() {
 		s := &latchedSplit{r: r, request: request, key: key, done: f, left: &o.ended}
