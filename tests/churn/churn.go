@@ -1,4 +1,4 @@
-// Package churn splits, moves and merges the ranges of a running cluster without pause, through
+// Package churn splits, moves and merges the ranges of a running cluster again and again, through
 // the admin service. Tests run it beside a workload that must not notice.
 package churn
 
@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// pollInterval is the pause between two questions about a job, and after a rejection.
+	// pollInterval is the pause between two questions about a job.
 	pollInterval = 50 * time.Millisecond
 	// jobTimeout bounds one split, move or merge.
 	jobTimeout = time.Minute
@@ -32,8 +32,8 @@ func (c Counts) String() string {
 	return fmt.Sprintf("%d splits, %d moves, %d merges", c.Splits, c.Moves, c.Merges)
 }
 
-// Driver runs one split, one move and one merge at a time. It splits at the keys that it was offered and at every
-// boundary that it has seen. Moves need a node without a replica of the range.
+// Driver runs a split, a move and a merge side by side. It splits at the keys that it was offered and
+// at every boundary that it has seen. Moves need a node without a replica of the range.
 type Driver struct {
 	admin adminpb.AdminClient
 	seed  uint64
@@ -67,40 +67,45 @@ func (d *Driver) Counts() Counts {
 // change makes one change. It returns the count to raise, or nil if it changed nothing.
 type change func(context.Context, *rand.Rand, *adminpb.ListRangesResponse) (*int, error)
 
-// Run changes ranges until ctx ends. It fails if a job does not end, or if a call fails for
-// another reason than that the layout has changed or a range is busy.
+// Run changes ranges in rounds until ctx ends. After each round it rests as long as that took, so
+// that a transaction over all ranges can finish, however slow the machine is. Run fails if a job
+// does not end, or if a call fails for another reason than that the layout has changed or a range
+// is busy.
 func (d *Driver) Run(ctx context.Context) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	changes := []change{d.split, d.move, d.merge}
-	errs := make([]error, len(changes))
-	var running sync.WaitGroup
-	for i, c := range changes {
-		running.Go(func() {
-			defer cancel()
-			errs[i] = d.repeat(ctx, rand.New(rand.NewPCG(d.seed, uint64(i))), c)
-		})
-	}
-	running.Wait()
-	return errors.Join(errs...)
-}
-
-func (d *Driver) repeat(ctx context.Context, rng *rand.Rand, c change) error {
+	seeds := rand.New(rand.NewPCG(d.seed, 0))
 	for {
-		count, err := d.step(ctx, rng, c)
-		switch code := status.Code(err); {
-		case ctx.Err() != nil:
+		began, changes := time.Now(), []change{d.split, d.move, d.merge}
+		errs := make([]error, len(changes))
+		var round sync.WaitGroup
+		for i, c := range changes {
+			rng := rand.New(rand.NewPCG(seeds.Uint64(), 0))
+			round.Go(func() { errs[i] = d.record(d.step(ctx, rng, c)) })
+		}
+		round.Wait()
+		if ctx.Err() != nil {
 			return nil
-		case err == nil && count != nil:
-			d.mu.Lock()
-			*count++
-			d.mu.Unlock()
-		case err == nil, code == codes.AlreadyExists, code == codes.NotFound, code == codes.FailedPrecondition, code == codes.Unavailable:
-			pause(ctx)
-		default:
+		}
+		if err := errors.Join(errs...); err != nil {
 			return fmt.Errorf("churn: after %s: %w", d.Counts(), err)
 		}
+		pause(ctx, max(time.Since(began), pollInterval))
 	}
+}
+
+// record counts a change, and returns its error unless that is an expected rejection.
+func (d *Driver) record(count *int, err error) error {
+	switch status.Code(err) {
+	case codes.OK:
+		if count != nil {
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			*count++
+		}
+		return nil
+	case codes.AlreadyExists, codes.NotFound, codes.FailedPrecondition, codes.Unavailable:
+		return nil
+	}
+	return err
 }
 
 func (d *Driver) step(ctx context.Context, rng *rand.Rand, c change) (*int, error) {
@@ -173,13 +178,13 @@ func await(ctx context.Context, count *int, poll *bool, request fmt.Stringer, as
 			return nil, nil
 		}
 		last = progress
-		pause(ctx)
+		pause(ctx, pollInterval)
 	}
 }
 
-func pause(ctx context.Context) {
+func pause(ctx context.Context, d time.Duration) {
 	select {
 	case <-ctx.Done():
-	case <-time.After(pollInterval):
+	case <-time.After(d):
 	}
 }
