@@ -65,7 +65,10 @@ func TestProxyEqualsEtcdUnderChurn(t *testing.T) {
 	if os.Getenv("HAWSER_COMPAT_OPS") == "" || settings.Target.Name() == (Etcd{}).Name() {
 		t.Skip("`make compat` runs it")
 	}
-	Campaign{Target: ChurnedProxy{}, Reference: EtcdCluster{Members: churnedMembers}, Seed: settings.Seed + 3000, Steps: settings.Steps / 6, Ranges: 10}.Run(t, settings)
+	Campaign{
+		Target: ChurnedProxy{}, Reference: EtcdCluster{Members: churnedMembers}, Runner: RunnerOptions{NoCompactionHashes: true},
+		Seed: settings.Seed + 3000, Steps: settings.Steps / 6, Ranges: 10,
+	}.Run(t, settings)
 }
 
 // TestReplay runs the steps of a file that a failed run has written.

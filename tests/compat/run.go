@@ -26,8 +26,10 @@ type Runner struct {
 	watching watching
 	tolerate func(*Difference) bool
 	bothEtcd bool
-	stats    stats
-	ids      [2]serverIDs
+	// noCompactionHashes is RunnerOptions.NoCompactionHashes.
+	noCompactionHashes bool
+	stats              stats
+	ids                [2]serverIDs
 }
 
 // serverIDs are the ids a server puts into its headers: they never change. A server of several members has as many.
@@ -69,6 +71,8 @@ type RunnerOptions struct {
 	Patience time.Duration
 	// BothEtcd says that the second server is an etcd, too, and differs as one.
 	BothEtcd bool
+	// NoCompactionHashes leaves out HashKV at compacted revisions. Only a node that stores every range remembers those hashes.
+	NoCompactionHashes bool
 	// OptionsB are dial options for the second server only, for tests that falsify its answers.
 	OptionsB []grpc.DialOption
 	// Tolerate, if set, is asked about each difference in answers and events; the run goes on if it says so. Use it to see more
@@ -90,7 +94,7 @@ func NewRunner(ctx context.Context, a, b Server, names [2]string, opts RunnerOpt
 		sideA.close()
 		return nil, err
 	}
-	r := &Runner{a: sideA, b: sideB, tolerate: opts.Tolerate, bothEtcd: opts.BothEtcd, State: newState(), stats: newStats()}
+	r := &Runner{a: sideA, b: sideB, tolerate: opts.Tolerate, bothEtcd: opts.BothEtcd, noCompactionHashes: opts.NoCompactionHashes, State: newState(), stats: newStats()}
 	for i, s := range []Server{a, b} {
 		r.ids[i] = serverIDs{members: make(map[uint64]bool), most: len(endpointsOf(s))}
 	}
@@ -194,6 +198,9 @@ func awaitCompaction(op Op) Op {
 func (r *Runner) isLeftOut(op Op) bool {
 	switch request := op.Request.(type) {
 	case *pb.HashKVRequest:
+		if r.noCompactionHashes && 0 < request.Revision && request.Revision <= r.State.Compacted {
+			return true
+		}
 		return r.State.putAfterDeleteAt(cmp.Or(request.Revision, r.State.Revision)) // D6
 	case *pb.CompactionRequest:
 		return r.State.putAfterDeleteAt(request.Revision) // D6
