@@ -70,6 +70,8 @@ func (c *simClient) act() {
 		c.lease()
 	case n < 40 && w.opt.Auth:
 		w.changeAuthority()
+	case n >= 42 && n < 43 && w.merger != nil:
+		w.merger.ask()
 	case c.op == nil:
 		c.request()
 	case w.stats.Steps-c.started > w.opt.Patience && n >= 40 && n < 42:

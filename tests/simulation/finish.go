@@ -92,6 +92,9 @@ func (w *world) finish() error {
 			return fmt.Errorf("node %d: %w", n.index, err)
 		}
 	}
+	if err := w.merger.finish(); err != nil {
+		return err
+	}
 	if err := w.awaitReplicaSets(); err != nil {
 		return err
 	}

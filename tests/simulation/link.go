@@ -77,7 +77,7 @@ func (n *simNode) receive(from int, msg any) {
 		if n.down {
 			return
 		}
-		if !n.accepts(from, m.group, m.GetFrom()) {
+		if !n.accepts(from, m.group, m.GetFrom()) || n.w.merger.withholds(n, m.group) {
 			continue
 		}
 		if m := (groupMessage{m.group, proto.CloneOf(m.Message)}); n.corruptReceived(m.group, m.Message) {

@@ -228,6 +228,7 @@ func (n *simNode) config() node.CoreConfig {
 						return err
 					}
 				}
+				w.merger.committing(n, b)
 				if n.crashAfter > 0 {
 					if n.crashAfter--; n.crashAfter == 0 {
 						n.crashed = true

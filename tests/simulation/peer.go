@@ -257,7 +257,9 @@ func (x *exchange) flush(session rangeremote.FeedSession, h remote.FeedHandler) 
 	w.failedIf(session.Flush(func(m *rangepb.FeedsResponse) error {
 		x.respond(func() {
 			w.stats.Fed++
-			h.Receive(m)
+			if m.GetChunk() == nil || !w.merger.withholds(x.p.from.n, m.RangeId) {
+				h.Receive(m)
+			}
 		})
 		return nil
 	}))

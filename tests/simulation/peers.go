@@ -90,12 +90,14 @@ func (p *peers) hear(from int, m *placementpb.FromSequencer) {
 	if m.Epoch > p.epoch {
 		p.epoch, p.sequencer = m.Epoch, from
 	}
+	p.n.w.merger.heard(p.n, m)
 	p.n.core.Client.Deliver(p.n.corruptHeard(m))
 }
 
 // Receive implements client.Link.
 func (p *peers) Receive(m *placementpb.ToSequencer) {
 	w, from := p.n.w, p.n.index
+	m = w.merger.said(p.n, m)
 	switch {
 	case !p.alive() || p.sequencer < 0 || !p.corruptAsked(&m):
 	case p.sequencer == from:

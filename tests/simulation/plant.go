@@ -66,6 +66,12 @@ const (
 	OldPermitUsed
 	// TokenKept: a token outlives the password that it was given for (etcd/A3).
 	TokenKept
+	// OldReportCounted: a replica's report from before the freeze counts for it (R11).
+	OldReportCounted
+	// RightErasedEarly: a replica is erased when a merge takes its range out of the directory (R11).
+	RightErasedEarly
+	// WideMergeChunk: a feed names the merged span for revisions before the merge (R6).
+	WideMergeChunk
 	// RemovedEarly: a member's disk is wiped as soon as its removal has begun (R12).
 	RemovedEarly
 	// PromotedEarly: a learner counts as a voter as soon as its promotion has begun (R12).
@@ -87,6 +93,10 @@ const (
 	LeaderNotForgotten
 	// NoRelay: traffic stays on a link that is cut.
 	NoRelay
+	// MergedOnMajority: a merge does not wait for one of the replicas (R11).
+	MergedOnMajority
+	// LeasePairByRangeID: a lease's pair from before a merge counts for the merged range (R8).
+	LeasePairByRangeID
 )
 
 // rare says that the bug takes hundreds of seeds to be found.
@@ -101,6 +111,9 @@ func (p Plant) rare() bool {
 // ofSeveral says that the bug needs several nodes.
 func (p Plant) ofSeveral() bool { return p >= HandedOverUndrained }
 
+// ofMerges says that the bug needs merges.
+func (p Plant) ofMerges() bool { return p >= OldReportCounted && p <= WideMergeChunk }
+
 // ofMembers says that the bug needs changes of members.
 func (p Plant) ofMembers() bool { return p >= RemovedEarly && p < plants }
 
@@ -112,10 +125,12 @@ func (p Plant) String() string {
 		"old grant used", "vote before the sync", "append acknowledged before the sync",
 		"old rows kept by a snapshot", "served before m is resolved", "proposed again", "truncated for good",
 		"renewal ignored", "range missed by a revoke", "permission checked under an old auth revision",
-		"token kept over a change of the password", "removal answered early", "promotion answered early", "replica change reported on the poll",
+		"token kept over a change of the password",
+		"old merge report counted", "right replica erased early", "wide merge chunk",
+		"removal answered early", "promotion answered early", "replica change reported on the poll",
 		plants:              "none of them",
 		ConfirmedByOldRound: "confirmed by an old round", TermNotChecked: "term not checked", LeaderNotForgotten: "a leader that is gone not forgotten",
-		NoRelay: "no relay"}[p]
+		NoRelay: "no relay", MergedOnMajority: "merged on a majority", LeasePairByRangeID: "lease pair tested by range id"}[p]
 }
 
 // dropEffects takes the versions and events out of a batch that carries an

@@ -29,6 +29,9 @@ var violations = map[Plant]string{
 	LeaseRangeMissed:           `leases that nobody renews do not end|was made by no request`,
 	OldPermitUsed:              `no state of authentication allows it`,
 	TokenKept:                  `with password p\d+ .* no state of authentication allows it`,
+	OldReportCounted:           `merge lacks the data of range \d+: it needs`,
+	RightErasedEarly:           `merge lacks the data of range \d+: replica: no replica`,
+	WideMergeChunk:             `from \d+: got .* want|but .* was not sent`,
 	RemovedEarly:               `a change of members does not end`,
 	PromotedEarly:              `a change of members does not end: ACTION_REMOVE`,
 	ReportedOnPoll:             `replica sets differ: the directory has|a change of members does not end`,
@@ -55,6 +58,9 @@ func TestCheckersFindPlantedBugs(t *testing.T) {
 			n, options := uint64(plantSeeds), options
 			if p.ofSeveral() {
 				n, options = clusterPlantSeeds, clusterOptions
+			}
+			if p.ofMerges() {
+				options = mergePlantOptions
 			}
 			if p.ofMembers() {
 				options = memberOptions

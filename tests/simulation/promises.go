@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/hawser-kv/hawser/range/raftlog"
+	"github.com/hawser-kv/hawser/range/replica"
 )
 
 // promises are what Raft's rules let replicas say to each other, checked where they say it:
@@ -99,6 +100,11 @@ func (p *promises) kept(n *simNode) error {
 	for _, at := range slices.SortedFunc(maps.Keys(p.given), func(a, b [2]uint64) int { return slices.Compare(a[:], b[:]) }) {
 		if p.holders[at] != n {
 			continue
+		}
+		if t, err := replica.ReadTombstone(n.core.DB, at[0]); err != nil {
+			return err
+		} else if !t.Allows(at[1]) {
+			continue // it never runs again
 		}
 		now := p.given[at]
 		log, err := raftlog.LoadBlank(n.core.DB, at[0])

@@ -45,6 +45,9 @@ type Stats struct {
 	Wiped, TurnedAway int
 	// Members were Added, Promoted and Removed. Lost ones died for good before their removal.
 	Added, Promoted, Removed, Lost int
+	// Merges were announced by cuts. MergeCrashes came at the steps of one.
+	Merges       int
+	MergeCrashes [mergeSteps]int
 	// Skewed clocks had another rate than the first node's.
 	Skewed int
 	// Blackouts of all nodes, and SlowDisks, which ended no sync for a while.
@@ -83,6 +86,9 @@ func (s Stats) String() string {
 	}
 	if s.Added+s.Removed > 0 {
 		text += fmt.Sprintf("; %d members added, %d promoted, %d removed, %d of them lost", s.Added, s.Promoted, s.Removed, s.Lost)
+	}
+	if s.Merges > 0 {
+		text += fmt.Sprintf("; %d merges, with %v crashes at their steps", s.Merges, s.MergeCrashes)
 	}
 	if s.Leases > 0 {
 		text += fmt.Sprintf("; %d leases, of which %d ended with keys", s.Leases, s.Ended)
@@ -127,6 +133,10 @@ func (s *Stats) add(o Stats) {
 		{&s.SequencerCrashes, o.SequencerCrashes}, {&s.LeaderCrashes, o.LeaderCrashes},
 	} {
 		*f.sum += f.n
+	}
+	s.Merges += o.Merges
+	for step, n := range o.MergeCrashes {
+		s.MergeCrashes[step] += n
 	}
 	s.Revision += o.Revision
 	s.Virtual += o.Virtual

@@ -29,6 +29,8 @@ type Options struct {
 	Clients int
 	// Splits is how many are asked for at most.
 	Splits int
+	// Merges has the clients of a cluster ask for merges.
+	Merges bool
 	// Patience is after how many steps a client may give a request up.
 	Patience int
 	// Shards is the number of workers for the ranges; the meta group has one more.
@@ -87,10 +89,12 @@ type world struct {
 	authority authority
 	// operator changes the members, nil if they are fixed.
 	operator *operator
-	run      history.Run
-	stats    Stats
-	trace    uint64
-	fail     error
+	// merger merges ranges, nil if nobody does.
+	merger *merger
+	run    history.Run
+	stats  Stats
+	trace  uint64
+	fail   error
 }
 
 func newWorld(opt Options) (*world, error) {
@@ -106,6 +110,9 @@ func newWorld(opt Options) (*world, error) {
 		if n.clock.rate != w.nodes[0].clock.rate {
 			w.stats.Skewed++
 		}
+	}
+	if opt.Merges {
+		w.merger = newMerger(w)
 	}
 	if opt.MemberChanges > 0 {
 		w.operator = newOperator(w)

@@ -1,0 +1,269 @@
+package simulation
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/keys"
+)
+
+// mergeStep is a point in a merge that some node is seen to pass.
+type mergeStep int
+
+const (
+	stepPolled mergeStep = iota
+	stepReported
+	stepFrozen
+	stepDecided
+	stepPublished
+	stepApplying
+	mergeSteps
+)
+
+func (s mergeStep) String() string {
+	return [...]string{"poll", "report", "freeze", "decided entry", "cut", "commit of the batch"}[s]
+}
+
+// mergeCrashOdds: one of so many passes of a step crashes a node. A merge has many polls and reports.
+var mergeCrashOdds = [mergeSteps]int{16, 16, 6, 1, 5, 1}
+
+// merger asks for merges of random neighbours, and crashes nodes at their steps.
+type merger struct {
+	w *world
+	// removed are the ranges that some cut has removed.
+	removed map[uint64]bool
+	// lagsUntil is when a node hears of a range again.
+	lagsUntil map[[2]uint64]time.Duration
+	// reported are the ranges that each node has reported.
+	reported map[[2]uint64]bool
+	// paired is the span under which a lease was first used in a range (LeasePairByRangeID).
+	paired map[[2]uint64]rangepb.Span
+}
+
+func newMerger(w *world) *merger {
+	return &merger{
+		w: w, removed: map[uint64]bool{}, lagsUntil: map[[2]uint64]time.Duration{},
+		reported: map[[2]uint64]bool{}, paired: map[[2]uint64]rangepb.Span{},
+	}
+}
+
+// ask requests a merge, and does not wait for it.
+func (g *merger) ask() {
+	n := g.w.pick()
+	if n == nil || n.core.Router.Directory() == nil {
+		return
+	}
+	all := n.core.Router.Directory().All()
+	if len(all) < 2 {
+		return
+	}
+	i := g.w.rng.IntN(len(all) - 1)
+	n.askMerge(all[i].RangeId, all[i+1].RangeId)
+}
+
+func (n *simNode) askMerge(left, right uint64) {
+	answered := n.asks()
+	n.core.Client.Placement(&placementpb.PlacementRequest{
+		Action: placementpb.PlacementRequest_ACTION_MERGE, RangeId: left, RightRangeId: right, Permit: placementpb.Unchecked,
+	}, func(*placementpb.PlacementResult, error) { answered() })
+}
+
+// crashes draws whether a step is followed by a crash. Each seed aims at one step.
+func (g *merger) crashes(step mergeStep) bool {
+	w := g.w
+	if !w.opt.Faults || mergeStep(w.opt.Seed%uint64(mergeSteps)) != step || w.rng.IntN(mergeCrashOdds[step]) > 0 {
+		return false
+	}
+	w.stats.MergeCrashes[step]++
+	return true
+}
+
+// passed may crash the node that has passed a step, or the sequencer's.
+func (g *merger) passed(n *simNode, step mergeStep) {
+	w := g.w
+	if !g.crashes(step) {
+		return
+	}
+	if s := n.peers.sequencer; s >= 0 && w.rng.IntN(2) == 0 {
+		n = w.nodes[s]
+	}
+	w.time.after(0, func() { // the node is in the middle of a round
+		if !n.down && w.opt.Faults {
+			w.stats.Crashes++
+			w.failedIf(n.crash())
+		}
+	})
+}
+
+// committing may crash a node before it commits the batch of a merge, which writes a tombstone.
+func (g *merger) committing(n *simNode, b *pebble.Batch) {
+	if g == nil {
+		return
+	}
+	if prefix, _ := keys.Tombstones(); bytes.Contains(b.Repr(), prefix) && g.crashes(stepApplying) {
+		n.crashAfter = 1
+	}
+}
+
+// heard sees a message from the sequencer before the node does.
+func (g *merger) heard(n *simNode, m *placementpb.FromSequencer) {
+	if g == nil {
+		return
+	}
+	switch {
+	case m.GetMergePoll() != nil:
+		if p := m.GetMergePoll(); p.Resolved > 0 && g.reported[[2]uint64{n.id(), p.RangeId}] {
+			g.passed(n, stepFrozen) // the second poll of the right range
+		} else {
+			g.passed(n, stepPolled)
+		}
+		g.lag(n, m.GetMergePoll().RangeId)
+		g.corruptPoll(n, m)
+	case m.GetDecided().GetMerge() != nil:
+		g.passed(n, stepDecided)
+	}
+	for _, id := range m.GetCut().GetRemoved() {
+		if !g.removed[id] {
+			g.removed[id] = true
+			g.w.stats.Merges++
+		}
+		g.passed(n, stepPublished)
+		g.eraseEarly(n, id)
+		g.widenChunk(n, m.GetCut(), id)
+	}
+}
+
+// said sees a message to the sequencer, and returns the one to send.
+func (g *merger) said(n *simNode, m *placementpb.ToSequencer) *placementpb.ToSequencer {
+	if g == nil {
+		return m
+	}
+	if r := m.GetMergeReport(); r != nil {
+		g.reported[[2]uint64{n.id(), r.RangeId}] = true
+		g.passed(n, stepReported)
+	}
+	if g.w.opt.Plant == LeasePairByRangeID && len(m.GetGrant().GetLeases()) > 0 {
+		m = proto.CloneOf(m)
+		g.hidePairs(n, m.GetGrant())
+	}
+	return m
+}
+
+// corruptPoll answers a poll without the replica: for one of the nodes (MergedOnMajority), or on
+// the strength of an earlier report (OldReportCounted).
+func (g *merger) corruptPoll(n *simNode, m *placementpb.FromSequencer) {
+	plant, p := g.w.opt.Plant, m.GetMergePoll()
+	if plant == MergedOnMajority && n.index == 2 || plant == OldReportCounted && g.reported[[2]uint64{n.id(), p.RangeId}] {
+		n.after(0, func() {
+			n.core.Client.Send(&placementpb.ToSequencer{Session: m.Session, Body: &placementpb.ToSequencer_MergeReport{MergeReport: p}})
+		})
+	}
+}
+
+// eraseEarly erases a replica as soon as its range has left the directory (RightErasedEarly).
+func (g *merger) eraseEarly(n *simNode, id uint64) {
+	if d := n.core.Ranges.Readers.Descriptor(id); d != nil && g.w.opt.Plant == RightErasedEarly {
+		n.after(0, func() { n.core.Ranges.Snapshots.RemoveReplica(id, math.MaxUint64-1, d.Start, d.Epoch, func(error) {}) })
+	}
+}
+
+// hidePairs keeps the sequencer from recording a lease again for a range that has grown
+// (LeasePairByRangeID). It leaves alone the leases that the sequencer might refuse.
+func (g *merger) hidePairs(n *simNode, q *placementpb.GrantRequest) {
+	d := n.core.Ranges.Readers.Descriptor(q.RangeId)
+	leases, writes := q.Leases, q.LeaseWrites
+	q.Leases, q.LeaseWrites = nil, nil
+	for i, id := range leases {
+		at := [2]uint64{uint64(id), q.RangeId}
+		span, known := g.paired[at]
+		if !known && d != nil {
+			g.paired[at] = d.Span()
+		}
+		if !known || d == nil || span.Covers(d.Span()) || !g.w.livesFor(id, 500*time.Millisecond) {
+			q.Leases, q.LeaseWrites = append(q.Leases, id), append(q.LeaseWrites, writes[i])
+		}
+	}
+}
+
+func (w *world) livesFor(lease int64, d time.Duration) bool {
+	for _, l := range w.leases.known {
+		if l.id == lease {
+			return !l.over && !l.revoked && l.until > w.time.now+d
+		}
+	}
+	return false
+}
+
+// widenChunk extends the left range's empty chunk up to the merge over the keys of the right
+// range, on a node that follows both by feed (WideMergeChunk).
+func (g *merger) widenChunk(n *simNode, cut *placementpb.Cut, id uint64) {
+	right := n.core.Cluster.Descriptor(id)
+	if g.w.opt.Plant != WideMergeChunk || right == nil || right.ReplicaOn(n.id()) != nil {
+		return
+	}
+	n.core.Watch.Applied(rangepb.FeedChunk{Span: right.Span(), After: n.core.Watch.Taken(right.Span()), UpTo: cut.Revision}, nil)
+}
+
+// lag sometimes keeps a range's Raft messages and feed from a node, beginning at a merge poll.
+// The sequencer still hears that node. Other faults rarely hit that moment.
+func (g *merger) lag(n *simNode, id uint64) {
+	w := g.w
+	if !w.opt.Faults && !w.opt.Plant.ofMerges() || w.rng.IntN(lagOdds) > 0 {
+		return
+	}
+	if w.rng.IntN(2) == 0 {
+		n = w.nodes[w.rng.IntN(len(w.nodes))]
+	}
+	w.stats.Pauses++
+	g.lagsUntil[[2]uint64{n.id(), id}] = w.time.now + w.upTo(maxLag)
+}
+
+const (
+	lagOdds = 6
+	maxLag  = 3 * time.Second
+)
+
+// withholds reports whether a message about a range is lost on its way to a node.
+func (g *merger) withholds(n *simNode, id uint64) bool {
+	return g != nil && g.w.time.now < g.lagsUntil[[2]uint64{n.id(), id}]
+}
+
+// finish waits until the replicas of each node are those of the directory. Only a range that a
+// node lacks is nudged: a replica that was merged away must go by itself.
+func (g *merger) finish() error {
+	if g == nil {
+		return nil
+	}
+	var differs error
+	if err := g.w.quiesce(func() bool { differs = g.checkReplicas(); return differs == nil }); err != nil {
+		return fmt.Errorf("%w: %w", differs, err)
+	}
+	return nil
+}
+
+func (g *merger) checkReplicas() error {
+	for _, n := range g.w.remaining() {
+		dir, readers := n.core.Router.Directory(), n.core.Ranges.Readers
+		for _, d := range dir.All() {
+			if d.ReplicaOn(n.id()) != nil && readers.Known(d.RangeId) == nil {
+				n.core.Cluster.Ranges.Nudge(d.RangeId)
+				return fmt.Errorf("node %d lacks %v", n.index, d)
+			}
+		}
+		for _, id := range slices.Sorted(maps.Keys(readers.Spans())) {
+			if local := readers.Known(id); local.Epoch != dir.ByID(id).GetEpoch() {
+				return fmt.Errorf("node %d has %v, the directory has %v", n.index, local, dir.ByID(id))
+			}
+		}
+	}
+	return nil
+}
