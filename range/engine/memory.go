@@ -8,6 +8,7 @@ const (
 	limitPerCacheByte = 4
 
 	maxAutoMemTableBytes = 64 << 20
+	minMemTableBytes     = 256 << 10
 	cachePerMemTableByte = 6
 
 	// A store is given a memtable and cached blocks in these proportions to its files.
@@ -44,6 +45,10 @@ func memoryFor(c Config) memory {
 		m.memTable = min(m.cache/cachePerMemTableByte, maxAutoMemTableBytes)
 		if !m.autoCache {
 			m.memTable = max(m.memTable, min(DefaultMemTableBytes, m.cache/2))
+		}
+		// A cache too small for any memtable only means that no blocks are cached.
+		if m.memTable < minMemTableBytes {
+			m.memTable = DefaultMemTableBytes
 		}
 	}
 	return m

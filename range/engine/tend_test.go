@@ -50,6 +50,9 @@ func TestMemoryFollowsTheLimitAndTheStore(t *testing.T) {
 	if at, withheld := m.flushAt(2048*mib), m.withheld(2048*mib); at != 0 || withheld != 0 {
 		t.Errorf("a large store is flushed at %d, and %d bytes are withheld", at, withheld)
 	}
+	if tiny := memoryFor(Config{MemoryLimit: math.MaxInt64, CacheBytes: 1}); tiny.memTable != DefaultMemTableBytes {
+		t.Errorf("without a cache: %+v", tiny)
+	}
 	given := memoryFor(Config{MemoryLimit: math.MaxInt64, CacheBytes: 1024 * mib, MemTableBytes: 200 * mib})
 	if given != (memory{cache: 1024 * mib, memTable: 200 * mib}) || given.flushAt(0) != 0 || given.withheld(0) != 0 {
 		t.Errorf("given sizes became %+v", given)

@@ -38,12 +38,14 @@ func (r *receiver) corruptBlock(key string) *receiver {
 	levels, err := db.SSTables()
 	must(t, err)
 	lower, _ := mvcc.VersionSpan([]byte(key), nil)
-	blockEnd, err := db.EstimateDiskUsage([]byte{keys.GroupPrefix}, lower)
-	if must(t, err); len(levels[0]) != 2 {
+	first, _ := mvcc.VersionSpan(nil, nil)
+	blockEnd, err := db.EstimateDiskUsage(first, lower)
+	table := slices.IndexFunc(levels[0], func(t pebble.SSTableInfo) bool { return t.Smallest.UserKey[0] == first[0] })
+	if must(t, err); table < 0 {
 		t.Fatalf("tables: %v", levels)
 	}
 	fs := r.disk.FS.(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{})
-	f, err := fs.OpenReadWrite(fs.PathJoin(r.engine.Dir(), "engine", levels[0][1].FileNum.String()+".sst"), "test")
+	f, err := fs.OpenReadWrite(fs.PathJoin(r.engine.Dir(), "engine", levels[0][table].FileNum.String()+".sst"), "test")
 	must(t, err)
 	_, err = f.WriteAt([]byte("rot"), int64(blockEnd)-20)
 	must(t, errors.Join(err, f.Sync(), f.Close()))
