@@ -10,6 +10,8 @@ import (
 const (
 	// MaxForecast is about how many jobs a forecast lists at most.
 	MaxForecast = 2000
+	// maxStepsPerRange is enough to move each of seven replicas twice.
+	maxStepsPerRange = 56
 	// forecastWork bounds the ranges that a forecast visits, over all of its rounds.
 	forecastWork = 400_000
 )
@@ -55,9 +57,12 @@ func (c *Cluster) finishChanges(limit int) (jobs []*placementpb.PlacementJob) {
 			jobs = append(jobs, r.job(placementpb.PlacementJob_KIND_MOVE, Order{old.NodeId, incoming.NodeId, incoming.Reason}))
 		}
 		r.CaughtUp = live
-		for change, _ := l.Next(r.Group); change != nil; change, _ = l.Next(r.Group) {
+		for range maxStepsPerRange {
+			incoming, _ := r.Desc.Move()
+			r.Abort = r.Abort && incoming != nil
+			change, _ := l.Next(r.Group)
 			next, err := r.Desc.After(change)
-			if err != nil {
+			if change == nil || err != nil {
 				break
 			}
 			l.Begin(&r.Group, change)

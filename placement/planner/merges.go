@@ -33,7 +33,7 @@ func (s *step) merge() {
 
 func (s *step) mergeDue(x, y *Range) bool {
 	return x.Bytes+y.Bytes < s.MaxBytes/mergeDivisor && !s.Paused && s.MergeAfter > 0 && y.Desc.AutomaticStart &&
-		x.Measured && y.Measured && min(x.Calm, y.Calm) >= s.MergeAfter
+		x.Measured && y.Measured && !x.Pinned && !y.Pinned && min(x.Calm, y.Calm) >= s.MergeAfter
 }
 
 // advanceMerge reports whether the range and the next are on their way to a merge.

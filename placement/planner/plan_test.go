@@ -372,3 +372,11 @@ func TestMetaVotesLeaveLostAndDrainingMembers(t *testing.T) {
 		t.Errorf("voters %v, learners %v", voters, learners)
 	}
 }
+
+func TestForecastMovesARangeOnceAfterACancellation(t *testing.T) {
+	m := newModel(t, 1, 4, 3, 1)
+	m.Ranges[0].Abort, m.Members[0].Draining = true, true
+	if jobs := Forecast(&m.Cluster); len(jobs) != 1 {
+		t.Errorf("%d jobs", len(jobs))
+	}
+}

@@ -275,6 +275,10 @@ func (s *Sequencer) mergeObstacle(x, y *ledger) string {
 				return fmt.Sprintf("range %d has a replica on node %s, which is draining", z.id, s.label(m.NodeID))
 			}
 		}
+		g := z.group(!s.paused())
+		if from, _ := g.PendingMove(); from == 0 && !z.replicas.busy() && !layout.Steady(&g) {
+			return fmt.Sprintf("range %d lacks a replica or has a corrupt one; see `hawser cluster status`", z.id)
+		}
 	}
 	if !layout.CanJoin(new(x.group(false)), y.desc) && !layout.CanJoin(new(y.group(false)), x.desc) {
 		return fmt.Sprintf("ranges %d and %d must be on the same nodes, and these have too little free space", x.id, y.id)
@@ -369,7 +373,7 @@ func (s *Sequencer) ruleOnRebalance(poll bool) ruling {
 	case poll:
 		return ruling{outcome: p.rebalance}
 	}
-	if why := s.unavailableRange(); why != "" {
+	if why := s.rebalanceObstacle(); why != "" {
 		return ruling{outcome: outcomeImpossible, message: why}
 	}
 	return ruling{apply: func() *placementpb.PlacementJob {
@@ -379,16 +383,25 @@ func (s *Sequencer) ruleOnRebalance(poll bool) ruling {
 	}}
 }
 
-// unavailableRange describes a range without a quorum, or returns "".
-func (s *Sequencer) unavailableRange() (why string) {
-	if !slices.ContainsFunc(s.reconciler.members, func(m planner.Member) bool { return m.Down }) {
-		return ""
-	}
-	s.directory.all(func(x *ledger) {
-		if why == "" && !s.reconciler.hasQuorum(x.desc) {
-			why = fmt.Sprintf("range %d has lost its quorum; start its nodes, or see `hawser recover plan`", x.id)
+// rebalanceObstacle names a range that cannot move because of an outage, or returns "". A node
+// that is being emptied is no obstacle while its replicas have somewhere to go.
+func (s *Sequencer) rebalanceObstacle() (why string) {
+	r := &s.reconciler
+	for _, m := range r.members {
+		if !m.Down {
+			continue
 		}
-	})
+		emptied := m.Draining || m.Role.Leaving() || s.overdue(m.NodeID)
+		s.directory.all(func(x *ledger) {
+			switch {
+			case why != "" || !x.desc.HasVoterOn(m.NodeID):
+			case !r.hasQuorum(x.desc):
+				why = fmt.Sprintf("range %d has lost its quorum; start its nodes, or see `hawser recover plan`", x.id)
+			case !emptied || !x.replicas.busy() && r.ranges.Destination(new(x.group(false)), m.NodeID) == nil:
+				why = fmt.Sprintf("node %s is down and holds range %d; start, drain or remove it", s.label(m.NodeID), x.id)
+			}
+		})
+	}
 	return why
 }
 
@@ -413,12 +426,20 @@ func (s *Sequencer) ruleOnCancel(jobID string) ruling {
 		}
 		return cancel(func() { x.replicas.mergeWith, x.replicas.cancelled = 0, true })
 	case placementpb.PlacementJob_KIND_MOVE:
+		if slices.ContainsFunc(jobs, func(merge *placementpb.PlacementJob) bool {
+			left := s.directory.get(merge.RangeId)
+			return merge.Kind == placementpb.PlacementJob_KIND_MERGE && (left == x || left.replicas.mergeWith == x.id)
+		}) {
+			return rejection(outcomeImpossible, "the move prepares a merge and would begin again; cancel the merge first")
+		}
 		if why := s.moveIsFinal(x, job); why != "" {
 			return ruling{outcome: outcomeImpossible, message: why}
 		}
 		return cancel(func() {
 			r := &x.replicas
-			r.order, r.abort, r.cancelled, r.pinnedUntil = nil, true, true, s.planning.now+pinFor
+			incoming, _ := x.desc.Move()
+			r.abort = incoming != nil || r.intent.GetChange().GetReplaces() != 0
+			r.order, r.cancelled, r.pinnedUntil = nil, true, s.planning.now+pinFor
 			s.enqueue(x)
 		})
 	case placementpb.PlacementJob_KIND_REPAIR:

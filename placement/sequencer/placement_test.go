@@ -209,3 +209,17 @@ func TestDrainIsAcceptedWhileAMoveOccupiesTheSpareNode(t *testing.T) {
 	m.deaf = false
 	m.wantOutcome(outcomeDone, "", m.run(drain))
 }
+
+func TestRequestsThatCouldNeverFinishAreRejected(t *testing.T) {
+	m := newElasticModel(t, 1, 6, 3, 2)
+	m.down[3] = true
+	m.tick()
+	rebalance := &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_REBALANCE}
+	m.wantOutcome(outcomeImpossible, "is down and holds range", m.askPlacement(rebalance))
+	m.wantOutcome(outcomeDone, "", m.run(&placementpb.PlacementRequest{Action: actionDrain, NodeId: 3}))
+	m.wantOutcome(outcomeDone, "", m.run(rebalance))
+
+	m = newElasticModel(t, 1, 3, 5, 2)
+	m.askMember(placementpb.MemberRequest_ACTION_ADD, 4) // and never started
+	m.wantOutcome(outcomeImpossible, "lacks a replica", m.askPlacement(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_MERGE, RangeId: 1}))
+}

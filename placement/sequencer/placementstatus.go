@@ -87,7 +87,7 @@ func (s *Sequencer) placementJobs() (jobs []*placementpb.PlacementJob) {
 
 func (s *Sequencer) rebalanceJob() *placementpb.PlacementJob {
 	return &placementpb.PlacementJob{
-		Id: "rebalance", Kind: placementpb.PlacementJob_KIND_REBALANCE, Reason: reasonRequested, Blocked: s.unavailableRange(),
+		Id: "rebalance", Kind: placementpb.PlacementJob_KIND_REBALANCE, Reason: reasonRequested, Blocked: s.rebalanceObstacle(),
 		RemainingBytes: s.planning.remaining.GetRemainingBytes(), RemainingRanges: s.planning.remaining.GetRemainingRanges(),
 	}
 }

@@ -185,7 +185,7 @@ func (s *Sequencer) followRebalance(c *planner.Cluster, busy bool) {
 		busy = busy || r.Merging || splitting || !r.Measured && layout.AllHeard(r.Desc)
 	}
 	switch {
-	case !busy && !s.reconciler.stale:
+	case !busy && !s.reconciler.stale && s.rebalanceObstacle() == "":
 		p.rebalance = outcomeDone
 	case p.remaining == nil || p.now-p.forecastAt >= 4*(p.now-p.last):
 		p.remaining, p.forecastAt = &placementpb.PlacementJob{}, p.now

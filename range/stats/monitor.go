@@ -112,10 +112,6 @@ type replica struct {
 	// Its span consists of the segments [from, to).
 	from, to int
 	size     segment
-	// measuredAt is the last tick at which size was measured, or at which desc changed.
-	measuredAt int
-	// diskBytes stands in for a size that takes long to measure. It is -1 until then.
-	diskBytes int64
 
 	load       window
 	reads      int64
@@ -280,7 +276,7 @@ func (m *Monitor) setReplicas(descriptors []*rangepb.RangeDescriptor) {
 			r = &replica{reads: m.cfg.Node.Reads(d.RangeId)}
 		}
 		if r.desc == nil || r.desc.Epoch != d.Epoch {
-			r.measuredAt, r.diskBytes, r.overloaded, r.split = m.ticks, -1, false, splitState{}
+			r.overloaded, r.split = false, splitState{}
 			m.inbox.Lock()
 			delete(m.inbox.probes, d.RangeId)
 			m.inbox.Unlock()

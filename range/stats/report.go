@@ -9,10 +9,6 @@ import (
 const (
 	// maxReportRanges bounds the ranges of one report.
 	maxReportRanges = 2000
-	// A range that is not measured within patienceTicks is reported with the engine's estimate of
-	// its compressed size. One report makes at most maxEstimates of those.
-	patienceTicks = 10
-	maxEstimates  = 100
 	// rateShare is the change of a rate, one part in so many, that is worth a report.
 	rateShare = 10
 )
@@ -31,9 +27,6 @@ func (m *Monitor) updateSizes() {
 		r.size = segment{measured: true}
 		for _, s := range m.segments[r.from:r.to] {
 			r.size = segment{r.size.bytes + s.bytes, r.size.measured && s.measured}
-		}
-		if r.size.measured {
-			r.measuredAt, r.diskBytes = m.ticks, -1
 		}
 	}
 }
@@ -60,7 +53,6 @@ func (m *Monitor) report(periodic bool) {
 	}
 	rate := func(n int64) float32 { return float32(float64(n) / elapsed.Seconds()) }
 	var ranges []*placementpb.RangeStats
-	estimates := 0
 	for i := range m.replicas {
 		at := (m.reporter.next + i) % len(m.replicas)
 		if len(ranges) == maxReportRanges {
@@ -68,16 +60,10 @@ func (m *Monitor) report(periodic bool) {
 			break
 		}
 		r := m.replicas[at]
-		if !r.size.measured && r.diskBytes < 0 {
-			if m.ticks < r.measuredAt+patienceTicks || estimates == maxEstimates {
-				continue
-			}
-			estimates++
-			span := r.desc.Span()
-			size, _ := m.cfg.Data.DiskBytes(span.Start, span.End) // the scan logs what is unreadable
-			r.diskBytes = int64(size)
+		if !r.size.measured {
+			continue
 		}
-		size, load := uint64(max(r.size.bytes, r.diskBytes)), r.load.sum
+		size, load := uint64(r.size.bytes), r.load.sum
 		writes, writeBytes, reads := rate(load.Writes), rate(load.WriteBytes), rate(load.Reads)
 		if o := r.reported; o != nil && o.Epoch == r.desc.Epoch && o.Bytes == size && o.Overloaded == r.overloaded &&
 			near(o.WritesPerSecond, writes) && near(o.WriteBytesPerSecond, writeBytes) && near(o.ReadsPerSecond, reads) {
