@@ -2,6 +2,7 @@ package crash
 
 import (
 	"errors"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -12,6 +13,9 @@ import (
 
 // A merge needs a report from every node, also from one that reaches the sequencer only by a relay.
 func TestRangesMergeWhileALinkIsCut(t *testing.T) {
+	if os.Getenv("HAWSER_CRASH_FAULTS") == "" {
+		t.Skip("make crash runs it")
+	}
 	network, err := processes.NewNetwork(3)
 	if errors.Is(err, processes.ErrNoNetwork) {
 		t.Skip(err)
