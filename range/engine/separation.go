@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"sync"
@@ -10,7 +11,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/mvcc"
-	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 const (
@@ -219,8 +219,8 @@ func hasInlineValues(t pebble.SSTableInfo) bool {
 const minTableBytes = 16 << 10
 
 func hasVersions(t pebble.SSTableInfo) bool {
-	first, last := t.Smallest.UserKey, t.Largest.UserKey
-	return (len(first) == 0 || first[0] <= mvcckeys.VersionPrefix) && len(last) > 0 && last[0] >= mvcckeys.VersionPrefix
+	lower, upper := mvcc.VersionSpan(nil, nil)
+	return bytes.Compare(t.Smallest.UserKey, upper) < 0 && bytes.Compare(t.Largest.UserKey, lower) >= 0
 }
 
 // SeparatesValues reports whether large values go to blob files. Safe for concurrent use.

@@ -66,6 +66,7 @@ func (t *throttle) charge(bytes int64, effects int) {
 
 func (t *throttle) tick() {
 	t.followers = 0
+	// In any order: each report ages by itself, and only the maximum counts.
 	for id, r := range t.reports {
 		if r.age++; r.age > reportTicks {
 			delete(t.reports, id)
