@@ -104,20 +104,20 @@ func TestCheckWithoutAMajorityOnlyRaisesTheAlarm(t *testing.T) {
 // Nodes compact at their own pace, and ranges change under the check.
 func TestCheckBlamesNobodyWhileTheStoreChanges(t *testing.T) {
 	e := startElastic(t, 3, testcluster.Options{})
-	finish := steadyLoad(t, e.Nodes[1])
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		c := e.Nodes[2].Client()
 		for i := range 10 {
 			_, err := e.admin().SplitRange(t.Context(), &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: fmt.Appendf(nil, "k%d/%d", i%8, i)}})
-			resp, putErr := c.Put(t.Context(), "a", "v")
+			resp, putErr := c.Txn(t.Context()).Then(clientv3.OpPut("a", "v"), clientv3.OpPut(fmt.Sprint("k", i%3), "v"), clientv3.OpDelete(fmt.Sprint("k", (i+1)%3))).Commit()
 			if err != nil || putErr != nil {
 				t.Error(err, putErr)
 				return
 			}
-			// The watcher of the load must stay ahead of the compaction.
-			_, _ = c.Compact(t.Context(), max(resp.Header.Revision-20, 1)) // it may be compacted already
+			if _, err := c.Compact(t.Context(), resp.Header.Revision); err != nil {
+				t.Error(err)
+			}
 		}
 	}()
 	for running := true; running; {
@@ -126,9 +126,13 @@ func TestCheckBlamesNobodyWhileTheStoreChanges(t *testing.T) {
 			running = false
 		default:
 		}
-		e.wantConsistent()
+		for _, r := range e.check() {
+			if r.Outcome > adminpb.RangeCheck_OUTCOME_INCOMPLETE {
+				t.Errorf("the check finds %v", r)
+			}
+		}
 	}
-	finish()
+	e.wantConsistent()
 }
 
 func TestCheckIsForRoot(t *testing.T) {

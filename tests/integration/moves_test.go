@@ -159,6 +159,7 @@ func TestMoveUnderLoad(t *testing.T) {
 }
 
 func TestNodeThatWasDownErasesWhatHasMoved(t *testing.T) {
+	t.Parallel() // it mostly waits for an election timeout
 	e := startElastic(t, 4, testcluster.Options{Configure: threeReplicas})
 	writeEverywhere(t, e.via, "before")
 	_, spare := e.holderAndSpare("k0")

@@ -24,10 +24,12 @@ type calm struct {
 
 // newCalm returns a world whose messages take a millisecond.
 func newCalm(seed uint64, nodes int) (*calm, error) {
-	w, err := newWorld(Options{
-		Seed: seed, Nodes: nodes, Shards: 2, Drift: 10,
-		Network: NetworkOptions{MinDelay: time.Millisecond, MaxDelay: time.Millisecond},
-	})
+	return newCalmOf(Options{Seed: seed, Nodes: nodes})
+}
+
+func newCalmOf(opt Options) (*calm, error) {
+	opt.Shards, opt.Drift, opt.Network = 2, 10, NetworkOptions{MinDelay: time.Millisecond, MaxDelay: time.Millisecond}
+	w, err := newWorld(opt)
 	if err != nil {
 		return nil, err
 	}

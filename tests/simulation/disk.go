@@ -197,6 +197,11 @@ type diskFS struct {
 	d *disk
 }
 
+// GetDiskUsage is what nodes report to the planner. A full disk shows only in the store.
+func (diskFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{AvailBytes: 1 << 40, TotalBytes: 1 << 40}, nil
+}
+
 func (fs diskFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if !isLog(name) {
 		fs.d.changes()

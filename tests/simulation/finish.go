@@ -21,6 +21,9 @@ func (w *world) finish() error {
 	if w.clustered() && !w.opt.Faults && w.stats.Unknown > w.left {
 		return fmt.Errorf("nothing has failed, and the fate of %d requests is not known: %q", w.stats.Unknown-w.left, w.unknown())
 	}
+	if err := w.mover.finish(); err != nil {
+		return err
+	}
 	if err := w.operator.finish(); err != nil {
 		return err
 	}
@@ -96,6 +99,9 @@ func (w *world) finish() error {
 		return err
 	}
 	if err := w.awaitReplicaSets(); err != nil {
+		return err
+	}
+	if err := w.awaitHoldings(last); err != nil {
 		return err
 	}
 	return w.checker.replicasEqual(w)

@@ -155,6 +155,7 @@ func (w *world) corruptPermit(permit uint64) uint64 {
 
 // corruptHeard plants what goes wrong when the sequencer speaks.
 func (n *simNode) corruptHeard(m *placementpb.FromSequencer) *placementpb.FromSequencer {
+	m = n.w.mover.splitWithOldReplicas(m)
 	if n.w.opt.Plant == TermNotChecked && m.CheckTerm {
 		m = proto.CloneOf(m)
 		m.CheckTerm = false

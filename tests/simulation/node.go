@@ -79,6 +79,8 @@ type simNode struct {
 	crashed    bool
 	full       bool
 	mistakes   mistakes
+	// stale is the key and value of an event row that a planted bug keeps.
+	stale [2][]byte
 	// tokens are the passwords by which users have proved who they are, since it started.
 	tokens map[string]string
 }
@@ -136,6 +138,13 @@ func (n *simNode) start() error {
 			}
 		})
 	}
+	if n.w.mover != nil {
+		core.ReportStatistics() // it ends with the node's timers
+		n.eraseListed()
+		if err := n.checkCounts(); err != nil {
+			return err
+		}
+	}
 	n.tickLater()
 	return nil
 }
@@ -185,6 +194,11 @@ func (n *simNode) founding() *placementpb.Founding {
 func (n *simNode) connect(*node.Core) (*node.Peers, error) {
 	return &node.Peers{
 		Transport: link{n}, SendSnapshot: n.sendSnapshot, Background: n.background,
+		Forget: func(rangeID uint64) {
+			if n.addresses != nil {
+				n.addresses.Forget(rangeID)
+			}
+		},
 		Sequencer: func(*placement.Service) client.Link { return n.peers },
 		TuneKeyspace: func(c *proxy.KeyspaceConfig) {
 			p := n.peers
@@ -274,6 +288,7 @@ func (n *simNode) tickLater() {
 	n.after(tickInterval, func() {
 		n.core.Store.Tick()
 		n.core.Tick(awaitTicks)
+		n.w.failedIf(n.w.mover.ticked(n))
 		if err := n.core.Store.PollSpace(); err != nil {
 			n.w.failed(err)
 		}
@@ -303,6 +318,9 @@ func (n *simNode) crashNoticed(within time.Duration) error {
 // crashFor is a crash after which a node of several is down for some time.
 func (n *simNode) crashFor(down, noticed time.Duration) error {
 	w, old := n.w, n.core
+	if err := n.replayStale(); err != nil {
+		return err
+	}
 	image, kept, err := n.disk.crashed(w.rng, func() error { return old.DB.LogData(nil, pebble.Sync) })
 	if err != nil {
 		return fmt.Errorf("crash: %w", err)

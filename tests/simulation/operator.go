@@ -33,7 +33,9 @@ const (
 
 func newOperator(w *world) *operator {
 	o := &operator{w: w, left: w.opt.MemberChanges}
-	w.time.after(w.upTo(3*time.Second), o.next)
+	if o.left > 0 { // otherwise only the mover changes members
+		w.time.after(w.upTo(3*time.Second), o.next)
+	}
 	return o
 }
 

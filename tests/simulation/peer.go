@@ -199,6 +199,7 @@ func (p *peer) Invoke(_ context.Context, method string, in, out proto.Message) e
 	result, err := p.to.handle(method, in)
 	if err == nil {
 		proto.Merge(out, result)
+		p.from.n.readErasedHistory(in, out)
 	}
 	return err
 }

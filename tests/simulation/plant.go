@@ -72,6 +72,16 @@ const (
 	RightErasedEarly
 	// WideMergeChunk: a feed names the merged span for revisions before the merge (R6).
 	WideMergeChunk
+	// ErasedOnAbsence: a node erases a replica that an old directory does not list (R12).
+	ErasedOnAbsence
+	// ReplicaIDReused: a replica is erased, and returns under the same id (R12).
+	ReplicaIDReused
+	// StaleRowsCounted: a start counts the event rows of an erased replica.
+	StaleRowsCounted
+	// HistoryAfterErase: a node reads the history of a range that it has erased from its own index (R6).
+	HistoryAfterErase
+	// SplitDuringIntent: a split copies replicas that a move has changed since (R12).
+	SplitDuringIntent
 	// RemovedEarly: a member's disk is wiped as soon as its removal has begun (R12).
 	RemovedEarly
 	// PromotedEarly: a learner counts as a voter as soon as its promotion has begun (R12).
@@ -91,6 +101,8 @@ const (
 	// LeaderNotForgotten: a replica does not vote for another while it knows of a leader that
 	// is gone. It only costs time.
 	LeaderNotForgotten
+	// ForgottenByFeed: a node compacts as far as remote feeds have come, while a replica catches up (R9).
+	ForgottenByFeed
 	// NoRelay: traffic stays on a link that is cut.
 	NoRelay
 	// MergedOnMajority: a merge does not wait for one of the replicas (R11).
@@ -114,6 +126,9 @@ func (p Plant) ofSeveral() bool { return p >= HandedOverUndrained }
 // ofMerges says that the bug needs merges.
 func (p Plant) ofMerges() bool { return p >= OldReportCounted && p <= WideMergeChunk }
 
+// ofMoves says that the bug needs moves.
+func (p Plant) ofMoves() bool { return p >= ErasedOnAbsence && p <= SplitDuringIntent }
+
 // ofMembers says that the bug needs changes of members.
 func (p Plant) ofMembers() bool { return p >= RemovedEarly && p < plants }
 
@@ -127,10 +142,11 @@ func (p Plant) String() string {
 		"renewal ignored", "range missed by a revoke", "permission checked under an old auth revision",
 		"token kept over a change of the password",
 		"old merge report counted", "right replica erased early", "wide merge chunk",
+		"erased on absence", "replica id reused", "stale rows counted", "history read after erase", "split during an intent",
 		"removal answered early", "promotion answered early", "replica change reported on the poll",
 		plants:              "none of them",
 		ConfirmedByOldRound: "confirmed by an old round", TermNotChecked: "term not checked", LeaderNotForgotten: "a leader that is gone not forgotten",
-		NoRelay: "no relay", MergedOnMajority: "merged on a majority", LeasePairByRangeID: "lease pair tested by range id"}[p]
+		ForgottenByFeed: "forgotten by remote feed", NoRelay: "no relay", MergedOnMajority: "merged on a majority", LeasePairByRangeID: "lease pair tested by range id"}[p]
 }
 
 // dropEffects takes the versions and events out of a batch that carries an

@@ -32,6 +32,11 @@ var violations = map[Plant]string{
 	OldReportCounted:           `merge lacks the data of range \d+: it needs`,
 	RightErasedEarly:           `merge lacks the data of range \d+: replica: no replica`,
 	WideMergeChunk:             `from \d+: got .* want|but .* was not sent`,
+	ErasedOnAbsence:            `a promise is forgotten.*has erased replica`,
+	ReplicaIDReused:            `(?s)a promise is forgotten.*begins again|votes twice`,
+	StaleRowsCounted:           `counts \d+ keys, and a scan finds`,
+	HistoryAfterErase:          `from \d+: got .* want|but .* was not sent`,
+	SplitDuringIntent:          `replica sets differ at one version`,
 	RemovedEarly:               `a change of members does not end`,
 	PromotedEarly:              `a change of members does not end: ACTION_REMOVE`,
 	ReportedOnPoll:             `replica sets differ: the directory has|a change of members does not end`,
@@ -61,6 +66,9 @@ func TestCheckersFindPlantedBugs(t *testing.T) {
 			}
 			if p.ofMerges() {
 				options = mergePlantOptions
+			}
+			if p.ofMoves() {
+				options = moveOptions
 			}
 			if p.ofMembers() {
 				options = memberOptions

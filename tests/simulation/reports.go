@@ -33,6 +33,9 @@ func (r reports) Write(e zapcore.Entry, fields []zapcore.Field) error {
 	if r.n.life != r.life || r.n.crashed {
 		return nil
 	}
+	if r.n.w.mover.expects(r.n, fields) {
+		return nil
+	}
 	said := zapcore.NewMapObjectEncoder()
 	for _, f := range fields {
 		if err, ok := f.Interface.(error); ok && errors.Is(err, errCrash) {

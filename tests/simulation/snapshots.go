@@ -189,10 +189,12 @@ func (n *simNode) background(f func()) {
 			if w.opt.Faults && w.rng.IntN(5) == 0 {
 				n.disk.crashWithin(1 + w.rng.IntN(12))
 			}
-			if err := n.installing(f); err != nil {
-				w.failed(err)
-			}
+			erased, err := w.mover.erasing(n, func() error { return n.installing(f) })
+			w.failedIf(err)
 			if n.disk.crashedWithin() {
+				if erased {
+					w.stats.MoveCrashes[replicaErased]++
+				}
 				w.stats.InstallCrashes++
 				if err := n.crash(); err != nil {
 					w.failed(err)

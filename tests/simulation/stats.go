@@ -48,6 +48,9 @@ type Stats struct {
 	// Merges were announced by cuts. MergeCrashes came at the steps of one.
 	Merges       int
 	MergeCrashes [mergeSteps]int
+	// Moves counts the events of moves and repairs, MoveCrashes the crashes at the steps of a move.
+	Moves       [moveEvents]int
+	MoveCrashes [moveSteps]int
 	// Skewed clocks had another rate than the first node's.
 	Skewed int
 	// Blackouts of all nodes, and SlowDisks, which ended no sync for a while.
@@ -89,6 +92,14 @@ func (s Stats) String() string {
 	}
 	if s.Merges > 0 {
 		text += fmt.Sprintf("; %d merges, with %v crashes at their steps", s.Merges, s.MergeCrashes)
+	}
+	for e, n := range s.Moves {
+		if n > 0 {
+			text += fmt.Sprintf("; %s: %d", moveEventNames[e], n)
+		}
+		if e < len(s.MoveCrashes) && s.MoveCrashes[e] > 0 {
+			text += fmt.Sprintf(", %d with a crash", s.MoveCrashes[e])
+		}
 	}
 	if s.Leases > 0 {
 		text += fmt.Sprintf("; %d leases, of which %d ended with keys", s.Leases, s.Ended)
@@ -137,6 +148,12 @@ func (s *Stats) add(o Stats) {
 	s.Merges += o.Merges
 	for step, n := range o.MergeCrashes {
 		s.MergeCrashes[step] += n
+	}
+	for e, n := range o.Moves {
+		s.Moves[e] += n
+	}
+	for step, n := range o.MoveCrashes {
+		s.MoveCrashes[step] += n
 	}
 	s.Revision += o.Revision
 	s.Virtual += o.Virtual

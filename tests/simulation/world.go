@@ -23,6 +23,8 @@ type Options struct {
 	// MemberChanges is how many times an operator adds or removes a member at most. Nodes are then
 	// the founders, and Replicas is --replicas.
 	MemberChanges int
+	// Moves is how many moves, drains, repairs and the like are asked for at most. It needs Replicas.
+	Moves int
 	// Balance has the nodes move leaders by themselves, as servers do.
 	Balance bool
 	// Clients with one request in flight each.
@@ -89,6 +91,8 @@ type world struct {
 	authority authority
 	// operator changes the members, nil if they are fixed.
 	operator *operator
+	// mover gives the planner work, nil if nobody does.
+	mover *mover
 	// merger merges ranges, nil if nobody does.
 	merger *merger
 	run    history.Run
@@ -114,8 +118,11 @@ func newWorld(opt Options) (*world, error) {
 	if opt.Merges {
 		w.merger = newMerger(w)
 	}
-	if opt.MemberChanges > 0 {
+	if opt.MemberChanges+opt.Moves > 0 {
 		w.operator = newOperator(w)
+	}
+	if opt.Moves > 0 {
+		w.mover = newMover(w)
 	}
 	for _, n := range w.nodes {
 		if err := n.start(); err != nil {

@@ -1,0 +1,162 @@
+package simulation
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/replica"
+)
+
+// This file checks what nodes hold while replicas come and go.
+
+// erasing runs background work of a node, and checks the erasures that it makes. It reports
+// whether there was one.
+func (m *mover) erasing(n *simNode, work func() error) (erased bool, err error) {
+	if m == nil {
+		return false, work()
+	}
+	m.observe(n)
+	before := n.core.Ranges.Readers.Spans()
+	stale := n.creations()
+	if err := work(); err != nil {
+		return false, err
+	}
+	for _, id := range slices.Sorted(maps.Keys(before)) {
+		if n.core.Ranges.Readers.Known(id) != nil {
+			continue
+		}
+		t, err := replica.ReadTombstone(n.core.DB, id)
+		if err != nil {
+			return false, err
+		}
+		if r := m.newest[id].ReplicaOn(n.id()); r != nil && t.MinReplicaID != math.MaxUint64 && !t.Allows(r.ReplicaId) {
+			return false, fmt.Errorf("%w: node %d has erased replica %d of %v", errForgotten, n.index, r.ReplicaId, m.newest[id])
+		}
+		m.w.stats.Moves[replicaErased]++
+		erased = true
+		n.keepStale(stale, before[id])
+	}
+	return erased, n.forgetByFeed()
+}
+
+// checkCounts compares a node's key counts with a scan.
+func (n *simNode) checkCounts() error {
+	kvs, err := stateAt(n.core.MVCC, math.MaxInt64)
+	if err != nil {
+		return err
+	}
+	v, err := n.core.MVCC.View(math.MaxInt64)
+	if err != nil {
+		return err
+	}
+	count, err := v.Count(nil, nil)
+	if err = errors.Join(err, v.Close()); err == nil && count != int64(len(kvs)) {
+		err = fmt.Errorf("node %d counts %d keys, and a scan finds %d", n.index, count, len(kvs))
+	}
+	return err
+}
+
+// checkGarbage checks that a node which has finished its compactions has left nothing of them.
+func (n *simNode) checkGarbage() error {
+	c := n.core
+	damaged, _ := c.Damaged()
+	if c.Compactor.Waiting() || c.Compactor.Removed() < c.MVCC.Forgotten() || len(damaged) > 0 || !c.Ranges.Eraser.Idle() {
+		return nil
+	}
+	left, err := c.MVCC.Garbage()
+	if err == nil && left != 0 {
+		err = fmt.Errorf("node %d: %d versions are left by the compaction at %d", n.index, left, c.MVCC.Forgotten())
+	}
+	return err
+}
+
+// awaitHoldings checks at rest that each node has exactly the ranges that list it, and that the
+// replicas of each range have the same data.
+func (w *world) awaitHoldings(last int64) error {
+	if w.operator == nil {
+		return nil
+	}
+	var differs error
+	if err := w.quiesce(func() bool { differs = w.checkHoldings(last); return differs == nil }); err != nil {
+		return fmt.Errorf("%w: %w", differs, err)
+	}
+	return nil
+}
+
+func (w *world) checkHoldings(last int64) error {
+	hashes := map[uint64][]byte{}
+	compacted := int64(0)
+	for _, n := range w.remaining() {
+		compacted = max(compacted, n.core.Compactor.Wanted())
+	}
+	for _, n := range w.remaining() {
+		held := slices.DeleteFunc(n.core.Router.Directory().All(), func(d *rangepb.RangeDescriptor) bool { return d.ReplicaOn(n.id()) == nil })
+		if err := errors.Join(n.checkRows(held), n.checkCounts()); err != nil {
+			return err
+		}
+		for _, d := range held {
+			h, err := n.core.Ranges.Digest(context.Background(), rangepb.Piece{RangeID: d.RangeId, Epoch: d.Epoch, Start: d.Start, End: d.Span().End}, last, compacted, func() {})
+			if err != nil {
+				return fmt.Errorf("node %d cannot hash %v: %w", n.index, d, err)
+			}
+			if other, ok := hashes[d.RangeId]; ok && !bytes.Equal(other, h.Hash) {
+				n.core.Cluster.Ranges.Nudge(d.RangeId)
+				return fmt.Errorf("replicas differ: %v on node %d", d, n.index)
+			}
+			hashes[d.RangeId] = h.Hash
+		}
+	}
+	return nil
+}
+
+// checkRows looks for rows of ranges that the node does not hold. An uninitialized replica may
+// have left its term and vote.
+func (n *simNode) checkRows(held []*rangepb.RangeDescriptor) (err error) {
+	it, err := n.core.DB.NewIter(&pebble.IterOptions{LowerBound: keys.Group(keys.MetaGroupID+1, 0), SkipPoint: mvcc.IsHeadKey})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	for it.First(); it.Valid(); it.Next() {
+		row, key := it.Key(), []byte(nil)
+		switch row[0] {
+		case keys.GroupPrefix:
+			if row[9] == keys.KindHardState || slices.ContainsFunc(held, func(d *rangepb.RangeDescriptor) bool { return bytes.HasPrefix(row, keys.Group(d.RangeId, 0)[:9]) }) {
+				continue
+			}
+		case mvcckeys.VersionPrefix:
+			var v mvcc.Version
+			if err := v.DecodeRow(row, it.Value()); err != nil {
+				return err
+			}
+			key = v.Key
+		case mvcckeys.EventPrefix:
+			key = row[eventKeyStart:]
+		case mvcckeys.LeasePrefix:
+			key = row[leaseKeyStart:]
+		default:
+			continue
+		}
+		if key == nil || !slices.ContainsFunc(held, func(d *rangepb.RangeDescriptor) bool { return d.Span().Contains(key) }) {
+			return fmt.Errorf("node %d keeps row %q of a range that it does not hold", n.index, row)
+		}
+	}
+	return it.Error()
+}
+
+// Where the user's key begins in the rows of the revision index and the lease index (range/keys).
+const (
+	eventKeyStart = 1 + 8 + 4
+	leaseKeyStart = 1 + 8
+)

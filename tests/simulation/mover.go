@@ -1,0 +1,356 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"go.uber.org/zap/zapcore"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/host"
+	"github.com/hawser-kv/hawser/range/replica"
+)
+
+// moveEvent is something that happens in a world with moves.
+type moveEvent int
+
+const (
+	// The steps of a move, which are also counted when a crash follows them.
+	learnerAdded moveEvent = iota
+	learnerPromoted
+	voterDemoted
+	learnerRemoved
+	replicaErased
+	moveSteps
+
+	moveCancelled = iota - 1
+	nodeDrained
+	targetChanged
+	rebalanced
+	nodeRepaired
+	replicaRepaired
+	moveEvents
+)
+
+var moveEventNames = [moveEvents]string{
+	"added learner", "promoted learner", "demoted voter", "removed learner", "erased replica",
+	"cancelled move", "drain", "new replica target", "rebalance", "repair of a dead node", "repair of a corrupt replica",
+}
+
+const (
+	// repairAfter is longer than most outages, but not all: some nodes return to find their
+	// replicas gone.
+	repairAfter = 3 * time.Second
+	// stepCrashOdds: one of so many steps of a move is followed by a crash.
+	stepCrashOdds = 6
+)
+
+// mover gives the planner work, as an operator and as bad luck. It does one thing at a time, but
+// does not wait for every move. It destroys a replica only while all ranges can spare one.
+type mover struct {
+	w *world
+	// left is how many more things may begin. doing names the current one, "" if there is none.
+	left  int
+	doing string
+	// target is the replica target. corrupted are the nodes that may report corruption.
+	target    int
+	corrupted map[*simNode]bool
+	// newest has the latest committed replica set of each range, and previous the one before.
+	newest, previous map[uint64]*rangepb.RangeDescriptor
+}
+
+func newMover(w *world) *mover {
+	m := &mover{w: w, left: w.opt.Moves, target: w.opt.Replicas, doing: "start", corrupted: map[*simNode]bool{}}
+	m.newest, m.previous = map[uint64]*rangepb.RangeDescriptor{}, map[uint64]*rangepb.RangeDescriptor{}
+	w.time.after(w.upTo(time.Second), func() {
+		m.run(&placementpb.PlacementRequest{
+			Action: placementpb.PlacementRequest_ACTION_SET, Settings: &placementpb.Settings{RepairAfterMs: proto.Uint64(uint64(repairAfter.Milliseconds()))},
+		}, true, func(bool) { m.next() })
+	})
+	return m
+}
+
+func (m *mover) next() {
+	w := m.w
+	if m.doing = ""; m.left == 0 {
+		return
+	}
+	m.left--
+	members := w.remaining()
+	some := members[w.rng.IntN(len(members))]
+	switch p := w.rng.IntN(20); {
+	case p < 10:
+		m.move()
+	case p < 12:
+		m.drain(some)
+	case p < 14:
+		m.target = []int{1, 2, 3, 3, 3, 4}[w.rng.IntN(6)]
+		m.run(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET, Replicas: uint32(m.target)}, true, m.count(targetChanged))
+	case p < 15:
+		m.run(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_REBALANCE}, true, m.count(rebalanced))
+	case m.target < 3 || len(members) < 3 || !w.opt.Faults:
+		m.move()
+	case p < 17 && len(members) > m.target:
+		m.whenSettled(func() { m.kill(some) })
+	default:
+		m.whenSettled(func() { m.corrupt(some) })
+	}
+}
+
+// count returns what notes a success and begins the next thing.
+func (m *mover) count(e moveEvent) func(done bool) {
+	return func(done bool) {
+		if done {
+			m.w.stats.Moves[e]++
+		}
+		m.next()
+	}
+}
+
+// run sends a request through any node until it is answered and, with wait, until its job ends.
+func (m *mover) run(r *placementpb.PlacementRequest, wait bool, then func(done bool)) {
+	w := m.w
+	m.doing, r.Permit = r.String(), placementpb.Unchecked
+	again := func() { w.time.after(w.upTo(operatorPause), func() { m.run(r, wait, then) }) }
+	n := w.pick()
+	if n == nil || !n.up() {
+		again()
+		return
+	}
+	over, life := false, n.life
+	withdraw := n.core.Client.Placement(proto.CloneOf(r), func(res *placementpb.PlacementResult, err error) {
+		if over || n.life != life {
+			return
+		}
+		over = true
+		w.time.after(0, func() { // the node is in the middle of a round
+			switch outcome := res.GetOutcome(); {
+			case err != nil || res.Refused:
+				again()
+			case outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_UNKNOWN, outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_PENDING && wait:
+				r.Poll = res.Job != nil
+				again()
+			default:
+				then(outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE)
+			}
+		})
+	})
+	w.time.after(operatorPatience, func() {
+		if !over {
+			over = true
+			withdraw()
+			again()
+		}
+	})
+}
+
+// until calls then once a condition holds.
+func (m *mover) until(what string, holds func() bool, then func()) {
+	m.doing = what
+	m.w.time.after(tickInterval, func() {
+		if holds() {
+			then()
+		} else {
+			m.until(what, holds, then)
+		}
+	})
+}
+
+// ranges returns the directory as some node has it.
+func (m *mover) ranges() []*rangepb.RangeDescriptor {
+	if n := m.w.pick(); n != nil && n.core.Router.Directory() != nil {
+		return n.core.Router.Directory().All()
+	}
+	return nil
+}
+
+// move asks for a move, which may be impossible, and may cancel it.
+func (m *mover) move() {
+	w, all := m.w, m.ranges()
+	if len(all) == 0 {
+		m.until("a directory", func() bool { return len(m.ranges()) > 0 }, m.next)
+		return
+	}
+	d := all[w.rng.IntN(len(all))]
+	spare := slices.DeleteFunc(w.remaining(), func(n *simNode) bool { return d.ReplicaOn(n.id()) != nil })
+	if len(spare) == 0 {
+		m.until("a pause", func() bool { return true }, m.next)
+		return
+	}
+	r := &placementpb.PlacementRequest{
+		Action: placementpb.PlacementRequest_ACTION_MOVE, RangeId: d.RangeId,
+		NodeId: d.Replicas[w.rng.IntN(len(d.Replicas))].NodeId, TargetNodeId: spare[w.rng.IntN(len(spare))].id(),
+	}
+	if w.rng.IntN(4) > 0 {
+		m.run(r, w.rng.IntN(2) == 0, func(bool) { m.next() })
+		return
+	}
+	m.run(r, false, func(bool) {
+		w.time.after(w.upTo(200*time.Millisecond), func() {
+			m.run(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_CANCEL, JobId: fmt.Sprint("move-", d.RangeId)}, false, m.count(moveCancelled))
+		})
+	})
+}
+
+func (m *mover) drain(n *simNode) {
+	m.run(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_DRAIN, NodeId: n.id()}, true, func(drained bool) {
+		m.run(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_UNDRAIN, NodeId: n.id()}, true, func(bool) { m.count(nodeDrained)(drained) })
+	})
+}
+
+// whenSettled calls then once every range has at least three voters, all with data, and no move.
+func (m *mover) whenSettled(then func()) {
+	m.until("ranges that can spare a replica", func() bool {
+		all := m.ranges()
+		return len(all) > 0 && !slices.ContainsFunc(all, func(d *rangepb.RangeDescriptor) bool {
+			return len(d.Voters()) != len(d.Replicas) || len(d.Replicas) < 3 || m.newest[d.RangeId].GetReplicaSetVersion() > d.ReplicaSetVersion ||
+				slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool {
+					n := m.w.member(r.NodeId)
+					if n.down || n.core.Ranges.HasReplica(d.RangeId, r.ReplicaId) {
+						return n.down
+					}
+					n.core.Cluster.Ranges.Nudge(d.RangeId)
+					return true
+				})
+		})
+	}, then)
+}
+
+// kill ends a node for good. After the repair, a new member takes its place.
+func (m *mover) kill(n *simNode) {
+	w, o := m.w, m.w.operator
+	w.failedIf(n.stopForGood())
+	m.until(fmt.Sprint("the repair of node ", n.index), func() bool {
+		all := m.ranges()
+		return len(all) > 0 && !slices.ContainsFunc(all, func(d *rangepb.RangeDescriptor) bool { return d.ReplicaOn(n.id()) != nil })
+	}, func() {
+		w.stats.Moves[nodeRepaired]++
+		o.remove(n)
+		m.until("a removal", func() bool { return o.doing == "" }, func() {
+			o.add(false)
+			m.until("an addition", func() bool { return o.doing == "" }, m.next)
+		})
+	})
+}
+
+// corrupt stops one of a node's replicas as a failed check does, and waits until it is erased.
+func (m *mover) corrupt(n *simNode) {
+	own := slices.DeleteFunc(m.ranges(), func(d *rangepb.RangeDescriptor) bool { return d.ReplicaOn(n.id()) == nil })
+	if len(own) == 0 || !n.up() {
+		m.next()
+		return
+	}
+	d := own[m.w.rng.IntN(len(own))]
+	id := d.ReplicaOn(n.id()).ReplicaId
+	m.corrupted[n] = true
+	if err := n.core.Ranges.MarkCorrupt(d.RangeId, id); err != nil {
+		m.next() // the directory was an old one
+		return
+	}
+	m.until(fmt.Sprintf("the repair of replica %d of range %d on node %d", id, d.RangeId, n.index), func() bool {
+		if n.down {
+			return false
+		}
+		damaged, _ := n.core.Damaged()
+		return len(damaged) == 0 && !n.core.Ranges.HasReplica(d.RangeId, id)
+	}, func() { m.count(replicaRepaired)(true) })
+}
+
+// saw takes a committed descriptor. A step of a move may crash the sequencer or a replica's node.
+func (m *mover) saw(d *rangepb.RangeDescriptor) {
+	w, old := m.w, m.newest[d.RangeId]
+	if old != nil && d.ReplicaSetVersion == old.ReplicaSetVersion &&
+		!slices.EqualFunc(d.Replicas, old.Replicas, func(a, b *rangepb.Replica) bool { return proto.Equal(a, b) }) {
+		w.failed(fmt.Errorf("replica sets differ at one version: %v and %v", d, old))
+	}
+	if old != nil && d.ReplicaSetVersion <= old.ReplicaSetVersion {
+		return
+	}
+	if m.newest[d.RangeId] = d; old == nil {
+		return
+	}
+	m.previous[d.RangeId] = old
+	var step moveEvent
+	switch replicas, voters := len(d.Replicas)-len(old.Replicas), len(d.Voters())-len(old.Voters()); {
+	case replicas > 0:
+		step = learnerAdded
+	case replicas < 0:
+		step = learnerRemoved
+	case voters > 0:
+		step = learnerPromoted
+	case voters < 0:
+		step = voterDemoted
+	default:
+		return
+	}
+	if w.stats.Moves[step]++; !w.opt.Faults || w.rng.IntN(stepCrashOdds) > 0 {
+		return
+	}
+	involved := slices.Concat(old.Replicas, d.Replicas)
+	victim := w.member(involved[w.rng.IntN(len(involved))].NodeId)
+	if !victim.down && victim.peers != nil && victim.peers.sequencer >= 0 && w.rng.IntN(3) == 0 {
+		victim = w.nodes[victim.peers.sequencer]
+	}
+	w.time.after(0, func() {
+		if !victim.down && victim.core != nil && w.opt.Faults {
+			w.stats.Crashes++
+			w.stats.MoveCrashes[step]++
+			w.failedIf(victim.crash())
+		}
+	})
+}
+
+// observe looks at the replica sets that a node has applied or heard of.
+func (m *mover) observe(n *simNode) {
+	if m == nil || n.down {
+		return
+	}
+	var all []*rangepb.RangeDescriptor
+	if dir := n.core.Router.Directory(); dir != nil {
+		all = dir.All()
+	}
+	for _, d := range all {
+		m.saw(d)
+		if local := n.core.Ranges.Readers.Known(d.RangeId); local != nil {
+			m.saw(local)
+		}
+	}
+}
+
+// ticked looks at a node after its tick.
+func (m *mover) ticked(n *simNode) error {
+	if m == nil {
+		return nil
+	}
+	m.observe(n)
+	if len(m.w.clients) == 0 || m.w.rng.IntN(5) > 0 {
+		return nil
+	}
+	return errors.Join(n.checkCounts(), n.checkGarbage())
+}
+
+// expects reports whether an error that a node logs comes from a replica that the mover has stopped.
+func (m *mover) expects(n *simNode, fields []zapcore.Field) bool {
+	return m != nil && m.corrupted[n] && slices.ContainsFunc(fields, func(f zapcore.Field) bool {
+		err, _ := f.Interface.(error)
+		return errors.Is(err, host.ErrDiverged) || errors.Is(err, replica.ErrCorrupt) && strings.Contains(err.Error(), "was marked as corrupt")
+	})
+}
+
+// finish lets the current thing end, without faults.
+func (m *mover) finish() error {
+	if m == nil {
+		return nil
+	}
+	m.left = 0
+	if err := m.w.quiesce(func() bool { return m.doing == "" }); err != nil {
+		return fmt.Errorf("a job does not end: %s: %v: %w", m.doing, m.ranges(), err)
+	}
+	m.w.opt.Replicas = m.target
+	return nil
+}

@@ -1,0 +1,119 @@
+package simulation
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	moveSeeds          = 10
+	moveSeedsUnderRace = 2
+)
+
+// moveOptions are those of three to five nodes with three replicas per range. In half of the seeds
+// ranges merge too.
+func moveOptions(seed uint64) Options {
+	draw := rand.New(rand.NewPCG(seed, 0x6d6f7665)).IntN
+	o := clusterOptions(seed)
+	o.Steps, o.Moves, o.Wipes = memberSteps, 30, false
+	o.Nodes, o.Replicas = []int{3, 4, 4, 5, 5}[draw(5)], 3
+	o.Rare *= 3 // jobs need time between faults, and bring crashes of their own
+	if o.Merges = draw(2) == 0; o.Merges {
+		o.Splits = 20
+	}
+	return o
+}
+
+// TestSimulatedMoves mixes moves, drains, new replica targets and repairs with all other faults,
+// and with crashes at each step of a move.
+func TestSimulatedMoves(t *testing.T) {
+	s, whole := simulate(t, moveOptions, moveSeeds, moveSeedsUnderRace)
+	if !whole {
+		return
+	}
+	// The rarer events are certain only among many seeds.
+	many := s.Steps >= 50*memberSteps
+	for e, name := range moveEventNames {
+		if s.Moves[e] == 0 && (many || e < int(moveSteps)) {
+			t.Errorf("no seed had a %s", name)
+		}
+		if many && e < int(moveSteps) && s.MoveCrashes[e] == 0 {
+			t.Errorf("no seed had a crash at a %s", name)
+		}
+	}
+}
+
+// newCalmWithSpare returns a calm world of four nodes with three replicas per range.
+func newCalmWithSpare(t *testing.T, plant Plant) *calm {
+	c, err := newCalmOf(Options{Seed: 1, Nodes: 4, Replicas: 3, Moves: 1, Plant: plant})
+	must(t, err)
+	t.Cleanup(func() { must(t, c.close()) })
+	c.mover.left = 0
+	must(t, c.until("the start", 10*time.Second, func() bool { return c.mover.doing == "" }))
+	return c
+}
+
+// moveLeader moves the leader's replica of the only range to the spare node, which it returns.
+// It calls during every millisecond until the old replica is erased.
+func (c *calm) moveLeader(t *testing.T, during func()) *simNode {
+	d := c.nodes[0].core.Router.Directory().Lookup(nil)
+	from := c.nodes[c.leaders()[d.RangeId]]
+	to := c.nodes[slices.IndexFunc(c.nodes, func(n *simNode) bool { return d.ReplicaOn(n.id()) == nil })]
+	moved := false
+	c.mover.run(&placementpb.PlacementRequest{
+		Action: placementpb.PlacementRequest_ACTION_MOVE, RangeId: d.RangeId, NodeId: from.id(), TargetNodeId: to.id(),
+	}, true, func(done bool) { moved = done })
+	must(t, c.until("a move", 3*time.Second, func() bool {
+		during()
+		return moved && from.core.Ranges.Readers.Known(d.RangeId) == nil
+	}))
+	return to
+}
+
+// The second move goes to the node that has erased the range. Clients of all nodes see no error,
+// and none waits for long.
+func TestMovesAreNotFelt(t *testing.T) {
+	c := newCalmWithSpare(t, NoPlant)
+	for _, n := range c.nodes {
+		c.probe(n, fmt.Sprint("k", n.index))
+	}
+	must(t, c.pass(300*time.Millisecond))
+	c.felt()
+	for range 2 {
+		c.moveLeader(t, func() {})
+		c.quiet(t, "a move")
+	}
+}
+
+// Compactions overtake a snapshot, so its replica applies revisions that are compacted already.
+func TestCompactionsDuringAMove(t *testing.T) {
+	for _, plant := range []Plant{NoPlant, ForgottenByFeed} {
+		c := newCalmWithSpare(t, plant)
+		first := c.nodes[0]
+		c.probe(first, "a")
+		c.probe(first, "b")
+		must(t, c.pass(300*time.Millisecond))
+		compact := func() {
+			for _, n := range c.nodes {
+				_, err := n.core.Compactor.Step()
+				must(t, err)
+			}
+		}
+		steps := 0
+		to := c.moveLeader(t, func() {
+			if steps++; steps%5 == 0 && c.nodes[3].core.Ranges.Readers.Known(1) == nil {
+				first.core.Router.StartCompact(placementpb.Unchecked, first.core.Router.LocalRevision(), func(*placementpb.CompactResult, error) {})
+			}
+			compact()
+		})
+		must(t, c.until("the compaction", 3*time.Second, func() bool { compact(); return !to.core.Compactor.Waiting() }))
+		if left, err := to.core.MVCC.Garbage(); err != nil || (left > 0) != (plant == ForgottenByFeed) {
+			t.Errorf("%s: %d versions are left by the compaction: %v", plant, left, err)
+		}
+	}
+}

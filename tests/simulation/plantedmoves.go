@@ -1,0 +1,115 @@
+package simulation
+
+import (
+	"bytes"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/replica"
+)
+
+// eraseListed erases a replica that its range still counts on, after a restart. Under
+// ErasedOnAbsence the node acts on a directory from before the replica was added. Under
+// ReplicaIDReused it repairs in place, and lets the id return.
+func (n *simNode) eraseListed() {
+	plant := n.w.opt.Plant
+	if plant != ErasedOnAbsence && plant != ReplicaIDReused || n.life == 1 {
+		return
+	}
+	ids, err := replica.List(n.core.DB)
+	n.w.failedIf(err)
+	for _, id := range ids {
+		d := n.core.Ranges.Readers.Known(id)
+		if r := d.ReplicaOn(n.id()); r.GetReplaces() != 0 && !r.Learner {
+			db := n.core.DB
+			n.core.Ranges.Snapshots.RemoveReplica(id, r.ReplicaId, d.Start, d.Epoch, func(err error) {
+				if err == nil && plant == ReplicaIDReused {
+					n.w.failedIf(db.Delete(keys.Tombstone(id), pebble.Sync))
+				}
+			})
+			return
+		}
+	}
+}
+
+// forgetByFeed begins a compaction up to the frontier, although remote feeds have advanced it beyond a
+// replica that is arriving (ForgottenByFeed).
+func (n *simNode) forgetByFeed() (err error) {
+	c := n.core
+	if n.w.opt.Plant != ForgottenByFeed || c.Cluster.Ranges.Arriving() == 0 {
+		return nil
+	}
+	err = c.MVCC.SetForgotten(min(c.Compactor.Wanted(), c.Frontier.Complete(nil, nil), c.MVCC.PendingFrom()-1))
+	if err == nil {
+		_, err = c.MVCC.CompactStep(1)
+	}
+	return err
+}
+
+// creations returns the node's live keys, if a planted bug needs them.
+func (n *simNode) creations() []*mvccpb.KeyValue {
+	if n.w.opt.Plant != StaleRowsCounted {
+		return nil
+	}
+	kvs, err := stateAt(n.core.MVCC, math.MaxInt64)
+	n.w.failedIf(err)
+	return kvs
+}
+
+// keepStale leaves the creation of an erased key above the checkpoint of the counts, where the
+// next start replays it (StaleRowsCounted).
+func (n *simNode) keepStale(kvs []*mvccpb.KeyValue, erased rangepb.Span) {
+	i := slices.IndexFunc(kvs, func(kv *mvccpb.KeyValue) bool { return erased.Contains(kv.Key) })
+	if i < 0 {
+		return
+	}
+	const late = math.MaxInt32
+	v := mvcc.Version{Place: mvcc.Place{Revision: late}, Key: kvs[i].Key, CreateRevision: late, Number: 1}
+	key, row := v.AppendRow(nil, nil)
+	_, err := new(mvcc.Deriver).Rows(key, row, func(key, value []byte) error {
+		n.stale = [2][]byte{bytes.Clone(key), bytes.Clone(value)}
+		return nil
+	})
+	n.w.failedIf(err)
+}
+
+// replayStale writes that row before a crash.
+func (n *simNode) replayStale() error {
+	if n.stale[0] == nil {
+		return nil
+	}
+	return errors.Join(n.core.MVCC.Close(), n.core.DB.Set(n.stale[0], n.stale[1], pebble.Sync))
+}
+
+// readErasedHistory answers a read of history as the node's own index would after it has erased
+// the range: without events (HistoryAfterErase).
+func (n *simNode) readErasedHistory(in, out proto.Message) {
+	r, ok := in.(*rangepb.EventsRequest)
+	if !ok || n.w.opt.Plant != HistoryAfterErase {
+		return
+	}
+	if t, err := replica.ReadTombstone(n.core.DB, r.Pieces[0].RangeId); err == nil && t.MinReplicaID > 0 {
+		out.(*rangepb.EventsResponse).Events = nil
+	}
+}
+
+// splitWithOldReplicas gives the right half of a split the replicas from before the last step of a
+// move, as a split during an intent would (SplitDuringIntent).
+func (m *mover) splitWithOldReplicas(msg *placementpb.FromSequencer) *placementpb.FromSequencer {
+	split := msg.GetDecided().GetSplit()
+	if m == nil || m.w.opt.Plant != SplitDuringIntent || split == nil || m.previous[split.Left.RangeId] == nil {
+		return msg
+	}
+	msg = proto.CloneOf(msg)
+	msg.GetDecided().GetSplit().Right.Replicas = m.previous[split.Left.RangeId].Replicas
+	return msg
+}
