@@ -28,11 +28,11 @@ import (
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
-// flipValue inverts a byte of a value wherever tables have it: among the data,
+// flipValue inverts a byte of a value wherever tables and blob files have it: among the data,
 // and in a Raft log. It returns their names.
 func flipValue(t *testing.T, dir string, value []byte) (tables []string) {
 	t.Helper()
-	for _, name := range files(t, dir, "*.sst") {
+	for _, name := range append(files(t, dir, "*.sst"), files(t, dir, "*.blob")...) {
 		b, err := os.ReadFile(name)
 		if errors.Is(err, os.ErrNotExist) {
 			continue // merged meanwhile
@@ -145,6 +145,10 @@ func TestDamageFoundWhileRunning(t *testing.T) {
 	watchDamaged(t, address, keys)
 	showsDamage(t, address, n.Core().NodeID)
 	othersGoOn(t, address, keys, ranges)
+	for _, i := range []int{1, 2, keys - 1} { // othersGoOn has overwritten them
+		_, err := kv.Put(within(t), &pb.PutRequest{Key: []byte(keyName(i)), Value: valueOf(i)})
+		must(t, err)
+	}
 	if err := n.Kill(); err != nil {
 		t.Errorf("kill: %v", err)
 	}
