@@ -145,7 +145,7 @@ func TestMissingAndForeignFiles(t *testing.T) {
 		for sequence := range 2 {
 			dir := t.TempDir()
 			d := lock(t, dir)
-			writeBackup(t, d, "a", -1, 2) // An older backup must not be restored in its place.
+			older := writeBackup(t, d, "a", -1, 2).File.Backup // An older backup must not be restored in its place.
 			file := fileName(writeBackup(t, d, "a", -1, 4, 6, 9).File.Backup, sequence)
 			check(t, spoil(filepath.Join(dir, file)))
 			for _, s := range []Selector{{}, {Revision: 5}, {Revision: 9}, {Time: timeOf(7)}} {
@@ -153,7 +153,7 @@ func TestMissingAndForeignFiles(t *testing.T) {
 					t.Errorf("file %d %s, %+v: %v", sequence, name, s, err)
 				}
 			}
-			if _, _, err := read(dir, Selector{Revision: int64(2 + 2*sequence)}); err != nil {
+			if _, _, err := read(dir, []Selector{{Revision: 2, Backup: older}, {Revision: 4}}[sequence]); err != nil {
 				t.Errorf("the revision before file %d, which %s: %v", sequence, name, err)
 			}
 			if _, err := d.Head(); !errors.Is(err, ErrDamaged) {
@@ -190,6 +190,25 @@ func TestFind(t *testing.T) {
 		if p, err := catalog.Find(s); want == "" && !errors.Is(err, ErrNotCovered) || want != "" && (err != nil || p.File().Name() != want) {
 			t.Errorf("%+v: got %v, %v, want %q", s, p, err, want)
 		}
+	}
+}
+
+func TestDamageFallsBackOnlyWithinALineage(t *testing.T) {
+	for _, c := range []struct {
+		lineage string
+		missing int
+		want    error
+	}{{"old", 1, nil}, {"new", 1, ErrDamaged}, {"old", 0, ErrDamaged}} {
+		dir := t.TempDir()
+		d := lock(t, dir)
+		older := writeBackup(t, d, "old", -1, 9).File.Backup
+		newer := writeBackup(t, d, c.lineage, -1, 4, 6, 9).File.Backup
+		check(t, os.Remove(filepath.Join(dir, fileName(newer, c.missing))))
+		if _, _, err := read(dir, Selector{Revision: 6}); !errors.Is(err, c.want) {
+			t.Errorf("%+v: %v", c, err)
+		}
+		_, _, err := read(dir, Selector{Revision: 6, Backup: older})
+		check(t, err)
 	}
 }
 

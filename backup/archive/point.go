@@ -102,11 +102,12 @@ func (b *Backup) problemWithHint() error {
 // the revision to one that has it as history, because its leases and users are of that time.
 func atRevision(backups []*Backup, revision int64) (*Point, error) {
 	var best *Backup
-	var problem error
+	// newer are the backups after best that may hold the revision behind their damage.
+	var newer []*Backup
 	for _, b := range backups {
 		switch beyond := len(b.Files) == 0 || revision > b.Last().Revision; {
-		case beyond && b.Problem != nil && problem == nil:
-			problem = b.problemWithHint()
+		case beyond && b.Problem != nil && best == nil:
+			newer = append(newer, b)
 		case beyond || revision < b.FirstRevision():
 		case best != nil && best.Last().Lineage != b.Last().Lineage:
 			return nil, notCovered("for revision %d without doubt: %s and %s may be of different clusters, so choose one with --backup", revision, b.ID, best.ID)
@@ -116,10 +117,16 @@ func atRevision(backups []*Backup, revision int64) (*Point, error) {
 	}
 	switch {
 	case best != nil:
+		for _, b := range newer {
+			if len(b.Files) == 0 || b.Last().Lineage != best.Last().Lineage {
+				return nil, fmt.Errorf("%w; the older backup %s has revision %d but may be of another cluster, so name it with --backup to use it",
+					b.Problem, best.ID, revision)
+			}
+		}
 		last := slices.IndexFunc(best.Files, func(f *File) bool { return f.Revision >= revision })
 		return &Point{Revision: revision, Files: best.Files[:last+1]}, nil
-	case problem != nil:
-		return nil, problem
+	case len(newer) > 0:
+		return nil, newer[0].problemWithHint()
 	}
 	return nil, notCovered("for revision %d", revision)
 }
