@@ -83,7 +83,7 @@ func openDataDir(fs vfs.FS, path string, log *zap.Logger, newID func() Identity)
 	}
 	lock, err := fs.Lock(fs.PathJoin(path, lockFile))
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w (%v)", path, ErrInUse, err)
+		return nil, lockError(path, err)
 	}
 	d := &dataDir{fs: fs, path: path, lock: lock, log: log, isNew: isNew}
 	defer func() {

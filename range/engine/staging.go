@@ -65,7 +65,7 @@ func beginStaging(fs vfs.FS, path string, inTheWay func(name string) bool) (*Sta
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	if s.lock, err = fs.Lock(fs.PathJoin(path, lockFile)); err != nil {
-		return nil, fmt.Errorf("%s: %w (%v)", path, ErrInUse, err)
+		return nil, lockError(path, err)
 	}
 	// Another process may have filled the directory before the lock was taken.
 	if err := check(); err != nil {

@@ -17,7 +17,7 @@ const (
 	replacementDir = "recovering"
 	// keptPrefix and a number name a data directory that Replace has set aside.
 	keptPrefix = "before-recovery-"
-	// ForcedFile says that the node has run alone with --force-new-cluster.
+	// ForcedFile says that the node has started with --force-new-cluster.
 	ForcedFile = "FORCED"
 	// stoppedCacheBytes is small because each block is read about once.
 	stoppedCacheBytes = 8 << 20
@@ -37,7 +37,7 @@ func OpenStopped(fs vfs.FS, path string) (_ *Stopped, err error) {
 	}
 	d := &dataDir{fs: fs, path: path, log: zap.NewNop()}
 	if d.lock, err = fs.Lock(fs.PathJoin(path, lockFile)); err != nil {
-		return nil, fmt.Errorf("%s: %w (%v)", path, ErrInUse, err)
+		return nil, lockError(path, err)
 	}
 	s := &Stopped{dir: d}
 	if err := Guard(s.open); err != nil {
@@ -127,7 +127,7 @@ func FinishReplace(fs vfs.FS, path string) error {
 	}
 	lock, err := fs.Lock(fs.PathJoin(path, lockFile))
 	if err != nil {
-		return fmt.Errorf("%s: %w (%v)", path, ErrInUse, err)
+		return lockError(path, err)
 	}
 	return errors.Join(finishReplace(fs, path), lock.Close())
 }
