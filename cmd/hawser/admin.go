@@ -9,14 +9,12 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -109,9 +107,9 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		if err != nil {
 			return nil, err
 		}
-		who := &token{}
+		who := c.newLogin()
 		conn, err := grpc.NewClient("passthrough:///"+address,
-			grpc.WithUnaryInterceptor(who.add), grpc.WithStreamInterceptor(who.addToStream),
+			grpc.WithUnaryInterceptor(who.unary), grpc.WithStreamInterceptor(who.stream),
 			grpc.WithTransportCredentials(protection),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))
 		if err != nil {
@@ -119,7 +117,7 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		}
 		a := &admin{AdminClient: adminpb.NewAdminClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout}
 		probe, cancel := context.WithTimeout(ctx, c.dialTimeout)
-		if err = c.authenticate(probe, conn, who); err == nil {
+		if err = who.renew(probe, conn, ""); err == nil {
 			var info *adminpb.ServerInfoResponse
 			info, err = a.ServerInfo(probe, &adminpb.ServerInfoRequest{})
 			a.nodeID = info.GetNodeId()
@@ -138,44 +136,6 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		closeQuietly(conn)
 	}
 	return nil, failf(exitNoAnswer, "no server answers; check --endpoints and the TLS flags:\n  %s", strings.Join(silent, "\n  "))
-}
-
-// token is what the server gave for a password, "" before and without one.
-type token struct{ text string }
-
-func (t *token) add(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	if t.text != "" {
-		ctx = metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, t.text)
-	}
-	return invoke(ctx, method, req, reply, cc, opts...)
-}
-
-func (t *token) addToStream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	if t.text != "" {
-		ctx = metadata.AppendToOutgoingContext(ctx, rpctypes.TokenFieldNameGRPC, t.text)
-	}
-	return open(ctx, desc, cc, method, opts...)
-}
-
-// authenticate asks for a token if a user is named. A server whose authentication is
-// off needs none.
-func (c *connection) authenticate(ctx context.Context, conn *grpc.ClientConn, who *token) error {
-	if c.user == "" {
-		return nil
-	}
-	name, password, ok := strings.Cut(c.user, ":")
-	if !ok {
-		password = c.password
-	}
-	resp, err := pb.NewAuthClient(conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: name, Password: password})
-	if err != nil {
-		if status.Convert(err).Message() == rpctypes.ErrorDesc(rpctypes.ErrGRPCAuthNotEnabled) {
-			return nil
-		}
-		return err
-	}
-	who.text = resp.Token
-	return nil
 }
 
 // closeQuietly closes a connection whose work is done; an error there changes
