@@ -27,7 +27,7 @@ type evidence struct {
 	whole []int64
 	// partial are revisions of which a log or a pending deletion has some changes, ascending.
 	partial []int64
-	// unknownTxn is the first transaction in a range's log that the meta group's replica has missed.
+	// unknownTxn is the lowest revision of a transaction that the meta group's replica may have missed.
 	unknownTxn int64
 	// newest is the highest revision that a survivor has resolved, decided or compacted.
 	newest int64
@@ -160,11 +160,13 @@ func (e *evidence) readTransactions() error {
 			}
 		}
 	}
+	var lastKnown int64
 	for _, t := range e.meta.txns {
 		for _, participant := range t.Participants {
 			d := t.Decided(participant)
 			for _, step := range stepsOf(d) {
 				e.whole, e.newest = append(e.whole, step.Revision), max(e.newest, step.Revision)
+				lastKnown = max(lastKnown, step.Revision)
 				if unreported[[2]uint64{d.RangeId, uint64(d.Revision)}] {
 					continue
 				}
@@ -184,7 +186,8 @@ func (e *evidence) readTransactions() error {
 				}
 				e.unknownTxn = min(e.unknownTxn, t.revision)
 				if i == 0 && t.metaIndex > e.meta.lastIndex+1 {
-					e.unknownTxn = 0 // Earlier ones may have left this log, too.
+					// Earlier ones may have left this log, too, but they follow those in the meta log.
+					e.unknownTxn = min(e.unknownTxn, lastKnown+1)
 				}
 			}
 		}

@@ -65,14 +65,14 @@ func (m *Marks) Cut(cut *placementpb.Cut) {
 			if one.last != 0 && one.last < m.revision {
 				one.before = quiet{one.last, m.revision}
 			}
-			one.last = said.Revision
+			one.last, m.changed = said.Revision, true
 		}
 	}
-	m.changed = m.changed || cut.Revision != m.revision
+	m.changed = m.changed || cut.Revision != m.revision || len(cut.Descriptors) > 0 || len(cut.Removed) > 0
 	m.revision = cut.Revision
 }
 
-// Store writes the newest cut, without an fsync, unless its revision is stored already. It returns
+// Store writes the newest cut, without an fsync, unless it is stored already. It returns
 // the number of ranges that it wrote.
 func (m *Marks) Store(w pebble.Writer) (ranges int, err error) {
 	m.mu.Lock()

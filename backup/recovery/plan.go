@@ -227,6 +227,16 @@ func (p *Plan) Check() error {
 	return nil
 }
 
+// CheckDropped returns ErrNeedsConsent if the plan drops more than limit changes that survivors hold.
+func (p *Plan) CheckDropped(limit int64) error {
+	if p.Dropped <= limit {
+		return nil
+	}
+	return fmt.Errorf("%w: the ranges are consistent only up to revision %d, and %d later changes would be dropped; "+
+		"review them with 'hawser recover plan', then run 'hawser recover apply', with --keep-newest to keep them",
+		ErrNeedsConsent, p.Revision, p.Dropped)
+}
+
 // State returns the recovered state, at a revision that no survivor knows to have been exceeded.
 func (p *Plan) State(ctx context.Context) (backup.State, error) {
 	if err := p.Check(); err != nil {

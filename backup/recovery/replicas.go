@@ -104,6 +104,9 @@ func isDamage(err error) bool {
 
 func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
 	saved, err := replica.Load(s.DB, id)
+	if err == nil {
+		err = replica.CheckCorruptMark(s.DB, saved.Descriptor, s.NodeID)
+	}
 	if err != nil {
 		return nil, err
 	}

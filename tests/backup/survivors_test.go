@@ -265,7 +265,21 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	r.wantPrefix(t, "an unapplied split", r.plan(none, r.assemble(at(0, last, true), last)), splitPhase-1)
 	r.wantPrefix(t, "an idle range without marks", r.plan(none, r.assemble(at(last, last, true), noMarks)), last)
 
-	groups := at(1, 1, true)
+	// Without marks, a meta log that lacks the last transactions costs only the writes since its end.
+	groups := at(2, 3, true)
+	groups[keys.MetaGroupID] = progress{2, 2, false}
+	r.wantPrefix(t, "a meta log that lags", r.plan(none, r.assemble(groups, noMarks)), 2)
+
+	// A replica that the hash check has outvoted is no source.
+	outvoted, sound := r.assemble(at(last, last, true), last), r.assemble(at(last, last, true), last)
+	sound.Dir, sound.NodeID = "sound", sound.NodeID+1
+	marking := outvoted.DB.(*pebble.DB).NewBatch()
+	check(t, errors.Join(replica.StageCorruptMark(marking, 1, replica.AnyReplica), marking.Commit(pebble.NoSync)))
+	if p := must(recovery.NewPlan(t.Context(), []recovery.Survivor{outvoted, sound}, none))(t); p.Spans[0].Dir != sound.Dir || len(p.Warnings) != 1 {
+		t.Errorf("a replica that is marked as corrupt: %+v", p)
+	}
+
+	groups = at(1, 1, true)
 	groups[keys.MetaGroupID] = progress{1, 2, true}
 	r.wantPrefix(t, "decided transactions", r.plan(none, r.assemble(groups, 1)), 2)
 
@@ -294,6 +308,9 @@ func TestRecoveryFromLaggingSurvivors(t *testing.T) {
 	halves.NodeID++
 	if p := r.plan(none, stale); p.Dropped == 0 || !slices.ContainsFunc(p.Spans, func(s recovery.Span) bool { return s.Limiting && s.RangeID == splitParent }) {
 		t.Errorf("the plan does not show the stale range: %+v", p)
+	}
+	if p := r.plan(none, stale); p.CheckDropped(p.Dropped) != nil || !errors.Is(p.CheckDropped(p.Dropped-1), recovery.ErrNeedsConsent) {
+		t.Errorf("the limit on %d dropped changes is not exact", p.Dropped)
 	}
 	r.wantPrefix(t, "overlapping ranges", r.plan(none, stale, halves), last)
 
