@@ -34,6 +34,8 @@ func runPage(t *testing.T, page, server string) string {
 		check(t, os.Symlink(path, filepath.Join(bin, name)))
 	}
 	script := "trap 'kill $(jobs -p); wait' EXIT\n"
+	// Some commands of etcdctl start their timeout before they read the environment.
+	script += `etcdctl() { env -u ETCDCTL_COMMAND_TIMEOUT etcdctl --command-timeout 2m "$@"; }` + "\n"
 	for _, block := range shellBlock.FindAllStringSubmatch(string(must(os.ReadFile(filepath.Join("../../docs", page)))(t)), -1) {
 		for line := range strings.Lines(block[1]) {
 			if strings.HasSuffix(line, "&\n") && !strings.Contains(line, "--listen-peer-urls") && !strings.HasPrefix(line, "hawser backup") {
