@@ -21,44 +21,57 @@ import (
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
-// peerWaitTimeouts is for how many election timeouts --force-new-cluster looks for a majority.
-const peerWaitTimeouts = 3
+const (
+	// peerWaitTimeouts is for how many election timeouts --force-new-cluster looks for a majority.
+	peerWaitTimeouts = 3
+	// maxDroppedChanges is how many stored changes --force-new-cluster drops without asking. It
+	// allows for the writes that were in flight when the cluster failed.
+	maxDroppedChanges = 1000
+	// rearmAdvice ends the warning about an ignored --force-new-cluster.
+	rearmAdvice = "remove the flag; to use it again, delete the marker file or start once without the flag"
+)
 
 // forceNewCluster carries out --force-new-cluster before the node opens its data.
 //
 // The flag may be left in a manifest, and must not split the cluster then. So it acts once: a node
-// that has run alone with it ignores it until it has been started without it.
+// that has started with it ignores it until it has been started without it.
 func (n *Node) forceNewCluster(ctx context.Context) error {
 	dir := n.cfg.DataDir
 	if err := engine.FinishReplace(vfs.Default, dir); err != nil {
 		return err
 	}
-	marker := filepath.Join(dir, engine.ForcedFile)
+	marker := n.forcedMarker()
 	_, err := os.Stat(marker)
 	switch used := err == nil; {
-	case !engine.HasData(vfs.Default, dir), !n.cfg.ForceNewCluster && !used:
-		return nil
-	case !n.cfg.ForceNewCluster:
+	case !n.cfg.ForceNewCluster && used:
 		return os.Remove(marker)
+	case !n.cfg.ForceNewCluster, !engine.HasData(vfs.Default, dir):
+		return nil
 	case used:
-		n.log.Warn("ignoring --force-new-cluster because it has been used on this data directory; "+
-			"remove the flag, or delete the marker file to use it again", zap.String("marker", marker))
+		n.log.Warn("ignoring --force-new-cluster because it has been used on this data directory; "+rearmAdvice, zap.String("marker", marker))
 		return nil
 	}
 	stopped, err := engine.OpenStopped(vfs.Default, dir)
 	if err != nil {
 		return err
 	}
-	alone, err := n.leaveOthers(ctx, stopped)
-	if alone {
-		if err := createDurably(marker); err != nil {
-			n.log.Warn("failed to record that --force-new-cluster was used; remove the flag before you add members", zap.Error(err))
-		}
-	}
-	if err = errors.Join(err, stopped.Close()); err != nil {
+	if err = errors.Join(n.leaveOthers(ctx, stopped), stopped.Close()); err != nil {
 		return fmt.Errorf("--force-new-cluster: %w", err)
 	}
 	return nil
+}
+
+func (n *Node) forcedMarker() string { return filepath.Join(n.cfg.DataDir, engine.ForcedFile) }
+
+// disarmForce records a start with --force-new-cluster, whether or not the flag had an effect.
+// Otherwise members that restart together would each find no majority and force a cluster.
+func (n *Node) disarmForce() {
+	if !n.cfg.ForceNewCluster {
+		return
+	}
+	if err := createDurably(n.forcedMarker()); err != nil {
+		n.log.Warn("failed to record that --force-new-cluster was used; remove the flag before the next start", zap.Error(err))
+	}
 }
 
 func createDurably(path string) error {
@@ -73,27 +86,31 @@ func createDurably(path string) error {
 }
 
 // leaveOthers makes the data that of a cluster of this node alone, unless its cluster is alive.
-func (n *Node) leaveOthers(ctx context.Context, stopped *engine.Stopped) (alone bool, err error) {
+func (n *Node) leaveOthers(ctx context.Context, stopped *engine.Stopped) error {
 	members, err := storedMembers(stopped)
 	if err != nil {
-		return false, err
+		return err
 	}
 	if len(members.Nodes) <= 1 {
-		return true, nil
+		return nil
 	}
 	if alive, err := n.hasQuorum(ctx, stopped.Identity, members); alive || err != nil {
 		if alive {
-			n.log.Warn("ignoring --force-new-cluster because a majority of the members is running; remove the flag")
+			n.log.Warn("ignoring --force-new-cluster because a majority of the members is running; "+rearmAdvice,
+				zap.String("marker", n.forcedMarker()))
 		}
-		return false, err
+		return err
 	}
 	plan, err := recovery.NewPlan(ctx, []recovery.Survivor{survivorOf(stopped)}, recovery.Options{})
 	if err != nil {
-		return false, err
+		return err
 	}
 	state, err := plan.State(ctx)
+	if err == nil {
+		err = plan.CheckDropped(maxDroppedChanges)
+	}
 	if err != nil {
-		return false, fmt.Errorf("%w; the data is unchanged", err)
+		return fmt.Errorf("%w; the data is unchanged", err)
 	}
 	n.log.Warn("building a new cluster from this member's data; writes that only other members have are lost",
 		zap.Int64("last-kept-revision", plan.Revision), zap.Int64("proven-revision", plan.Proven), zap.Int64("newest-revision", plan.Newest),
@@ -106,11 +123,11 @@ func (n *Node) leaveOthers(ctx context.Context, stopped *engine.Stopped) (alone 
 		return err
 	})
 	if err != nil {
-		return false, err
+		return err
 	}
 	n.log.Warn("forced a new cluster; remove --force-new-cluster, and delete the old data once you no longer need it",
 		zap.Stringer("cluster-id", placementpb.NodeID(restored.ClusterID)), zap.Int64("revision", restored.Revision), zap.String("old-data", kept))
-	return true, nil
+	return nil
 }
 
 // storedMembers returns the newest member list in a stopped node's data.

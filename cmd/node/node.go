@@ -135,6 +135,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if n.core, err = OpenCore(cc); err != nil {
 		return nil, err
 	}
+	n.disarmForce()
 	n.guard = n.core.guard(n.tokens, cfg.ClientTLS.ClientCertAuth)
 	if err := n.run(ctx); err != nil {
 		// A node that is asked to end while it starts hands its revisions over, too, and
