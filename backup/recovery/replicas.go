@@ -22,6 +22,8 @@ type Survivor struct {
 	Dir               string
 	ClusterID, NodeID uint64
 	DB                pebble.Reader
+	// IsDamage, unless nil, recognises the errors by which DB reports damaged files.
+	IsDamage func(error) bool
 }
 
 // survivor adds what was read from the engine.
@@ -74,7 +76,7 @@ func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err er
 	ids, listErr := replica.List(s.DB)
 	deletions, pendingErr := mvcc.PendingDeletionsIn(s.DB)
 	s.forgotten, err = mvcc.ForgottenIn(s.DB)
-	if err = cmp.Or(listErr, pendingErr, err); isDamage(err) {
+	if err = cmp.Or(listErr, pendingErr, err); s.isDamage(err) {
 		warn("%s is damaged, and its ranges are not used: %v", s.Dir, err)
 		return s, nil
 	} else if err != nil {
@@ -88,7 +90,7 @@ func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err er
 		switch r, err := s.readReplica(id); {
 		case err == nil:
 			s.replicas = append(s.replicas, r)
-		case isDamage(err):
+		case s.isDamage(err):
 			warn("%s: the replica of range %d is damaged and is not used: %v", s.Dir, id, err)
 		default:
 			return nil, fmt.Errorf("%s: %w", s.Dir, err)
@@ -97,8 +99,8 @@ func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err er
 	return s, nil
 }
 
-func isDamage(err error) bool {
-	return !durable.IsNewer(err) && (pebble.IsCorruptionError(err) ||
+func (s *survivor) isDamage(err error) bool {
+	return !durable.IsNewer(err) && (pebble.IsCorruptionError(err) || s.IsDamage != nil && s.IsDamage(err) ||
 		errors.Is(err, replica.ErrCorrupt) || errors.Is(err, raftlog.ErrCorrupt) || errors.Is(err, mvcc.ErrCorruptEffects))
 }
 

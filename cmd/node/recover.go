@@ -39,7 +39,7 @@ func PlanRecovery(ctx context.Context, dirs []string, opts recovery.Options) (_ 
 }
 
 func survivorOf(s *engine.Stopped) recovery.Survivor {
-	return recovery.Survivor{Dir: s.Dir(), ClusterID: s.Identity.ClusterID, NodeID: s.Identity.NodeID, DB: s.DB}
+	return recovery.Survivor{Dir: s.Dir(), ClusterID: s.Identity.ClusterID, NodeID: s.Identity.NodeID, DB: s.DB, IsDamage: engine.IsDamage}
 }
 
 // Close unlocks the directories.
