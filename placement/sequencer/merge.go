@@ -13,8 +13,8 @@ import (
 //	prepare ── all replicas report ──► freeze ── all report again ──► commit Merge
 //	   └─────────────── after mergeTicks ─┴──► thaw
 //
-// Nothing is durable before the Merge entry, which only this term can commit. So a failover
-// is a thaw.
+// The freeze is not durable, and only this term can commit the Merge entry. So a failover is a
+// thaw.
 
 // mergeTicks bounds each of the two phases, and so how long writes to the right range wait.
 const mergeTicks = 20
@@ -22,6 +22,9 @@ const mergeTicks = 20
 // merge is an attempt to merge two ranges, until its entry is applied or it is given up.
 type merge struct {
 	left, right *ledger
+	// activation is a barrier after which the left range is durably active. The merge raises its m
+	// before it commits, and after a failover only an active range is sure to resolve that m.
+	activation uint64
 	// missing are the reports that the current phase still needs.
 	missing []awaitedReport
 	// frozen: the right range gets no more revisions. proposed: it has left the directory.
@@ -63,7 +66,10 @@ func (s *Sequencer) startMerge(x *ledger) bool {
 	if !y.mergeable() || !sameNodes(x.desc, y.desc) {
 		return false
 	}
-	m := &merge{left: x, right: y}
+	if !x.active {
+		s.activate(x)
+	}
+	m := &merge{left: x, right: y, activation: x.outbox.barrier}
 	x.merge, y.merge = m, m
 	s.reconciler.merges = append(s.reconciler.merges, m)
 	// The left replicas need only their current span: they apply the merge in log order.
@@ -115,7 +121,7 @@ func (s *Sequencer) advanceMerge(m *merge) {
 		m.frozen, m.ticks = true, 0
 		m.await(y, y.last)
 		s.pollMerge(m)
-	case len(y.outbox.items) == 0 && s.speech.settled(y.outbox.barrier):
+	case len(y.outbox.items) == 0 && s.speech.settled(y.outbox.barrier) && s.speech.settled(m.activation):
 		// Later answers to y's leader bypass the outbox, and must not overtake earlier ones.
 		s.proposeMerge(m)
 	}
@@ -143,9 +149,6 @@ func (s *Sequencer) proposeMerge(m *merge) {
 	x, y := m.left, m.right
 	s.stopPolling(m)
 	m.proposed = true
-	if !x.active {
-		s.activate(x)
-	}
 	cmd := &placementpb.Merge{
 		Merged: placementpb.MergedDescriptor(x.desc, y.desc), Right: y.desc, RightMark: y.last, Revision: max(x.last, y.last),
 	}

@@ -306,3 +306,41 @@ func TestLeasesCoverTheirKeysAfterAMerge(t *testing.T) {
 		w.lead()
 	}
 }
+
+// A first cut shows the merge's m at once. If a failover lost the activation, nothing would
+// resolve that revision.
+func TestMergeRaisesTheMarkOnlyOfADurablyActiveRange(t *testing.T) {
+	w := newMergeWorld(t)
+	x := w.seq.directory.get(1)
+	deactivate := func() bool {
+		w.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Deactivate{Deactivate: &placementpb.Deactivate{
+			RangeId: 1, Term: 1, Resolved: x.last}}})
+		return !x.active
+	}
+	if !deactivate() {
+		t.Fatal("the range stays active")
+	}
+	w.grant(2)
+	stored := x.last
+	w.holding = true
+	w.start()
+	w.answer(1, 2, 3)
+	w.answer(1, 2, 3)
+	if x.last != stored {
+		t.Fatalf("m rises from %d to %d before the activation is committed", stored, x.last)
+	}
+	w.holding = false
+	w.settle()
+	if w.tick(1); w.state.Len() != 2 {
+		t.Error("no merge after the activation")
+	}
+
+	w = newMergeWorld(t)
+	x = w.seq.directory.get(1)
+	if w.start(); deactivate() {
+		t.Error("the left range is deactivated during the merge")
+	}
+	if w.tick(mergeTicks); !deactivate() {
+		t.Error("the range stays active after the thaw")
+	}
+}

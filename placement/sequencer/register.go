@@ -132,7 +132,8 @@ func (s *Sequencer) report(r *placementpb.Report) {
 func (s *Sequencer) deactivate(n *node, d *placementpb.Deactivate) {
 	x := s.directory.get(d.RangeId)
 	if x == nil || !x.openFor(n, n.session, d.Term) || x.last != d.Resolved ||
-		x.unreported() || !s.speech.settled(x.outbox.barrier) || x.asking != nil || len(x.splits) > 0 || x.replicas.busy() {
+		x.unreported() || !s.speech.settled(x.outbox.barrier) || x.asking != nil || len(x.splits) > 0 || x.replicas.busy() ||
+		x.merge != nil && x.merge.left == x {
 		s.speech.deactivated(x, n, d, true)
 		return
 	}
