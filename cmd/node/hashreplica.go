@@ -78,7 +78,7 @@ func (s nodesServer) MarkCorrupt(_ context.Context, r *placementpb.MarkCorruptRe
 	if err := s.admitCheck(r.ClusterId); err != nil {
 		return nil, err
 	}
-	if err := s.core.Ranges.MarkCorrupt(r.RangeId, r.ReplicaId); err != nil {
+	if err := s.core.Ranges.MarkCorrupt(r.RangeId, r.ReplicaId, r.Epoch); err != nil {
 		return nil, status.Error(codes.Aborted, err.Error())
 	}
 	return &placementpb.MarkCorruptResponse{}, nil

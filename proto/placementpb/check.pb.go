@@ -197,10 +197,12 @@ func (x *HashReplicaResponse) GetBytes() uint64 {
 }
 
 type MarkCorruptRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	RangeId       uint64                 `protobuf:"varint,2,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
-	ReplicaId     uint64                 `protobuf:"varint,3,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	RangeId   uint64                 `protobuf:"varint,2,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	ReplicaId uint64                 `protobuf:"varint,3,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	// The epoch at which the replica was compared. A replica with another one refuses.
+	Epoch         uint64 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -252,6 +254,13 @@ func (x *MarkCorruptRequest) GetRangeId() uint64 {
 func (x *MarkCorruptRequest) GetReplicaId() uint64 {
 	if x != nil {
 		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *MarkCorruptRequest) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
 	}
 	return 0
 }
@@ -312,13 +321,14 @@ const file_proto_placementpb_check_proto_rawDesc = "" +
 	"\x13HashReplicaResponse\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x1a\n" +
 	"\bversions\x18\x02 \x01(\x04R\bversions\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"m\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\x83\x01\n" +
 	"\x12MarkCorruptRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x03 \x01(\x04R\treplicaId\"\x15\n" +
+	"replica_id\x18\x03 \x01(\x04R\treplicaId\x12\x14\n" +
+	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\"\x15\n" +
 	"\x13MarkCorruptResponseB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
 var (

@@ -29,6 +29,7 @@ type Cluster interface {
 	// Hash returns a gRPC status error: DataLoss if the replica is corrupt, and Aborted if a
 	// request at a newer revision or descriptor may succeed.
 	Hash(ctx context.Context, nodeID uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error)
+	// MarkCorrupt returns the status Aborted if the replica or its epoch has changed.
 	MarkCorrupt(ctx context.Context, nodeID uint64, r *placementpb.MarkCorruptRequest) error
 	// RaiseAlarm raises the CORRUPT alarm without blaming a member.
 	RaiseAlarm(ctx context.Context) error
@@ -95,10 +96,18 @@ func (c *Checker) checkAt(ctx context.Context, key []byte) (*rangepb.RangeDescri
 		}
 		if err == nil && (!aborted || last) {
 			differing := differing(result)
-			if len(differing) == 0 || slices.Equal(differing, suspects) || attempt > maxAttempts {
-				return d, result, c.act(ctx, result)
+			switch {
+			case len(differing) == 0 || slices.Equal(differing, suspects):
+				if outdated, err := c.act(ctx, d, result); err != nil || !outdated || last {
+					return d, result, err
+				}
+				suspects = nil
+			case attempt > maxAttempts:
+				unconfirmed(result)
+				return d, result, nil
+			default:
+				suspects = differing
 			}
-			suspects = differing
 		}
 		select {
 		case <-time.After(pause):
@@ -190,12 +199,23 @@ func differing(result *adminpb.RangeCheck) (replicaIDs []uint64) {
 	return replicaIDs
 }
 
+// unconfirmed withdraws the differences of a result that no second comparison has shown.
+func unconfirmed(result *adminpb.RangeCheck) {
+	result.Outcome = adminpb.RangeCheck_OUTCOME_INCOMPLETE
+	for _, r := range result.Replicas {
+		if len(r.Hash) > 0 && r.State != adminpb.ReplicaCheck_STATE_OK {
+			r.State, r.Error = adminpb.ReplicaCheck_STATE_UNAVAILABLE, "no second comparison confirmed that it differs; repeat the check"
+		}
+		result.Outcome = max(result.Outcome, outcomeOf[r.State])
+	}
+}
+
 // act stops the minority, or raises the alarm if there is no majority. An unreadable replica has
-// stopped by itself.
-func (c *Checker) act(ctx context.Context, result *adminpb.RangeCheck) error {
+// stopped by itself. outdated says that a replica refused, because the range is no longer d.
+func (c *Checker) act(ctx context.Context, d *rangepb.RangeDescriptor, result *adminpb.RangeCheck) (outdated bool, err error) {
 	if result.Outcome == adminpb.RangeCheck_OUTCOME_NO_MAJORITY {
 		c.Logger.Error("replicas differ and no majority agrees; raising the CORRUPT alarm", zap.Stringer("check", result))
-		return c.Cluster.RaiseAlarm(ctx)
+		return false, c.Cluster.RaiseAlarm(ctx)
 	}
 	for _, r := range result.Replicas {
 		if len(r.Hash) == 0 || r.State != adminpb.ReplicaCheck_STATE_CORRUPT {
@@ -203,9 +223,10 @@ func (c *Checker) act(ctx context.Context, result *adminpb.RangeCheck) error {
 		}
 		c.Logger.Error("replica differs from the majority; stopping it", zap.Uint64("range", result.RangeId),
 			zap.Stringer("node", placementpb.NodeID(r.NodeId)), zap.Int64("revision", result.Revision))
-		if err := c.Cluster.MarkCorrupt(ctx, r.NodeId, &placementpb.MarkCorruptRequest{RangeId: result.RangeId, ReplicaId: r.ReplicaId}); err != nil {
+		if err := c.Cluster.MarkCorrupt(ctx, r.NodeId, &placementpb.MarkCorruptRequest{RangeId: d.RangeId, ReplicaId: r.ReplicaId, Epoch: d.Epoch}); err != nil {
+			outdated = outdated || status.Code(err) == codes.Aborted
 			r.Error += "; it could not be stopped, so repeat the check: " + status.Convert(err).Message()
 		}
 	}
-	return ctx.Err()
+	return outdated, ctx.Err()
 }

@@ -24,12 +24,14 @@ type scripted struct {
 	boundaries []string
 	queries    int
 	acts       []string
+	// The range is at epoch 0 until the first mark, which finds it at nextEpoch.
+	epoch, nextEpoch uint64
 }
 
 func (s *scripted) round() string { return s.rounds[min(max(s.queries, 1), len(s.rounds))-1] }
 
 func (s *scripted) Lookup(key []byte) *rangepb.RangeDescriptor {
-	d := &rangepb.RangeDescriptor{RangeId: 1}
+	d := &rangepb.RangeDescriptor{RangeId: 1, Epoch: s.epoch}
 	for _, b := range s.boundaries {
 		if string(key) < b {
 			d.End = []byte(b)
@@ -57,7 +59,10 @@ func (s *scripted) Hash(_ context.Context, node uint64, _ *placementpb.HashRepli
 	return &placementpb.HashReplicaResponse{Hash: []byte{answer}}, nil
 }
 
-func (s *scripted) MarkCorrupt(_ context.Context, node uint64, _ *placementpb.MarkCorruptRequest) error {
+func (s *scripted) MarkCorrupt(_ context.Context, node uint64, r *placementpb.MarkCorruptRequest) error {
+	if s.epoch = s.nextEpoch; r.Epoch != s.epoch {
+		return status.Error(codes.Aborted, "scripted")
+	}
 	s.acts = append(s.acts, fmt.Sprint("stop ", node))
 	return nil
 }
@@ -100,6 +105,22 @@ func TestVerdicts(t *testing.T) {
 		if got := strings.Join(append([]string{outcome}, s.acts...), " "); got != want {
 			t.Errorf("%s: got %q, want %q", rounds, got, want)
 		}
+	}
+}
+
+func TestDifferenceThatNeverRepeatsStopsNothing(t *testing.T) {
+	for _, rounds := range []string{"aab,aba,aab,aba,aab,aba,aab", "ab-,a-b,ab-,a-b,ab-,a-b,ab-"} {
+		s := &scripted{rounds: strings.Split(rounds, ",")}
+		if got := run(t, s, rangepb.Span{})[0]; got.Outcome != adminpb.RangeCheck_OUTCOME_INCOMPLETE || len(s.acts) > 0 {
+			t.Errorf("%s: %v, %v", rounds, got, s.acts)
+		}
+	}
+}
+
+func TestRangeThatChangesBeforeTheMarkIsComparedAgain(t *testing.T) {
+	s := &scripted{rounds: []string{"aab"}, nextEpoch: 1}
+	if run(t, s, rangepb.Span{}); !slices.Equal(s.acts, []string{"stop 3"}) || s.queries != 4 {
+		t.Errorf("%v after %d comparisons", s.acts, s.queries)
 	}
 }
 

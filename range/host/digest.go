@@ -6,8 +6,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
+	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -74,24 +77,57 @@ func (h *Host) HasReplica(rangeID, replicaID uint64) bool {
 	return replicaID != 0 && h.Readers.Known(rangeID).ReplicaOn(h.cfg.NodeID).GetReplicaId() == replicaID
 }
 
-// MarkCorrupt stops a replica whose data is wrong, also across restarts. A leader first tries to
-// hand over, so that writers do not wait for an election.
-func (h *Host) MarkCorrupt(rangeID, replicaID uint64) (err error) {
+// ErrOtherEpoch refuses a call for a replica that has been split or merged since.
+var ErrOtherEpoch = errors.New("host: the range was split or merged")
+
+// MarkCorrupt stops a replica whose data was wrong at an epoch, also across restarts. A leader
+// first tries to hand over, so that writers do not wait for an election.
+func (h *Host) MarkCorrupt(rangeID, replicaID, epoch uint64) error {
+	d := h.Readers.Known(rangeID)
 	if h.Snapshots.cfg == nil || !h.HasReplica(rangeID, replicaID) {
 		return ErrOtherReplica
 	}
-	b := h.cfg.DB.NewBatch()
-	defer func() { err = errors.Join(err, b.Close()) }()
-	if err := replica.StageCorruptMark(b, rangeID, replicaID); err != nil {
-		return err
+	if d == nil || d.Epoch != epoch {
+		return ErrOtherEpoch
 	}
-	if err := h.Snapshots.cfg.Engine.Fault.Write(func() error { return b.Commit(pebble.Sync) }); err != nil {
+	if err := h.commitCorruptMark(rangeID, replicaID); err != nil {
 		return err
 	}
 	h.Leaders.Transfer(rangeID, 0, func(error) {
 		if h.HasReplica(rangeID, replicaID) {
 			h.damaged(rangeID, ErrDiverged)
 		}
+		h.stopSuccessors(d)
 	})
 	return nil
+}
+
+// stopSuccessors stops the replicas that have taken over keys of a diverged one. A split or merge
+// that was being applied while the mark was written has not seen it.
+func (h *Host) stopSuccessors(diverged *rangepb.RangeDescriptor) {
+	spans := h.Readers.Spans()
+	for _, id := range slices.Sorted(maps.Keys(spans)) {
+		if id == diverged.RangeId || !spans[id].Overlaps(diverged.Span()) || h.Damaged.Has(id) {
+			continue
+		}
+		own := h.Readers.Known(id).ReplicaOn(h.cfg.NodeID)
+		if own == nil {
+			continue
+		}
+		h.Snapshots.cfg.Background(func() {
+			if err := h.commitCorruptMark(id, own.ReplicaId); err != nil {
+				h.log.Warn("failed to mark a replica as corrupt; repeat the check after a restart", zap.Uint64("range", id), zap.Error(err))
+			}
+		})
+		h.damaged(id, ErrDiverged)
+	}
+}
+
+func (h *Host) commitCorruptMark(rangeID, replicaID uint64) (err error) {
+	b := h.cfg.DB.NewBatch()
+	defer func() { err = errors.Join(err, b.Close()) }()
+	if err := replica.StageCorruptMark(b, rangeID, replicaID); err != nil {
+		return err
+	}
+	return h.Snapshots.cfg.Engine.Fault.Write(func() error { return b.Commit(pebble.Sync) })
 }

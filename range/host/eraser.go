@@ -54,6 +54,8 @@ type Eraser struct {
 	sweeper sweeper
 	// confirmed: the directory is at least as new as the process. confirming: that is being asked.
 	confirmed, confirming atomic.Bool
+	// unreadableAtStart are the ranges whose rows were corrupt when the process started.
+	unreadableAtStart []uint64
 
 	// changed are the ranges to look at. Its lock is taken last.
 	changed struct {
@@ -217,7 +219,9 @@ func (e *Eraser) withdraw(dir Directory, id uint64) {
 
 // eraseNext begins the first erasure that is due, unless one is running.
 func (e *Eraser) eraseNext() {
-	if id, v := e.pick(); id != 0 {
+	if id, v := e.pick(); v.spanUnknown {
+		e.h.Snapshots.cfg.Background(func() { e.ended(id, true, e.h.dropMergedRows(id)) })
+	} else if id != 0 {
 		corrupt := e.h.Damaged.Has(id)
 		epoch := max(e.h.Readers.Known(id).GetEpoch(), e.cfg.Directory().ByID(id).GetEpoch())
 		e.h.Snapshots.RemoveReplica(id, v.firstKept-1, v.start, epoch, func(err error) { e.ended(id, corrupt, err) })

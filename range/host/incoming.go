@@ -100,7 +100,10 @@ func (i *IncomingSnapshot) reserve(h *snapshot.Header) error {
 		switch {
 		case !errors.As(err, &held), i.s.h.Readers.Retired(held.RangeID):
 		case i.s.h.Damaged.Has(held.RangeID):
-			i.s.h.Readers.Lose(h.Group)
+			// A group that has a replica here waits for no split: the snapshot is an old one.
+			if i.s.h.Readers.Known(h.Group) == nil {
+				i.s.h.Readers.Lose(h.Group)
+			}
 		default:
 			// It may have been down when the range was split, and sleep since.
 			i.s.h.Nudge(held.RangeID)

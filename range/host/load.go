@@ -103,6 +103,9 @@ func (h *Host) began(d *rangepb.RangeDescriptor) {
 	resolved, _ := h.Readers.Resolved(d.RangeId) // for the log
 	h.splits.add(d, resolved)
 	h.Eraser.note(d.RangeId)
+	if errors.Is(h.checkCorruptMark(d.RangeId), replica.ErrCorrupt) { // inherited from the left half
+		h.Readers.Lose(d.RangeId)
+	}
 	// A blank replica may have been pushed out of those that are awaited.
 	if h.roster.takeAwaited(d.RangeId) || h.roster.has(d.RangeId) {
 		h.Store.Post(d.RangeId, replica.Begun{})

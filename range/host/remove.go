@@ -208,6 +208,24 @@ func (r *removal) end(err error) {
 	r.done(err)
 }
 
+// dropMergedRows replaces the unreadable rows of a range that was merged away with a tombstone.
+// Such a replica cannot be loaded, so nothing else writes them. Its span is unknown, so its
+// versions stay until a snapshot covers them.
+func (h *Host) dropMergedRows(id uint64) (err error) {
+	b := h.cfg.DB.NewBatch()
+	defer func() { err = errors.Join(err, b.Close()) }()
+	row := replica.MergedAway(&rangepb.RangeDescriptor{RangeId: id}).Row()
+	if err := errors.Join(b.DeleteRange(keys.Group(id, 0), keys.Group(id+1, 0), nil), b.Set(row.Key, row.Value, nil)); err != nil {
+		return err
+	}
+	if err := h.Snapshots.cfg.Engine.Fault.Write(func() error { return b.Commit(pebble.Sync) }); err != nil {
+		return err
+	}
+	h.forgetReplica(id)
+	h.log.Info("removed the corrupt replica of a range that was merged away", zap.Uint64("range", id))
+	return nil
+}
+
 // forgetReplica clears what the node remembers of a replica whose rows are gone, so that a later
 // replica of the range starts clean.
 func (h *Host) forgetReplica(id uint64) {

@@ -90,6 +90,9 @@ func (s *Snapshots) Recover(ids []uint64) error {
 		if err := h.Readers.Know(id); err != nil {
 			return err
 		}
+		if h.Readers.Known(id) == nil {
+			h.Eraser.unreadableAtStart = append(h.Eraser.unreadableAtStart, id)
+		}
 		if err := h.checkCorruptMark(id); shortage.Is(err) {
 			return err
 		} else if err != nil {

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // verdict says what becomes of the local replica of a range. The zero value keeps it.
@@ -18,6 +20,8 @@ type verdict struct {
 	start     []byte
 	// initialized: it has rows, or a corruption mark.
 	initialized bool
+	// spanUnknown: the range was merged away, and nothing tells which keys it had.
+	spanUnknown bool
 	// heirs are the ranges that list this node, and were split off without the replica knowing.
 	heirs []*rangepb.RangeDescriptor
 	// undecided: ask again later. awaits is the range that must catch up first, or 0.
@@ -48,20 +52,39 @@ func (e *Eraser) judgeLocked(dir Directory, id uint64) verdict {
 		// An uninitialized replica that is listed may have voted, so it keeps its rows.
 		first := firstKept(listed, node)
 		return verdict{erase: first > 1 && listed.ReplicaOn(node) == nil && h.roster.has(id), firstKept: first, start: listed.GetStart()}
-	case listed == nil && dir.Lookup(local.Start).Epoch > local.Epoch:
+	case mergedInto(dir, local) != nil:
 		return e.judgeMerged(dir, local)
 	}
 	first := max(firstKept(listed, node), firstKept(local, node))
 	if own != nil && own.ReplicaId >= first || own == nil && local.NextReplicaId == 0 {
 		return verdict{}
 	}
-	v := verdict{erase: true, firstKept: first, start: local.Start, initialized: true}
-	for d := dir.Lookup(local.Start); len(d.End) > 0 && local.Span().Contains(d.End); {
-		if d = dir.Lookup(d.End); d.Epoch > local.Epoch && d.ReplicaOn(node) != nil {
-			v.heirs = append(v.heirs, d)
+	return verdict{erase: true, firstKept: first, start: local.Start, initialized: true, heirs: heirsOf(dir, local, node)}
+}
+
+// heirsOf returns the later ranges that start within a replica's span and list its node.
+func heirsOf(dir Directory, local *rangepb.RangeDescriptor, nodeID uint64) (ranges []*rangepb.RangeDescriptor) {
+	span := local.Span()
+	for d := dir.Lookup(local.Start); ; d = dir.Lookup(d.End) {
+		if d.RangeId != local.RangeId && span.Contains(d.Start) && d.Epoch > local.Epoch && d.ReplicaOn(nodeID) != nil {
+			ranges = append(ranges, d)
+		}
+		if len(d.End) == 0 || !span.Contains(d.End) {
+			return ranges
 		}
 	}
-	return v
+}
+
+// mergedInto returns the range that has a replica's first key if its own range was merged away,
+// or nil.
+func mergedInto(dir Directory, local *rangepb.RangeDescriptor) *rangepb.RangeDescriptor {
+	if dir.ByID(local.RangeId) != nil {
+		return nil
+	}
+	if d := dir.Lookup(local.Start); d.Epoch > local.Epoch {
+		return d
+	}
+	return nil
 }
 
 // judgeMerged judges the right side of a merge. It stays while its left neighbour here can still
@@ -69,12 +92,16 @@ func (e *Eraser) judgeLocked(dir Directory, id uint64) verdict {
 func (e *Eraser) judgeMerged(dir Directory, local *rangepb.RangeDescriptor) verdict {
 	for id, span := range e.h.Readers.Spans() { // in any order: at most one ends there
 		if len(span.End) > 0 && bytes.Equal(span.End, local.Start) {
+			// The neighbour's erasure may be waiting for this replica (errEntangled).
+			if e.h.Readers.Retired(id) && e.h.Damaged.Has(local.RangeId) {
+				break
+			}
 			if listed := dir.ByID(id); listed == nil || e.h.Readers.Known(id).GetEpoch() < listed.Epoch {
 				return verdict{undecided: true, awaits: dir.Lookup(span.Start).RangeId}
 			}
 		}
 	}
-	return verdict{erase: true, firstKept: math.MaxUint64, start: local.Start, initialized: true}
+	return verdict{erase: true, firstKept: math.MaxUint64, start: local.Start, initialized: true, heirs: heirsOf(dir, local, e.h.cfg.NodeID)}
 }
 
 // judgeUnreadableLocked judges a corrupt replica that cannot tell its id. It counts as the one
@@ -91,9 +118,15 @@ func (e *Eraser) judgeUnreadableLocked(id uint64, listed *rangepb.RangeDescripto
 		return verdict{undecided: true}
 	}
 	if listed == nil { // merged away
-		if _, err := replica.Load(e.h.cfg.DB, id); errors.Is(err, replica.ErrNoReplica) {
+		switch _, err := replica.Load(e.h.cfg.DB, id); {
+		case errors.Is(err, replica.ErrNoReplica):
 			e.h.forgetReplica(id)
 			e.cfg.Erased(id, true)
+		case shortage.Is(err):
+			return verdict{undecided: true}
+		// The directory may be older than a range that began after the process.
+		case IsDamage(err) && slices.Contains(e.unreadableAtStart, id):
+			return verdict{erase: true, initialized: true, spanUnknown: true}
 		}
 		return verdict{}
 	}

@@ -18,7 +18,16 @@ func (a *applier) applySplit(b *pebble.Batch, c *command) error {
 	if err := checkSplit(a.staged.desc, s); err != nil {
 		return err
 	}
+	// Nobody knows in which half a marked replica's data is wrong.
+	err := CheckCorruptMark(a.db, a.staged.desc, a.nodeID)
+	marked := errors.Is(err, ErrCorrupt)
+	if err != nil && !marked {
+		return err
+	}
 	began, err := Stage(a.db, b, a.nodeID, s.Right, c.revision)
+	if err == nil && began && marked {
+		err = StageCorruptMark(b, s.Right.RangeId, s.Right.ReplicaOn(a.nodeID).GetReplicaId())
+	}
 	if err != nil {
 		return err
 	}

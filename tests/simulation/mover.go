@@ -248,7 +248,7 @@ func (m *mover) corrupt(n *simNode) {
 	d := own[m.w.rng.IntN(len(own))]
 	id := d.ReplicaOn(n.id()).ReplicaId
 	m.corrupted[n] = true
-	if err := n.core.Ranges.MarkCorrupt(d.RangeId, id); err != nil {
+	if err := n.core.Ranges.MarkCorrupt(d.RangeId, id, d.Epoch); err != nil {
 		m.next() // the directory was an old one
 		return
 	}
