@@ -39,6 +39,7 @@ type adminServer struct {
 	version             string
 	storage             Storage
 	draining            <-chan struct{}
+	diagnose            func(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
 }
 
 func (s *adminServer) directory() (*router.Directory, error) {

@@ -38,10 +38,24 @@ func (s *adminServer) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatu
 	if _, err := s.guard.admin(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
+	v, err := s.survey(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	resp := v.status()
+	resp.ClusterId = s.clusterID
+	return resp, nil
+}
+
+// survey collects a view of the cluster, for a caller who is already authorized. withRanges adds
+// the planner's figures of every range.
+func (s *adminServer) survey(ctx context.Context, withRanges bool) (*clusterView, error) {
 	if s.placement == nil {
 		return nil, errNoPlacement
 	}
 	asking, cancel := halfDeadline(ctx)
+	defer cancel()
+	asking, cancel = context.WithTimeout(asking, s.requestTimeout)
 	defer cancel()
 	var v clusterView
 	var calls sync.WaitGroup
@@ -51,13 +65,14 @@ func (s *adminServer) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatu
 		v.quorum = err == nil
 	})
 	calls.Go(func() {
-		if result, err := askMembers(asking, s.guard, s.members, s.requestTimeout, &placementpb.MemberRequest{}); err == nil && !result.Refused {
+		if result, err := s.members.Change(asking, &placementpb.MemberRequest{Permit: placementpb.Unchecked}); err == nil && !result.Refused {
 			v.memberJobs = result
 		}
 	})
 	if s.hasPlanner() {
 		calls.Go(func() {
-			if result, err := s.askPlanner(asking, &placementpb.PlacementRequest{}); err == nil {
+			result, err := s.placement.Ask(asking, &placementpb.PlacementRequest{Permit: placementpb.Unchecked, WithRanges: withRanges})
+			if err == nil && placementError(result) == nil {
 				v.planner = result.Status
 			}
 		})
@@ -74,9 +89,7 @@ func (s *adminServer) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatu
 	if s.clusterVersion != nil {
 		v.version = s.clusterVersion.Current()
 	}
-	resp := v.status()
-	resp.ClusterId = s.clusterID
-	return resp, nil
+	return &v, nil
 }
 
 func (v *clusterView) status() *adminpb.ClusterStatusResponse {

@@ -226,6 +226,11 @@ type Config struct {
 	Origins, Hosts []string
 	// NoGateway: the HTTP endpoints are without etcd's JSON gateway.
 	NoGateway bool
+	// NoConsole turns off the web console at /ui.
+	NoConsole bool
+	// Diagnose serves the admin call of that name, after the caller and the request were checked.
+	// It may be nil.
+	Diagnose func(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
 	// Debug serves /debug/ on the HTTP endpoints; nil for nothing there.
 	Debug http.Handler
 	// Logger may be nil.

@@ -26,6 +26,9 @@ func (s *Server) newHandler() http.Handler {
 	if s.cfg.Debug != nil {
 		mux.Handle("/debug/", s.cfg.Debug)
 	}
+	if !s.cfg.NoConsole {
+		s.addConsole(mux)
+	}
 	if s.gateway != nil {
 		mux.HandleFunc(gateway.Prefix, s.serveGateway)
 	}

@@ -117,18 +117,10 @@ func (s *adminServer) addLeaders(ctx context.Context, resp *adminpb.ListRangesRe
 	for _, m := range members {
 		resp.Nodes[m.ID] = m.Name
 	}
-	type leader struct{ node, term uint64 }
-	leaders := make(map[uint64]leader)
 	loads := s.loads(ctx)
-	for node, load := range loads { // in any order: no two lead a range in one term
-		for _, l := range load.Leads {
-			if l.Term > leaders[l.RangeId].term { // another may not know yet that it leads no more
-				leaders[l.RangeId] = leader{node, l.Term}
-			}
-		}
-	}
+	leaders := rangeLeaders(loads)
 	for _, r := range resp.Ranges {
-		r.LeaderNodeId = leaders[r.Desc.RangeId].node
+		r.LeaderNodeId = leaders[r.Desc.RangeId]
 	}
 	s.addRemoteFigures(ctx, resp.Ranges, loads)
 	return nil

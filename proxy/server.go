@@ -62,6 +62,8 @@ type Server struct {
 	metricsHTTP *http.Server
 	health      *health.Server
 	inProcess   *inProcess
+	admin       *adminServer
+	auth        pb.AuthServer
 	// gateway is nil if there is none.
 	gateway *jsonGateway
 	// httpLog is for lines that anybody can cause with an HTTP request.
@@ -122,6 +124,9 @@ func NewServer(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := s.metrics.registry.Register(&clusterCollector{server: s}); err != nil {
+		return nil, fmt.Errorf("proxy: cluster metrics: %w", err)
+	}
 	if !cfg.NoGateway {
 		own := grpc.NewServer(calls...)
 		services.register(own)
@@ -152,12 +157,13 @@ func (s *Server) register() (*etcdServices, error) {
 		logID: c.MemberID<<48 | 1, sampler: c.sampler(),
 	}
 	lease := &leaseServer{fallback: c.Fallback, leases: c.Router.Leasing(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
-	adminpb.RegisterAdminServer(s.grpc, &adminServer{
+	s.admin = &adminServer{
 		router: c.Router, guard: c.Guard, replicas: c.Replicas, members: c.Members, nodeLoads: c.NodeLoads, transferLeader: c.TransferLeader,
 		placement: c.Placement, inspector: c.Inspector, meta: c.Meta, warnings: c.warnings(),
 		clusterID: c.ClusterID, memberID: c.MemberID, version: c.Version, clusterVersion: c.ClusterVersion, requestTimeout: c.RequestTimeout,
-		storage: c.Storage, draining: s.draining,
-	})
+		storage: c.Storage, draining: s.draining, diagnose: c.Diagnose,
+	}
+	adminpb.RegisterAdminServer(s.grpc, s.admin)
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(s.grpc, s.health)
 
@@ -178,6 +184,7 @@ func (s *Server) register() (*etcdServices, error) {
 		lock: &lockServer{sessions: own}, election: &electionServer{sessions: own},
 	}
 	services.register(s.grpc)
+	s.auth = services.auth
 	return services, nil
 }
 

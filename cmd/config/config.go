@@ -255,6 +255,8 @@ type Config struct {
 	CORS, HostWhitelist []string
 	// NoGRPCGateway: the HTTP addresses are without etcd's JSON gateway.
 	NoGRPCGateway bool
+	// NoConsole turns off the web console at /ui.
+	NoConsole bool
 	// EnablePprof serves /debug/pprof on the HTTP addresses.
 	EnablePprof bool
 	// Metrics is basic, or extensive for latency histograms of every gRPC

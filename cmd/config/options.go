@@ -137,6 +137,7 @@ var monitoringOptions = []option{
 		func(c *Config) *[]url.URL { return &c.ListenMetricsURLs }, canListen)),
 	substituting(textOption("metrics", "basic, or extensive to add gRPC latency histograms", func(c *Config) *string { return &c.Metrics },
 		oneOf("basic", "extensive")), func(string) string { return "basic" }),
+	inverted(boolOption("enable-ui", "serve the read-only web console at /ui", func(c *Config) *bool { return &c.NoConsole })),
 	boolOption("enable-pprof", "serve profiles at /debug/pprof", func(c *Config) *bool { return &c.EnablePprof }),
 }
 

@@ -159,6 +159,7 @@ var accepted = []struct {
 	{"enable-grpc-gateway", "false", func(c Config) bool { return c.NoGRPCGateway }},
 	{"cors", "http://a:8080,https://b", func(c Config) bool { return slices.Equal(c.CORS, []string{"http://a:8080", "https://b"}) }},
 	{"host-whitelist", "a,b", func(c Config) bool { return slices.Equal(c.HostWhitelist, []string{"a", "b"}) }},
+	{"enable-ui", "false", func(c Config) bool { return c.NoConsole }},
 	{"enable-pprof", "true", func(c Config) bool { return c.EnablePprof }},
 	{"metrics", "extensive", func(c Config) bool { return c.Metrics == "extensive" }},
 	{"warning-unary-request-duration", "1s", func(c Config) bool { return c.WarningUnaryRequestDuration == time.Second }},

@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	placementremote "github.com/hawser-kv/hawser/placement/remote"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/range/host"
@@ -163,13 +164,14 @@ func (p *peering) begin(ctx context.Context) error {
 	p.transport.Register(p.server)
 	c.Remote.Register(p.server)
 	c.Statistics.inspector.Register(p.server)
+	adminpb.RegisterDiagnosticsServer(p.server, diagnosticsServer{n: p.n})
 	placementpb.RegisterNodesServer(p.server, nodesServer{core: c})
 	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c})
 	placementremote.NewServer(placementremote.ServerConfig{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Logger: p.n.log,
 		Member: func(node uint64) bool { return p.transport.Conn(node) != nil }, Proxy: c.admitProxy,
 	}).Register(p.server)
-	p.n.metrics.Registry().MustRegister(memberCollector{c.Members})
+	p.n.metrics.Registry().MustRegister(memberCollector{c.Members}, sequencerCollector{c.Placement})
 	c.Members.Observe(p.followMembers)
 	if err := p.introduce(ctx); err != nil {
 		return err

@@ -45,6 +45,7 @@ func (n *Node) serve(ready <-chan struct{}) error {
 		RequestTimeout: 5*time.Second + 2*n.cfg.ElectionTimeout, ElectionTimeout: n.cfg.ElectionTimeout,
 		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), ExtensiveMetrics: n.cfg.Metrics == "extensive", SlowRequest: n.cfg.WarningUnaryRequestDuration,
 		NoGateway: n.cfg.NoGRPCGateway, Origins: n.cfg.CORS, Hosts: n.cfg.HostWhitelist, Debug: debug,
+		NoConsole: n.cfg.NoConsole, Diagnose: n.diagnose,
 		Inspector: n.startInspector(),
 		Ready:     ready, LocalRead: c.readLocally,
 		Stalled: func() error {

@@ -45,6 +45,8 @@ const (
 	Admin_Usage_FullMethodName          = "/hawser.adminpb.Admin/Usage"
 	Admin_Top_FullMethodName            = "/hawser.adminpb.Admin/Top"
 	Admin_HeatMap_FullMethodName        = "/hawser.adminpb.Admin/HeatMap"
+	Admin_RangeMap_FullMethodName       = "/hawser.adminpb.Admin/RangeMap"
+	Admin_Diagnose_FullMethodName       = "/hawser.adminpb.Admin/Diagnose"
 	Admin_ServerInfo_FullMethodName     = "/hawser.adminpb.Admin/ServerInfo"
 )
 
@@ -115,6 +117,11 @@ type AdminClient interface {
 	Top(ctx context.Context, in *TopRequest, opts ...grpc.CallOption) (*TopResponse, error)
 	// HeatMap returns the traffic by key span and time.
 	HeatMap(ctx context.Context, in *HeatMapRequest, opts ...grpc.CallOption) (*HeatMapResponse, error)
+	// RangeMap summarizes which nodes hold which ranges. It needs no quorum.
+	RangeMap(ctx context.Context, in *RangeMapRequest, opts ...grpc.CallOption) (*RangeMapResponse, error)
+	// Diagnose returns the flags, metrics and profiles of one server. It needs no quorum. NotFound:
+	// no such member. Unavailable: it does not answer. Unimplemented: it runs an earlier release.
+	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
 	// ServerInfo says what the server is.
 	ServerInfo(ctx context.Context, in *ServerInfoRequest, opts ...grpc.CallOption) (*ServerInfoResponse, error)
 }
@@ -375,6 +382,26 @@ func (c *adminClient) HeatMap(ctx context.Context, in *HeatMapRequest, opts ...g
 	return out, nil
 }
 
+func (c *adminClient) RangeMap(ctx context.Context, in *RangeMapRequest, opts ...grpc.CallOption) (*RangeMapResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RangeMapResponse)
+	err := c.cc.Invoke(ctx, Admin_RangeMap_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DiagnoseResponse)
+	err := c.cc.Invoke(ctx, Admin_Diagnose_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) ServerInfo(ctx context.Context, in *ServerInfoRequest, opts ...grpc.CallOption) (*ServerInfoResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ServerInfoResponse)
@@ -452,6 +479,11 @@ type AdminServer interface {
 	Top(context.Context, *TopRequest) (*TopResponse, error)
 	// HeatMap returns the traffic by key span and time.
 	HeatMap(context.Context, *HeatMapRequest) (*HeatMapResponse, error)
+	// RangeMap summarizes which nodes hold which ranges. It needs no quorum.
+	RangeMap(context.Context, *RangeMapRequest) (*RangeMapResponse, error)
+	// Diagnose returns the flags, metrics and profiles of one server. It needs no quorum. NotFound:
+	// no such member. Unavailable: it does not answer. Unimplemented: it runs an earlier release.
+	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)
 	// ServerInfo says what the server is.
 	ServerInfo(context.Context, *ServerInfoRequest) (*ServerInfoResponse, error)
 	mustEmbedUnimplementedAdminServer()
@@ -532,6 +564,12 @@ func (UnimplementedAdminServer) Top(context.Context, *TopRequest) (*TopResponse,
 }
 func (UnimplementedAdminServer) HeatMap(context.Context, *HeatMapRequest) (*HeatMapResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method HeatMap not implemented")
+}
+func (UnimplementedAdminServer) RangeMap(context.Context, *RangeMapRequest) (*RangeMapResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RangeMap not implemented")
+}
+func (UnimplementedAdminServer) Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Diagnose not implemented")
 }
 func (UnimplementedAdminServer) ServerInfo(context.Context, *ServerInfoRequest) (*ServerInfoResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ServerInfo not implemented")
@@ -957,6 +995,42 @@ func _Admin_HeatMap_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_RangeMap_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RangeMapRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RangeMap(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RangeMap_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RangeMap(ctx, req.(*RangeMapRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_Diagnose_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DiagnoseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Diagnose(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Diagnose_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Diagnose(ctx, req.(*DiagnoseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_ServerInfo_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ServerInfoRequest)
 	if err := dec(in); err != nil {
@@ -1065,6 +1139,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "HeatMap",
 			Handler:    _Admin_HeatMap_Handler,
+		},
+		{
+			MethodName: "RangeMap",
+			Handler:    _Admin_RangeMap_Handler,
+		},
+		{
+			MethodName: "Diagnose",
+			Handler:    _Admin_Diagnose_Handler,
 		},
 		{
 			MethodName: "ServerInfo",

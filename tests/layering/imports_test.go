@@ -82,6 +82,7 @@ proxy/traffic          proto/adminpb                                       !net 
 proxy/inspect          proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/auth                                                                 !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/check            proto/adminpb proto/placementpb proto/rangepb       !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/console          proto/adminpb                                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/gateway          proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy                  proxy/... mvcc proto/...                            !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2

@@ -1,0 +1,190 @@
+package main
+
+import (
+	"archive/tar"
+	"compress/gzip"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+func (a *app) debugCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "debug",
+		Short: "Collect diagnostics",
+		Args:  cobra.NoArgs,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	conn := &connection{environ: a.environ}
+	conn.addFlags(cmd)
+	var cpuSeconds uint32
+	bundle := &cobra.Command{
+		Use:   "bundle [FILE]",
+		Short: "Save the status, settings, metrics and profiles of all nodes in one archive",
+		Long: `Save the status, settings, metrics and profiles of all nodes in a .tar.gz archive. FILE must
+not exist; the default is hawser-debug-TIME.tar.gz. The archive holds no values or secrets, but
+it does hold the first key of each range. What cannot be collected is listed in its errors.txt.`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if cpuSeconds > adminpb.MaxProfileSeconds {
+				return failf(exitUsage, "--cpu-seconds must be at most %d", adminpb.MaxProfileSeconds)
+			}
+			name := "hawser-debug-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
+			if len(args) > 0 {
+				name = args[0]
+			}
+			return a.debugBundle(cmd.Context(), conn, name, cpuSeconds)
+		},
+	}
+	bundle.Flags().Uint32Var(&cpuSeconds, "cpu-seconds", 5, "length of the CPU profiles; 0 for none")
+	cmd.AddCommand(bundle)
+	return cmd
+}
+
+func (a *app) debugBundle(ctx context.Context, conn *connection, name string, cpuSeconds uint32) error {
+	if _, err := os.Lstat(name); err == nil {
+		return failf(exitUsage, "%s exists; choose another name", name)
+	}
+	srv, err := conn.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer closeQuietly(srv.conn)
+	nodes, err := call(ctx, srv, srv.ListNodes, &adminpb.ListNodesRequest{})
+	if err != nil {
+		return err
+	}
+	b := &debugBundle{srv: srv, files: make(map[string][]byte)}
+	b.collect(ctx, nodes, cpuSeconds)
+	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(b.write(file), file.Close()); err != nil {
+		return errors.Join(err, os.Remove(name))
+	}
+	for _, missing := range b.missing {
+		fmt.Fprintln(a.stderr, "Not collected:", missing)
+	}
+	_, err = fmt.Fprintln(a.stdout, "Wrote", config.PlainText(name))
+	return err
+}
+
+// debugBundle is an archive in the making.
+type debugBundle struct {
+	srv   *admin
+	calls sync.WaitGroup
+
+	mu      sync.Mutex
+	files   map[string][]byte
+	missing []string
+}
+
+// add stores a file, or notes why it is missing.
+func (b *debugBundle) add(name string, content []byte, err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if err != nil {
+		b.missing = append(b.missing, config.PlainText(name+": "+status.Convert(err).Message()))
+	} else {
+		b.files[name] = content
+	}
+}
+
+func (b *debugBundle) addJSON(name string, m proto.Message, err error) {
+	var content []byte
+	if err == nil {
+		content, err = protojson.MarshalOptions{Multiline: true, UseProtoNames: true, EmitDefaultValues: true}.Marshal(m)
+	}
+	b.add(name, content, err)
+}
+
+// addAnswer starts an admin call whose answer becomes a file.
+func addAnswer[Req any, Resp proto.Message](ctx context.Context, b *debugBundle, name string, method func(context.Context, *Req, ...grpc.CallOption) (Resp, error)) {
+	b.calls.Go(func() {
+		resp, err := call(ctx, b.srv, method, new(Req))
+		b.addJSON(name, resp, err)
+	})
+}
+
+// collect asks all servers at once, so that their profiles cover the same seconds.
+func (b *debugBundle) collect(ctx context.Context, nodes *adminpb.ListNodesResponse, cpuSeconds uint32) {
+	b.addJSON("nodes.json", nodes, nil)
+	addAnswer(ctx, b, "status.json", b.srv.ClusterStatus)
+	addAnswer(ctx, b, "settings.json", b.srv.GetSettings)
+	addAnswer(ctx, b, "ranges.json", b.srv.ListRanges)
+	addAnswer(ctx, b, "range-map.json", b.srv.RangeMap)
+	addAnswer(ctx, b, "jobs.json", b.srv.ListJobs)
+	addAnswer(ctx, b, "upgrade.json", b.srv.UpgradeStatus)
+	for _, n := range nodes.Nodes {
+		b.calls.Go(func() { b.addServer(ctx, fmt.Sprintf("nodes/%s-%x", fileName(n.Name), n.NodeId), n.NodeId, cpuSeconds) })
+	}
+	if !slices.ContainsFunc(nodes.Nodes, func(n *adminpb.NodeInfo) bool { return n.NodeId == b.srv.nodeID }) {
+		b.calls.Go(func() { b.addServer(ctx, "proxy", 0, cpuSeconds) })
+	}
+	b.calls.Wait()
+	slices.Sort(b.missing)
+	if len(b.missing) > 0 {
+		b.files["errors.txt"] = []byte(strings.Join(b.missing, "\n") + "\n")
+	}
+}
+
+func (b *debugBundle) addServer(ctx context.Context, dir string, nodeID uint64, cpuSeconds uint32) {
+	ctx, cancel := context.WithTimeout(ctx, 2*b.srv.timeout+time.Duration(cpuSeconds)*time.Second)
+	defer cancel()
+	resp, err := b.srv.Diagnose(ctx, &adminpb.DiagnoseRequest{NodeId: nodeID, CpuSeconds: cpuSeconds})
+	if err != nil {
+		b.add(dir, nil, err)
+	}
+	for _, f := range resp.GetFiles() {
+		var failure error
+		if f.Error != "" {
+			failure = errors.New(f.Error)
+		}
+		b.add(dir+"/"+fileName(f.Name), f.Content, failure)
+	}
+}
+
+var unsafeInFileName = regexp.MustCompile(`^[.-]|[^A-Za-z0-9._-]`)
+
+// fileName makes one harmless path element of a name that a user or server chose.
+func fileName(name string) string {
+	name = unsafeInFileName.ReplaceAllString(name, "_")
+	if name == "" {
+		return "unnamed"
+	}
+	return name[:min(len(name), 64)]
+}
+
+func (b *debugBundle) write(w io.Writer) error {
+	compressed := gzip.NewWriter(w)
+	archive := tar.NewWriter(compressed)
+	now := time.Now().Truncate(time.Second)
+	for _, name := range slices.Sorted(maps.Keys(b.files)) {
+		content := b.files[name]
+		if err := archive.WriteHeader(&tar.Header{Name: "hawser-debug/" + name, Mode: 0o600, Size: int64(len(content)), ModTime: now}); err != nil {
+			return err
+		}
+		if _, err := archive.Write(content); err != nil {
+			return err
+		}
+	}
+	return errors.Join(archive.Close(), compressed.Close())
+}

@@ -1,0 +1,132 @@
+# Prometheus alert rules for Hawser. They select scrape jobs whose names start with "hawser".
+# Use one job for each cluster. See docs/monitoring.md.
+groups:
+  - name: hawser-ranges
+    rules:
+      - alert: HawserRangesUnavailable
+        expr: hawser_cluster_ranges_unavailable{job=~"hawser.*"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Some ranges lack a majority of working voters, so their keys cannot be written.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#failures
+      - alert: HawserReplicaCorrupt
+        expr: hawser_ranges_damaged{job=~"hawser.*"} > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A corrupt replica on this node has not been replaced.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/corruption.md#what-to-do
+  - name: hawser-replication
+    rules:
+      - alert: HawserNodeDown
+        expr: up{job=~"hawser.*"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Prometheus cannot reach this server.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#failures
+      - alert: HawserMemberSilent
+        expr: hawser_cluster_nodes{job=~"hawser.*", state="down"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A member does not answer the sequencer's node.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#replace-a-node
+      - alert: HawserRangesUnderReplicated
+        expr: hawser_cluster_ranges_under_replicated{job=~"hawser.*"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Some ranges have fewer working voters than the target.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scaling.md#repair
+      - alert: HawserPeerRelayed
+        expr: hawser_peer_relayed{job=~"hawser.*"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Traffic to a peer is relayed through a third node.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#a-link-between-two-nodes-fails
+  - name: hawser-jobs
+    rules:
+      - alert: HawserJobBlocked
+        expr: hawser_cluster_jobs_blocked{job=~"hawser.*"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: A move, merge, drain or repair cannot make progress.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/cli.md#list-and-cancel-jobs
+      - alert: HawserPlannerOff
+        expr: hawser_cluster_planner_enabled{job=~"hawser.*"} == 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: The planner is off or the upgrade is unfinished, so nothing is repaired or split.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scaling.md#settings
+  - name: hawser-sequencer
+    rules:
+      - alert: HawserNoSequencer
+        expr: etcd_server_has_leader{job=~"hawser.*"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: This server has no sequencer, so writes and linearizable reads fail.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#no-quorum
+      - alert: HawserSequencerUnstable
+        expr: increase(etcd_server_leader_changes_seen_total{job=~"hawser.*"}[15m]) > 4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The sequencer has moved more than four times in 15 minutes.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/troubleshooting.md#slow-requests-and-shutdown
+      - alert: HawserReadQueriesFailing
+        expr: rate(etcd_server_read_indexes_failed_total{job=~"hawser.*"}[2m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The sequencer keeps failing to answer read queries.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/troubleshooting.md#errors-that-clients-see
+  - name: hawser-engine
+    rules:
+      - alert: HawserNoSpaceAlarm
+        expr: etcd_debugging_server_alarms{job=~"hawser.*", alarm_type="NOSPACE"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The NOSPACE alarm is on, so puts are rejected.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/disk-space.md#the-quota-is-exceeded
+      - alert: HawserDiskNearlyFull
+        expr: hawser_disk_free_bytes{job=~"hawser.*"} / hawser_disk_total_bytes < 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Less than 10% of the data disk is free.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/disk-space.md#the-disk-is-nearly-full
+      - alert: HawserQuotaNearlyUsed
+        expr: etcd_mvcc_db_total_size_in_use_in_bytes{job=~"hawser.*"} / (etcd_server_quota_backend_bytes > 0) > 0.85
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The store uses more than 85% of its quota.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/disk-space.md#the-quota-is-exceeded
+      - alert: HawserSlowFsync
+        expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~"hawser.*"}[5m])) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: More than 1% of WAL syncs take over 250 ms.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#a-disk-stalls
+      - alert: HawserEngineBehind
+        expr: hawser_engine_write_pressure{job=~"hawser.*"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Flushes and LSM compactions are behind, so writes are throttled.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/sizing.md#memory
+      - alert: HawserWriteStalls
+        expr: rate(hawser_engine_write_stall_seconds_total{job=~"hawser.*"}[5m]) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The engine blocks all writers more than 5% of the time.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/sizing.md#memory

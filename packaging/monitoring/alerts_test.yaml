@@ -1,0 +1,213 @@
+# Unit tests of alerts.yaml, for `promtool test rules`. Each series is healthy for ten minutes
+# and faulty from then on.
+rule_files: [alerts.yaml]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_cluster_ranges_unavailable{job="hawser", instance="n1"}', values: 0+0x10 2+0x60}
+    alert_rule_test:
+      - {alertname: HawserRangesUnavailable, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserRangesUnavailable
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: critical}
+            exp_annotations:
+              summary: Some ranges lack a majority of working voters, so their keys cannot be written.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#failures
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_ranges_damaged{job="hawser", instance="n1"}', values: 0+0x10 1+0x60}
+    alert_rule_test:
+      - {alertname: HawserReplicaCorrupt, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserReplicaCorrupt
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: critical}
+            exp_annotations:
+              summary: A corrupt replica on this node has not been replaced.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/corruption.md#what-to-do
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="hawser", instance="n1"}', values: 1+0x10 0+0x60}
+    alert_rule_test:
+      - {alertname: HawserNodeDown, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserNodeDown
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: Prometheus cannot reach this server.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#failures
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_cluster_nodes{job="hawser", instance="n1", state="down"}', values: 0+0x10 1+0x60}
+    alert_rule_test:
+      - {alertname: HawserMemberSilent, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserMemberSilent
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning, state: down}
+            exp_annotations:
+              summary: A member does not answer the sequencer's node.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#replace-a-node
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_cluster_ranges_under_replicated{job="hawser", instance="n1"}', values: 0+0x10 7+0x60}
+    alert_rule_test:
+      - {alertname: HawserRangesUnderReplicated, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserRangesUnderReplicated
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: Some ranges have fewer working voters than the target.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scaling.md#repair
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_peer_relayed{job="hawser", instance="n1"}', values: 0+0x10 1+0x60}
+    alert_rule_test:
+      - {alertname: HawserPeerRelayed, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserPeerRelayed
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: Traffic to a peer is relayed through a third node.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#a-link-between-two-nodes-fails
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_cluster_jobs_blocked{job="hawser", instance="n1"}', values: 0+0x10 1+0x60}
+    alert_rule_test:
+      - {alertname: HawserJobBlocked, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserJobBlocked
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: A move, merge, drain or repair cannot make progress.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/cli.md#list-and-cancel-jobs
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_cluster_planner_enabled{job="hawser", instance="n1"}', values: 1+0x10 0+0x60}
+    alert_rule_test:
+      - {alertname: HawserPlannerOff, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserPlannerOff
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: The planner is off or the upgrade is unfinished, so nothing is repaired or split.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scaling.md#settings
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_server_has_leader{job="hawser", instance="n1"}', values: 1+0x10 0+0x60}
+    alert_rule_test:
+      - {alertname: HawserNoSequencer, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserNoSequencer
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: critical}
+            exp_annotations:
+              summary: This server has no sequencer, so writes and linearizable reads fail.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#no-quorum
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_server_leader_changes_seen_total{job="hawser", instance="n1"}', values: 1+0x10 2+1x60}
+    alert_rule_test:
+      - {alertname: HawserSequencerUnstable, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserSequencerUnstable
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: The sequencer has moved more than four times in 15 minutes.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/troubleshooting.md#slow-requests-and-shutdown
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_server_read_indexes_failed_total{job="hawser", instance="n1"}', values: 0+0x10 9+9x60}
+    alert_rule_test:
+      - {alertname: HawserReadQueriesFailing, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserReadQueriesFailing
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: The sequencer keeps failing to answer read queries.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/troubleshooting.md#errors-that-clients-see
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_debugging_server_alarms{job="hawser", instance="n1", alarm_type="NOSPACE"}', values: 0+0x10 1+0x60}
+    alert_rule_test:
+      - {alertname: HawserNoSpaceAlarm, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserNoSpaceAlarm
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: critical, alarm_type: NOSPACE}
+            exp_annotations:
+              summary: The NOSPACE alarm is on, so puts are rejected.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/disk-space.md#the-quota-is-exceeded
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_disk_free_bytes{job="hawser", instance="n1"}', values: 50+0x10 5+0x60}
+      - {series: 'hawser_disk_total_bytes{job="hawser", instance="n1"}', values: 100+0x10 100+0x60}
+    alert_rule_test:
+      - {alertname: HawserDiskNearlyFull, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserDiskNearlyFull
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: Less than 10% of the data disk is free.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/disk-space.md#the-disk-is-nearly-full
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="hawser", instance="n1"}', values: 50+0x10 90+0x60}
+      - {series: 'etcd_server_quota_backend_bytes{job="hawser", instance="n1"}', values: 100+0x10 100+0x60}
+    alert_rule_test:
+      - {alertname: HawserQuotaNearlyUsed, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserQuotaNearlyUsed
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: The store uses more than 85% of its quota.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/disk-space.md#the-quota-is-exceeded
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="hawser", instance="n1", le="0.008"}', values: 0+100x10 1000+0x60}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="hawser", instance="n1", le="1.024"}', values: 0+100x10 1100+100x60}
+      - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="hawser", instance="n1", le="+Inf"}', values: 0+100x10 1100+100x60}
+    alert_rule_test:
+      - {alertname: HawserSlowFsync, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserSlowFsync
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: More than 1% of WAL syncs take over 250 ms.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#a-disk-stalls
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_engine_write_pressure{job="hawser", instance="n1"}', values: 0+0x10 3+0x60}
+    alert_rule_test:
+      - {alertname: HawserEngineBehind, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserEngineBehind
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: Flushes and LSM compactions are behind, so writes are throttled.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/sizing.md#memory
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_engine_write_stall_seconds_total{job="hawser", instance="n1"}', values: 0+0x10 10+10x60}
+    alert_rule_test:
+      - {alertname: HawserWriteStalls, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserWriteStalls
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: The engine blocks all writers more than 5% of the time.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/sizing.md#memory

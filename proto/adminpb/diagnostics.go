@@ -1,0 +1,4 @@
+package adminpb
+
+// MaxProfileSeconds bounds DiagnoseRequest.CpuSeconds.
+const MaxProfileSeconds = 60

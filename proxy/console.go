@@ -1,0 +1,36 @@
+package proxy
+
+import (
+	"context"
+	"net/http"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proxy/console"
+)
+
+func (s *Server) addConsole(mux *http.ServeMux) {
+	if s.admin != nil {
+		mux.Handle(console.Prefix, console.New(console.Config{Admin: s.admin, Auth: s.auth, Caller: s.consoleCaller}))
+	}
+}
+
+// consoleCaller identifies the sender of a request as for gRPC: by its token, or else by its
+// certificate.
+func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
+	// Until it is ready, the server may not know that authentication is on.
+	if !s.isReady() {
+		return nil, status.Error(codes.Unavailable, errNotReady.Error())
+	}
+	ctx := r.Context()
+	if token := r.Header.Get("Authorization"); token != "" {
+		ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(rpctypes.TokenFieldNameGRPC, token))
+	}
+	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
+		ctx = context.WithValue(ctx, certNameKey{}, r.TLS.VerifiedChains[0][0].Subject.CommonName)
+	}
+	return ctx, nil
+}

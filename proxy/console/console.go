@@ -1,0 +1,149 @@
+// Package console serves the read-only web console: its embedded files, and the few admin calls
+// that they use, as JSON. The admin service decides who may see what.
+//
+// static/uplot is uPlot 1.6.32 by Leon Sorokin, unchanged, under the MIT licence in that folder.
+package console
+
+import (
+	"context"
+	"embed"
+	"encoding/json"
+	"io"
+	"io/fs"
+	"net/http"
+	"path"
+	"strings"
+	"time"
+
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// Prefix is the path of the page. The calls are POST requests to Prefix + "api/" + their name.
+const Prefix = "/ui/"
+
+// contentSecurityPolicy allows only the embedded files and calls to this server. Trusted Types
+// without a policy make the browser reject any attempt to turn a string into markup.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
+
+const (
+	maxRequestBytes = 16 << 10
+	// callTimeout bounds a call. Those that ask every node give up on one after half of it.
+	callTimeout = 4 * time.Second
+	// loginTimeout allows for a password hash on a busy server.
+	loginTimeout = 15 * time.Second
+)
+
+//go:embed static
+var static embed.FS
+
+// contentTypes does not come from the host's tables, which vary: nosniff makes a wrong type fatal.
+var contentTypes = map[string]string{
+	".html": "text/html; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8",
+	".svg": "image/svg+xml", "": "text/plain; charset=utf-8",
+}
+
+// Config is what the console calls.
+type Config struct {
+	Admin adminpb.AdminServer
+	Auth  pb.AuthServer
+	// Caller returns the context by which the services identify the sender of a request. An error,
+	// which is a gRPC status, rejects the call.
+	Caller func(*http.Request) (context.Context, error)
+}
+
+// New returns the handler of all paths under Prefix.
+func New(cfg Config) http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET "+Prefix, serveFile)
+	// Nothing else is reachable. No call here may change the cluster or return a value.
+	for name, handler := range map[string]http.Handler{
+		"Authenticate":  call(cfg, loginTimeout, cfg.Auth.Authenticate),
+		"ClusterStatus": call(cfg, callTimeout, cfg.Admin.ClusterStatus),
+		"RangeMap":      call(cfg, callTimeout, cfg.Admin.RangeMap),
+		"ListJobs":      call(cfg, callTimeout, cfg.Admin.ListJobs),
+		"Top":           call(cfg, callTimeout, cfg.Admin.Top),
+		"HeatMap":       call(cfg, callTimeout, cfg.Admin.HeatMap),
+		"Usage":         call(cfg, 2*callTimeout, cfg.Admin.Usage),
+	} {
+		mux.Handle("POST "+Prefix+"api/"+name, handler)
+	}
+	// A browser presents its client certificate for any page, so --cors must not apply here.
+	sameOrigin := http.NewCrossOriginProtection().Handler(mux)
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Del("Access-Control-Allow-Origin")
+		h.Set("Content-Security-Policy", contentSecurityPolicy)
+		h.Set("Cross-Origin-Resource-Policy", "same-origin")
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("Referrer-Policy", "same-origin")
+		h.Set("Cache-Control", "no-store")
+		sameOrigin.ServeHTTP(w, r)
+	})
+}
+
+func serveFile(w http.ResponseWriter, r *http.Request) {
+	name := strings.TrimPrefix(r.URL.Path, Prefix)
+	if name == "" {
+		name = "index.html"
+	}
+	content, err := fs.ReadFile(static, "static/"+name)
+	if err != nil {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("Content-Type", contentTypes[path.Ext(name)])
+	_, _ = w.Write(content) // fails only if the client has left
+}
+
+// call serves one unary method, with its messages in Protobuf's JSON mapping.
+func call[R any, Req interface {
+	*R
+	proto.Message
+}, Resp proto.Message](cfg Config, timeout time.Duration, method func(context.Context, Req) (Resp, error)) http.Handler {
+	answer := func(w http.ResponseWriter, r *http.Request) ([]byte, error) {
+		req := Req(new(R))
+		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequestBytes))
+		if err != nil || protojson.Unmarshal(body, req) != nil {
+			// The parser's message could quote a password.
+			return nil, status.Errorf(codes.InvalidArgument, "send a %s as JSON of at most %d bytes", proto.MessageName(req), maxRequestBytes)
+		}
+		ctx, err := cfg.Caller(r)
+		if err != nil {
+			return nil, err
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		resp, err := method(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		return protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(resp)
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		body, err := answer(w, r)
+		if err != nil {
+			w.WriteHeader(httpStatus(err))
+			body, _ = json.Marshal(map[string]string{"error": status.Convert(err).Message()}) // strings always marshal
+		}
+		_, _ = w.Write(body) // fails only if the client has left
+	})
+}
+
+// httpStatus is 401 for every error that signing in can cure, whatever its code in etcd's API.
+func httpStatus(err error) int {
+	switch rpctypes.Error(err) {
+	case rpctypes.ErrUserEmpty, rpctypes.ErrUserNotFound, rpctypes.ErrAuthFailed, rpctypes.ErrAuthOldRevision:
+		return http.StatusUnauthorized
+	}
+	return runtime.HTTPStatusFromCode(status.Code(err))
+}

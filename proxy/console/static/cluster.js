@@ -1,0 +1,111 @@
+// The summary, the problems, the nodes and the jobs.
+
+import { $, bar, el, notice, show, table } from './dom.js';
+import { byName, count, hexID, plural, rate, size } from './text.js';
+
+const tile = (id, title, figure, note, tone = '') =>
+  Object.assign(el('div', `tile ${tone}`, el('span', 'muted', title), el('strong', '', figure), el('span', 'muted', note)), { id });
+
+export function showStatus(status) {
+  $('#identity').textContent = `cluster ${hexID(status.clusterId)}`;
+  document.title = `Hawser: ${status.health}`;
+  notice('#summary', status.unknown.join(' '));
+  showSummary(status);
+  showProblems(status.problems);
+  showNodes(status);
+}
+
+// showUnknownHealth keeps a page that has lost its server from claiming that all is well.
+export function showUnknownHealth() {
+  document.title = 'Hawser: no answer';
+  show($('#summary .body'), tile('health', 'Health', 'Unknown', 'The rest of the page may be out of date.', 'bad'));
+}
+
+function showSummary(status) {
+  const up = status.nodes.filter((n) => n.alive).length;
+  const down = status.nodes.length - up;
+  const unavailable = Number(status.unavailableRanges);
+  const weak = Number(status.underReplicatedRanges);
+  const health = status.quorum ? status.health[0].toUpperCase() + status.health.slice(1) : 'No quorum';
+  const tone = { healthy: 'good', degraded: 'warn' }[status.health] ?? 'bad';
+  const replication = [unavailable && `${count(unavailable)} unavailable`, weak && `${count(weak)} under-replicated`];
+  show($('#summary .body'),
+    tile('health', 'Health', health, status.problems.length ? plural(status.problems.length, 'problem') : 'no problems', tone),
+    tile('survives', 'Survives', plural(status.failuresSurvived, 'failure'), 'whichever nodes fail',
+      down && !status.failuresSurvived ? 'warn' : ''),
+    tile('nodes-up', 'Nodes', `${up} of ${status.nodes.length} up`, down ? `${down} not answering` : 'all answering', down ? 'bad' : ''),
+    tile('range-count', 'Ranges', count(status.ranges), replication.filter(Boolean).join(', ') || 'fully replicated',
+      unavailable ? 'bad' : weak ? 'warn' : ''),
+    tile('data', 'Data', size(status.bytes), 'one copy, with history'));
+}
+
+function showProblems(problems) {
+  $('#problems').hidden = problems.length === 0;
+  show($('#problems .body'), ...problems.map((p) =>
+    el('div', p.critical ? 'problem critical' : 'problem', el('p', p.critical ? 'bad' : '', p.message), el('code', '', p.command))));
+}
+
+function showNodes(status) {
+  const name = (n) => {
+    const tags = [n.nodeId === status.sequencerNodeId && 'sequencer', n.role !== 'voter' && n.role, n.draining && 'draining', n.zone];
+    const cell = el('span', '', el('strong', '', n.name || hexID(n.nodeId)), ...tags.filter(Boolean).map((t) => el('span', 'tag', t)));
+    cell.title = `Node ${hexID(n.nodeId)}`;
+    return cell;
+  };
+  const disk = (n) => {
+    const used = Number(n.diskUsed) / (Number(n.diskUsed) + Number(n.diskFree));
+    return n.alive && bar(used, used > 0.9 ? 'full' : '');
+  };
+  show($('#nodes .body'), table([
+    ['Node', name],
+    ['State', (n) => el('span', n.alive ? 'state good' : 'state bad', n.alive ? 'up' : 'down')],
+    ['Replicas', (n) => count(n.replicas), 'number'],
+    ['Leaders', (n) => count(n.leaders), 'number'],
+    ['Writes/s', (n) => rate(n.alive ? n.writesPerSecond : null), 'number'],
+    ['Data', (n) => size(n.bytes), 'number'],
+    ['Disk used', (n) => size(n.diskUsed), 'number'],
+    ['Free', (n) => size(n.diskFree), 'number'],
+    ['', disk],
+  ], [...status.nodes].sort(byName), (n) => (n.alive ? '' : 'down')));
+}
+
+const maxJobs = 50;
+
+// The most work that each job has had left since the page was opened. The server knows no total.
+let mostRemaining = new Map();
+
+export function showJobs({ jobs, plannerJobs, nodes }) {
+  const name = (id) => nodes[id] || hexID(id);
+  mostRemaining = new Map(plannerJobs.map((j) => [j.id, Math.max(Number(j.remainingRanges), mostRemaining.get(j.id) ?? 0)]));
+  const all = [
+    ...jobs.map((j) => job(`${j.kind} ${name(j.nodeId)}`, j.state, j.groupsDone, j.groupsTotal,
+      `${count(j.groupsDone)} of ${plural(j.groupsTotal, 'group')}`)),
+    ...plannerJobs.slice(0, maxJobs).map((j) => plannerJob(j, name)),
+  ];
+  notice('#jobs', plannerJobs.length > maxJobs ? `${plural(plannerJobs.length - maxJobs, 'job')} not listed; see hawser job list.` : '');
+  show($('#jobs .body'), ...(all.length ? all : [el('p', 'muted', 'No jobs are running.')]));
+}
+
+function plannerJob(j, name) {
+  const title = [
+    j.kind,
+    j.rangeId !== '0' && `range ${j.rangeId}`,
+    j.nodeId !== '0' && name(j.nodeId),
+    j.targetNodeId !== '0' && `→ ${name(j.targetNodeId)}`,
+  ].filter(Boolean).join(' ');
+  if (j.kind === 'move') {
+    const copying = j.remainingBytes !== '0';
+    return job(title, j.reason, copying ? 1 : 2, 3,
+      copying ? `Step 1 of 2: copying ${size(j.remainingBytes)}` : 'Step 2 of 2: switching replicas', j.blocked);
+  }
+  const total = mostRemaining.get(j.id);
+  return job(title, j.reason, total - Number(j.remainingRanges), total,
+    `${plural(j.remainingRanges, 'range')} and ${size(j.remainingBytes)} left`, j.blocked);
+}
+
+function job(title, tag, done, total, detail, blocked) {
+  const progress = Object.assign(el('progress'), { max: Math.max(Number(total), 1), value: Number(done) });
+  progress.setAttribute('aria-label', 'Progress');
+  return el('div', 'job', el('strong', '', title), tag && el('span', 'tag', tag), progress,
+    el('p', 'muted', detail), blocked && el('p', 'warn', `Blocked: ${blocked}`));
+}

@@ -1,0 +1,108 @@
+// Signing in, and the refresh of the panels. Each panel loads by itself, so one that fails or
+// hangs does not hold up the others.
+
+import { call, signIn, signOut, signedIn } from './api.js';
+import { showJobs, showStatus, showUnknownHealth } from './cluster.js';
+import { $, notice } from './dom.js';
+import { mapColumns, showRangeMap } from './rangemap.js';
+import { clock, plain } from './text.js';
+import { heatRows, showHeatMap, showTop } from './traffic.js';
+import { loadUsage, onUsageNavigation, showUsage } from './usage.js';
+
+class Panel {
+  constructor(section, seconds, load, show, failed = () => {}) {
+    Object.assign(this, { section, seconds, load, show, failed, turn: 0 });
+  }
+
+  // refresh loads the panel now, and again whenever its interval has passed. It supersedes a
+  // load that is in progress.
+  async refresh() {
+    const turn = ++this.turn;
+    clearTimeout(this.timer);
+    if (document.hidden || !$('#login').hidden) return;
+    const [data, error] = await this.load().then((data) => [data], (error) => [null, error]);
+    if (turn !== this.turn || !$('#login').hidden) return;
+    if (error?.needsLogin) {
+      askForLogin(error);
+      return;
+    }
+    this.timer = setTimeout(() => this.refresh(), this.seconds * 1000);
+    $('main').hidden = false;
+    this.error = error;
+    if (error) {
+      notice(this.section, error.status ? `Cannot load: ${error.message}` : error.message);
+      this.failed();
+    } else {
+      this.data = data;
+      notice(this.section, '');
+      this.redraw();
+    }
+    $(this.section).classList.toggle('stale', Boolean(error));
+    $(this.section).dataset.loaded = String(!error);
+  }
+
+  redraw() {
+    if (this.data && !this.error) this.show(this.data);
+  }
+}
+
+const status = new Panel('#summary', 2, () => call('ClusterStatus'), (data) => {
+  $('main').classList.remove('offline');
+  $('#updated').textContent = `Updated ${clock(new Date())}`;
+  showStatus(data);
+  ranges.redraw();
+}, () => {
+  $('main').classList.add('offline');
+  showUnknownHealth();
+});
+const ranges = new Panel('#ranges', 3, () => call('RangeMap', { maxColumns: mapColumns() }), (data) => showRangeMap(data, status.data));
+const jobs = new Panel('#jobs', 2, () => call('ListJobs').catch((error) => {
+  if (error.status >= 503) error.message = 'jobs are unknown without a quorum.';
+  throw error;
+}), showJobs);
+const heat = new Panel('#heat', 5, () => call('HeatMap', { windowSeconds: Number($('#heat-window').value), maxRows: heatRows }), showHeatMap);
+const top = new Panel('#top', 2, () => call('Top', { limit: 8 }), showTop);
+const usage = new Panel('#usage', 15, loadUsage, showUsage);
+
+function refreshAll() {
+  $('#sign-out').hidden = !signedIn();
+  for (const panel of [status, ranges, jobs, heat, top, usage]) panel.refresh();
+}
+
+function askForLogin(error) {
+  const reason = error.status === 403 ? 'This user lacks the root role.' : 'The session has ended. Sign in again.';
+  $('#login-error').textContent = error.status === 403 || signedIn() ? reason : '';
+  signOut();
+  $('main').hidden = $('#sign-out').hidden = true;
+  $('#login').hidden = false;
+  $('#user').focus();
+}
+
+$('#login').addEventListener('submit', async (event) => {
+  event.preventDefault();
+  const password = $('#password').value;
+  $('#password').value = $('#login-error').textContent = '';
+  try {
+    await signIn($('#user').value, password);
+  } catch (error) {
+    const hint = error.status >= 503 ? ' Signing in needs a quorum.' : '';
+    $('#login-error').textContent = error.status === 401 ? 'The user or the password is wrong.' : plain(`${error.message}.${hint}`);
+    return;
+  }
+  $('#login').hidden = true;
+  refreshAll();
+});
+$('#sign-out').addEventListener('click', () => {
+  signOut();
+  location.reload();
+});
+
+const redrawCanvases = () => [ranges, heat].forEach((panel) => panel.redraw());
+addEventListener('resize', redrawCanvases);
+matchMedia('(prefers-color-scheme: dark)').addEventListener('change', redrawCanvases);
+document.addEventListener('visibilitychange', refreshAll);
+$('#heat-kind').addEventListener('change', () => heat.redraw());
+$('#heat-window').addEventListener('change', () => heat.refresh());
+$('#top-kind').addEventListener('change', () => top.redraw());
+onUsageNavigation(() => usage.refresh());
+refreshAll();

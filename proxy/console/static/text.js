@@ -1,0 +1,49 @@
+// Formatting of keys, names and figures.
+
+const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+const hex = (number, digits) => number.toString(16).padStart(digits, '0');
+const maxKeyLength = 160;
+
+// plain spells out the characters that are invisible, or that reorder the text around them.
+export const plain = (text) =>
+  text.replace(/(?! )[\p{C}\p{Z}]/gu, (c) => {
+    const code = c.codePointAt(0);
+    return code < 0x80 ? `\\x${hex(code, 2)}` : `\\u{${hex(code, 4)}}`;
+  });
+
+// keyText shows a key, given with one character for each byte, so that every byte is visible.
+export function keyText(key) {
+  const escaped = key.replaceAll('\\', '\\\\');
+  const spell = (bytes) => [...bytes].map((c) => `\\x${hex(c.charCodeAt(0), 2)}`).join('');
+  const text = plain(escaped.replace(/[\xc0-\xff][\x80-\xbf]*|[\x80-\xbf]/g, (bytes) => {
+    try {
+      return utf8.decode(Uint8Array.from(bytes, (c) => c.charCodeAt(0)));
+    } catch {
+      return spell(bytes);
+    }
+  }));
+  return text.length > maxKeyLength ? `${text.slice(0, maxKeyLength - 24)}…${text.slice(-20)}` : text;
+}
+
+// startText names the first key of a span, given in base64.
+export const startText = (base64) => keyText(atob(base64)) || '(start)';
+
+export const byName = (a, b) => (a.name ?? '').localeCompare(b.name ?? '', 'en', { numeric: true });
+
+export const hexID = (id) => BigInt(id).toString(16);
+
+// The formats of figures show an unknown one as a dash.
+const known = (format) => (figure) => (figure === undefined || figure === null ? '–' : format(Number(figure)));
+
+export const count = known((n) => Math.round(n).toLocaleString('en-US'));
+export const rate = known((n) => (n > 0 && n < 10 ? Math.max(n, 0.1).toFixed(1) : count(n)));
+export const size = known((n) => {
+  const unit = Math.min(Math.floor(Math.log2(Math.max(n, 1)) / 10), 5);
+  return unit === 0 ? `${Math.round(n)} B` : `${(n / 1024 ** unit).toFixed(1)} ${'KMGTP'[unit - 1]}iB`;
+});
+export const plural = (n, noun) => `${count(n)} ${noun}${Number(n) === 1 ? '' : 's'}`;
+export const clock = (date) => date.toLocaleTimeString('en-GB');
+
+// silent names the servers that are missing from a response, or returns ''.
+export const silent = (servers) =>
+  servers.filter((s) => s.error).map((s) => `${s.name || hexID(s.id)} is not included: ${s.error}.`).join(' ');

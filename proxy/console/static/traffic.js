@@ -1,0 +1,101 @@
+// The heat map, the chart of total traffic below it, and the busiest prefixes, keys and clients.
+
+import { $, bar, clear, color, el, explain, label, notice, show, table } from './dom.js';
+import { clock, keyText, rate, silent, size, startText } from './text.js';
+
+export const heatRows = 16;
+const heatHeight = 224;
+const chartHeight = 110;
+const kinds = [['reads', 'Reads/s', 'good'], ['writes', 'Writes/s', 'accent'], ['watchEvents', 'Watch events/s', 'learner']];
+
+// heatColor runs from pale yellow at 0 to dark red at 1.
+const heatColor = (heat) => `hsl(${52 - 56 * heat} ${95 - 15 * heat}% ${86 - 48 * heat}%)`;
+
+export function showHeatMap({ rowStarts, columns, columnSeconds, servers }) {
+  notice('#heat', silent(servers));
+  const kind = $('#heat-kind').value;
+  const format = kind === 'bytes' ? (n) => `${size(n)}/s` : (n) => `${rate(n)}/s`;
+  const cells = columns.map((c) => rowStarts.map((_, row) =>
+    (kind === 'all' ? c.reads[row] + c.writes[row] + c.watchEvents[row] : c[kind][row])));
+  const hottest = Math.max(0, ...cells.flat());
+  const [context, width] = clear($('#heat canvas'), heatHeight);
+  const left = Math.min(210, Math.round(width / 3));
+  const step = (width - left) / columns.length;
+  const rowHeight = heatHeight / rowStarts.length;
+  const edge = (i) => Math.round(left + i * step);
+
+  context.fillStyle = color('track');
+  context.fillRect(left, 0, width - left, heatHeight);
+  cells.forEach((column, i) => column.forEach((value, row) => {
+    if (!value) return;
+    context.fillStyle = heatColor(Math.log1p(value) / Math.log1p(hottest));
+    context.fillRect(edge(i), Math.round(row * rowHeight), edge(i + 1) - edge(i), Math.round(rowHeight) - 1);
+  }));
+  rowStarts.forEach((start, row) => label(context, startText(start), 0, (row + 0.5) * rowHeight, left - 8));
+
+  const summary = hottest
+    ? `Each row holds the keys from its label to the next. The scale is logarithmic; dark red is ${format(hottest)}.`
+    : 'No such traffic in this period.';
+  explain('#heat', summary, (x, y) => {
+    const i = Math.floor((x - left) / step);
+    const row = Math.floor(y / rowHeight);
+    if (cells[i]?.[row] === undefined) return '';
+    const end = row + 1 < rowStarts.length ? startText(rowStarts[row + 1]) : '(end)';
+    return `${clock(new Date(columns[i].startUnixSeconds * 1000))} · ${startText(rowStarts[row])} to ${end} · ${format(cells[i][row])}`;
+  });
+  showChart(columns, columnSeconds, left, width);
+}
+
+let chart, chartLook;
+
+// showChart plots the sums of the heat map's columns, on the same time axis.
+function showChart(columns, columnSeconds, left, width) {
+  const data = [
+    columns.map((c) => Number(c.startUnixSeconds) + columnSeconds / 2),
+    ...kinds.map(([kind]) => columns.map((c) => c[kind].reduce((sum, n) => sum + n, 0))),
+  ];
+  const look = `${width} ${color('text')}`;
+  if (look === chartLook) {
+    chart.setData(data);
+    return;
+  }
+  const axis = { stroke: color('muted'), font: '11px system-ui', grid: { stroke: color('line'), width: 1 }, ticks: { show: false } };
+  const time = (seconds) => clock(new Date(seconds * 1000));
+  chart?.destroy();
+  chartLook = look;
+  chart = new uPlot({
+    width, height: chartHeight, padding: [10, 0, 0, 0], cursor: { y: false, drag: { x: false } },
+    scales: {
+      x: { range: (_, min, max) => [min - columnSeconds / 2, max + columnSeconds / 2] },
+      y: { range: (_, __, max) => [0, Math.max(1, max * 1.1)] },
+    },
+    axes: [
+      { ...axis, size: 22, space: 90, values: (u, ticks) => ticks.map((t) => (u.valToPos(t, 'x') > width - left - 30 ? '' : time(t))) },
+      { ...axis, size: left, space: 24 },
+    ],
+    series: [
+      { label: 'Time', value: (_, seconds) => (seconds ? time(seconds) : 'now') },
+      ...kinds.map(([, name, shade]) => ({
+        label: name, stroke: color(shade), width: 2, points: { show: false },
+        value: (u, n, series) => rate(n ?? u.data[series]?.at(-1)),
+      })),
+    ],
+  }, data, $('#traffic'));
+}
+
+export function showTop(top) {
+  notice('#top', silent(top.servers));
+  const kind = $('#top-kind').value;
+  const operations = (t) => t.reads + t.writes + t.watchEvents;
+  const name = (e) => (kind === 'clients'
+    ? [e.user, e.address].filter(Boolean).join(' at ') || 'other clients'
+    : keyText(atob(e.key)) + (e.truncated ? '…' : ''));
+  const entry = (e) => el('div', '', el('span', 'key', name(e)), e.isRange && el('span', 'tag', 'range'),
+    bar(operations(e.traffic) / operations(top.total)));
+  show($('#top .body'), top[kind].length === 0 ? el('p', 'muted', 'No traffic in the last 10 seconds.') : table([
+    ['Per second', entry],
+    ['Reads', (e) => rate(e.traffic.reads), 'number'],
+    ['Writes', (e) => rate(e.traffic.writes), 'number'],
+    ['Watch', (e) => rate(e.traffic.watchEvents), 'number'],
+  ], top[kind]));
+}

@@ -1,0 +1,36 @@
+package proxy
+
+import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// Diagnose returns the flags, metrics and profiles of one server.
+func (s *adminServer) Diagnose(ctx context.Context, r *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error) {
+	if _, err := s.guard.admin(ctx); err != nil {
+		return nil, toGRPC(err)
+	}
+	switch {
+	case s.diagnose == nil:
+		return nil, status.Error(codes.Unimplemented, "hawser: this server collects no diagnostics")
+	case r.CpuSeconds > adminpb.MaxProfileSeconds:
+		return nil, status.Errorf(codes.InvalidArgument, "hawser: cpu_seconds is %d; use at most %d", r.CpuSeconds, adminpb.MaxProfileSeconds)
+	case r.NodeId != 0 && s.nodeList().Get(r.NodeId) == nil:
+		return nil, status.Errorf(codes.NotFound, "hawser: there is no member %x", r.NodeId)
+	}
+	// A CPU profile must not hold up a shutdown.
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-s.draining:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return s.diagnose(ctx, r)
+}
