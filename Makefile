@@ -28,6 +28,8 @@ PLATFORMS    ?= linux/amd64 linux/arm64 darwin/arm64
 UNIT_TESTS   ?= ./mvcc/... ./range/... ./placement/... ./proxy/... ./cmd/config/... ./proto/...
 KUBE_TESTS   ?= $(addprefix k8s.io/apiserver/pkg/,storage/etcd3 storage/cacher registry/generic/registry)
 
+UI_TEST := cd tests/ui && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_UI_SCREENSHOTS=$(CURDIR)/bin/screenshots go test -count=1
+
 .DEFAULT_GOAL := help
 
 .PHONY: help
@@ -40,6 +42,7 @@ build: ## build bin/hawser
 
 .PHONY: run
 run: build ## build and start a one-node server on 127.0.0.1:2379, data in ./data
+	@echo "Web console: http://127.0.0.1:2379/ui"
 	./bin/hawser --data-dir data
 
 .PHONY: cluster
@@ -62,6 +65,15 @@ etcdctl: ## build bin/etcdctl, the client of etcd 3.7.3
 .PHONY: test
 test: ## all tests that a change must pass (about ten minutes at most)
 	go test -count=1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./...
+
+.PHONY: test-ui
+test-ui: build ## the web console in headless Chromium (or CHROMIUM) on three nodes; screenshots in bin/screenshots
+	$(UI_TEST) -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
+.PHONY: test-alerts
+test-alerts: ## check and test the Prometheus alert rules (needs promtool)
+	promtool check rules packaging/monitoring/alerts.yaml
+	promtool test rules packaging/monitoring/alerts_test.yaml
 
 # The packages that need no server of their own, from go test's cache where nothing
 # has changed.
@@ -132,6 +144,10 @@ bench-kube: build ## the load of a kube-apiserver on etcd and on bin/hawser in t
 bench-scale: build ## grow from three nodes to six with 6 GB, drain, kill; then 3, 6 and 9 nodes (needs 40 GB of disk)
 	go run ./tests/bench/scale $(SCALEFLAGS)
 
+.PHONY: bench-ui
+bench-ui: build ## page load of the web console on three nodes with 10,000 ranges (needs Chromium)
+	$(UI_TEST) -timeout $(LONG_TIMEOUT) -run '^$$' -bench PageLoad -benchtime 10x $(BENCHFLAGS)
+
 .PHONY: bench-snapshot
 bench-snapshot: build ## snapshots and backups of 0.5 GB and 5 GB, on etcd and on bin/hawser (needs 30 GB of disk; BENCHFLAGS=-h)
 	go run ./tests/bench/snapshot $(BENCHFLAGS)
@@ -158,6 +174,7 @@ lint: $(TOOLS)/.lint ## go vet and staticcheck
 	go vet ./...
 	$(TOOLS)/staticcheck ./...
 	cd .ci/tools && go vet ./protogen && $(TOOLS)/staticcheck ./protogen
+	cd tests/ui && go vet ./... && $(TOOLS)/staticcheck ./...
 
 .PHONY: fmt
 fmt: $(TOOLS)/.lint ## format the Go files (gofmt, goimports; our imports last)

@@ -72,6 +72,11 @@ func TestDistDebianPackageServes(t *testing.T) {
 	if got := readText(t, root, "DEBIAN/conffiles"); !strings.Contains(got, "/etc/hawser/hawser.yaml") {
 		t.Errorf("an upgrade would overwrite the configuration; conffiles: %q", got)
 	}
+	for _, file := range []string{"alerts.yaml", "dashboard.json"} {
+		if !strings.Contains(readText(t, root, "usr/share/hawser/monitoring", file), "hawser_cluster_") {
+			t.Errorf("%s names no metric of the cluster", file)
+		}
+	}
 	for _, file := range []string{"bash-completion/completions/hawser", "zsh/vendor-completions/_hawser", "fish/vendor_completions.d/hawser.fish"} {
 		if !strings.Contains(readText(t, root, "usr/share", file), "__complete") {
 			t.Errorf("%s is not a completion script", file)
