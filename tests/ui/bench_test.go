@@ -56,6 +56,10 @@ func BenchmarkPageLoad(b *testing.B) {
 	}
 	b.ReportMetric(b.Elapsed().Seconds()*1000/float64(b.N), "ms/load")
 	b.ReportMetric(slowest.Seconds()*1000, "slowest-ms")
+	calls, err := chromedp.Run(p.ctx, chromedp.Evaluate[string](`performance.getEntriesByType('resource').filter((e) => e.initiatorType === 'fetch')
+		.map((e) => e.name.split('/').pop() + ' ' + Math.round(e.startTime) + '-' + Math.round(e.responseEnd)).join(', ')`))
+	must(b)(nil, err)
+	b.Log("calls of the last load, in ms since navigation:", calls)
 	p.await(fmt.Sprintf(`document.querySelector('#range-count strong').innerText.replaceAll(',', '') === '%d'`, *benchRanges))
 	p.screenshot("many-ranges")
 }

@@ -45,5 +45,7 @@ export const plural = (n, noun) => `${count(n)} ${noun}${Number(n) === 1 ? '' : 
 export const clock = (date) => date.toLocaleTimeString('en-GB');
 
 // silent names the servers that are missing from a response, or returns ''.
-export const silent = (servers) =>
-  servers.filter((s) => s.error).map((s) => `${s.name || hexID(s.id)} is not included: ${s.error}.`).join(' ');
+export function silent(servers) {
+  const missing = servers.filter((s) => s.error).sort(byName).map((s) => `${s.name || hexID(s.id)} (${s.error})`);
+  return missing.length ? `Not included: ${missing.join(', ')}.` : '';
+}

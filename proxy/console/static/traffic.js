@@ -74,10 +74,11 @@ function showChart(columns, columnSeconds, left, width) {
       { ...axis, size: left, space: 24 },
     ],
     series: [
-      { label: 'Time', value: (_, seconds) => (seconds ? time(seconds) : 'now') },
+      { label: 'Time', value: (_, seconds) => (seconds ? time(seconds) : 'latest') },
       ...kinds.map(([, name, shade]) => ({
         label: name, stroke: color(shade), width: 2, points: { show: false },
-        value: (u, n, series) => rate(n ?? u.data[series]?.at(-1)),
+        // Without a cursor, the legend shows the last period that is complete.
+        value: (u, n, series) => rate(n ?? u.data[series]?.at(-2)),
       })),
     ],
   }, data, $('#traffic'));
