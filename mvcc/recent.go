@@ -64,6 +64,8 @@ type recentShard struct {
 	chunkBytes int
 	// dropped is the largest revision of an entry that another key displaced.
 	dropped int64
+	// highest is the largest revision that was ever put in.
+	highest int64
 }
 
 // An entry is a header, the user key and the row of the version as in the
@@ -209,6 +211,7 @@ func (c *recent) clear() {
 		s := &c.shards[i]
 		s.mu.Lock()
 		clear(s.index)
+		s.dropped = max(s.dropped, s.highest) // it may be staged and not yet visible (rule 2)
 		for j := range s.chunks {
 			s.chunks[j] = s.chunks[j][:0]
 		}
@@ -240,6 +243,7 @@ func (s *recentShard) find(h uint64, key []byte) (recentEntry, bool) {
 }
 
 func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byte, partial bool) {
+	s.highest = max(s.highest, rev)
 	if len(row) > recentHeadBytes && recentHeaderBytes+len(key)+len(row) > s.maxBytes() {
 		row, partial = row[:recentHeadBytes], true
 	}

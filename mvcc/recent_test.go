@@ -211,3 +211,14 @@ func BenchmarkRecent(b *testing.B) {
 		}
 	})
 }
+
+// A clear may come between the staging of a version and its commit.
+func TestRecentTakesNoOlderVersionAfterAClear(t *testing.T) {
+	c, key := newRecent(1<<20), []byte("k")
+	c.put(key, 6, 0, []byte("staged"))
+	c.clear()
+	c.offer(key, 5, &cursor{row: []byte("old")}, 5, c.cleared.Load())
+	if row, _, ok := c.get(nil, key, 6); ok {
+		t.Errorf("a reader at 6 gets %q", row)
+	}
+}

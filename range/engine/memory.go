@@ -39,7 +39,7 @@ func memoryFor(c Config) memory {
 	}
 	if m.autoCache = m.cache == 0; m.autoCache {
 		m.cache = min(c.MemoryLimit/limitPerCacheByte, maxAutoCacheBytes) / heapCost
-		m.cache = max(m.cache, minAutoCacheBytes, 2*m.memTable)
+		m.cache = max(m.cache, minAutoCacheBytes+2*m.memTable)
 	}
 	if m.autoMemTable = m.memTable == 0; m.autoMemTable {
 		m.memTable = min(m.cache/cachePerMemTableByte, maxAutoMemTableBytes)

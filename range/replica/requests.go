@@ -97,6 +97,10 @@ func (r *requests) expire(tick, maxTicks uint64) {
 		}
 		q = next
 	}
+	// A leader that evaluates nothing must not keep the payloads of those that have left.
+	for r.free.len() > 0 && (*r.free.front()).stage == stageGone {
+		r.free.pop()
+	}
 }
 
 // refuseUnproposed refuses whatever is not proposed.

@@ -17,8 +17,10 @@ const (
 	maxFollowerPressure = 8
 	// reportTicks is how long a follower's report counts.
 	reportTicks = 5
-	// patienceTicks is how long writers are slowed for a follower that accepts no entries.
+	// patienceTicks is how long writers are slowed for a follower whose pressure does not change.
 	patienceTicks = 100
+	// maxDebtTicks is how long one large write closes a range at most.
+	maxDebtTicks = 10
 )
 
 // throttle slows a range's writers while the engine of one of its replicas is behind. It acts
@@ -35,8 +37,7 @@ type throttle struct {
 
 type pressureReport struct {
 	pressure int
-	// age is the number of ticks since the report, and stuck that since the follower last had less
-	// than the highest pressure.
+	// age is the number of ticks since the report, and stuck that since the pressure changed.
 	age, stuck int
 }
 
@@ -72,9 +73,7 @@ func (t *throttle) tick() {
 			delete(t.reports, id)
 			continue
 		}
-		if r.stuck++; r.pressure < MaxPressure {
-			r.stuck = 0
-		}
+		r.stuck++
 		if t.reports[id] = r; r.stuck <= patienceTicks {
 			t.followers = max(t.followers, min(r.pressure, maxFollowerPressure))
 		}
@@ -85,7 +84,7 @@ func (t *throttle) tick() {
 		return
 	}
 	allowance := int64(unpressedTickBytes >> level)
-	t.balance = min(t.balance+allowance, allowance)
+	t.balance = min(max(t.balance, -maxDebtTicks*allowance)+allowance, allowance)
 }
 
 // receive takes note of a peer's message, and reports whether Raft gets it. At the highest
@@ -101,7 +100,11 @@ func (t *throttle) receive(m *raftpb.Message) bool {
 		if t.reports == nil {
 			t.reports = make(map[uint64]pressureReport)
 		}
-		t.reports[m.GetFrom()] = pressureReport{pressure: int(min(m.GetVote(), MaxPressure)), stuck: t.reports[m.GetFrom()].stuck}
+		report := pressureReport{pressure: int(min(m.GetVote(), MaxPressure))}
+		if before := t.reports[m.GetFrom()]; before.pressure == report.pressure {
+			report.stuck = before.stuck
+		}
+		t.reports[m.GetFrom()] = report
 	}
 	return true
 }

@@ -89,3 +89,17 @@ func TestOverloadedFollowerReportsAndDropsOnlyEntries(t *testing.T) {
 		t.Errorf("level %d after %v", leader.level(), round.sent)
 	}
 }
+
+func TestFollowerWithAHungDiskIsNotWaitedFor(t *testing.T) {
+	th := &throttle{}
+	if admitted(th, patienceTicks+1, func() { th.receive(pressureFrom(2, 5)) }); th.level() != 0 {
+		t.Errorf("level %d", th.level())
+	}
+}
+
+func TestLargeWriteClosesARangeOnlyBriefly(t *testing.T) {
+	th := &throttle{pressure: func() int { return 8 }}
+	if th.charge(1<<30, 1); admitted(th, maxDebtTicks, func() {}) == 0 {
+		t.Error("nothing was admitted")
+	}
+}

@@ -31,6 +31,8 @@ type heartbeats struct {
 type heartbeat struct {
 	group, from, to, term uint64
 	kind                  raftpb.MessageType
+	// vote carries the sender's write pressure.
+	vote uint64
 }
 
 func (h *heartbeats) record(sends []outgoing) {
@@ -39,7 +41,7 @@ func (h *heartbeats) record(sends []outgoing) {
 	for _, o := range sends {
 		for _, m := range o.msgs {
 			if kind := m.GetType(); kind == raftpb.MsgHeartbeat || kind == raftpb.MsgHeartbeatResp {
-				h.current = append(h.current, heartbeat{o.group, m.GetFrom(), m.GetTo(), m.GetTerm(), kind})
+				h.current = append(h.current, heartbeat{o.group, m.GetFrom(), m.GetTo(), m.GetTerm(), kind, m.GetVote()})
 			}
 		}
 	}
@@ -61,7 +63,7 @@ func (h *heartbeats) repeat(t Transport) {
 	for _, b := range all {
 		if !sent[b] {
 			sent[b] = true
-			t.Send(b.group, []*raftpb.Message{{Type: &b.kind, From: &b.from, To: &b.to, Term: &b.term}})
+			t.Send(b.group, []*raftpb.Message{{Type: &b.kind, From: &b.from, To: &b.to, Term: &b.term, Vote: &b.vote}})
 		}
 	}
 	t.Flush()

@@ -137,7 +137,9 @@ func TestMetricsHaveConnectionsOfTheirOwn(t *testing.T) {
 // or late, and nothing else, the process lives, and with the shortage all of it ends;
 // what was acknowledged is there.
 func TestServerWithoutDescriptors(t *testing.T) {
+	t.Parallel() // it mostly waits for timeouts
 	t.Run("but for those it gives back", func(t *testing.T) {
+		t.Parallel()
 		withoutDescriptors(t, 100, func(p *process) uint64 {
 			for n := 0; ; n++ {
 				if _, err := os.Lstat(fmt.Sprintf("/proc/%d/fd/%d", p.cmd.Process.Pid, n)); err != nil {
@@ -147,6 +149,7 @@ func TestServerWithoutDescriptors(t *testing.T) {
 		})
 	})
 	t.Run("none", func(t *testing.T) {
+		t.Parallel()
 		withoutDescriptors(t, 12, func(*process) uint64 { return 3 })
 	})
 }

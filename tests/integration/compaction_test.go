@@ -51,6 +51,7 @@ func TestPhysicalCompactionEndsWhenFeedsCatchUp(t *testing.T) {
 	}})
 	n := c.Nodes[slices.IndexFunc(c.Nodes, func(n *testcluster.Node) bool { return n.Inside().Core().Ranges.Readers.Descriptor(1) == nil })]
 	client, compactor := n.Client(), n.Inside().Core().Compactor
+	<-client.Watch(t.Context(), "k", clientv3.WithCreatedNotify()) // only a watched range has a feed
 	put, err := client.Put(t.Context(), "k", "v")
 	if err != nil {
 		t.Fatal(err)
