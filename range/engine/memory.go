@@ -2,7 +2,7 @@ package engine
 
 const (
 	// maxAutoCacheBytes, with the caches of mvcc and Go's heap, keeps a node under 1 GiB.
-	maxAutoCacheBytes = 384 << 20
+	maxAutoCacheBytes = 256 << 20
 	minAutoCacheBytes = 32 << 20
 	// limitPerCacheByte leaves most of a memory limit to the heap and the page cache.
 	limitPerCacheByte = 4

@@ -43,7 +43,7 @@ func TestMemoryFollowsTheLimitAndTheStore(t *testing.T) {
 			t.Errorf("limit %d: %+v", limit, m)
 		}
 	}
-	m := memory{cache: maxAutoCacheBytes, memTable: maxAutoMemTableBytes, autoCache: true, autoMemTable: true}
+	m := memory{cache: maxAutoCacheBytes, memTable: maxAutoCacheBytes / cachePerMemTableByte, autoCache: true, autoMemTable: true}
 	if at, blocks := m.flushAt(10*mib), m.cache-2*m.memTable-m.withheld(10*mib); at == 0 || at > DefaultMemTableBytes || blocks != minBlockBytes {
 		t.Errorf("a small store is flushed at %d, and caches %d bytes of blocks", at, blocks)
 	}
