@@ -105,7 +105,7 @@ func (o *options) measureHawser(ctx context.Context, nodes int) (costs, error) {
 		return cost, nil
 	}
 	// Without ranges and clients, all that remains on that node is the sequencer.
-	if err := c.drain(ctx, sequencer); err != nil {
+	if err := c.empty(ctx, st, sequencer); err != nil {
 		return costs{}, err
 	}
 	alone, err := o.measure(ctx, c, slices.Delete(slices.Clone(c.clients), cost.leader, cost.leader+1), nodes, o.warmUp/4)
@@ -113,13 +113,41 @@ func (o *options) measureHawser(ctx context.Context, nodes int) (costs, error) {
 		return costs{}, err
 	}
 	if alone.leader != cost.leader {
-		say("  the sequencer left the drained node, so it was not measured alone")
+		say("  the sequencer left the emptied node, so it was not measured alone")
 		return cost, nil
 	}
 	own := alone.cpu[alone.leader]
-	say("  alone on a drained node it needs %.1f µs per put, %.0f%% of the busiest node's cost, and would fill one core at %.0f puts/s",
+	say("  alone on its node it needs %.1f µs per put, %.0f%% of the busiest node's cost, and would fill one core at %.0f puts/s",
 		own, 100*own/slices.Max(cost.cpu), 1e6/own)
 	return cost, nil
+}
+
+// empty moves all replicas off a node. A drain would also take the sequencer away.
+func (c *cluster) empty(ctx context.Context, st *adminpb.ClusterStatusResponse, name string) error {
+	if _, err := c.admin.SetSettings(ctx, &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{Planner: new(false)}}); err != nil {
+		return err
+	}
+	list, err := c.admin.ListRanges(ctx, &adminpb.ListRangesRequest{})
+	if err != nil {
+		return err
+	}
+	from := st.Nodes[slices.IndexFunc(st.Nodes, func(n *adminpb.NodeStatus) bool { return n.Name == name })].NodeId
+	next := 0
+	for _, r := range list.Ranges {
+		if r.Desc.ReplicaOn(from) == nil {
+			continue
+		}
+		for next++; r.Desc.ReplicaOn(st.Nodes[next%len(st.Nodes)].NodeId) != nil; {
+			next++
+		}
+		to := st.Nodes[next%len(st.Nodes)].NodeId
+		if err := c.finish(ctx, "emptying "+name, func(ctx context.Context, poll bool) (*adminpb.JobProgress, error) {
+			return c.admin.MoveRange(ctx, &adminpb.MoveRangeRequest{RangeId: r.Desc.RangeId, FromNodeId: from, ToNodeId: to, Poll: poll})
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // spread makes one range for each group of keys, and has the planner place them.
