@@ -62,9 +62,10 @@ etcdctl: ## build bin/etcdctl, the client of etcd 3.7.3
 	cd tests/etcd && go build -o $(CURDIR)/bin/etcdctl go.etcd.io/etcd/etcdctl/v3
 
 # -count=1: some tests run the built server, which the test cache does not see.
+# -p 4: the packages that start clusters spend much of their time waiting.
 .PHONY: test
 test: ## all tests that a change must pass (about ten minutes at most)
-	go test -count=1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./...
+	go test -count=1 -p 4 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./...
 
 .PHONY: test-ui
 test-ui: build ## the web console in headless Chromium (or CHROMIUM) on three nodes; screenshots in bin/screenshots

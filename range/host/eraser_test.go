@@ -199,7 +199,8 @@ func TestUninitializedReplicaGivesWayToItsSuccessor(t *testing.T) {
 	if !r.votes(1, 2, 3, 7) {
 		t.Fatal("the first replica does not answer")
 	}
-	if !r.votes(1, 5, 3, 8) && !r.votes(1, 5, 3, 8) {
+	r.votes(1, 5, 3, 8) // the first message may only make its predecessor go
+	if !r.votes(1, 5, 3, 8) {
 		t.Error("its successor does not answer")
 	}
 }

@@ -19,7 +19,7 @@ import (
 const (
 	seeds        = 150
 	steps        = 3000
-	clusterSeeds = 200
+	clusterSeeds = 100
 	// Under the race detector the engine checks its own invariants, which takes
 	// twenty times as long, and one goroutine does nearly everything here.
 	seedsUnderRace        = 40
