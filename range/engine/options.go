@@ -85,6 +85,10 @@ func (e *Engine) noteSyncs(c Config) error {
 func events(l logger, spare *spareFS) *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError: func(err error) {
+			if errors.Is(err, pebble.ErrCancelledCompaction) { // an excise does this, and Pebble retries
+				l.Infof("%s", err)
+				return
+			}
 			l.Errorf("background error: %s", err)
 			spare.failed(err)
 		},
