@@ -90,7 +90,8 @@ type AdminClient interface {
 	GetSettings(ctx context.Context, in *GetSettingsRequest, opts ...grpc.CallOption) (*SettingsResponse, error)
 	// SetSettings changes all the given settings, or none. This call and the next seven change
 	// nothing if they fail with NotFound (no such range, node or job), InvalidArgument or
-	// FailedPrecondition (impossible now). All can be repeated.
+	// FailedPrecondition (impossible now). Repeating one does no harm, but a move that has finished
+	// is impossible unless poll is set.
 	SetSettings(ctx context.Context, in *SetSettingsRequest, opts ...grpc.CallOption) (*SettingsResponse, error)
 	// MoveRange moves one replica of a range. It returns once the work has begun, as do
 	// MergeRange, DrainNode and Rebalance; the caller polls.
@@ -452,7 +453,8 @@ type AdminServer interface {
 	GetSettings(context.Context, *GetSettingsRequest) (*SettingsResponse, error)
 	// SetSettings changes all the given settings, or none. This call and the next seven change
 	// nothing if they fail with NotFound (no such range, node or job), InvalidArgument or
-	// FailedPrecondition (impossible now). All can be repeated.
+	// FailedPrecondition (impossible now). Repeating one does no harm, but a move that has finished
+	// is impossible unless poll is set.
 	SetSettings(context.Context, *SetSettingsRequest) (*SettingsResponse, error)
 	// MoveRange moves one replica of a range. It returns once the work has begun, as do
 	// MergeRange, DrainNode and Rebalance; the caller polls.
