@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -34,6 +35,11 @@ func (s proxiesServer) Describe(context.Context, *placementpb.DescribeMemberRequ
 	c := s.core
 	d := &placementpb.MemberDescription{
 		ClusterId: c.ClusterID, Members: c.Members.List(), ClusterVersion: uint32(c.Version.Current()), QuotaBytes: max(c.cfg.QuotaBytes, 0),
+	}
+	// A proxy tells clusters apart by incarnations, so it needs this one before it is on record.
+	if self := d.Members.Get(c.NodeID); self != nil && !self.Started() {
+		d.Members = proto.CloneOf(d.Members)
+		d.Members.Get(c.NodeID).Incarnation = c.Incarnation()
 	}
 	d.DbSize, d.DbSizeInUse = c.Size()
 	d.Committed, d.Applied = c.Meta.Indexes()

@@ -122,7 +122,7 @@ func (p *Proxy) openCore(found *placementpb.MemberDescription) (err error) {
 	if n.cfg.Tune != nil {
 		n.cfg.Tune(&cc)
 	}
-	p.link = placementremote.NewLink(placementremote.LinkConfig{ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.conns.Conn, Logger: n.log})
+	p.link = placementremote.NewLink(placementremote.LinkConfig{ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Logger: n.log})
 	n.core, err = OpenProxyCore(cc, ProxyIdentity{ClusterID: found.ClusterId, NodeID: id, Members: found.Members}, &Peers{
 		Sequencer: func(*placement.Service) client.Link { return p.link }, Followed: p.link.Followed, Conn: p.conns.Conn,
 	})

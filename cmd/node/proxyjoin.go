@@ -165,6 +165,38 @@ func (p *Proxy) searchCluster(ctx context.Context) error {
 	return nil
 }
 
+// sequencerConn returns the connection on which the proxy talks to the sequencer on a member.
+func (p *Proxy) sequencerConn(node uint64) (grpc.ClientConnInterface, error) {
+	conn, err := p.conns.Conn(node)
+	if err != nil {
+		return nil, err
+	}
+	return ownClusterConn{conn, p}, nil
+}
+
+// ownClusterConn opens streams only to the cluster that the proxy has joined. The ids in a stream
+// do not show that, and another cluster's first cut would replace the member list that does.
+type ownClusterConn struct {
+	grpc.ClientConnInterface
+	proxy *Proxy
+}
+
+// NewStream checks after the stream is open, because a member that is replaced later breaks it.
+// The caller ends a rejected stream by cancelling ctx.
+func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	stream, err := c.ClientConnInterface.NewStream(ctx, desc, method, opts...)
+	if err != nil {
+		return nil, err
+	}
+	switch d, err := c.proxy.describe(ctx, c.ClientConnInterface); {
+	case err != nil:
+		return nil, status.Error(codes.Unavailable, err.Error())
+	case !c.proxy.isOwnCluster(d):
+		return nil, errors.New("the node belongs to another cluster")
+	}
+	return stream, nil
+}
+
 // isOwnCluster also detects a cluster that was bootstrapped again with the same flags, and so the same id.
 func (p *Proxy) isOwnCluster(d *placementpb.MemberDescription) bool {
 	c := p.n.core

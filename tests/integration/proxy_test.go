@@ -258,11 +258,14 @@ func TestProxyExplainsWhyItCannotJoin(t *testing.T) {
 		}
 	}
 
-	// One dead seed does not matter. A cluster that is made anew ends the proxy.
+	// One dead seed does not matter. A cluster that is made anew ends the proxy, even if it is
+	// back, with the same ids, before the proxy looks for it.
 	awaitVersion2(t, one.Nodes)
-	p := testcluster.StartProxy(t, impatient, one.PeerURL(7), one.PeerURL(0))
+	slow := testcluster.Options{Configure: func(c *config.Config) { c.ElectionTimeout = 4 * time.Second }}
+	p := testcluster.StartProxy(t, slow, one.PeerURL(7), one.PeerURL(0))
 	one.Each(func(n *testcluster.Node) { n.Kill(); n.Lose() })
 	one.Each(func(n *testcluster.Node) { n.Restart() })
+	testcluster.Wait(t, func() string { return "the end of the proxy" }, func() bool { return len(p.Err()) > 0 })
 	if err := <-p.Err(); !strings.Contains(err.Error(), "restart the proxy") {
 		t.Errorf("after the cluster was replaced: %v", err)
 	}
