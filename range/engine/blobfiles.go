@@ -74,10 +74,14 @@ type checkedBlob struct {
 	fs       *blobFS
 	name     string
 	footerAt int64
+	ahead    readahead
 }
 
 // ReadAt reads a block or the footer.
 func (f *checkedBlob) ReadAt(p []byte, offset int64) (int, error) {
+	if at, length := f.ahead.read(offset, int64(len(p))); length > 0 {
+		_ = f.Prefetch(at, length) // It is only a hint.
+	}
 	n, err := f.File.ReadAt(p, offset)
 	switch {
 	case err != nil && !errors.Is(err, io.EOF):
