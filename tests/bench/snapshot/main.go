@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -91,8 +92,8 @@ func run(ctx context.Context, o options) error {
 		return err
 	}
 	fmt.Println("| Store | Method | Data | Load | Save (rate against load) | Restore (rate against load) | Extra memory, server | " +
-		"Peak memory, backup command | Peak memory, restore | Put p99, before | Put p99, during save |")
-	fmt.Println("|---|---|---|---|---|---|---|---|---|---|---|")
+		"Peak memory, backup command | Peak memory, restore | Put p99, before | Put p99, during save | Put p99, until the last byte | Slowest put |")
+	fmt.Println("|---|---|---|---|---|---|---|---|---|---|---|---|---|")
 	for size := range strings.SplitSeq(o.sizes, ",") {
 		megabytes, err := strconv.Atoi(size)
 		if err != nil || megabytes < 1 {
@@ -115,7 +116,10 @@ func run(ctx context.Context, o options) error {
 type result struct {
 	method                                    string
 	load, save, restore, p99Before, p99During time.Duration
-	serverKiB, commandKiB, restoreKiB         int64
+	// p99Transfer leaves out the fsync with which the client ends a snapshot. Here it goes to the
+	// server's disk, which no server can prevent.
+	p99Transfer, slowest              time.Duration
+	serverKiB, commandKiB, restoreKiB int64
 }
 
 func (r *result) figures() string {
@@ -131,8 +135,14 @@ func (r *result) figures() string {
 		}
 		return fmt.Sprintf("%d MiB", kib>>10)
 	}
-	return fmt.Sprintf("%.1f s | %s | %s | %d MiB | %s | %s | %.1f ms | %.1f ms (%.1fx)", r.load.Seconds(), timed(r.save), timed(r.restore),
-		r.serverKiB>>10, peak(r.commandKiB), peak(r.restoreKiB), r.p99Before.Seconds()*1e3, r.p99During.Seconds()*1e3, r.p99During.Seconds()/r.p99Before.Seconds())
+	latency := func(d time.Duration) string {
+		if d == 0 {
+			return "-"
+		}
+		return fmt.Sprintf("%.1f ms (%.1fx)", d.Seconds()*1e3, d.Seconds()/r.p99Before.Seconds())
+	}
+	return fmt.Sprintf("%.1f s | %s | %s | %d MiB | %s | %s | %.1f ms | %s | %s | %.0f ms", r.load.Seconds(), timed(r.save), timed(r.restore),
+		r.serverKiB>>10, peak(r.commandKiB), peak(r.restoreKiB), r.p99Before.Seconds()*1e3, latency(r.p99During), latency(r.p99Transfer), r.slowest.Seconds()*1e3)
 }
 
 // measure loads one cluster, saves it by each method, stops it, and restores what was saved.
@@ -186,24 +196,32 @@ func loadAndSave(ctx context.Context, o options, s store, dir string, keys int64
 	}
 	for _, r := range results {
 		r.load = loading
-		if r.p99Before, _, err = probe(ctx, member, func() error { <-time.After(o.baseline); return nil }); err != nil {
+		puts, _, err := probe(ctx, member, func() error { <-time.After(o.baseline); return nil })
+		if err != nil {
 			return err
 		}
+		r.p99Before = percentile(puts, 99)
 		path := filepath.Join(dir, r.method)
-		work := func() error { return save(ctx, pb.NewMaintenanceClient(conn), path) }
+		var received time.Time
+		work := func() (err error) {
+			received, err = save(ctx, pb.NewMaintenanceClient(conn), path)
+			return err
+		}
 		if r.method == "backup" {
 			work = func() (err error) {
 				r.commandKiB, err = execute(ctx, s.restorer, "backup", "create", path, "--endpoints", member.ClientURL())
 				return err
 			}
 		}
-		r.p99During, r.serverKiB, err = probe(ctx, member, func() (err error) {
+		puts, r.serverKiB, err = probe(ctx, member, func() (err error) {
 			r.save, err = timeOf(work)
 			return err
 		})
 		if err != nil {
 			return err
 		}
+		r.p99During, r.slowest = percentile(puts, 99), percentile(puts, 100)
+		r.p99Transfer = percentile(slices.DeleteFunc(puts, func(s sample) bool { return s.ended.After(received) }), 99)
 	}
 	return nil
 }
@@ -241,10 +259,11 @@ func load(ctx context.Context, kv pb.KVClient, keys int64, clients int) error {
 	return errors.Join(errs...)
 }
 
-func save(ctx context.Context, maintenance pb.MaintenanceClient, path string) error {
+// save writes a snapshot as etcdctl does, and returns when its last byte was received.
+func save(ctx context.Context, maintenance pb.MaintenanceClient, path string) (received time.Time, _ error) {
 	file, err := os.Create(path)
 	if err != nil {
-		return err
+		return received, err
 	}
 	defer file.Close()
 	stream, err := maintenance.Snapshot(ctx, &pb.SnapshotRequest{})
@@ -255,17 +274,32 @@ func save(ctx context.Context, maintenance pb.MaintenanceClient, path string) er
 		}
 	}
 	if !errors.Is(err, io.EOF) {
-		return err
+		return received, err
 	}
-	return file.Sync()
+	return time.Now(), file.Sync()
 }
 
-// probe makes small puts on its own connection while work runs. It returns their p99 latency and
+// sample is one put of the probe.
+type sample struct {
+	ended   time.Time
+	latency time.Duration
+}
+
+// percentile sorts the samples. It returns 0 if there are none.
+func percentile(samples []sample, percent int) time.Duration {
+	if len(samples) == 0 {
+		return 0
+	}
+	slices.SortFunc(samples, func(a, b sample) int { return cmp.Compare(a.latency, b.latency) })
+	return samples[min(len(samples)*percent/100, len(samples)-1)].latency
+}
+
+// probe makes small puts on its own connection while work runs. It returns their latencies and
 // the largest growth of the member's resident memory.
-func probe(ctx context.Context, member *processes.Member, work func() error) (p99 time.Duration, extraKiB int64, err error) {
+func probe(ctx context.Context, member *processes.Member, work func() error) (puts []sample, extraKiB int64, err error) {
 	conn, err := member.Conn()
 	if err != nil {
-		return 0, 0, err
+		return nil, 0, err
 	}
 	defer conn.Close()
 	put := func() error {
@@ -274,22 +308,20 @@ func probe(ctx context.Context, member *processes.Member, work func() error) (p9
 	}
 	before, err := residentKiB(member.Pid())
 	if err = errors.Join(err, put()); err != nil { // The first put connects.
-		return 0, 0, err
+		return nil, 0, err
 	}
 	done := make(chan error, 1)
 	go func() { done <- work() }()
-	var latencies []time.Duration
 	for {
 		latency, putErr := timeOf(put)
 		resident, err := residentKiB(member.Pid())
 		if err = errors.Join(putErr, err); err != nil {
-			return 0, 0, errors.Join(err, <-done)
+			return nil, 0, errors.Join(err, <-done)
 		}
-		latencies, extraKiB = append(latencies, latency), max(extraKiB, resident-before)
+		puts, extraKiB = append(puts, sample{time.Now(), latency}), max(extraKiB, resident-before)
 		select {
 		case err := <-done:
-			slices.Sort(latencies)
-			return latencies[len(latencies)*99/100], extraKiB, err
+			return puts, extraKiB, err
 		case <-time.After(probeInterval):
 		}
 	}
