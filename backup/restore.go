@@ -32,7 +32,7 @@ const (
 // Stage names a pass of a restore over the data.
 type Stage string
 
-// The stages, in order.
+// The stages. A restore reads and then loads; Verifying is the only stage of Verify.
 const (
 	Verifying Stage = "verifying"
 	Reading   Stage = "reading"
@@ -90,11 +90,25 @@ func newRestore(space scratch.Space, opts RestoreOptions) *Restore {
 func (r *Restore) Close() error { return r.versions.Close() }
 
 func (r *Restore) read(ctx context.Context, file *etcdfile.Reader) error {
-	if !r.opts.SkipHashCheck {
-		if err := file.VerifyChecksum(r.stage(ctx, Verifying, file.Size())); err != nil {
-			return err
-		}
+	if r.opts.SkipHashCheck {
+		return r.readContent(ctx, file)
 	}
+	// The two passes run side by side, and a wrong checksum explains any error in the content.
+	reading, stop := context.WithCancel(ctx)
+	defer stop()
+	verified := make(chan error, 1)
+	go func() {
+		err := file.VerifyChecksum(func(int) error { return ctx.Err() })
+		if err != nil {
+			stop()
+		}
+		verified <- err
+	}()
+	err := r.readContent(reading, file)
+	return cmp.Or(<-verified, err)
+}
+
+func (r *Restore) readContent(ctx context.Context, file *etcdfile.Reader) error {
 	state, err := file.State()
 	if err != nil {
 		return err

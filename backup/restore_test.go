@@ -42,7 +42,7 @@ func saveAndLoad(t *testing.T, versions versionList, compacted int64) (*Restore,
 		}
 	}
 	space := scratch.Space{Dir: t.TempDir()}
-	file, err := Save(t.Context(), &Source{Compacted: compacted, Versions: versions, Leases: map[int64]int64{}, Auth: auth.New()}, space)
+	file, err := Save(t.Context(), &Source{Compacted: compacted, Versions: versions, Leases: map[int64]int64{}, Auth: auth.New()}, space, func() {})
 	must(err)
 	defer file.Close()
 	reader, err := etcdfile.NewReader(file, file.Size())

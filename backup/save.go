@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"runtime"
 	"slices"
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
@@ -33,23 +32,24 @@ const (
 	// endedLeaseTTL is given to a lease that had keys at the snapshot's revision and ended before
 	// the leases were read. The restored lease expires at once, as the original did.
 	endedLeaseTTL = 1
-	// yieldBytes is how much data is processed before other goroutines get the processor.
-	yieldBytes = 64 << 10
+	// yieldBytes is how much data is processed between two pauses.
+	// A row counts rowWeight more than its size.
+	yieldBytes, rowWeight = 64 << 10, 256
 )
 
 // Save builds an etcd database from source in scratch space. It closes source.Versions as soon as
-// it has read them. The caller closes the result.
-func Save(ctx context.Context, source *Source, space scratch.Space) (_ *etcdfile.Writer, err error) {
+// it has read them. It calls pause between short steps. The caller closes the result.
+func Save(ctx context.Context, source *Source, space scratch.Space, pause func()) (_ *etcdfile.Writer, err error) {
 	sorter := scratch.NewSorter(space, scratch.DefaultSortBytes)
 	defer sorter.Close()
-	pace := pacer{ctx: ctx}
+	pace := pacer{ctx: ctx, pause: pause}
 	if err = space.Require(scratchFactor * source.Versions.DiskBytes()); err == nil {
 		err = sortByRevision(source, sorter, &pace)
 	}
 	if err = errors.Join(err, source.Versions.Close()); err != nil {
 		return nil, err
 	}
-	w, err := etcdfile.NewWriter(space)
+	w, err := etcdfile.NewWriter(space, sorter.MeanBytes())
 	if err != nil {
 		return nil, err
 	}
@@ -100,17 +100,18 @@ func (s *Source) state() *etcdfile.State {
 	return state
 }
 
-// pacer makes a long loop yield the processor and notice cancellation.
+// pacer makes a long loop pause and notice cancellation.
 type pacer struct {
 	ctx   context.Context
+	pause func()
 	bytes int
 }
 
 func (p *pacer) step(bytes int) error {
-	if p.bytes += bytes; p.bytes < yieldBytes {
+	if p.bytes += bytes + rowWeight; p.bytes < yieldBytes {
 		return nil
 	}
 	p.bytes = 0
-	runtime.Gosched()
+	p.pause()
 	return p.ctx.Err()
 }

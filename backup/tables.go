@@ -18,6 +18,8 @@ const (
 	tableBytes = 64 << 20
 	// spaceCheckBytes is how much is written between two checks of the free space.
 	spaceCheckBytes = 4 << 20
+	// tableSyncBytes is how much of a table is handed to the disk at a time.
+	tableSyncBytes = 2 << 20
 )
 
 // Target is the new engine that a restore fills.
@@ -64,6 +66,8 @@ func (t *tables) set(key, value []byte) error {
 		if err != nil {
 			return err
 		}
+		// The disk works while the table is built, so the sync at its end is short.
+		file = vfs.NewSyncingFile(file, vfs.SyncingFileOptions{BytesPerSync: tableSyncBytes})
 		t.writer = sstable.NewWriter(objstorageprovider.NewFileWritable(file), t.opts)
 	}
 	if err := t.writer.Set(key, value); err != nil {

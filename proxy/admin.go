@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -39,6 +40,7 @@ type adminServer struct {
 	version             string
 	storage             Storage
 	draining            <-chan struct{}
+	kvInFlight          *atomic.Int32
 	diagnose            func(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
 }
 

@@ -1,10 +1,9 @@
 package proxy
 
 import (
-	"bytes"
 	"context"
 	"errors"
-	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,15 +20,14 @@ import (
 )
 
 const (
-	// backupChunkBytes ends a message of a backup stream. Each version counts backupVersionBytes
-	// more than its key and value, which also bounds the work between two pauses.
-	backupChunkBytes, backupVersionBytes = 128 << 10, 256
+	// backupChunkBytes bounds a message with several versions. For a larger one, gRPC clears a pooled
+	// buffer of 1 MiB on each side.
+	backupChunkBytes = 32 << 10
+	// backupVersionBytes exceeds what a version adds to a message besides its key and value.
+	backupVersionBytes = 80
 	// backupHeartbeat is the interval of empty messages, by which a client tells a server that
 	// waits from a connection that is lost.
 	backupHeartbeat = 2 * time.Second
-	// A stream pauses as long as it has worked, once that is minBackupPause. maxBackupPause keeps
-	// it from pausing for time that it spent waiting.
-	minBackupPause, maxBackupPause = time.Millisecond, 20 * time.Millisecond
 )
 
 // BackupSource is what the Backup stream reads.
@@ -57,7 +55,7 @@ func (s *adminServer) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_Back
 		return status.Error(codes.InvalidArgument, "hawser: after_revision must not be negative")
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
-	out := &backupStream{BackupSource: storage.BackupSource(), ctx: ctx, stream: stream, clusterID: s.clusterID}
+	out := &backupStream{BackupSource: storage.BackupSource(), ctx: ctx, stream: stream, clusterID: s.clusterID, pace: newBulkPacer(s.kvInFlight)}
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
 	defer cancel(nil)
@@ -88,10 +86,11 @@ type backupStream struct {
 	sending sync.Mutex
 	stream  adminpb.Admin_BackupServer
 
-	chunk      []*adminpb.BackupVersion
-	chunkBytes int
-	// resumed is when the last pause ended.
-	resumed time.Time
+	// chunk is the next message. Its versions and data, which holds their keys and values, are
+	// reused, because a garbage collection delays other requests.
+	chunk []*adminpb.BackupVersion
+	data  []byte
+	pace  *bulkPacer
 }
 
 func (b *backupStream) send(m *adminpb.BackupResponse) error {
@@ -127,7 +126,6 @@ func (b *backupStream) sendHeader(at router.Point) error {
 	if err != nil {
 		return err
 	}
-	b.resumed = time.Now()
 	return b.send(&adminpb.BackupResponse{Header: header})
 }
 
@@ -145,10 +143,7 @@ func (b *backupStream) sendAll() error {
 		if err := v.DecodeRow(key, row); err != nil {
 			return err
 		}
-		return b.add(&adminpb.BackupVersion{
-			Key: bytes.Clone(v.Key), Value: bytes.Clone(v.Value), Revision: v.Revision, SubRevision: v.Sub,
-			Tombstone: v.Tombstone, CreateRevision: v.CreateRevision, Version: v.Number, Lease: v.Lease,
-		})
+		return b.add(&v)
 	})
 }
 
@@ -166,37 +161,34 @@ func (b *backupStream) sendChanges(after int64) error {
 		return err
 	}
 	return b.Keyspace.changes(b.ctx, pieces, after, at.Revision, func(e *mvcc.Event) error {
-		return b.add(&adminpb.BackupVersion{
-			Key: e.Kv.Key, Value: e.Kv.Value, Revision: e.Revision, SubRevision: e.Sub,
-			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Version: e.Kv.Version, Lease: e.Kv.Lease,
+		return b.add(&mvcc.Version{
+			Key: e.Kv.Key, Value: e.Kv.Value, Place: mvcc.Place{Revision: e.Revision, Sub: e.Sub},
+			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Number: e.Kv.Version, Lease: e.Kv.Lease,
 		})
 	})
 }
 
-func (b *backupStream) add(v *adminpb.BackupVersion) error {
-	b.chunk = append(b.chunk, v)
-	if b.chunkBytes += len(v.Key) + len(v.Value) + backupVersionBytes; b.chunkBytes < backupChunkBytes {
-		return nil
+// add copies v into the next message.
+func (b *backupStream) add(v *mvcc.Version) error {
+	n := len(b.chunk)
+	if n > 0 && len(b.data)+len(v.Key)+len(v.Value)+(n+1)*backupVersionBytes > backupChunkBytes {
+		// Send has encoded the message when it returns.
+		if err := b.send(&adminpb.BackupResponse{Versions: b.chunk}); err != nil {
+			return err
+		}
+		if b.pace.pause(); b.ctx.Err() != nil {
+			return b.ctx.Err()
+		}
+		n, b.data = 0, b.data[:0]
 	}
-	full := b.chunk
-	b.chunk, b.chunkBytes = nil, 0
-	if err := b.send(&adminpb.BackupResponse{Versions: full}); err != nil {
-		return err
+	if b.chunk = slices.Grow(b.chunk[:n], 1)[:n+1]; b.chunk[n] == nil {
+		b.chunk[n] = new(adminpb.BackupVersion)
 	}
-	return b.pause()
-}
-
-// pause leaves the processor and the disk to other requests for half of the time.
-func (b *backupStream) pause() error {
-	worked := time.Since(b.resumed)
-	if worked < minBackupPause {
-		runtime.Gosched()
-		return b.ctx.Err()
+	keyAt, valueAt := len(b.data), len(b.data)+len(v.Key)
+	b.data = append(append(b.data, v.Key...), v.Value...)
+	*b.chunk[n] = adminpb.BackupVersion{
+		Key: b.data[keyAt:valueAt], Value: b.data[valueAt:], Revision: v.Revision, SubRevision: v.Sub,
+		Tombstone: v.Tombstone, CreateRevision: v.CreateRevision, Version: v.Number, Lease: v.Lease,
 	}
-	select {
-	case <-time.After(min(worked, maxBackupPause)):
-	case <-b.ctx.Done():
-	}
-	b.resumed = time.Now()
-	return b.ctx.Err()
+	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -28,6 +29,9 @@ type calls struct {
 	slowRequest time.Duration
 	logger      *zap.Logger
 
+	// kvInFlight counts the unary calls of the KV service.
+	kvInFlight *atomic.Int32
+
 	methods       map[string]*methodMetrics
 	unary, stream versions
 	changes       prometheus.Counter
@@ -50,6 +54,7 @@ type methodMetrics struct {
 	handled                 [codes.Unauthenticated + 1]prometheus.Counter
 	// seconds is nil unless extensive metrics are asked for.
 	seconds prometheus.Observer
+	isKV    bool
 }
 
 // done counts the end of a call that began at start.
@@ -96,6 +101,7 @@ func (c *calls) bindMethods(m *Metrics, srv *grpc.Server, extensive bool) {
 				received: received.WithLabelValues(kind, service, method.Name),
 				sent:     sent.WithLabelValues(kind, service, method.Name),
 			}
+			mm.isKV = service == pb.KV_ServiceDesc.ServiceName
 			if extensive {
 				mm.seconds = seconds.WithLabelValues(kind, service, method.Name)
 			}
@@ -177,6 +183,10 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 	m := c.methods[info.FullMethod]
 	m.started.Inc()
 	m.received.Inc()
+	if m.isKV {
+		c.kvInFlight.Add(1)
+		defer c.kvInFlight.Add(-1)
+	}
 	start := time.Now()
 	_, err := c.admit(ctx, &c.unary)
 	if c.members.IsLearner() && !learnerServes(info.FullMethod, req) {

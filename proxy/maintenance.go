@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -32,6 +33,7 @@ type maintenanceServer struct {
 	requestTimeout time.Duration
 	logger         *zap.Logger
 	clusterVersion VersionGate
+	kvInFlight     *atomic.Int32
 }
 
 // Status describes this member (etcd/MA2). It needs no quorum.
@@ -137,7 +139,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 	if !ok {
 		return errSnapshot
 	}
-	return toGRPC(serveSnapshot(storage, stream, s.logger))
+	return toGRPC(serveSnapshot(storage, stream, newBulkPacer(s.kvInFlight), s.logger))
 }
 
 func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {

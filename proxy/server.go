@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/soheilhy/cmux"
@@ -68,6 +69,8 @@ type Server struct {
 	gateway *jsonGateway
 	// httpLog is for lines that anybody can cause with an HTTP request.
 	httpLog *zap.Logger
+	// kvInFlight counts the requests that snapshots and backups give way to.
+	kvInFlight atomic.Int32
 
 	stop chan struct{}
 	// draining is closed when Drain or Stop begins: streams end.
@@ -101,6 +104,7 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 
 	around := newCalls(s.metrics, cfg.Meta, cfg.Members, cfg.SlowRequest, cfg.Logger)
+	around.kvInFlight = &s.kvInFlight
 	calls := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(newCountingCodec(s.metrics, cfg.Router.Responses())),
 		grpc.UnaryInterceptor(around.unaryInterceptor),
@@ -161,7 +165,7 @@ func (s *Server) register() (*etcdServices, error) {
 		router: c.Router, guard: c.Guard, replicas: c.Replicas, members: c.Members, nodeLoads: c.NodeLoads, transferLeader: c.TransferLeader,
 		placement: c.Placement, inspector: c.Inspector, meta: c.Meta, warnings: c.warnings(),
 		clusterID: c.ClusterID, memberID: c.MemberID, version: c.Version, clusterVersion: c.ClusterVersion, requestTimeout: c.RequestTimeout,
-		storage: c.Storage, draining: s.draining, diagnose: c.Diagnose,
+		storage: c.Storage, draining: s.draining, diagnose: c.Diagnose, kvInFlight: &s.kvInFlight,
 	}
 	adminpb.RegisterAdminServer(s.grpc, s.admin)
 	s.health = health.NewServer()
@@ -177,8 +181,8 @@ func (s *Server) register() (*etcdServices, error) {
 		auth:    &authServer{hdr: hdr, router: c.Router, guard: c.Guard, passwords: c.Passwords, logger: c.Logger, timeout: c.RequestTimeout},
 		cluster: &clusterServer{hdr: hdr, guard: c.Guard, members: c.Members, metrics: s.metrics, requestTimeout: c.RequestTimeout},
 		maintenance: &maintenanceServer{
-			fallback: c.Fallback,
-			hdr:      hdr, router: c.Router, guard: c.Guard, meta: c.Meta, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
+			fallback: c.Fallback, kvInFlight: &s.kvInFlight,
+			hdr: hdr, router: c.Router, guard: c.Guard, meta: c.Meta, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
 			quotaBytes: c.QuotaBytes, requestTimeout: c.RequestTimeout, logger: c.Logger, clusterVersion: c.ClusterVersion, isLearner: c.Members.IsLearner,
 		},
 		lock: &lockServer{sessions: own}, election: &electionServer{sessions: own},

@@ -17,23 +17,25 @@ type SnapshotFile interface {
 	Size() int64
 }
 
-// snapshotChunkBytes is the size of a blob in the stream (etcd/MA5).
-const snapshotChunkBytes = 32 << 10
+// snapshotChunkBytes is the size of a blob in the stream. gRPC clears a pooled buffer of 1 MiB on each
+// side for every message above 32 KiB, which with etcd's blobs of that size took a third of the time.
+const snapshotChunkBytes = 256 << 10
 
 // Snapshotter is a Storage that serves the Snapshot stream.
 type Snapshotter interface {
-	// SaveSnapshot builds a snapshot of the whole cluster at its current revision.
-	SaveSnapshot(ctx context.Context) (SnapshotFile, error)
+	// SaveSnapshot builds a snapshot of the whole cluster at its current revision. It calls pause
+	// between short steps of the work.
+	SaveSnapshot(ctx context.Context, pause func()) (SnapshotFile, error)
 }
 
 // serveSnapshot builds a snapshot and sends it, followed by its SHA-256 (etcd/MA5).
-func serveSnapshot(storage Snapshotter, stream pb.Maintenance_SnapshotServer, logger *zap.Logger) error {
+func serveSnapshot(storage Snapshotter, stream pb.Maintenance_SnapshotServer, pace *bulkPacer, logger *zap.Logger) error {
 	start := time.Now()
-	file, err := storage.SaveSnapshot(stream.Context())
+	file, err := storage.SaveSnapshot(stream.Context(), pace.pause)
 	if err == nil {
 		defer file.Close()
 		logger.Info("sending database snapshot to client", zap.Int64("total-bytes", file.Size()))
-		err = sendSnapshot(file, stream)
+		err = sendSnapshot(file, stream, pace)
 	}
 	if err != nil {
 		logger.Warn("failed to send a database snapshot", zap.Error(err))
@@ -43,10 +45,11 @@ func serveSnapshot(storage Snapshotter, stream pb.Maintenance_SnapshotServer, lo
 	return nil
 }
 
-func sendSnapshot(file SnapshotFile, stream pb.Maintenance_SnapshotServer) error {
-	sum := sha256.New()
+func sendSnapshot(file SnapshotFile, stream pb.Maintenance_SnapshotServer, pace *bulkPacer) error {
+	// Send has encoded a message when it returns, so all blobs share one buffer.
+	sum, buffer := sha256.New(), make([]byte, snapshotChunkBytes)
 	for sent, size := int64(0), file.Size(); sent < size; {
-		blob := make([]byte, min(snapshotChunkBytes, size-sent))
+		blob := buffer[:min(int64(len(buffer)), size-sent)]
 		if _, err := file.ReadAt(blob, sent); err != nil {
 			return err
 		}
@@ -55,6 +58,7 @@ func sendSnapshot(file SnapshotFile, stream pb.Maintenance_SnapshotServer) error
 		if err := stream.Send(&pb.SnapshotResponse{RemainingBytes: uint64(size - sent), Blob: blob, Version: StorageVersion}); err != nil {
 			return err
 		}
+		pace.pause()
 	}
 	return stream.Send(&pb.SnapshotResponse{Blob: sum.Sum(nil), Version: StorageVersion})
 }

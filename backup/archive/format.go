@@ -29,7 +29,7 @@ const (
 	// A block is its length, its CRC and its Snappy-compressed payload.
 	blockHeaderBytes = 4 + 4
 	// blockBytes ends a block of versions.
-	blockBytes = 256 << 10
+	blockBytes = 128 << 10
 	// maxExpansion is above what Snappy can reach, so a reader allocates in proportion to the file.
 	maxExpansion = 32
 	// maxWitnesses is the number of witnesses in a summary.

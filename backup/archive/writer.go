@@ -17,16 +17,14 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
-// syncBytes bounds unsynced data, whose flush would stall a server that shares the disk.
-const syncBytes = 4 << 20
-
 // Writer builds one file under a temporary name. Finish it with Commit or Discard.
 type Writer struct {
 	dir *Dir
 	// file is nil until the first block is written.
-	file         *os.File
-	sum          hash.Hash
-	size, synced int64
+	file   *os.File
+	sum    hash.Hash
+	size   int64
+	syncer syncer
 
 	block, packed []byte
 	versions      int64
@@ -87,8 +85,8 @@ func (w *Writer) writeBlock(payload []byte) error {
 func (w *Writer) write(b []byte) error {
 	w.sum.Write(b)
 	_, err := w.file.Write(b)
-	if w.size += int64(len(b)); err == nil && w.size-w.synced >= syncBytes {
-		w.synced, err = w.size, w.file.Sync()
+	if w.size += int64(len(b)); err == nil {
+		err = w.syncer.grown(w.file, w.size)
 	}
 	return writeError(err)
 }

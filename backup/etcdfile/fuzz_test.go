@@ -20,7 +20,7 @@ const sampleVersions = 60
 
 // sampleDatabase has branch, leaf, overflow and inline pages.
 func sampleDatabase(t testing.TB) []byte {
-	w, err := NewWriter(scratch.Space{Dir: t.TempDir()})
+	w, err := NewWriter(scratch.Space{Dir: t.TempDir()}, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,10 +70,10 @@ func FuzzReader(f *testing.F) {
 	if n, err := readAll(sample); err != nil || n != sampleVersions {
 		f.Fatalf("the sample has %d versions: %v", n, err)
 	}
-	for page := 0; page < len(sample); page += pageBytes {
+	for page := 0; page < len(sample); page += smallPageBytes {
 		for _, offset := range []int{0, 8, 10, 12, 20, 24, 28} {
 			f.Add(uint16(page+offset), []byte{0xff}, uint16(0))
-			f.Add(uint16(page+offset), []byte{byte(page / pageBytes)}, uint16(0)) // A page that is its own child.
+			f.Add(uint16(page+offset), []byte{byte(page / smallPageBytes)}, uint16(0)) // A page that is its own child.
 		}
 	}
 	f.Add(uint16(0), []byte{}, uint16(5000))

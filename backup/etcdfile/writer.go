@@ -1,7 +1,6 @@
 package etcdfile
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"os"
@@ -14,10 +13,11 @@ import (
 )
 
 const (
-	// pageBytes is fixed so that the file does not depend on the machine that wrote it.
-	pageBytes = 4096
+	// The page size depends on the rows, not on the machine. bbolt fills a page with whole rows, so
+	// one that fits only a few is partly empty: 4 KB values in 4 KiB pages take 1.5 times their size.
+	smallPageBytes, largePageBytes, rowsPerPage = 4 << 10, 32 << 10, 6
 	// commitBytes bounds a bbolt transaction, which is held in memory.
-	commitBytes = 4 << 20
+	commitBytes = 2 << 20
 	// rowOverheadBytes approximates bbolt's memory per uncommitted row.
 	rowOverheadBytes = 128
 )
@@ -26,21 +26,29 @@ const (
 type Writer struct {
 	space scratch.Space
 	// file belongs to db, which closes it.
-	file *os.File
-	db   *bbolt.DB
-	tx   *bbolt.Tx
+	file      *os.File
+	writeback *scratch.Writeback
+	db        *bbolt.DB
+	tx        *bbolt.Tx
 
 	// bucket is the open bucket of tx, if its name is not empty.
 	bucket     *bbolt.Bucket
 	bucketName string
+
+	// values holds rows of tx. It is reused after the commit.
+	values []byte
 
 	uncommitted  int
 	lastRevision int64
 	size         int64
 }
 
-// NewWriter returns a writer of an empty database.
-func NewWriter(space scratch.Space) (*Writer, error) {
+// NewWriter returns a writer of an empty database, for rows of the given mean size.
+func NewWriter(space scratch.Space, rowBytes int64) (*Writer, error) {
+	pageBytes := smallPageBytes
+	for pageBytes < largePageBytes && int64(pageBytes) < rowsPerPage*rowBytes {
+		pageBytes *= 2
+	}
 	w := &Writer{space: space}
 	var err error
 	w.db, err = bbolt.Open("snapshot", 0o600, &bbolt.Options{
@@ -53,6 +61,7 @@ func NewWriter(space scratch.Space) (*Writer, error) {
 	if err != nil {
 		return nil, err
 	}
+	w.writeback = space.Writeback(w.file)
 	if w.tx, err = w.db.Begin(true); err != nil {
 		return nil, errors.Join(err, w.db.Close())
 	}
@@ -66,7 +75,12 @@ func (w *Writer) AddRow(key, value []byte) error {
 		return err
 	}
 	w.lastRevision = place.Revision
-	return w.put(keyBucket, key, bytes.Clone(value))
+	if len(w.values)+len(value) > cap(w.values) && len(w.values) > commitBytes/16 {
+		w.values = make([]byte, 0, commitBytes+len(value)) // One step leaves less garbage.
+	}
+	at := len(w.values)
+	w.values = append(w.values, value...)
+	return w.put(keyBucket, key, w.values[at:])
 }
 
 // put adds a row. bbolt keeps value until the commit.
@@ -95,8 +109,11 @@ func (w *Writer) commit() (err error) {
 	if err := tx.Commit(); err != nil {
 		return err
 	}
-	w.tx, err = w.db.Begin(true)
-	return err
+	w.values = w.values[:0]
+	if w.tx, err = w.db.Begin(true); err != nil {
+		return err
+	}
+	return w.writeback.Grown(w.tx.Size())
 }
 
 // Finish adds the state and completes the database.

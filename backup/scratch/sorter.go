@@ -9,118 +9,102 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"os"
 	"slices"
 )
 
 // DefaultSortBytes is the memory budget of a Sorter.
 const DefaultSortBytes = 24 << 20
 
-// A record in the scratch file is a header (key length, value length, CRC-32C of both), the key
-// and the value.
-const recordHeaderBytes = 12
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// Sorter sorts key-value records by key in bounded memory. It writes sorted runs to a scratch file
-// and merges them in one pass.
+// Sorter sorts key-value records by key in bounded memory. It writes each half of its budget to a
+// scratch file as a sorted run, and merges the runs in one pass. It fills the other half meanwhile,
+// except beside a server.
 type Sorter struct {
 	space  Space
 	budget int
 
-	// arena holds the keys and values of records, which are not written yet.
-	arena   []byte
-	records []record
-
-	file *os.File
-	// runEnds are the offsets at which the runs in file end.
-	runEnds []int64
-	written int64
+	batch batch
+	// runs is nil until the first batch is full.
+	runs *runFile
+	// added and addedBytes count all records.
+	added, addedBytes int64
 }
-
-// record locates a key and its value in the arena.
-type record struct{ key, value, end uint32 }
 
 // NewSorter returns an empty sorter that uses about budget bytes of memory.
 func NewSorter(space Space, budget int) *Sorter { return &Sorter{space: space, budget: budget} }
 
 // Add copies a record into the sorter.
 func (s *Sorter) Add(key, value []byte) error {
-	size := len(key) + len(value)
-	if len(s.records) > 0 && len(s.arena)+size+len(s.records)*recordHeaderBytes > s.budget {
+	b, size, limit := &s.batch, len(key)+len(value), s.budget/2
+	if len(b.records) > 0 && b.size()+size > limit {
 		if err := s.spill(); err != nil {
 			return err
 		}
 	}
-	if len(s.arena)+size > cap(s.arena) && len(s.arena) > s.budget/16 {
-		s.arena = slices.Grow(s.arena, max(size, s.budget-len(s.arena))) // One step leaves less garbage.
+	if len(b.arena)+size > cap(b.arena) && s.addedBytes > int64(limit/16) {
+		// One step leaves less garbage. Unlike append, make can be preempted while it clears memory.
+		b.arena = append(make([]byte, 0, max(len(b.arena)+size, limit)), b.arena...)
 	}
-	at := len(s.arena)
-	s.arena = append(append(s.arena, key...), value...)
-	s.records = append(s.records, record{uint32(at), uint32(at + len(key)), uint32(at + size)})
+	s.added, s.addedBytes = s.added+1, s.addedBytes+int64(size)
+	at := len(b.arena)
+	b.arena = append(append(b.arena, key...), value...)
+	b.records = append(b.records, record{uint32(at), uint32(at + len(key)), uint32(at + size)})
 	return nil
 }
 
-func (s *Sorter) sort() {
-	slices.SortFunc(s.records, func(a, b record) int {
-		return bytes.Compare(s.arena[a.key:a.value], s.arena[b.key:b.value])
-	})
-}
+// MeanBytes returns the mean size of a key and its value.
+func (s *Sorter) MeanBytes() int64 { return s.addedBytes / max(s.added, 1) }
 
-// spill writes the buffered records as one run.
+// spill starts to write the batch as one run.
 func (s *Sorter) spill() (err error) {
-	size := int64(len(s.arena) + len(s.records)*recordHeaderBytes)
-	if err := s.space.Require(size); err != nil {
+	if s.runs != nil {
+		err = s.runs.wait()
+	}
+	if err == nil {
+		err = s.space.Require(int64(s.batch.size()))
+	}
+	if err == nil && s.runs == nil {
+		s.runs, err = newRunFile(s.space)
+	}
+	if err != nil {
 		return err
 	}
-	if s.file == nil {
-		if s.file, err = s.space.Create(); err != nil {
-			return err
-		}
+	if s.space.BesideServer {
+		return s.runs.write(&s.batch)
 	}
-	s.sort()
-	w := bufio.NewWriterSize(s.file, 256<<10)
-	var header [recordHeaderBytes]byte
-	for _, r := range s.records {
-		binary.LittleEndian.PutUint32(header[0:], r.value-r.key)
-		binary.LittleEndian.PutUint32(header[4:], r.end-r.value)
-		binary.LittleEndian.PutUint32(header[8:], crc32.Checksum(s.arena[r.key:r.end], castagnoli))
-		// Flush reports the first error of these writes.
-		_, _ = w.Write(header[:])
-		_, _ = w.Write(s.arena[r.key:r.end])
-	}
-	s.written += size
-	s.runEnds = append(s.runEnds, s.written)
-	s.arena, s.records = s.arena[:0], s.records[:0]
-	return w.Flush()
+	s.runs.start(&s.batch)
+	return nil
 }
 
 // Each visits all records in key order. The arguments of visit are valid during the call. Nothing
 // may be added afterwards.
 func (s *Sorter) Each(visit func(key, value []byte) error) error {
-	if s.file == nil {
-		s.sort()
-		for _, r := range s.records {
-			if err := visit(s.arena[r.key:r.value], s.arena[r.value:r.end]); err != nil {
+	b := &s.batch
+	if s.runs == nil {
+		b.sort()
+		for _, r := range b.records {
+			if err := visit(b.arena[r.key:r.value], b.arena[r.value:r.end]); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
-	if len(s.records) > 0 {
+	if len(b.records) > 0 {
 		if err := s.spill(); err != nil {
 			return err
 		}
 	}
-	s.arena, s.records = nil, nil
+	*b = batch{}
+	if err := s.runs.flush(); err != nil {
+		return err
+	}
 	return s.merge(visit)
 }
 
 func (s *Sorter) merge(visit func(key, value []byte) error) error {
 	var runs runHeap
-	buffer, start := min(max(s.budget/len(s.runEnds), 8<<10), 256<<10), int64(0)
-	for _, end := range s.runEnds {
-		r := &run{in: bufio.NewReaderSize(io.NewSectionReader(s.file, start, end-start), buffer), left: end - start}
+	buffer, start := min(max(s.budget/2/len(s.runs.ends), 8<<10), 128<<10), int64(0)
+	for _, end := range s.runs.ends {
+		r := &run{in: bufio.NewReaderSize(io.NewSectionReader(s.runs.file, start, end-start), buffer), left: end - start}
 		if err := r.readKey(); err != nil {
 			return err
 		}
@@ -128,11 +112,11 @@ func (s *Sorter) merge(visit func(key, value []byte) error) error {
 	}
 	heap.Init(&runs)
 	// Only the smallest record's value is in memory: there may be many runs with large values.
-	var value []byte
+	var large []byte
 	for len(runs) > 0 {
 		r := runs[0]
-		value = slices.Grow(value[:0], r.valueBytes)[:r.valueBytes]
-		if _, err := io.ReadFull(r.in, value); err != nil {
+		value, err := r.readValue(&large)
+		if err != nil {
 			return fmt.Errorf("read a scratch file: %w", err)
 		}
 		if crc32.Update(crc32.Checksum(r.key, castagnoli), castagnoli, value) != r.sum {
@@ -155,12 +139,12 @@ func (s *Sorter) merge(visit func(key, value []byte) error) error {
 
 // Close frees the sorter's memory and disk space. It may be called again.
 func (s *Sorter) Close() error {
-	file := s.file
+	runs := s.runs
 	*s = Sorter{}
-	if file == nil {
+	if runs == nil {
 		return nil
 	}
-	return file.Close()
+	return runs.close()
 }
 
 var errDamaged = errors.New("a scratch file changed after it was written: check the disk")
@@ -191,6 +175,19 @@ func (r *run) readKey() error {
 		return fmt.Errorf("read a scratch file: %w", err)
 	}
 	return nil
+}
+
+// readValue returns a value that is valid until the next read. It uses large for one that does not
+// fit the run's buffer.
+func (r *run) readValue(large *[]byte) ([]byte, error) {
+	if r.valueBytes > r.in.Size() {
+		*large = slices.Grow((*large)[:0], r.valueBytes)[:r.valueBytes]
+		_, err := io.ReadFull(r.in, *large)
+		return *large, err
+	}
+	value, err := r.in.Peek(r.valueBytes)
+	_, _ = r.in.Discard(len(value)) // Peek has buffered it.
+	return value, err
 }
 
 type runHeap []*run

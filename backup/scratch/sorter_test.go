@@ -9,9 +9,17 @@ import (
 	"testing"
 )
 
+// valueOf makes some values larger than the buffer of a run.
+func valueOf(i int) string {
+	if i%100 == 99 {
+		return strings.Repeat(fmt.Sprint(i), 5000)
+	}
+	return strings.Repeat(fmt.Sprint(i%10), i%300)
+}
+
 func fill(s *Sorter, records int) error {
 	for _, i := range rand.New(rand.NewPCG(1, 2)).Perm(records) {
-		if err := s.Add(fmt.Appendf(nil, "%06d", i), []byte(strings.Repeat("v", i%300))); err != nil {
+		if err := s.Add(fmt.Appendf(nil, "%06d", i), []byte(valueOf(i))); err != nil {
 			return err
 		}
 	}
@@ -19,16 +27,16 @@ func fill(s *Sorter, records int) error {
 }
 
 func TestSorterSortsWithAnyBudgetAndLeavesNoFile(t *testing.T) {
-	for _, budget := range []int{1, 4 << 10, DefaultSortBytes} {
+	for i, budget := range []int{1, 4 << 10, DefaultSortBytes, 1, 4 << 10} {
 		dir := t.TempDir()
-		s := NewSorter(Space{Dir: dir}, budget)
+		s := NewSorter(Space{Dir: dir, BesideServer: i > 2}, budget)
 		const records = 1000
 		if err := fill(s, records); err != nil {
 			t.Fatal(err)
 		}
 		next := 0
 		err := s.Each(func(key, value []byte) error {
-			if string(key) != fmt.Sprintf("%06d", next) || string(value) != strings.Repeat("v", next%300) {
+			if string(key) != fmt.Sprintf("%06d", next) || string(value) != valueOf(next) {
 				return fmt.Errorf("record %d is %q = %q", next, key, value)
 			}
 			next++
@@ -56,11 +64,44 @@ func TestSorterDetectsADamagedFile(t *testing.T) {
 		if err := fill(s, 100); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := s.file.WriteAt([]byte{0xff}, offset); err != nil {
+		if err := s.runs.flush(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.runs.file.WriteAt([]byte{0xff}, offset); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.Each(func(_, _ []byte) error { return nil }); !errors.Is(err, errDamaged) {
 			t.Errorf("offset %d: got %v", offset, err)
+		}
+	}
+}
+
+func TestSorterReportsAFailedWrite(t *testing.T) {
+	for _, beside := range []bool{false, true} {
+		s := NewSorter(Space{Dir: t.TempDir(), BesideServer: beside}, 4<<10)
+		defer s.Close()
+		if err := errors.Join(fill(s, 100), s.runs.wait(), s.runs.file.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if err := fill(s, 2000); !errors.Is(err, os.ErrClosed) {
+			t.Errorf("beside a server: %t: got %v", beside, err)
+		}
+	}
+}
+
+func TestWritebackSparesASmallFileAndCatchesUp(t *testing.T) {
+	space := Space{Dir: t.TempDir(), BesideServer: true}
+	file, err := space.Create()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	w := space.Writeback(file)
+	w.hold = 2 * writebackBytes
+	for i, steps := range []int64{0, 0, 2, 4, 5, 6} {
+		_, err := file.Write(make([]byte, writebackBytes))
+		if err = errors.Join(err, w.Grown(int64(i+1)*writebackBytes)); err != nil || w.sent != steps*writebackBytes {
+			t.Fatalf("after %d writes: %d bytes were sent, error %v", i+1, w.sent, err)
 		}
 	}
 }

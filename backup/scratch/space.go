@@ -21,6 +21,8 @@ type Space struct {
 	Reserve int64
 	// Free returns the free bytes. If it is nil, the file system of Dir is asked.
 	Free func() (uint64, error)
+	// BesideServer means that a running server needs the same disk and processors.
+	BesideServer bool
 }
 
 // Require returns ErrNoSpace unless size more bytes can be written.

@@ -37,6 +37,7 @@ func (a *app) backupCreateCommand() *cobra.Command {
 		if opts.Interval <= 0 || opts.FullInterval < 0 {
 			return failf(exitUsage, "--interval must be above zero, and --full-interval must not be negative")
 		}
+		defer holdBallast(a.environ)()
 		dialer := &backupDialer{conn: conn}
 		defer dialer.close()
 		report := &backupReport{stdout: a.stdout, stderr: a.stderr, format: format}

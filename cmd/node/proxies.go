@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"runtime"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -54,7 +55,7 @@ func (s proxiesServer) Snapshot(r *placementpb.ProxySnapshotRequest, stream grpc
 	if r.ClusterId != s.core.ClusterID {
 		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", s.core.ClusterID, r.ClusterId)
 	}
-	file, err := s.core.SaveSnapshot(stream.Context())
+	file, err := s.core.SaveSnapshot(stream.Context(), runtime.Gosched)
 	if err != nil {
 		return err
 	}

@@ -78,7 +78,7 @@ func (s proxyStorage) CompactionHash(ctx context.Context, rev, compacted int64) 
 }
 
 // SaveSnapshot has a member build the snapshot. The sequencer's node is asked last.
-func (s proxyStorage) SaveSnapshot(ctx context.Context) (_ proxy.SnapshotFile, err error) {
+func (s proxyStorage) SaveSnapshot(ctx context.Context, _ func()) (_ proxy.SnapshotFile, err error) {
 	c := s.p.n.core
 	var nodes []uint64
 	for _, m := range c.Members.Known() {

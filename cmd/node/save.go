@@ -32,14 +32,14 @@ const (
 var _ proxy.Snapshotter = (*Core)(nil)
 
 // SaveSnapshot builds an etcd snapshot of the cluster. Saves take turns, so that memory stays bounded.
-func (c *Core) SaveSnapshot(ctx context.Context) (proxy.SnapshotFile, error) {
+func (c *Core) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFile, error) {
 	select {
 	case c.saving <- struct{}{}:
 		defer func() { <-c.saving }()
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	space := scratch.Space{Dir: c.engine.Dir(), Reserve: reserveBytes + scratchMarginBytes, Free: c.freeBytes}
+	space := scratch.Space{Dir: c.engine.Dir(), Reserve: reserveBytes + scratchMarginBytes, Free: c.freeBytes, BesideServer: true}
 	if c.cfg.Engine.FS != vfs.Default {
 		space.Dir = os.TempDir() // bbolt needs a real file.
 	}
@@ -48,7 +48,7 @@ func (c *Core) SaveSnapshot(ctx context.Context) (proxy.SnapshotFile, error) {
 		if err != nil {
 			return nil, err
 		}
-		file, err := backup.Save(ctx, source, space)
+		file, err := backup.Save(ctx, source, space, pause)
 		switch {
 		case err == nil:
 			return file, nil

@@ -1,0 +1,41 @@
+package proxy
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestBulkWorkGivesWayForAtMostHalfOfTheTime(t *testing.T) {
+	var inFlight atomic.Int32
+	var slept time.Duration
+	now := time.Unix(0, 0)
+	p := &bulkPacer{inFlight: &inFlight, resumed: now, now: func() time.Time { return now }}
+	p.sleep = func(time.Duration) { // Sleeps last longer than they should.
+		now, slept = now.Add(time.Millisecond), slept+time.Millisecond
+	}
+	workFor := func(total time.Duration) time.Duration {
+		const step = 100 * time.Microsecond
+		slept = 0
+		for range total / step {
+			now = now.Add(step)
+			p.pause()
+		}
+		return slept
+	}
+	if got := workFor(time.Second); got != 0 {
+		t.Errorf("paused for %v on an idle server", got)
+	}
+	inFlight.Store(1)
+	if got := workFor(time.Second); got < time.Second || got > time.Second+maxBulkCredit+time.Millisecond {
+		t.Errorf("paused for %v in a second of work on a busy server", got)
+	}
+	inFlight.Store(0)
+	workFor(time.Second)
+	inFlight.Store(1)
+	tick := p.sleep
+	p.sleep = func(d time.Duration) { tick(d); inFlight.Store(0) }
+	if got := workFor(time.Second); got != time.Millisecond {
+		t.Errorf("paused for %v for one request", got)
+	}
+}
