@@ -26,6 +26,7 @@ func wantExit(t *testing.T, code int, text, before string, args ...string) {
 }
 
 func TestBackupCommands(t *testing.T) {
+	t.Parallel()
 	n, dir := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }}), filepath.Join(t.TempDir(), "backups")
 	populate(t, address(n))
 	root, binary := dial(t, address(n), "root"), compat.HawserBinary(t)

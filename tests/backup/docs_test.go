@@ -81,6 +81,7 @@ func wantOutput(t *testing.T, out string, listings, hashes int) {
 }
 
 func TestBackupPage(t *testing.T) {
+	t.Parallel()
 	n := testcluster.Start(t, testcluster.Options{})
 	must(n.Client().Put(t.Context(), "/greeting", "hello"))(t)
 	out := runPage(t, "backup.md", address(n))
@@ -93,6 +94,7 @@ func TestBackupPage(t *testing.T) {
 }
 
 func TestMigrationPage(t *testing.T) {
+	t.Parallel()
 	etcd := etcdtools.StartEtcd(t)
 	must(dial(t, etcd.Endpoint, "").Put(t.Context(), "/greeting", "hello"))(t)
 	wantOutput(t, runPage(t, "migration.md", etcd.Endpoint), 1, 4)

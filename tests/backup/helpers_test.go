@@ -104,6 +104,25 @@ func save(t testing.TB, c *clientv3.Client) string {
 	return path
 }
 
+// killAtEnd stops the nodes after the test without a transfer of leadership, for which each would
+// wait up to two election timeouts once its peers are gone.
+func killAtEnd(t testing.TB, nodes ...*testcluster.Node) {
+	t.Cleanup(func() {
+		for _, n := range nodes {
+			if n.Inside() != nil {
+				n.Kill()
+			}
+		}
+	})
+}
+
+func startCluster(t testing.TB, nodes int, opt testcluster.Options) *testcluster.Cluster {
+	t.Helper()
+	c := testcluster.StartCluster(t, nodes, opt)
+	killAtEnd(t, c.Nodes...)
+	return c
+}
+
 // hawser is a cluster whose nodes do not run yet, with peer URLs that etcdutl accepts.
 type hawser struct {
 	*testcluster.Cluster
@@ -122,6 +141,9 @@ func newHawser(t testing.TB, nodes, replicas int) *hawser {
 	}
 	h.initial = strings.Join(members, ",")
 	h.Cluster = testcluster.NewCluster(t, nodes, testcluster.Options{Configure: h.configure})
+	if nodes > 1 {
+		killAtEnd(t, h.Nodes...)
+	}
 	return h
 }
 

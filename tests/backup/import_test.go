@@ -45,6 +45,7 @@ func wantRejected(t *testing.T, n *testcluster.Node, texts ...string) {
 }
 
 func TestImportOfDirectoriesThatEtcdutlRestored(t *testing.T) {
+	t.Parallel()
 	etcd := startEtcd(t, etcdtools.Server.Path(t), testcluster.Dir(t))
 	populate(t, etcd.Endpoint)
 	want, path := observe(t, etcd.Endpoint), save(t, dial(t, etcd.Endpoint, "root"))
@@ -138,6 +139,7 @@ func TestImportThatCouldLoseWritesIsRejected(t *testing.T) {
 }
 
 func TestImportOfAClusterMemberIsRejected(t *testing.T) {
+	t.Parallel()
 	n := newHawser(t, 1, 0).Nodes[0]
 	// Both clusters keep their first member in a directory named n1.
 	etcd := processes.Run(t, processes.Options{Binary: etcdtools.Server.Path(t), Dir: filepath.Dir(n.Dir()), Members: 2})

@@ -156,7 +156,8 @@ func follow(t *testing.T, dir string, via ...online.Cluster) (wait func(int64), 
 
 // No node has to have all ranges, and the one that serves the backup is killed.
 func TestFollowDuringTransfersSplitsCompactionsAndAFailover(t *testing.T) {
-	cluster := testcluster.StartCluster(t, 5, testcluster.Options{
+	t.Parallel()
+	cluster := startCluster(t, 5, testcluster.Options{
 		Splits: []string{account(10), account(20), account(30)}, Configure: func(c *config.Config) { c.Replicas = 3 },
 	})
 	victim := cluster.Leader()
@@ -252,7 +253,7 @@ func (s *streamCounter) NewStream(ctx context.Context, d *grpc.StreamDesc, metho
 
 func TestFullBackupThatOutlastsCompactionsAndMovesCanBeContinued(t *testing.T) {
 	t.Parallel() // It mostly waits for moves.
-	cluster, dir := testcluster.StartCluster(t, 2, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 1 }}), t.TempDir()
+	cluster, dir := startCluster(t, 2, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 1 }}), t.TempDir()
 	n := cluster.Nodes[0]
 	c := n.Client()
 	for i := range accounts {
@@ -282,7 +283,7 @@ func TestFullBackupThatOutlastsCompactionsAndMovesCanBeContinued(t *testing.T) {
 func TestOneRevisionWithManyDeletes(t *testing.T) {
 	keys := must(strconv.Atoi(cmp.Or(os.Getenv("HAWSER_BACKUP_DELETES"), "3000")))(t)
 	key := func(i int) string { return fmt.Sprintf("/many/%07d", i) }
-	cluster := testcluster.StartCluster(t, 2, testcluster.Options{
+	cluster := startCluster(t, 2, testcluster.Options{
 		Splits: []string{key(keys / 2)}, Configure: func(c *config.Config) { c.Replicas, c.MaxTxnOps = 1, 1000 },
 		Tune: func(c *node.CoreConfig) { c.Limits.MaxDeletedKeys, c.Router.SpanKeys = 100, 100 },
 	})

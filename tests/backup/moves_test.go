@@ -66,7 +66,7 @@ func mergeFirstRanges(ctx context.Context, c *clientv3.Client) error {
 // With one replica, each move takes the data away from the node that was being read.
 func TestSnapshotsAndBackupsWhileRangesMoveAndMerge(t *testing.T) {
 	t.Parallel() // It mostly waits for moves.
-	cluster := testcluster.StartCluster(t, 3, testcluster.Options{
+	cluster := startCluster(t, 3, testcluster.Options{
 		Splits: []string{account(10), account(20)}, Configure: func(c *config.Config) { c.Replicas = 1 },
 	})
 	c := cluster.Nodes[0].Client()

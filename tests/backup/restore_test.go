@@ -124,6 +124,7 @@ func TestRestoredNodeGrowsAndItsLearnerServesSnapshots(t *testing.T) {
 	h.restore(smallSnapshot(t, 10), 0)
 	c := h.start().Nodes[0].Client()
 	learner := newLearner(t, h, c)
+	killAtEnd(t, learner, h.Nodes[0])
 	if r := newHawser(t, 1, 0).restore(save(t, learner.Client()), 0); r.Keys != 10 {
 		t.Errorf("the learner's snapshot has %d keys, want 10", r.Keys)
 	}

@@ -47,7 +47,8 @@ func transfer(ctx context.Context, c *clientv3.Client, from, to int) error {
 
 // Two of the five nodes have no replicas, so their snapshots come from other nodes.
 func TestSnapshotsDuringTransfersSplitsAndCompactions(t *testing.T) {
-	cluster := testcluster.StartCluster(t, 5, testcluster.Options{
+	t.Parallel()
+	cluster := startCluster(t, 5, testcluster.Options{
 		Splits: []string{account(10), account(20), account(30)}, Configure: func(c *config.Config) { c.Replicas = 3 },
 	})
 	c := cluster.Nodes[0].Client()
@@ -110,7 +111,7 @@ func TestSnapshotsDuringTransfersSplitsAndCompactions(t *testing.T) {
 }
 
 func TestPinnedVersionsSurviveCompactionsAndSplits(t *testing.T) {
-	cluster := testcluster.StartCluster(t, 2, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 1 }})
+	cluster := startCluster(t, 2, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 1 }})
 	c := cluster.Nodes[0].Client()
 	const versions = 12
 	for i := range versions { // More than gRPC buffers.

@@ -70,7 +70,7 @@ func copyRows(t *testing.T, to *pebble.DB, from pebble.Reader, lower, upper []by
 }
 
 func record(t *testing.T) *recording {
-	cluster := testcluster.StartCluster(t, 3, testcluster.Options{Tune: func(c *node.CoreConfig) {
+	cluster := startCluster(t, 3, testcluster.Options{Tune: func(c *node.CoreConfig) {
 		c.Boundaries = [][]byte{[]byte("b"), []byte("c"), []byte("d")}
 		c.Router.SpanKeys, c.Limits.MaxDeletedKeys, c.Limits.IdleTicks = 2, 2, 1<<30
 	}})
