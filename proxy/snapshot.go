@@ -18,7 +18,7 @@ type SnapshotFile interface {
 }
 
 // snapshotChunkBytes is the size of a blob in the stream. gRPC clears a pooled buffer of 1 MiB on each
-// side for every message above 32 KiB, which with etcd's blobs of that size took a third of the time.
+// side for every message above 32 KiB, so blobs of etcd's size are the slowest choice.
 const snapshotChunkBytes = 256 << 10
 
 // Snapshotter is a Storage that serves the Snapshot stream.
