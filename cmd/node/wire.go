@@ -115,6 +115,9 @@ func (c *Core) hostConfig() host.Config {
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
 	}
 	hc.Meta, hc.Pressure = c.metaMember, c.WritePressure
+	if c.cfg.MaxLogBytes == 0 {
+		hc.LogLimit = c.logLimit
+	}
 	if c.measures != nil {
 		hc.Measures = c.measures
 	}

@@ -49,6 +49,8 @@ type Config struct {
 	Snapshots *SnapshotConfig
 	// KeepEntries and MaxLogBytes are the Raft groups'; zero: raftgroup's defaults.
 	KeepEntries, MaxLogBytes uint64
+	// LogLimit is that of replica.Config. May be nil.
+	LogLimit func(rangeID uint64) uint64
 	// ElectionTicks is Raft's election timeout; 0: raftgroup's default.
 	ElectionTicks int
 	// Seed of the election timeouts: see raftgroup.Config.
@@ -86,6 +88,8 @@ type Host struct {
 	Eraser *Eraser
 	// Leaders hands over the ranges that this node leads.
 	Leaders Leaders
+	// Waves batches the writes of those ranges. The node ticks it.
+	Waves *replica.Waves
 
 	cfg Config
 	log *zap.Logger
@@ -119,6 +123,7 @@ func New(cfg Config) *Host {
 	}
 	h.History = History{h}
 	h.Leaders = Leaders{h}
+	h.Waves = replica.NewWaves(func(id uint64) { h.Store.Load(id) })
 	h.merges = &merges{h: h, stopping: map[uint64]bool{}}
 	h.Readers.Failed = h.failed
 	h.mu.gone = slices.Clone(cfg.Others)

@@ -73,6 +73,9 @@ type Config struct {
 	// a snapshot. While one is under way it may be four times as much. Default
 	// 16 MiB.
 	MaxLogBytes uint64
+	// LogLimit raises that bound: it returns the size up to which the log is cheaper to send than
+	// a snapshot. It must not block. May be nil.
+	LogLimit func() uint64
 	// Budget is the node's, for all its groups. nil: no bound.
 	Budget *raftlog.Budget
 	// Snapshots: the host sends and installs them (Work.Snapshots, Work.Install). Machine

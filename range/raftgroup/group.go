@@ -119,7 +119,7 @@ func New(cfg Config) (g *Group, err error) {
 		machine: cfg.Machine,
 		cut: cutter{
 			keepEntries: cfg.KeepEntries, keepBytes: cfg.KeepBytes, maxLog: cfg.MaxLogBytes, budget: cfg.Budget,
-			minEntries: min(truncateEntries, cfg.KeepEntries), minBytes: truncateBytes,
+			minEntries: min(truncateEntries, cfg.KeepEntries), minBytes: truncateBytes, limit: cfg.LogLimit,
 		},
 		snapshots: cfg.Snapshots,
 		election:  newElectionTimer(cfg.ElectionTicks, cfg.Seed, cfg.ID, cfg.ReplicaID),
@@ -276,6 +276,7 @@ func (g *Group) Step(m *raftpb.Message) error {
 			return nil
 		}
 		g.election.heard()
+		g.cut.hearFirstIndex(m)
 	}
 	if g.Sleep.heard(m) {
 		return nil

@@ -73,6 +73,7 @@ func (g *Group) Ready(b *pebble.Batch) (w Work, err error) {
 	}
 	w.Send = append(w.Send, g.others.countered...)
 	g.others.countered = nil
+	g.announceFirstIndex(w.Send)
 	w.appliedIndex, _ = g.log.Applied()
 	w.written = g.log.WrittenCommit()
 	if w.NeedsSync {
@@ -104,7 +105,7 @@ func (g *Group) stage(b *pebble.Batch, w *Work) (err error) {
 		}
 	}
 	g.dirty = full
-	if w.Applied {
+	if w.Applied || g.cut.due && g.restoring == nil && g.log.Bytes() > g.cut.keepBytes+2*g.cut.minBytes {
 		if err := g.truncate(b); err != nil {
 			return err
 		}

@@ -96,7 +96,7 @@ func (s *Sleep) Settled() bool {
 
 // Begin has the leader say good night. The replica may be unloaded when Busy is false.
 func (s *Sleep) Begin() {
-	s.begun, s.ticks = true, 0
+	s.begun, s.ticks, s.g.cut.due = true, 0, true
 	for i := range s.others {
 		s.others[i].asleep = false
 	}

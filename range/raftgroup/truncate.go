@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/hawser-kv/hawser/range/raftlog"
@@ -17,6 +18,14 @@ type cutter struct {
 	// minEntries and minBytes are worth a cut: truncateEntries, or keepEntries if these are
 	// fewer, and truncateBytes. Less in tests.
 	minEntries, minBytes uint64
+	// limit is Config.LogLimit.
+	limit func() uint64
+	// leaderFirst is the first index of the leader's log in leaderTerm, or 0 if it has not said.
+	leaderFirst, leaderTerm uint64
+	// due asks for the truncation of a long log even if nothing is applied.
+	due bool
+	// announced is the first index in the messages sent last, which share it.
+	announced *uint64
 }
 
 // keepTail is how much of the applied log stays in memory: for the followers of a
@@ -34,36 +43,27 @@ func (c *cutter) worth(log *raftlog.Log, at uint64) bool {
 	return at >= first && (at-first+1 >= c.minEntries || log.BytesTo(at) >= c.minBytes)
 }
 
-// forOthers returns where a log of several voters may be cut of what is applied
-// durably. slowest is asked by a leader only.
-func (c *cutter) forOthers(log *raftlog.Log, durableApplied uint64, leads bool, slowest func() (uint64, bool)) uint64 {
-	at := log.TruncateAt(durableApplied, c.keepEntries, c.keepBytes)
-	if !leads || !c.worth(log, at) {
-		return at
+// allows reports whether a log of this size may be retained for other replicas.
+func (c *cutter) allows(bytes uint64, snapshotUnderWay bool) bool {
+	if !c.budget.RowsFree() {
+		return false
 	}
-	needed, underWay := slowest()
-	allowed := c.maxLog
-	switch {
-	case !c.budget.RowsFree():
-		allowed = 0
-	case underWay:
-		allowed *= snapshotFactor
-	}
-	if log.Bytes() <= allowed {
-		at = min(at, needed)
-	}
-	return at
+	return bytes <= c.maxLog || snapshotUnderWay && bytes <= c.maxLog*snapshotFactor || c.limit != nil && bytes <= c.limit()
 }
 
-// truncate cuts the log when that is worth it, of entries that are durably applied
-// here. A sole voter keeps none of these. Others keep some for replicas that are
-// close behind, of which each may lead next; a leader keeps what the slowest needs,
-// up to a bound: beyond it that replica gets a snapshot. So a node that is down for
-// an hour fills no disks.
+// truncate removes entries that are durably applied here, when that is worth a row. A sole voter
+// retains none of them. Other replicas retain a few, and within their limits what the slowest
+// replica needs. Beyond the limits that replica gets a snapshot.
 func (g *Group) truncate(b *pebble.Batch) error {
+	g.cut.due = false
 	at := g.log.TruncateAt(g.durableApplied, 0, 0)
 	if !g.soleVoter {
-		at = g.cut.forOthers(g.log, g.durableApplied, g.state == raft.StateLeader, func() (uint64, bool) { return slowest(g.rn, g.replica) })
+		if at = g.log.TruncateAt(g.durableApplied, g.cut.keepEntries, g.cut.keepBytes); !g.cut.worth(g.log, at) {
+			return nil
+		}
+		if needed, underWay := g.slowest(); needed < at && g.cut.allows(g.log.Bytes(), underWay) {
+			at = needed
+		}
 	}
 	if !g.cut.worth(g.log, at) {
 		return nil
@@ -71,26 +71,61 @@ func (g *Group) truncate(b *pebble.Batch) error {
 	return g.log.Truncate(b, at)
 }
 
-// slowest returns the highest index that every replica but the leader, self, has, as far
-// as it knows, or will have from a snapshot; and whether one is under way.
-func slowest(rn *raft.RawNode, self uint64) (index uint64, underWay bool) {
+// slowest returns the highest index that no other replica needs from the log, and whether a
+// snapshot is under way. A follower may lead next, so it retains what its leader does.
+func (g *Group) slowest() (index uint64, underWay bool) {
 	index = math.MaxUint64
-	rn.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
-		if id == self {
-			return
+	first, _ := g.log.FirstIndex()
+	if g.state != raft.StateLeader {
+		if g.cut.leaderFirst > 0 {
+			index = g.cut.leaderFirst - 1
 		}
-		has := pr.Match
-		if pr.State == tracker.StateSnapshot {
-			has, underWay = max(has, pr.PendingSnapshot), true
+		return index, false
+	}
+	g.rn.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
+		switch {
+		case id == g.replica:
+		case pr.State == tracker.StateSnapshot:
+			index, underWay = min(index, max(pr.Match, pr.PendingSnapshot)), true
+		case pr.Next >= first: // otherwise the log cannot help it any more
+			index = min(index, pr.Match)
 		}
-		index = min(index, has)
 	})
 	return index, underWay
+}
+
+func carriesFirstIndex(m *raftpb.Message) bool {
+	return m.GetType() == raftpb.MsgApp || m.GetType() == raftpb.MsgHeartbeat
+}
+
+// announceFirstIndex puts the log's first index in the Vote field of appends and heartbeats. raft
+// does not use the field there, so earlier releases ignore it.
+func (g *Group) announceFirstIndex(msgs []*raftpb.Message) {
+	for _, m := range msgs {
+		if !carriesFirstIndex(m) {
+			continue
+		}
+		if first, _ := g.log.FirstIndex(); g.cut.announced == nil || *g.cut.announced != first {
+			g.cut.announced = new(first)
+		}
+		m.Vote = g.cut.announced
+	}
+}
+
+// hearFirstIndex takes a message of the current leader.
+func (c *cutter) hearFirstIndex(m *raftpb.Message) {
+	if m.GetTerm() != c.leaderTerm {
+		c.leaderFirst, c.leaderTerm = 0, m.GetTerm()
+	}
+	if carriesFirstIndex(m) {
+		c.leaderFirst, c.due = max(c.leaderFirst, m.GetVote()), true
+	}
 }
 
 // leaderTicked looks at what a leader of several must not let last: its own disk that
 // does not answer, and memory for followers that nobody asks for.
 func (g *Group) leaderTicked() {
+	g.cut.due = true
 	if g.idleTicks++; g.idleTicks == g.election.ticks {
 		g.log.DropAppliedTail()
 	}

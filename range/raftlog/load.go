@@ -11,8 +11,8 @@ import (
 	"github.com/hawser-kv/hawser/range/keys"
 )
 
-// Load reads a group's log and Raft state. It checks every row, because the log
-// that is kept is short, and that the rows agree with each other: a group that
+// Load reads a group's log and Raft state. It checks the rows, except most applied
+// entries of a long log, and that the rows agree with each other: a group that
 // would start on damaged state answers ErrCorrupt here and is not served.
 // ErrNotFound: the engine has no such group, or only a vote of it.
 func Load(db pebble.Reader, id uint64) (*Log, error) {
@@ -151,7 +151,7 @@ func (l *Log) loadEntries() error {
 	l.written = max(l.hs.Commit, l.applied.index)
 	// From the first entry on: the deletions of those before it may still be in the
 	// engine, many of them, and a scan would visit each.
-	err := l.scan(l.trunc.index+1, 0, func(index uint64, key, row []byte) error {
+	load := func(index uint64, key, row []byte) error {
 		if index != l.last+1 {
 			return fmt.Errorf("entry %d follows entry %d: %w", index, l.last, ErrCorrupt)
 		}
@@ -167,7 +167,18 @@ func (l *Log) loadEntries() error {
 			l.dropTail(index)
 		}
 		return nil
+	}
+	err := l.scan(l.trunc.index+1, 0, func(index uint64, key, row []byte) error {
+		if l.bytes >= maxLoadedBytes && index < l.applied.index {
+			return errLongLog
+		}
+		return load(index, key, row)
 	})
+	if errors.Is(err, errLongLog) {
+		if err = l.skipApplied(); err == nil {
+			err = l.scan(l.last+1, 0, load)
+		}
+	}
 	if err != nil {
 		return err
 	}

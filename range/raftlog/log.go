@@ -235,7 +235,7 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if lo >= first {
 		return slices.Clone(l.tail[lo-first : end-first]), nil
 	}
-	out, err := l.readEntries(make([]*raftpb.Entry, 0, end-lo), lo, min(end, first))
+	out, err := l.readEntries(make([]*raftpb.Entry, 0, end-lo), lo, min(end, first), maxSize)
 	if shortage.Is(err) {
 		l.short = true
 		return nil, raft.ErrCompacted
@@ -244,8 +244,18 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 		l.corrupt = err
 		return nil, err
 	}
-	if end > first {
-		out = append(out, l.tail[:end-first]...)
+	if uint64(len(out)) != first-lo {
+		return out, nil
+	}
+	size = 0
+	for _, e := range out {
+		size += uint64(entryRowSize(e))
+	}
+	for _, e := range l.tail[:end-first] {
+		if size += uint64(entryRowSize(e)); size > maxSize {
+			break
+		}
+		out = append(out, e)
 	}
 	return out, nil
 }
@@ -253,10 +263,14 @@ func (l *Log) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 // tailFirst is the index of the first entry of the tail, last+1 if it is empty.
 func (l *Log) tailFirst() uint64 { return l.last + 1 - uint64(len(l.tail)) }
 
-// readEntries appends the entries [lo, hi) to dst, from the engine.
-func (l *Log) readEntries(dst []*raftpb.Entry, lo, hi uint64) ([]*raftpb.Entry, error) {
-	next := lo
+// readEntries appends the entries [lo, hi) to dst, from the engine. It stops early at maxSize,
+// because sizes may be estimates.
+func (l *Log) readEntries(dst []*raftpb.Entry, lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
+	next, size := lo, uint64(0)
 	err := l.scan(lo, hi, func(index uint64, key, row []byte) error {
+		if size += uint64(len(row)); size > maxSize && next > lo {
+			return errLongLog
+		}
 		if index != next {
 			return fmt.Errorf("group %d: entry %d is missing: %w", l.id, next, ErrCorrupt)
 		}
@@ -271,6 +285,9 @@ func (l *Log) readEntries(dst []*raftpb.Entry, lo, hi uint64) ([]*raftpb.Entry, 
 		next++
 		return nil
 	})
+	if errors.Is(err, errLongLog) {
+		return dst, nil
+	}
 	if err == nil && next != hi {
 		err = fmt.Errorf("group %d: entry %d is missing: %w", l.id, next, ErrCorrupt)
 	}

@@ -94,6 +94,19 @@ func (l *Log) deleteEntry(b *pebble.Batch, index uint64) error {
 	return op.Finish()
 }
 
+// deleteEntries stages the removal of the entries [lo, hi).
+func (l *Log) deleteEntries(b *pebble.Batch, lo, hi uint64) error {
+	if hi-lo > maxPointDeletes {
+		return b.DeleteRange(keys.LogEntry(l.id, lo), keys.LogEntry(l.id, hi), nil)
+	}
+	for i := lo; i < hi; i++ {
+		if err := l.deleteEntry(b, i); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // HardState returns the term, vote and commit index as staged.
 func (l *Log) HardState() HardState { return l.hs }
 
@@ -234,17 +247,15 @@ func (l *Log) Truncate(b *pebble.Batch, index uint64) error {
 	if err != nil {
 		return err
 	}
-	for i := l.trunc.index + 1; i <= index; i++ {
-		if err := l.deleteEntry(b, i); err != nil {
-			return err
-		}
+	if err := l.deleteEntries(b, l.trunc.index+1, index+1); err != nil {
+		return err
 	}
 	l.dropTail(index)
 	n := int(index - l.trunc.index)
 	for _, size := range l.sizes[:n] {
 		l.bytes -= uint64(size)
 	}
-	l.sizes = append(l.sizes[:0], l.sizes[n:]...)
+	l.sizes = l.sizes[n:]
 	l.trunc = position{index, term}
 	first := 0
 	for first+1 < len(l.terms) && l.terms[first+1].index <= index {

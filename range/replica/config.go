@@ -33,6 +33,8 @@ type Config struct {
 	Silent func(nodeID uint64) bool
 	// Pressure says how far the engine is behind, from 0 to MaxPressure. It must not block. May be nil.
 	Pressure func() int
+	// Waves are those of the node. nil: a leader never waits for others.
+	Waves *Waves
 	// Carrier sends and installs snapshots. nil: there are none, and a replica that lacks
 	// what is cut off the logs of others stays behind.
 	Carrier raftgroup.Carrier
@@ -42,6 +44,8 @@ type Config struct {
 	// LogBudget bounds what the logs of all ranges of a node keep for followers. May be
 	// nil.
 	LogBudget *LogBudget
+	// LogLimit is that of raftgroup.Config for a range. May be nil.
+	LogLimit func(rangeID uint64) uint64
 	// ElectionTicks, HeartbeatTicks, KeepEntries, MaxLogBytes and Seed are the Raft
 	// group's; zero: its defaults.
 	ElectionTicks, HeartbeatTicks  int

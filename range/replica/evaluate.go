@@ -26,6 +26,12 @@ func (l *leader) evaluate(round Round) {
 		l.disk.heldBack = l.throttle.stuckAlone()
 		return
 	}
+	// Latches and writes that have waited for a grant on their keys come one at a time. A wave for
+	// each would slow them down.
+	if len(l.requests.latches) == 0 && !l.chained && !l.seat.admits() {
+		return
+	}
+	l.chained = false
 	view := l.proposals.overlay.Over(l.latest)
 	for l.requests.free.len() > 0 && l.inflightBytes() < l.limits.MaxInflightBytes && l.fault == nil && l.throttle.admits() {
 		q := l.requests.free.pop()

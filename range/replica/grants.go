@@ -149,7 +149,9 @@ func (l *leader) handleGrant(g *placementpb.Grant) {
 		}
 		q.stage = stageGranted
 		l.proposals.stage(command{kind: commandWrite, revision: rev}, proposed{request: q})
+		free := l.requests.free.len()
 		l.requests.conflicts.leave(&q.ticket)
+		l.chained = l.chained || l.requests.free.len() > free
 	}
 	if g.Refused && g.Reason == placementpb.RefusalReason_REFUSAL_REASON_NOT_REGISTERED {
 		l.log.Warn("range leader lost its registration with the sequencer", zap.Stringer("state", l))

@@ -30,6 +30,9 @@ type leader struct {
 	sleep    sleep
 	transfer transfer
 	throttle throttle
+	seat     waveSeat
+	// chained: a grant has freed a write that waited for its keys.
+	chained bool
 	leadership
 
 	tick    uint64
@@ -98,6 +101,7 @@ func newLeader(cfg *Config, log *zap.Logger, group *raftgroup.Group, state range
 		rangeID: cfg.RangeID, limits: cfg.Limits, log: log, group: group,
 		link: cfg.Link, state: state, latest: cfg.MVCC.Latest(), requests: newRequests(cfg.RangeID),
 		election: e, transfer: transfer{election: e}, throttle: throttle{pressure: cfg.Pressure},
+		seat: waveSeat{waves: cfg.Waves, rangeID: cfg.RangeID},
 	}
 }
 
@@ -121,8 +125,19 @@ func (l *leader) beforeRaft(round Round) {
 		l.propose(round)
 	}
 	l.lookAtSession()
+	l.leaveWave()
 	l.evaluate(round)
+	if l.inflightBytes() == 0 && !l.disk.heldBack {
+		l.seat.leave(false) // it had nothing to write
+	}
 	l.lookAtTransfer()
+}
+
+// leaveWave ends the leader's part in a wave once its writes are answered.
+func (l *leader) leaveWave() {
+	if l.term == 0 || l.seat.last != 0 && l.proposals.visibleSeq >= l.seat.last {
+		l.seat.leave(l.term == 0)
+	}
 }
 
 // afterRaft does what raft's turn has made possible.
@@ -334,6 +349,7 @@ func (l *leader) propose(round Round) {
 		l.reg.notBefore = l.tick + 1
 		return
 	}
+	l.seat.proposed(l.proposals.nextSeq - 1)
 	if !all {
 		round.Again() // raft gives all of it to one batch
 	}

@@ -225,6 +225,16 @@ func (r *Readers) Tick(maxTicks int) {
 	}
 }
 
+// Expire fails all reads that wait for a range, with ErrAwaitExpired.
+func (r *Readers) Expire(rangeID uint64) {
+	r.mu.RLock()
+	s := r.mu.ranges[rangeID]
+	r.mu.RUnlock()
+	if s != nil {
+		s.expire(r.ticks.Load() + 1)
+	}
+}
+
 // drop forgets a range that has no replica here, unless somebody waits for it.
 func (r *Readers) drop(s *readState) {
 	r.mu.Lock()

@@ -75,11 +75,15 @@ func New(cfg Config) (*Replica, error) {
 	if err := r.applier.ensureBoundaries(saved.Descriptor); err != nil {
 		return nil, err
 	}
+	var logLimit func() uint64
+	if cfg.LogLimit != nil {
+		logLimit = func() uint64 { return cfg.LogLimit(cfg.RangeID) }
+	}
 	r.group, err = raftgroup.New(raftgroup.Config{
 		ID: cfg.RangeID, ReplicaID: id, Log: raftLog, Machine: r.applier, Logger: cfg.Logger,
 		ElectionTicks: cfg.ElectionTicks, HeartbeatTicks: cfg.HeartbeatTicks, Seed: cfg.Seed,
 		Budget: cfg.LogBudget, Snapshots: cfg.Carrier != nil,
-		KeepEntries: cfg.KeepEntries, MaxLogBytes: cfg.MaxLogBytes,
+		KeepEntries: cfg.KeepEntries, MaxLogBytes: cfg.MaxLogBytes, LogLimit: logLimit,
 	})
 	if err != nil {
 		read.failUnlessShort(err)
@@ -344,6 +348,7 @@ func (r *Replica) Close(err error) {
 	r.read.noLeader()
 	r.leader.requests.close(err)
 	r.leader.transfer.end(err)
+	r.leader.seat.leave(true)
 	r.raft.Close(err)
 }
 

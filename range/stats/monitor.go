@@ -78,6 +78,9 @@ type Monitor struct {
 		probes   map[uint64]*probe
 		replaced []rangepb.Span
 		orders   []*placementpb.SplitOrder
+		// large has the sizes of the replicas above a bucket, and -1 for those that are not
+		// measured. It is nil before the first report.
+		large map[uint64]int64
 		// running is set between Start and Stop, and scheduled while a step is due. outdated
 		// asks that step to look at the replicas again.
 		running, scheduled, outdated bool

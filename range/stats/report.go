@@ -23,12 +23,29 @@ type reporter struct {
 // updateSizes brings the size of every replica up to date.
 func (m *Monitor) updateSizes() {
 	m.segments = m.sizes.segments(m.segments[:0])
+	large := map[uint64]int64{}
 	for _, r := range m.replicas {
 		r.size = segment{measured: true}
 		for _, s := range m.segments[r.from:r.to] {
 			r.size = segment{r.size.bytes + s.bytes, r.size.measured && s.measured}
 		}
+		if !r.size.measured {
+			large[r.desc.RangeId] = -1
+		} else if r.size.bytes > m.sizes.target {
+			large[r.desc.RangeId] = r.size.bytes
+		}
 	}
+	m.inbox.Lock()
+	defer m.inbox.Unlock()
+	m.inbox.large = large
+}
+
+// Bytes returns the size of a local replica as of the last tick, or 0 if it is below a bucket.
+func (m *Monitor) Bytes(rangeID uint64) (size int64, measured bool) {
+	m.inbox.Lock()
+	defer m.inbox.Unlock()
+	size = m.inbox.large[rangeID]
+	return max(size, 0), m.inbox.large != nil && size >= 0
 }
 
 // report sends the replicas that have changed. A periodic report is sent even without any.

@@ -2,6 +2,7 @@ package store
 
 import (
 	"fmt"
+	"math"
 
 	"go.uber.org/zap"
 )
@@ -12,15 +13,20 @@ import (
 // quarter more room than the reserve. Safe for concurrent use.
 func (s *Store) LowSpace() bool { return s.low.Load() }
 
+// FreeBytes returns the free disk space as of the last PollSpace. Safe for concurrent use.
+func (s *Store) FreeBytes() uint64 { return s.free.Load() }
+
 // PollSpace looks how much room there is. Start does it every tick.
 func (s *Store) PollSpace() error {
 	if s.cfg.FreeBytes == nil {
+		s.free.Store(math.MaxUint64)
 		return nil
 	}
 	free, err := s.cfg.FreeBytes()
 	if err != nil {
 		return fmt.Errorf("store: free space: %w", err)
 	}
+	s.free.Store(free)
 	enough, was := s.cfg.ReserveBytes, s.low.Load()
 	if was {
 		enough += enough / 4

@@ -148,7 +148,8 @@ type Store struct {
 	busy []atomic.Int64
 
 	// low: see LowSpace. Only PollSpace changes it.
-	low atomic.Bool
+	low  atomic.Bool
+	free atomic.Uint64
 	// ticks counts calls of Tick. Up to tick repeatUntil, the heartbeats of late workers are repeated.
 	ticks, repeatUntil atomic.Int64
 
