@@ -148,6 +148,7 @@ func (k *Keyspace) Tick(patience int) (nudged []uint64) {
 			continue // no other node has it, so nothing would come of it
 		}
 		k.Nudge(id)
+		k.Feeds.CheckLag(id, k.Frontier.Awaited(id))
 		nudged = append(nudged, id)
 	}
 	return nudged

@@ -42,7 +42,7 @@ func newCluster(c *Core) (_ *Cluster, err error) {
 	kc := proxy.KeyspaceConfig{
 		Ranges: remote.Config{
 			ClusterID: c.ClusterID, NodeID: c.NodeID, Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Conn: x.conn,
-			SilentAfter: c.cfg.electionTimeout(), ReplacedAfter: c.cfg.electionTimeout(),
+			SilentAfter: c.cfg.electionTimeout(), ReplacedAfter: c.cfg.electionTimeout(), RetryReads: c.Ranges.Readers.Expire,
 		},
 		Router: c.cfg.Router, Watch: c.cfg.Watch, History: &x.history, Deletions: c.MVCC, Damaged: c.Ranges.Damaged.Has, Logger: c.log,
 	}

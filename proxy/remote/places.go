@@ -14,6 +14,8 @@ import (
 // presence says whether this node's replica serves a range, and if not, why.
 //
 //	absent ──► arriving ◄──► switching ──► here ──► damaged
+//	              ▲                         │
+//	              └───── falls behind ──────┘
 //
 // Any state returns to absent when the descriptor drops this node, and to arriving when it
 // lists a new replica id. A range is here only if the local replica has everything that the

@@ -54,6 +54,9 @@ type Config struct {
 	// Transfer has the replica of this node, if it leads a range, hand it over to another
 	// node. nil if Local is.
 	Transfer func(rangeID, node uint64, done func(error))
+	// RetryReads fails the reads that wait for the local replica of a range, so that they are
+	// routed again. May be nil.
+	RetryReads func(rangeID uint64)
 	// Descriptor returns the newest descriptor of a range that is known here, nil if it
 	// is none.
 	Descriptor func(rangeID uint64) *rangepb.RangeDescriptor

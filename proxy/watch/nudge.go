@@ -58,3 +58,13 @@ func (f *Frontier) Tick(after int) []uint64 {
 	slices.Sort(ids)
 	return ids
 }
+
+// Awaited returns the revision that a range must resolve next for the frontier to move, or 0.
+func (f *Frontier) Awaited(rangeID uint64) int64 {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	if x := f.mu.pending[rangeID]; x != nil {
+		return x.oldestM
+	}
+	return 0
+}

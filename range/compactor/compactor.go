@@ -214,7 +214,7 @@ func (c *Compactor) Step() (more bool, err error) {
 	// never end while targets come faster than it reaches one.
 	if forgotten := c.cfg.Store.Forgotten(); finished >= forgotten && forgotten < wanted {
 		next, ok := c.due(forgotten, wanted)
-		if !ok {
+		if !ok || c.cfg.Hold != nil && c.cfg.Hold() { // a replica may have fallen behind meanwhile
 			return false, nil // Kick comes when the frontier has moved, and with each Tick
 		}
 		if p, ok := c.cfg.Store.(Preparer); ok {

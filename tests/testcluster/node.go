@@ -281,3 +281,6 @@ func (n *Node) Reconfigure(change func(*config.Config)) {
 func (n *Node) Abandon() {
 	_ = n.take().Close(context.Background()) // repeats the reported error
 }
+
+// SetFS changes the disk of a node that does not run.
+func (n *Node) SetFS(fs vfs.FS) { n.opt.FS = fs }

@@ -1,0 +1,55 @@
+package remote
+
+import "github.com/hawser-kv/hawser/proto/rangepb"
+
+// lagGraceShare is the part of LostAfter, one in so many, that a local replica has to follow
+// another one. After an election, all replicas resolve a revision at about the same time.
+const lagGraceShare = 10
+
+// CheckLag takes a revision for which this node has waited too long. If another replica of the
+// range has resolved it and the local one has not, the others serve the range until the local one
+// has caught up. A range that is stalled everywhere stays here, so serializable reads continue.
+func (f *Feeds) CheckLag(rangeID uint64, rev int64) {
+	r := f.r
+	d := r.Shared(rangeID)
+	if d == nil || !r.IsHere(rangeID) {
+		return
+	}
+	s := r.searchReplicas(rangeID)
+	r.awaitNext(&s, &rangepb.AwaitRequest{ClusterId: r.cfg.ClusterID, RangeId: rangeID, Epoch: d.Epoch, Revision: rev}, func(err error) {
+		if err == nil {
+			r.cfg.After(r.cfg.LostAfter/lagGraceShare, func() { f.serveElsewhere(d, rev) })
+		}
+	})
+}
+
+// serveElsewhere leaves the events up to rev to history, so that the backlog is not sent twice.
+func (f *Feeds) serveElsewhere(d *rangepb.RangeDescriptor, rev int64) {
+	r := f.r
+	if r.ctx.Err() != nil || f.watch.Taken(d.Span()) >= rev || !r.fallBehind(d, rev) {
+		return
+	}
+	f.watch.Loaded(d.Span(), rev)
+	f.mu.Lock()
+	if d := r.Shared(d.RangeId); d != nil {
+		f.followLocked(d)
+	}
+	f.mu.Unlock()
+	if r.cfg.RetryReads != nil {
+		r.cfg.RetryReads(d.RangeId)
+	}
+}
+
+// fallBehind makes a range arriving until its replica has resolved rev. It reports false if the
+// range is no longer here under this descriptor.
+func (p *places) fallBehind(d *rangepb.RangeDescriptor, rev int64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	x := p.mu.ranges[d.RangeId]
+	if x == nil || x.presence != here || x.desc != d {
+		return false
+	}
+	fed := max(x.fed, rev)
+	p.setLocked(d.RangeId, &place{desc: d, presence: arriving, fed: fed, fedBefore: fed})
+	return true
+}
