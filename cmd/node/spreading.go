@@ -11,12 +11,13 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/remote"
+	"github.com/hawser-kv/hawser/range/stats"
 )
 
 // answerTimeout is how long nodes are waited for that are asked how busy they are.
 const answerTimeout = 2 * time.Second
 
-// balancer moves the leaders of ranges. On the sequencer's node it spreads them evenly, and on a
+// balancer moves the leaders of ranges. On the sequencer's node it follows the plan, and on a
 // node that is unfit to lead it gives them away. Its steps run one at a time on the core's clock.
 type balancer struct {
 	c   *Core
@@ -31,6 +32,8 @@ type balancer struct {
 	now  time.Time
 	// looks counts the checks whether this node is fit to lead.
 	looks uint64
+	// usage is the node's at the start of the current measurement of its utilization.
+	usage stats.Usage
 }
 
 // BalanceLeaders starts to move leaders. moved, which may be nil, hears the result of each move
@@ -85,6 +88,10 @@ func (b *balancer) spread() {
 	if b.plan == nil {
 		b.plan = planner.NewLeaders(b.cfg)
 	}
+	if usage := (&monitoredNode{c: c}).Usage(); usage.Elapsed == 0 || usage.Elapsed-b.usage.Elapsed >= b.cfg.Interval/2 {
+		b.plan.ObserveSequencer(b.now, c.NodeID, usage.PercentSince(b.usage))
+		b.usage = usage
+	}
 	b.withLoads(func(loads nodeLoads) {
 		if m, ok := b.plan.Observe(b.now, loads, c.replicasOf); ok {
 			b.move(m)
@@ -102,7 +109,7 @@ func (b *balancer) move(m planner.Move) {
 			return
 		}
 		ended = true
-		c.log.Debug("a leader is moved so that the nodes lead about as many ranges each",
+		c.log.Debug("moving a range leader",
 			zap.Uint64("range", m.RangeID), zap.Stringer("from", placementpb.NodeID(m.From)), zap.Stringer("to", placementpb.NodeID(m.To)), zap.Error(err))
 		if err != nil {
 			b.plan.Kept(m)

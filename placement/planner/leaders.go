@@ -18,18 +18,25 @@ type Config struct {
 	// Interval is the time between two looks at the nodes while nothing is to be moved. 0:
 	// 10 s.
 	Interval time.Duration
-	// Pause is the time between a move and the next look. 0: 1 s.
+	// Pause is the time between a move and the next look. 0: 250 ms.
 	Pause time.Duration
 	// Calm is how long the same nodes must have answered before anything moves: a restart
 	// moves nothing, and a node that comes back catches up first. 0: 30 s.
 	Calm time.Duration
+	// GatherRanges is the number of leaders from which they are gathered on the sequencer's node,
+	// until fewer than half as many are left. 0: 8.
+	GatherRanges int
+	// BusyPercent is the utilization of that node at which they are spread again. 0: 60.
+	BusyPercent int
 }
 
 // EnsureDefaults fills what is zero.
 func (c *Config) EnsureDefaults() {
 	c.Interval = cmp.Or(c.Interval, 10*time.Second)
-	c.Pause = cmp.Or(c.Pause, time.Second)
+	c.Pause = cmp.Or(c.Pause, 250*time.Millisecond)
 	c.Calm = cmp.Or(c.Calm, 30*time.Second)
+	c.GatherRanges = cmp.Or(c.GatherRanges, 8)
+	c.BusyPercent = cmp.Or(c.BusyPercent, 60)
 }
 
 const (
@@ -43,7 +50,7 @@ const (
 // Move is a range that another node shall lead.
 type Move struct{ RangeID, From, To uint64 }
 
-// Leaders spreads the leaders of ranges evenly over the nodes. A range that sleeps has none
+// Leaders spreads the leaders of ranges evenly over the nodes, or gathers them (gather.go). A range that sleeps has none
 // and does not count.
 //
 // It begins when two nodes differ by more than one leader and by more than the slack, and
@@ -60,6 +67,7 @@ type Leaders struct {
 	// kept has the ranges that were not handed over, and the look from which they may be
 	// tried again.
 	kept map[uint64]uint64
+	gathering
 }
 
 // NewLeaders returns a plan that has seen nothing yet.
@@ -86,7 +94,12 @@ func (l *Leaders) Observe(now time.Time, loads map[uint64]*placementpb.NodeLoad,
 	if now.Sub(l.since) < l.cfg.Calm {
 		return Move{}, false
 	}
-	if led := ledBy(nodes, loads); l.uneven || differ(led) {
+	led := ledBy(nodes, loads)
+	if l.gathers(led, len(loads), replicas) {
+		l.uneven = false
+		return l.nextToHome(led)
+	}
+	if l.uneven || differ(led) {
 		m, l.uneven = l.next(led, replicas)
 		return m, l.uneven
 	}

@@ -47,6 +47,18 @@ const (
 	minOverloadWrites = 500
 )
 
+// PercentSince returns the utilization of the CPU or of the busiest worker, whichever is higher.
+func (u Usage) PercentSince(before Usage) int {
+	busiest, elapsed := u.CPU-before.CPU, u.Elapsed-before.Elapsed
+	if elapsed <= 0 {
+		return 0
+	}
+	for i := range min(len(before.Workers), len(u.Workers)) {
+		busiest = max(busiest, u.Workers[i]-before.Workers[i])
+	}
+	return int(100 * busiest / elapsed)
+}
+
 // pressure is how busy the node was during one tick.
 type pressure struct {
 	node    bool

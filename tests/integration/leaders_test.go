@@ -17,11 +17,21 @@ import (
 // TestLeadersEvenOut: after a start, when a node has died, and when it is back. Clients write
 // all the time, and notice nothing of leaders that move.
 func TestLeadersEvenOut(t *testing.T) {
+	testLeaderPlacement(t, planner.Config{GatherRanges: 100}, []int{3, 3, 3}, []int{4, 5})
+}
+
+// TestLeadersGather is the same while the sequencer's node never counts as busy.
+func TestLeadersGather(t *testing.T) {
+	testLeaderPlacement(t, planner.Config{BusyPercent: 1000}, []int{0, 0, 9}, []int{0, 9})
+}
+
+func testLeaderPlacement(t *testing.T, plan planner.Config, ofThree, ofTwo []int) {
+	plan.Interval, plan.Pause, plan.Calm = 20*time.Millisecond, time.Millisecond, 100*time.Millisecond
 	const ranges = 9
 	c := testcluster.StartCluster(t, 3, testcluster.Options{
 		Splits: strings.Split("b c d e f g h i", " "),
 		Tune: func(cfg *node.CoreConfig) {
-			cfg.Leaders = planner.Config{Interval: 20 * time.Millisecond, Pause: time.Millisecond, Calm: 100 * time.Millisecond}
+			cfg.Leaders = plan
 		},
 	})
 	// write writes to all ranges, so that none sleeps, until stop is called.
@@ -60,14 +70,14 @@ func TestLeadersEvenOut(t *testing.T) {
 	none := func(err error) { t.Errorf("a write failed: %v", err) }
 
 	stop := write(none)
-	even("after the start", 3, 3, 3)
+	even("after the start", ofThree...)
 	stop()
 	stop = write(func(error) {}) // what was under way at the node has an unknown fate
 	c.Nodes[2].Kill()
-	even("a node has died", 4, 5)
+	even("a node has died", ofTwo...)
 	stop()
 	stop = write(none)
 	c.Nodes[2].Restart()
-	even("it is back", 3, 3, 3)
+	even("it is back", ofThree...)
 	stop()
 }

@@ -1,0 +1,59 @@
+package planner
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// quietTime is how long the sequencer's node must stay below a third of Config.BusyPercent before
+// leaders return to it. Leading everything at most doubles its load.
+const quietTime = 5 * time.Minute
+
+// gathering decides whether all leaders belong on the sequencer's node. There they get revisions
+// without a message, and their entries share frames and fsyncs. This pays only while every node
+// stores every range, and that node has CPU to spare.
+type gathering struct {
+	// home is the sequencer's node, or 0 if it is not known.
+	home uint64
+	// busy is set from an overload until quietTime after loadedAt.
+	busy     bool
+	loadedAt time.Time
+	// many is set while there are enough leaders.
+	many bool
+}
+
+// ObserveSequencer takes the sequencer's node, and the utilization of its CPU or busiest worker.
+func (l *Leaders) ObserveSequencer(now time.Time, node uint64, percent int) {
+	l.home = node
+	if 3*percent >= l.cfg.BusyPercent {
+		l.loadedAt = now
+	}
+	l.busy = percent >= l.cfg.BusyPercent || l.busy && now.Sub(l.loadedAt) < quietTime
+}
+
+func (l *Leaders) gathers(led []share, nodes int, replicas func(uint64) []*rangepb.Replica) bool {
+	count, everywhere := 0, true
+	for _, s := range led {
+		count += len(s.ranges)
+		for _, id := range s.ranges {
+			voters := replicas(id)
+			everywhere = everywhere && len(voters) >= nodes &&
+				slices.ContainsFunc(voters, func(r *rangepb.Replica) bool { return r.GetNodeId() == l.home })
+		}
+	}
+	l.many = count >= l.cfg.GatherRanges || l.many && 2*count >= l.cfg.GatherRanges
+	return l.many && everywhere && !l.busy && slices.Contains(l.nodes, l.home)
+}
+
+func (l *Leaders) nextToHome(led []share) (Move, bool) {
+	for _, s := range led {
+		for _, id := range s.ranges {
+			if _, kept := l.kept[id]; !kept && s.node != l.home {
+				return Move{RangeID: id, From: s.node, To: l.home}, true
+			}
+		}
+	}
+	return Move{}, false
+}
