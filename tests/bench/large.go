@@ -21,7 +21,7 @@ func workNames() []string {
 	for _, w := range works {
 		names = append(names, w.name)
 	}
-	return append(names, objectsName, largeName, compactName, splitName)
+	return append(names, randomName, objectsName, largeName, compactName, splitName)
 }
 
 // largeBatch is the puts of one transaction that fills a store. All are in one namespace, so in one range.

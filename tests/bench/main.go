@@ -29,6 +29,7 @@ import (
 // options are the sizes of a run; they are kept with its figures.
 type options struct {
 	objectOptions
+	randomOptions
 	Targets, Works          []string
 	Rounds, Members         int
 	Clients, Conns          int
@@ -119,6 +120,7 @@ func parse(args []string) (*bench, error) {
 	var names, works string
 	flags.StringVar(&names, "targets", "etcd,hawser-1,hawser-64", "servers, in turn: etcd, hawser-N with N ranges")
 	flags.StringVar(&works, "works", "put,put1,put8,put64,get,get1,get8,get64,sget,cas,watch,ycsb-a,ycsb-b,ycsb-e,large,compact,split", "what to measure, of: "+strings.Join(workNames(), ", "))
+	o.randomOptions.declare(flags)
 	flags.IntVar(&o.Rounds, "rounds", 3, "rounds over all targets; large, compact and split run in the first alone")
 	flags.IntVar(&o.Members, "members", 1, "members of each server, in processes of their own; with several the works large, compact and split are left out")
 	flags.IntVar(&o.Clients, "clients", 256, "clients at a time")
@@ -219,6 +221,11 @@ func (b *bench) findBinaries() error {
 // measureAll runs the rounds. In every other round the targets come in the opposite order, so that what changes on the
 // machine with time meets all of them.
 func (b *bench) measureAll(ctx context.Context) error {
+	if b.wants(randomName) {
+		if err := b.runRandom(ctx); err != nil {
+			return fmt.Errorf("%s: %w", randomName, err)
+		}
+	}
 	for round := range b.Rounds {
 		for i := range b.targets {
 			t := b.targets[i]

@@ -69,15 +69,20 @@ func (b *bench) measure(s *server, load func() (*measured, error)) (*result, err
 	if err := profiled(); err != nil {
 		return nil, err
 	}
+	return b.resultOf(m, before, after, busiest(each, eachAfter), own), nil
+}
+
+// resultOf describes the current work. own is the CPU time of this process.
+func (b *bench) resultOf(m *measured, before, after usage, busiest, own time.Duration) *result {
 	n := float64(len(m.latencies))
 	return &result{
 		Work: b.current.work, Target: b.current.target, Round: b.current.round,
 		Operations: n, Seconds: m.elapsed.Seconds(),
 		P50Millis: millis(m.percentile(0.5)), P99Millis: millis(m.percentile(0.99)), MaxMillis: millis(m.percentile(1)),
-		ServerMicros: (after.cpu - before.cpu).Seconds() * 1e6 / n, BusiestMicros: busiest(each, eachAfter).Seconds() * 1e6 / n,
+		ServerMicros: (after.cpu - before.cpu).Seconds() * 1e6 / n, BusiestMicros: busiest.Seconds() * 1e6 / n,
 		ClientMicros: own.Seconds() * 1e6 / n,
 		PeakMiB:      float64(after.peakBytes) / (1 << 20), WrittenBytes: float64(after.writtenBytes-before.writtenBytes) / n,
-	}, nil
+	}
 }
 
 // profile begins CPU profiles of the server's processes, if profiles are wanted, and returns what waits for their end.
