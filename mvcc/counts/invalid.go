@@ -105,14 +105,8 @@ func (x *Index) Recover(b *pebble.Batch, scan Scanner) error {
 			return err
 		}
 	}
-	for _, key := range boundaries {
-		// Noted anew, even if it is there: the next checkpoint removes the note.
-		if err := x.notes.add(b, boundaryKey(key)); err != nil {
-			return err
-		}
-		if err := x.EnsureBoundary(b, key, scan); err != nil {
-			return err
-		}
+	if err := x.restoreBoundaries(b, boundaries, scan); err != nil {
+		return err
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -122,4 +116,24 @@ func (x *Index) Recover(b *pebble.Batch, scan Scanner) error {
 		}
 	}
 	return nil
+}
+
+// restoreBoundaries makes ascending boundaries, the middle one first. Each reads the run that it
+// cuts, and all may lie in one run, so in key order the work would be quadratic.
+func (x *Index) restoreBoundaries(b *pebble.Batch, boundaries [][]byte, scan Scanner) error {
+	if len(boundaries) == 0 {
+		return nil
+	}
+	middle := len(boundaries) / 2
+	// Noted anew, even if it is there: the next checkpoint removes the note.
+	if err := x.notes.add(b, boundaryKey(boundaries[middle])); err != nil {
+		return err
+	}
+	if err := x.EnsureBoundary(b, boundaries[middle], scan); err != nil {
+		return err
+	}
+	if err := x.restoreBoundaries(b, boundaries[:middle], scan); err != nil {
+		return err
+	}
+	return x.restoreBoundaries(b, boundaries[middle+1:], scan)
 }

@@ -533,3 +533,52 @@ func TestNotedBoundaryIsMadeAfterACrash(t *testing.T) {
 		}
 	}
 }
+
+// tallyScanner counts the changes that History reads.
+type tallyScanner struct {
+	Scanner
+	read int
+}
+
+func (s *tallyScanner) History(start, end []byte, after int64, fn func([]byte, int64, int) error) error {
+	return s.Scanner.History(start, end, after, func(key []byte, rev int64, delta int) error {
+		s.read++
+		return fn(key, rev, delta)
+	})
+}
+
+func TestManyNotedBoundariesDoNotEachReadAllKeys(t *testing.T) {
+	const n, log2n = 256, 8
+	e := openEngine(t, vfs.NewMem())
+	defer func() { _ = e.db.Close() }()
+	m, crashed, b := newModel(), New(Options{}), e.db.NewBatch()
+	for i := range n {
+		if err := crashed.EnsureBoundary(b, key(i), m); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := b.Commit(pebble.NoSync); err != nil {
+		t.Fatal(err)
+	}
+	x, _, err := Load(e.db, 0, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range n { // without a checkpoint, the replay puts all keys into one run
+		apply(t, x, nil, int64(i+1), Change{Key: key(i), Delta: 1})
+		m.add(string(key(i)), int64(i+1), 1)
+	}
+	scan := &tallyScanner{Scanner: m}
+	if err := x.Recover(new(pebble.Batch), scan); err != nil {
+		t.Fatal(err)
+	}
+	x.check(t)
+	for i := range n {
+		if !x.isBoundary(key(i)) {
+			t.Fatalf("%s is no boundary", key(i))
+		}
+	}
+	if scan.read > n*(log2n+1) {
+		t.Errorf("recovering %d boundaries read %d keys", n, scan.read)
+	}
+}
