@@ -55,7 +55,7 @@ func lastPeriod(ticks []*tick, now time.Time) *period {
 	}
 	var points []point
 	eachSample(ticks[first:], now, func(kind Kind, s *sample, rate float64) {
-		p := point{key: s.key[:min(len(s.key), MaxHeatKeyBytes)], bytes: float32(rate * float64(s.bytes))}
+		p := point{key: s.key()[:min(s.keyBytes, MaxHeatKeyBytes)], bytes: float32(rate * float64(s.bytes))}
 		p.operations[kind] = float32(rate)
 		points = append(points, p)
 	})

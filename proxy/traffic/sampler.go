@@ -29,8 +29,9 @@ const (
 	// MaxKeyBytes and maxNameBytes truncate what a sample holds.
 	MaxKeyBytes  = 200
 	maxNameBytes = 64
-	// maxSamples bounds the samples of each kind in one tick.
-	maxSamples = 256
+	// maxSamples bounds the samples of each kind in one tick, and maxTextBytes their keys and names.
+	maxSamples   = 256
+	maxTextBytes = 48 << 10
 	// weightBytes of an operation raise its chance to be sampled as much as another operation
 	// would, so that rare large responses are not missed.
 	weightBytes = 4 << 10
@@ -45,22 +46,41 @@ type Operation struct {
 }
 
 type sample struct {
-	key, address, user string
-	truncated, isRange bool
-	bytes              int64
-	priority           float64
+	// text is the key, the address and the user, in one allocation.
+	text                string
+	bytes, priority     float32
+	keyBytes, userBytes uint8
+	truncated, isRange  bool
+}
+
+func (s *sample) key() string { return s.text[:s.keyBytes] }
+
+func (s *sample) client() (address, user string) {
+	at := len(s.text) - int(s.userBytes)
+	return s.text[s.keyBytes:at], s.text[at:]
 }
 
 // tickSamples are the operations of one kind and tick whose priority is at least threshold.
 type tickSamples struct {
 	samples   []sample
-	threshold float64
+	threshold float32
+	textBytes int
 }
 
-func weight(bytes int64) float64 { return 1 + float64(bytes)/weightBytes }
+// thin doubles the threshold.
+func (t *tickSamples) thin() {
+	t.threshold = max(2*t.threshold, 2)
+	t.samples = slices.DeleteFunc(t.samples, func(s sample) bool { return s.priority < t.threshold })
+	t.textBytes = 0
+	for _, s := range t.samples {
+		t.textBytes += len(s.text)
+	}
+}
+
+func weight(bytes float32) float32 { return 1 + bytes/weightBytes }
 
 // count is how many operations a sample stands for.
-func (t *tickSamples) count(s *sample) float64 { return max(1, t.threshold/weight(s.bytes)) }
+func (t *tickSamples) count(s *sample) float64 { return float64(max(1, t.threshold/weight(s.bytes))) }
 
 type tick struct {
 	start time.Time
@@ -72,8 +92,8 @@ type tick struct {
 // that it takes to stay doubles. So light traffic is counted exactly, and heavy traffic costs one
 // random number per operation. A Sampler is safe for concurrent use.
 type Sampler struct {
-	// thresholds repeats those of the current tick, as float64 bits.
-	thresholds [kinds]atomic.Uint64
+	// thresholds repeats those of the current tick, as float32 bits.
+	thresholds [kinds]atomic.Uint32
 
 	mu struct {
 		sync.Mutex
@@ -93,39 +113,38 @@ func NewSampler(now time.Time) *Sampler {
 
 // Ticket admits an operation to the sample.
 type Ticket struct {
-	kind     Kind
-	bytes    int64
-	priority float64
+	kind            Kind
+	bytes, priority float32
 }
 
 // Draw decides whether an operation with so many bytes of keys and values is sampled. If so, the
 // caller passes the ticket to Record.
 func (s *Sampler) Draw(kind Kind, bytes int) (_ Ticket, sampled bool) {
-	t := Ticket{kind, int64(bytes), weight(int64(bytes)) / (1 - rand.Float64())}
-	return t, t.priority >= math.Float64frombits(s.thresholds[kind].Load())
+	t := Ticket{kind, float32(bytes), weight(float32(bytes)) / float32(1-rand.Float64())}
+	return t, t.priority >= math.Float32frombits(s.thresholds[kind].Load())
 }
 
 // Record adds an operation to the sample. It copies what it keeps.
 func (s *Sampler) Record(t Ticket, op Operation) {
+	key, user := op.Key[:min(len(op.Key), MaxKeyBytes)], shortName(op.User)
 	x := sample{
-		key: string(op.Key[:min(len(op.Key), MaxKeyBytes)]), truncated: len(op.Key) > MaxKeyBytes, isRange: op.IsRange,
-		address: shortName(op.Address), user: shortName(op.User), bytes: t.bytes, priority: t.priority,
+		text: string(key) + shortName(op.Address) + user, keyBytes: uint8(len(key)), userBytes: uint8(len(user)),
+		truncated: len(op.Key) > MaxKeyBytes, isRange: op.IsRange, bytes: t.bytes, priority: t.priority,
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	current := &s.mu.ticks[len(s.mu.ticks)-1].kinds[t.kind]
-	for len(current.samples) == maxSamples {
-		current.threshold = max(2*current.threshold, 2)
-		current.samples = slices.DeleteFunc(current.samples, func(o sample) bool { return o.priority < current.threshold })
-		s.thresholds[t.kind].Store(math.Float64bits(current.threshold))
+	for len(current.samples) == maxSamples || current.textBytes+len(x.text) > maxTextBytes {
+		current.thin()
+		s.thresholds[t.kind].Store(math.Float32bits(current.threshold))
 	}
 	if x.priority >= current.threshold {
-		current.samples = append(current.samples, x)
+		current.samples, current.textBytes = append(current.samples, x), current.textBytes+len(x.text)
 	}
 }
 
 func shortName(name string) string {
-	return strings.Clone(strings.ToValidUTF8(name[:min(len(name), maxNameBytes)], "?"))
+	return strings.ToValidUTF8(name[:min(len(name), maxNameBytes)], "?")
 }
 
 // Tick starts the next tick. One goroutine calls it, about every second.

@@ -100,19 +100,20 @@ func (s *Sampler) Top(r *adminpb.TopRequest, now time.Time) *adminpb.TopResponse
 	prefixes, keys, clients := tally{}, tally{}, tally{}
 	filter := string(r.Prefix)
 	eachSample(ticks, now, func(kind Kind, x *sample, rate float64) {
-		if !strings.HasPrefix(x.key, filter) {
+		key := x.key()
+		if !strings.HasPrefix(key, filter) {
 			return
 		}
 		var one rates
 		one.operations[kind], one.bytes[kind] = rate, rate*float64(x.bytes)
 		total.add(one)
-		prefixes.add(subject{key: prefixAt(r.Prefix, []byte(x.key), r.Depth)}, one)
-		keys.add(subject{key: x.key, truncated: x.truncated, isRange: x.isRange}, one)
-		client := subject{address: x.address, user: x.user}
-		if port := strings.LastIndexAny(x.address, ":]"); !r.ByConnection && port > 0 && x.address[port] == ':' {
-			client.address = x.address[:port]
+		prefixes.add(subject{key: prefixAt(r.Prefix, []byte(key), r.Depth)}, one)
+		keys.add(subject{key: key, truncated: x.truncated, isRange: x.isRange}, one)
+		address, user := x.client()
+		if port := strings.LastIndexAny(address, ":]"); !r.ByConnection && port > 0 && address[port] == ':' {
+			address = address[:port]
 		}
-		clients.add(client, one)
+		clients.add(subject{address: address, user: user}, one)
 	})
 	return &adminpb.TopResponse{
 		Total: total.traffic(), Prefixes: prefixes.busiest(r.Order, MaxTopEntries, true),

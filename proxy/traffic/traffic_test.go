@@ -111,13 +111,14 @@ func TestHeavyTrafficIsEstimated(t *testing.T) {
 	within(t, "bytes of the rare list", top(r, s).Clients[0].Traffic.ReadBytes, 10<<20, 0.001)
 }
 
-// fill runs a server for longer than its history. The last seconds have full samples, with the
-// longest keys and names.
-func fill(busySeconds int) *server {
+// fill runs a server for longer than its history. The last seconds have full samples, with so
+// many keys of the greatest length, and names of some length.
+func fill(busySeconds, keys, nameBytes int) *server {
 	s, long := newServer(), strings.Repeat("x", MaxKeyBytes)
+	name, samples := long[:nameBytes], min(maxSamples, maxTextBytes/(MaxKeyBytes+2*min(nameBytes, maxNameBytes)))
 	for left := MaxHistorySeconds + 100; left > 0; left-- {
-		for i := 0; left <= busySeconds && i < maxSamples*int(kinds); i++ {
-			s.Record(Ticket{kind: Kind(i % int(kinds)), priority: 1}, Operation{Key: fmt.Append(nil, i, long), Address: long, User: long})
+		for i := 0; left <= busySeconds && i < samples*int(kinds); i++ {
+			s.Record(Ticket{kind: Kind(i % int(kinds)), priority: 1}, Operation{Key: fmt.Append(nil, i%keys, long), Address: name, User: name})
 		}
 		s.tick()
 	}
@@ -155,7 +156,7 @@ func TestHeatMap(t *testing.T) {
 }
 
 func TestSamplesAreBounded(t *testing.T) {
-	s := fill(2)
+	s := fill(2, 4*maxPoints, 2*maxNameBytes)
 	ticks, periods := s.snapshot()
 	if len(ticks) != MaxWindowSeconds+1 || len(periods) != maxPeriods || len(periods[maxPeriods-1].points) > maxPoints {
 		t.Fatalf("%d ticks, %d periods, %d points", len(ticks), len(periods), len(periods[len(periods)-1].points))
@@ -164,6 +165,24 @@ func TestSamplesAreBounded(t *testing.T) {
 	if key := got.Keys[0]; len(key.Key) != MaxKeyBytes || !key.Truncated || len(got.Clients[0].User) != maxNameBytes {
 		t.Fatalf("%v", got)
 	}
+}
+
+// The tolerance is over six standard deviations.
+func TestLongKeysAreSampledWithinTheirBytes(t *testing.T) {
+	s, long := newServer(), strings.Repeat("x", MaxKeyBytes)
+	for range 50 {
+		for range maxSamples {
+			s.do(Write, long, long, 0)
+		}
+		s.tick()
+	}
+	ticks, _ := s.snapshot()
+	for _, tick := range ticks {
+		if n := len(tick.kinds[Write].samples) * (MaxKeyBytes + maxNameBytes); n > maxTextBytes {
+			t.Fatalf("a tick holds %d bytes of text", n)
+		}
+	}
+	within(t, "writes", top(&adminpb.TopRequest{WindowSeconds: 50}, s).Total.Writes, maxSamples, 0.07)
 }
 
 // BenchmarkSampling is the cost per operation at 20,000 operations a second, ticks included.
@@ -185,7 +204,8 @@ func BenchmarkSamplerMemory(b *testing.B) {
 	for b.Loop() {
 		runtime.GC()
 		runtime.ReadMemStats(&before)
-		s := fill(MaxHistorySeconds)
+		// No period merges its keys, and the allocator rounds each text of 258 bytes up to 288.
+		s := fill(MaxHistorySeconds, maxPoints, 29)
 		runtime.GC()
 		runtime.ReadMemStats(&after)
 		runtime.KeepAlive(s)
