@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
@@ -98,6 +99,7 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		return nil, failf(exitUsage, "--dial-timeout and --command-timeout must be above zero")
 	}
 	var silent []string
+	problem := "no server answers; check --endpoints and the TLS flags"
 	for _, endpoint := range c.endpoints {
 		address, err := addressOf(endpoint)
 		if err != nil {
@@ -121,6 +123,9 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 			var info *adminpb.ServerInfoResponse
 			info, err = a.ServerInfo(probe, &adminpb.ServerInfoRequest{})
 			a.nodeID = info.GetNodeId()
+		} else if conn.GetState() == connectivity.Ready {
+			problem = "a server is up, but logging in with a password needs a quorum; " +
+				"start the nodes that are down, use a client certificate, or raise --dial-timeout"
 		}
 		cancel()
 		switch status.Code(err) {
@@ -135,7 +140,7 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		}
 		closeQuietly(conn)
 	}
-	return nil, failf(exitNoAnswer, "no server answers; check --endpoints and the TLS flags:\n  %s", strings.Join(silent, "\n  "))
+	return nil, failf(exitNoAnswer, "%s:\n  %s", problem, strings.Join(silent, "\n  "))
 }
 
 // closeQuietly closes a connection whose work is done; an error there changes

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -50,6 +51,21 @@ func (s *expiringServer) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_B
 		return err
 	}
 	return s.refusal
+}
+
+// quorumlessServer is up, but cannot log anybody in.
+type quorumlessServer struct{ pb.UnimplementedAuthServer }
+
+func (quorumlessServer) Authenticate(context.Context, *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	return nil, rpctypes.ErrGRPCTimeout
+}
+
+func TestLoginWithoutAQuorumIsExplained(t *testing.T) {
+	endpoint := listen(t, func(s *grpc.Server) { pb.RegisterAuthServer(s, quorumlessServer{}) })
+	code, _, stderr := execute(t, "", "usage", "--endpoints", endpoint, "--user", "root:secret", "--dial-timeout", "1m")
+	if code != exitNoAnswer || !strings.Contains(stderr, "needs a quorum") || strings.Contains(stderr, "no server answers") {
+		t.Errorf("exit code %d: %s", code, stderr)
+	}
 }
 
 func TestExpiredTokenIsRenewed(t *testing.T) {

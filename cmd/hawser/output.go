@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"text/tabwriter"
+	"unicode/utf16"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -123,10 +125,25 @@ func notNil(b []byte) []byte {
 	return b
 }
 
+// writeJSON also escapes the characters beyond ASCII that could control a terminal, which JSON
+// allows in strings.
 func writeJSON(w io.Writer, v any) error {
-	e := json.NewEncoder(w)
-	e.SetIndent("", "  ")
-	return e.Encode(v)
+	encoded, err := json.MarshalIndent(v, "", "  ")
+	if err != nil {
+		return err
+	}
+	text := make([]byte, 0, len(encoded)+1)
+	for _, r := range string(encoded) {
+		if r == '\n' || strconv.IsPrint(r) {
+			text = utf8.AppendRune(text, r)
+			continue
+		}
+		for _, unit := range utf16.AppendRune(nil, r) {
+			text = fmt.Appendf(text, `\u%04x`, unit)
+		}
+	}
+	_, err = w.Write(append(text, '\n'))
+	return err
 }
 
 // writeTable prints rows under a header, in columns.

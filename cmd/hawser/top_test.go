@@ -43,6 +43,19 @@ func (statsAdmin) Top(context.Context, *adminpb.TopRequest) (*adminpb.TopRespons
 	return &adminpb.TopResponse{Total: load, Prefixes: keys, Keys: keys, Clients: clients, Servers: deadNode}, nil
 }
 
+func TestJSONDoesNotControlTheTerminal(t *testing.T) {
+	const name = "é 😀\x7f\u009b2J\u202e\U000e0041\\"
+	var out strings.Builder
+	if err := writeJSON(&out, []string{name}); err != nil {
+		t.Fatal(err)
+	}
+	var back []string
+	want := "[\n  " + `"é 😀\u007f\u009b2J\u202e\udb40\udc41\\"` + "\n]\n"
+	if out.String() != want || json.Unmarshal([]byte(want), &back) != nil || back[0] != name {
+		t.Errorf("wrote %q, read %q", out.String(), back)
+	}
+}
+
 func TestUsageAndTop(t *testing.T) {
 	endpoint := listen(t, func(s *grpc.Server) { adminpb.RegisterAdminServer(s, statsAdmin{}) })
 	for _, c := range []struct {
