@@ -17,6 +17,17 @@ func (s *adminServer) ListJobs(ctx context.Context, _ *adminpb.ListJobsRequest) 
 	if result.Refused {
 		return nil, memberError(result)
 	}
+	var planned *placementpb.PlacementResult
+	if s.hasPlanner() {
+		if planned, err = s.askPlanner(ctx, &placementpb.PlacementRequest{}); err != nil {
+			return nil, err
+		}
+	}
+	return jobList(result, planned.GetStatus()), nil
+}
+
+// jobList describes the members' jobs and the planner's. planner may be nil.
+func jobList(result *placementpb.MemberResult, planner *placementpb.PlacementStatus) *adminpb.ListJobsResponse {
 	resp := &adminpb.ListJobsResponse{Nodes: nodeNames(result.Nodes)}
 	for _, j := range result.Jobs {
 		resp.Jobs = append(resp.Jobs, &adminpb.JobInfo{
@@ -25,16 +36,10 @@ func (s *adminServer) ListJobs(ctx context.Context, _ *adminpb.ListJobsRequest) 
 			State: jobState(j), GroupsDone: j.Total - j.Remaining, GroupsTotal: j.Total,
 		})
 	}
-	if s.hasPlanner() {
-		planned, err := s.askPlanner(ctx, &placementpb.PlacementRequest{})
-		if err != nil {
-			return nil, err
-		}
-		for _, j := range planned.Status.GetJobs() {
-			resp.PlannerJobs = append(resp.PlannerJobs, plannerJob(j))
-		}
+	for _, j := range planner.GetJobs() {
+		resp.PlannerJobs = append(resp.PlannerJobs, plannerJob(j))
 	}
-	return resp, nil
+	return resp
 }
 
 func jobState(j *placementpb.Job) string {

@@ -19,17 +19,23 @@ const (
 
 // RangeMap summarizes which nodes hold which ranges. Like ClusterStatus, it needs no quorum.
 func (s *adminServer) RangeMap(ctx context.Context, r *adminpb.RangeMapRequest) (*adminpb.RangeMapResponse, error) {
-	if _, err := s.guard.admin(ctx); err != nil {
-		return nil, toGRPC(err)
-	}
-	if r.MaxColumns > maxMapColumns {
-		return nil, status.Errorf(codes.InvalidArgument, "hawser: max_columns is %d; use at most %d", r.MaxColumns, maxMapColumns)
-	}
-	v, err := s.survey(ctx, true)
+	v, columns, err := s.surveyForMap(ctx, r)
 	if err != nil {
 		return nil, err
 	}
-	return v.rangeMap(cmp.Or(int(r.MaxColumns), defaultMapColumns)), nil
+	return v.rangeMap(columns), nil
+}
+
+// surveyForMap checks the caller and the request, and collects what a map is drawn from.
+func (s *adminServer) surveyForMap(ctx context.Context, r *adminpb.RangeMapRequest) (v *clusterView, maxColumns int, err error) {
+	if _, err := s.guard.admin(ctx); err != nil {
+		return nil, 0, toGRPC(err)
+	}
+	if r.MaxColumns > maxMapColumns {
+		return nil, 0, status.Errorf(codes.InvalidArgument, "hawser: max_columns is %d; use at most %d", r.MaxColumns, maxMapColumns)
+	}
+	v, err = s.survey(ctx, true)
+	return v, cmp.Or(int(r.MaxColumns), defaultMapColumns), err
 }
 
 func (v *clusterView) rangeMap(maxColumns int) *adminpb.RangeMapResponse {

@@ -55,9 +55,39 @@ var contentTypes = map[string]string{
 type Config struct {
 	Admin adminpb.AdminServer
 	Auth  pb.AuthServer
+	// Overview follows the rules of the admin service.
+	Overview func(context.Context, *adminpb.RangeMapRequest) (*Overview, error)
 	// Caller returns the context by which the services identify the sender of a request. An error,
 	// which is a gRPC status, rejects the call.
 	Caller func(*http.Request) (context.Context, error)
+}
+
+// Overview holds the answers of three admin calls. The sequencer visits every range for each of
+// those calls while writes wait, so the page gets all three from one survey.
+type Overview struct {
+	Status *adminpb.ClusterStatusResponse
+	Ranges *adminpb.RangeMapResponse
+	// Jobs is nil if the sequencer did not supply them.
+	Jobs *adminpb.ListJobsResponse
+}
+
+func (o *Overview) encode() ([]byte, error) {
+	parts := map[string]json.RawMessage{}
+	for name, m := range map[string]proto.Message{"status": o.Status, "ranges": o.Ranges, "jobs": o.Jobs} {
+		if !m.ProtoReflect().IsValid() {
+			continue
+		}
+		part, err := encode(m)
+		if err != nil {
+			return nil, err
+		}
+		parts[name] = part
+	}
+	return json.Marshal(parts)
+}
+
+func encode[M proto.Message](m M) ([]byte, error) {
+	return protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(m)
 }
 
 // New returns the handler of all paths under Prefix.
@@ -66,13 +96,11 @@ func New(cfg Config) http.Handler {
 	mux.HandleFunc("GET "+Prefix, serveFile)
 	// Nothing else is reachable. No call here may change the cluster or return a value.
 	for name, handler := range map[string]http.Handler{
-		"Authenticate":  call(cfg, loginTimeout, cfg.Auth.Authenticate),
-		"ClusterStatus": call(cfg, callTimeout, cfg.Admin.ClusterStatus),
-		"RangeMap":      call(cfg, callTimeout, cfg.Admin.RangeMap),
-		"ListJobs":      call(cfg, callTimeout, cfg.Admin.ListJobs),
-		"Top":           call(cfg, callTimeout, cfg.Admin.Top),
-		"HeatMap":       call(cfg, callTimeout, cfg.Admin.HeatMap),
-		"Usage":         call(cfg, 2*callTimeout, cfg.Admin.Usage),
+		"Authenticate": call(cfg, loginTimeout, cfg.Auth.Authenticate, encode),
+		"Overview":     call(cfg, callTimeout, cfg.Overview, (*Overview).encode),
+		"Top":          call(cfg, callTimeout, cfg.Admin.Top, encode),
+		"HeatMap":      call(cfg, callTimeout, cfg.Admin.HeatMap, encode),
+		"Usage":        call(cfg, 2*callTimeout, cfg.Admin.Usage, encode),
 	} {
 		mux.Handle("POST "+Prefix+"api/"+name, handler)
 	}
@@ -108,7 +136,7 @@ func serveFile(w http.ResponseWriter, r *http.Request) {
 func call[R any, Req interface {
 	*R
 	proto.Message
-}, Resp proto.Message](cfg Config, timeout time.Duration, method func(context.Context, Req) (Resp, error)) http.Handler {
+}, Resp any](cfg Config, timeout time.Duration, method func(context.Context, Req) (Resp, error), encode func(Resp) ([]byte, error)) http.Handler {
 	answer := func(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 		req := Req(new(R))
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxRequestBytes))
@@ -126,7 +154,7 @@ func call[R any, Req interface {
 		if err != nil {
 			return nil, err
 		}
-		return protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(resp)
+		return encode(resp)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")

@@ -19,7 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
-var readOnlyCalls = []string{"ClusterStatus", "RangeMap", "ListJobs", "Top", "HeatMap", "Usage"}
+var readOnlyCalls = []string{"Overview", "Top", "HeatMap", "Usage"}
 
 func must(t *testing.T) func(any, error) {
 	return func(_ any, err error) {
@@ -78,7 +78,7 @@ func TestOnlyReadOnlyCallsAreReachable(t *testing.T) {
 		}
 	}
 	for _, body := range []string{"", `{"maxColumns": 1025}`, `{"unknown": 1}`, strings.Repeat(" ", 20_000) + "{}"} {
-		if r := v.request("POST", "/ui/api/RangeMap", body); r.code != http.StatusBadRequest {
+		if r := v.request("POST", "/ui/api/Overview", body); r.code != http.StatusBadRequest {
 			t.Errorf("request %.30q: %d %s", body, r.code, r.body)
 		}
 	}
@@ -87,6 +87,20 @@ func TestOnlyReadOnlyCallsAreReachable(t *testing.T) {
 	if page.code != http.StatusOK || !strings.Contains(page.body, "<title>Hawser") || page.header.Get("Access-Control-Allow-Origin") != "" ||
 		!strings.HasPrefix(page.header.Get("Content-Security-Policy"), "default-src 'none'; script-src 'self';") {
 		t.Errorf("the page: %d %v", page.code, page.header)
+	}
+}
+
+func TestOverviewHasStatusRangesAndJobs(t *testing.T) {
+	n := testcluster.Start(t, testcluster.Options{Splits: []string{"b", "c"}})
+	r := visitor{t: t, url: "http://" + n.Inside().ClientAddr()}.request("POST", "/ui/api/Overview", `{"maxColumns": 2}`)
+	var o struct {
+		Status struct{ ClusterID, Ranges string }
+		Ranges struct{ Columns []any }
+		Jobs   struct{ Nodes map[string]string }
+	}
+	must(t)(nil, json.Unmarshal([]byte(r.body), &o))
+	if o.Status.ClusterID == "0" || o.Status.Ranges != "3" || len(o.Ranges.Columns) != 2 || len(o.Jobs.Nodes) != 1 {
+		t.Errorf("%d %s", r.code, r.body)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"math/bits"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -16,9 +17,13 @@ import (
 var benchRanges = flag.Int("ranges", 10_000, "number of ranges in BenchmarkPageLoad")
 
 // BenchmarkPageLoad measures the time from navigation until every panel has drawn its data, on
-// three nodes with one key in each range. Nothing is cached between loads.
+// three nodes with one key in each range. Nothing is cached between loads. They follow the splits
+// at once, while thousands of ranges are still active.
 func BenchmarkPageLoad(b *testing.B) {
 	cluster := startCluster(b)
+	// A user's browser is running already, and has shown some other page.
+	p := newPage(b)
+	p.do(chromedp.Navigate(cluster.Members[0].ClientURL() + "/version"))
 	c, admin := cluster.Client(b, cluster.Members[0]), adminOf(b, cluster)
 	// Each pass halves all ranges, so that its splits do not wait for each other.
 	slots := make(chan struct{}, 16)
@@ -43,8 +48,7 @@ func BenchmarkPageLoad(b *testing.B) {
 	if b.Failed() {
 		return
 	}
-	p := newPage(b)
-	var slowest time.Duration
+	var loads []time.Duration
 	for b.Loop() {
 		b.StopTimer()
 		p.do(chromedp.Navigate("about:blank"))
@@ -52,10 +56,11 @@ func BenchmarkPageLoad(b *testing.B) {
 		start := time.Now()
 		p.open(cluster.Members[0])
 		p.await(allLoaded)
-		slowest = max(slowest, time.Since(start))
+		loads = append(loads, time.Since(start).Round(time.Millisecond))
 	}
 	b.ReportMetric(b.Elapsed().Seconds()*1000/float64(b.N), "ms/load")
-	b.ReportMetric(slowest.Seconds()*1000, "slowest-ms")
+	b.ReportMetric(slices.Max(loads).Seconds()*1000, "slowest-ms")
+	b.Log("loads:", loads)
 	calls, err := chromedp.Run(p.ctx, chromedp.Evaluate[string](`performance.getEntriesByType('resource').filter((e) => e.initiatorType === 'fetch')
 		.map((e) => e.name.split('/').pop() + ' ' + Math.round(e.startTime) + '-' + Math.round(e.responseEnd)).join(', ')`))
 	must(b)(nil, err)

@@ -121,12 +121,14 @@ func TestConsole(t *testing.T) {
 	t.Log("keys stay text")
 	stopWrites = repeat(t, 50*time.Millisecond, func(ctx context.Context, _ int) {
 		_, _ = c.Put(ctx, markup, secretValue)
-		_, _ = c.Put(ctx, "\x1b[2J\xff\u202e\\é", secretValue)
+		_, _ = c.Put(ctx, "\x1b[2J\xff\u202e\u3164\\é", secretValue)
 	})
+	must(t)(c.Put(ctx, "x"+strings.Repeat("😀", 170), secretValue))
+	p.await(shows("#top td", "(no prefix)"))
 	p.choose("#top-kind", "keys")
-	p.await(shows("#top td", markup) + "&&" + shows("#top td", `\x1b[2J\xff\u{202e}\\é`))
+	p.await(shows("#top td", markup) + "&&" + shows("#top td", `\x1b[2J\xff\u{202e}\u{3164}\\é`))
 	p.do(chromedp.Click(chromedp.CSS("#usage nav button")))
-	p.await(shows("#usage td", markup))
+	p.await(shows("#usage td", markup) + "&&" + shows("#usage td", "😀…😀"))
 	if p.holds(`document.querySelector('main img') || document.title === 'injected'`) || strings.Contains(p.text(), secretValue) {
 		t.Errorf("the page has markup from a key, or a value:\n%s", p.text())
 	}

@@ -86,6 +86,11 @@ export function showJobs({ jobs, plannerJobs, nodes }) {
   show($('#jobs .body'), ...(all.length ? all : [el('p', 'muted', 'No jobs are running.')]));
 }
 
+export function showUnknownJobs(status) {
+  notice('#jobs', status.quorum ? 'The sequencer did not report its jobs in time.' : 'Jobs are unknown without a quorum.');
+  show($('#jobs .body'));
+}
+
 function plannerJob(j, name) {
   const title = [
     j.kind,

@@ -58,7 +58,8 @@ export function label(context, text, x, y, width, fill = color('muted')) {
   const fits = Math.floor(width / context.measureText('0').width);
   const half = Math.floor((fits - 1) / 2);
   context.fillStyle = fill;
-  context.fillText(text.length > fits ? `${text.slice(0, half)}…${text.slice(-half)}` : text, x, y, width);
+  const characters = [...text];
+  context.fillText(characters.length > fits ? [...characters.slice(0, half), '…', ...characters.slice(-half)].join('') : text, x, y, width);
 }
 
 // explain shows below a section's canvas what describe(x, y) says about the point under the

@@ -2,16 +2,17 @@
 // hangs does not hold up the others.
 
 import { call, signIn, signOut, signedIn } from './api.js';
-import { showJobs, showStatus, showUnknownHealth } from './cluster.js';
+import { showJobs, showStatus, showUnknownHealth, showUnknownJobs } from './cluster.js';
 import { $, notice } from './dom.js';
 import { mapColumns, showRangeMap } from './rangemap.js';
 import { clock, plain } from './text.js';
 import { heatRows, showHeatMap, showTop } from './traffic.js';
 import { loadUsage, onUsageNavigation, showUsage } from './usage.js';
 
+// A Panel fills some sections of the page from one call. The first shows its errors.
 class Panel {
-  constructor(section, seconds, load, show, failed = () => {}) {
-    Object.assign(this, { section, seconds, load, show, failed, turn: 0 });
+  constructor(sections, seconds, load, show, failed = () => {}) {
+    Object.assign(this, { sections, seconds, load, show, failed, turn: 0 });
   }
 
   // refresh loads the panel now, and again whenever its interval has passed. It supersedes a
@@ -30,15 +31,17 @@ class Panel {
     $('main').hidden = false;
     this.error = error;
     if (error) {
-      notice(this.section, error.status ? `Cannot load: ${error.message}` : error.message);
+      notice(this.sections[0], error.status ? `Cannot load: ${error.message}` : error.message);
       this.failed();
     } else {
       this.data = data;
-      notice(this.section, '');
+      notice(this.sections[0], '');
       this.redraw();
     }
-    $(this.section).classList.toggle('stale', Boolean(error));
-    $(this.section).dataset.loaded = String(!error);
+    for (const section of this.sections) {
+      $(section).classList.toggle('stale', Boolean(error));
+      $(section).dataset.loaded = String(!error);
+    }
   }
 
   redraw() {
@@ -46,27 +49,37 @@ class Panel {
   }
 }
 
-const status = new Panel('#summary', 2, () => call('ClusterStatus'), (data) => {
+async function loadOverview() {
+  return { ...await call('Overview', { maxColumns: mapColumns() }), time: new Date() };
+}
+
+// The chart library runs after this module, so that it does not delay the first calls.
+const chartReady = new Promise((resolve) => addEventListener('DOMContentLoaded', resolve));
+
+async function loadHeatMap() {
+  const data = await call('HeatMap', { windowSeconds: Number($('#heat-window').value), maxRows: heatRows });
+  await chartReady;
+  return data;
+}
+
+const overview = new Panel(['#summary', '#ranges', '#jobs'], 2, loadOverview, ({ status, ranges, jobs, time }) => {
   $('main').classList.remove('offline');
-  $('#updated').textContent = `Updated ${clock(new Date())}`;
-  showStatus(data);
-  ranges.redraw();
+  $('#updated').textContent = `Updated ${clock(time)}`;
+  showStatus(status);
+  if (jobs) showJobs(jobs);
+  else showUnknownJobs(status);
+  showRangeMap(ranges, status);
 }, () => {
   $('main').classList.add('offline');
   showUnknownHealth();
 });
-const ranges = new Panel('#ranges', 3, () => call('RangeMap', { maxColumns: mapColumns() }), (data) => showRangeMap(data, status.data));
-const jobs = new Panel('#jobs', 2, () => call('ListJobs').catch((error) => {
-  if (error.status >= 503) error.message = 'jobs are unknown without a quorum.';
-  throw error;
-}), showJobs);
-const heat = new Panel('#heat', 5, () => call('HeatMap', { windowSeconds: Number($('#heat-window').value), maxRows: heatRows }), showHeatMap);
-const top = new Panel('#top', 2, () => call('Top', { limit: 8 }), showTop);
-const usage = new Panel('#usage', 15, loadUsage, showUsage);
+const heat = new Panel(['#heat'], 5, loadHeatMap, showHeatMap);
+const top = new Panel(['#top'], 2, () => call('Top', { limit: 8 }), showTop);
+const usage = new Panel(['#usage'], 15, loadUsage, showUsage);
 
 function refreshAll() {
   $('#sign-out').hidden = !signedIn();
-  for (const panel of [status, ranges, jobs, heat, top, usage]) panel.refresh();
+  for (const panel of [overview, usage, heat, top]) panel.refresh();
 }
 
 function askForLogin(error) {
@@ -97,7 +110,7 @@ $('#sign-out').addEventListener('click', () => {
   location.reload();
 });
 
-const redrawCanvases = () => [ranges, heat].forEach((panel) => panel.redraw());
+const redrawCanvases = () => [overview, heat].forEach((panel) => panel.redraw());
 addEventListener('resize', redrawCanvases);
 matchMedia('(prefers-color-scheme: dark)').addEventListener('change', redrawCanvases);
 document.addEventListener('visibilitychange', refreshAll);

@@ -14,7 +14,7 @@ export const mapColumns = () => Math.max(16, Math.min(256, Math.floor(innerWidth
 export function showRangeMap({ nodeIds, columns }, status) {
   // index is the node's place in each column's lists.
   const nodes = nodeIds
-    .map((nodeId, index) => ({ nodeId, alive: true, ...status?.nodes.find((n) => n.nodeId === nodeId), index }))
+    .map((nodeId, index) => ({ nodeId, alive: true, ...status.nodes.find((n) => n.nodeId === nodeId), index }))
     .sort(byName);
   const name = (n) => plain(n.name || hexID(n.nodeId));
   const sizeTop = nodes.length * rowHeight + 8;

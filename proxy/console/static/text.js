@@ -6,7 +6,7 @@ const maxKeyLength = 160;
 
 // plain spells out the characters that are invisible, or that reorder the text around them.
 export const plain = (text) =>
-  text.replace(/(?! )[\p{C}\p{Z}]/gu, (c) => {
+  text.replace(/(?! )[\p{C}\p{Z}\p{Default_Ignorable_Code_Point}]/gu, (c) => {
     const code = c.codePointAt(0);
     return code < 0x80 ? `\\x${hex(code, 2)}` : `\\u{${hex(code, 4)}}`;
   });
@@ -22,7 +22,8 @@ export function keyText(key) {
       return spell(bytes);
     }
   }));
-  return text.length > maxKeyLength ? `${text.slice(0, maxKeyLength - 24)}…${text.slice(-20)}` : text;
+  const characters = [...text];
+  return characters.length > maxKeyLength ? [...characters.slice(0, maxKeyLength - 24), '…', ...characters.slice(-20)].join('') : text;
 }
 
 // startText names the first key of a span, given in base64.
@@ -42,7 +43,7 @@ export const size = known((n) => {
   return unit === 0 ? `${Math.round(n)} B` : `${(n / 1024 ** unit).toFixed(1)} ${'KMGTP'[unit - 1]}iB`;
 });
 export const plural = (n, noun) => `${count(n)} ${noun}${Number(n) === 1 ? '' : 's'}`;
-export const clock = (date) => date.toLocaleTimeString('en-GB');
+export const clock = (date) => [date.getHours(), date.getMinutes(), date.getSeconds()].map((n) => String(n).padStart(2, '0')).join(':');
 
 // silent names the servers that are missing from a response, or returns ''.
 export function silent(servers) {

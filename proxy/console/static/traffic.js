@@ -90,7 +90,7 @@ export function showTop(top) {
   const operations = (t) => t.reads + t.writes + t.watchEvents;
   const name = (e) => (kind === 'clients'
     ? [e.user, e.address].filter(Boolean).join(' at ') || 'other clients'
-    : keyText(atob(e.key)) + (e.truncated ? '…' : ''));
+    : keyText(atob(e.key)) + (e.truncated ? '…' : '') || '(no prefix)');
   const entry = (e) => el('div', '', el('span', 'key', name(e)), e.isRange && el('span', 'tag', 'range'),
     bar(operations(e.traffic) / operations(top.total)));
   show($('#top .body'), top[kind].length === 0 ? el('p', 'muted', 'No traffic in the last 10 seconds.') : table([

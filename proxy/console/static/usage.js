@@ -4,18 +4,10 @@ import { call } from './api.js';
 import { $, bar, el, notice, show, table } from './dom.js';
 import { count, keyText, plural, silent, size } from './text.js';
 
-// path holds the prefixes that lead to the one shown. It is empty until the first answer.
-let path = [];
+// path holds the prefixes that lead to the one shown.
+let path = [''];
 
-export async function loadUsage() {
-  const ask = (prefix) => call('Usage', { prefix: btoa(prefix), depth: 1 });
-  if (path.length) return ask(path.at(-1));
-  // Most keyspaces lie wholly under "/", which alone would say nothing.
-  const usage = await ask('');
-  const [only, ...others] = usage.root.children;
-  path = only && !only.isKey && others.length === 0 && atob(only.prefix) === '/' ? ['', '/'] : [''];
-  return path.length > 1 ? ask('/') : usage;
-}
+export const loadUsage = () => call('Usage', { prefix: btoa(path.at(-1)), depth: 1 });
 
 // onUsageNavigation calls reload when the user has chosen another prefix.
 export function onUsageNavigation(reload) {
@@ -38,7 +30,7 @@ export function showUsage({ root, revision, missingRanges, servers }) {
   notice('#usage', [
     root.omittedKeys !== '0' && `The list is cut off: ${plural(root.omittedKeys, 'key')} (${size(root.omittedBytes)}) not listed.`,
     missingRanges.length && `${plural(missingRanges.length, 'range')} did not answer, so the figures are too low.`,
-    revision === '0' && 'Without a quorum, the figures may be out of date.',
+    revision === '0' && 'The sequencer did not answer, so recent writes may be missing.',
     missingRanges.length && silent(servers),
   ].filter(Boolean).join(' '));
   show($('#usage nav'),
