@@ -62,7 +62,7 @@ func (c *Core) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFi
 
 // openSource pins the keyspace at the current revision and then reads leases and authentication.
 func (c *Core) openSource(ctx context.Context) (*backup.Source, error) {
-	at, pinned, err := c.Cluster.Pin(ctx, c.Ranges.PinVersions)
+	at, pinned, err := c.Cluster.Pin(ctx, c.pinForScan)
 	if err != nil {
 		return nil, err
 	}

@@ -91,6 +91,7 @@ type Engine struct {
 	memory     memory
 	cache      *pebble.Cache
 	pressure   atomic.Int32
+	scans      scans
 	// failedAt is the time of the last failed flush or LSM compaction, in Unix nanoseconds.
 	failedAt atomic.Int64
 }

@@ -42,6 +42,8 @@ func (e *Engine) Tend(stop <-chan struct{}) {
 type tender struct {
 	e        *Engine
 	surveyed time.Time
+	// unneeded is the part of the cache that a store of the surveyed size does not get.
+	unneeded int64
 	// withheld bytes of the cache are given back by release.
 	withheld int64
 	release  func()
@@ -63,16 +65,18 @@ func (t *tender) step(now time.Time) {
 		t.surveyed = now
 		t.survey(m)
 	}
+	blockSpace := e.memory.cache - int64(m.MemTable.Size+m.MemTable.ZombieSize)
+	if want := max(t.unneeded, e.scans.withheld(blockSpace)) / withholdStep * withholdStep; want != t.withheld {
+		t.release()
+		t.withheld, t.release = want, e.cache.Reserve(int(want))
+	}
 }
 
 func (t *tender) survey(m *pebble.Metrics) {
 	e := t.e
 	storeBytes := int64(m.Table.Local.LiveSize + m.BlobFiles.LiveSize)
 	e.logs.flushAt.Store(e.memory.flushAt(storeBytes))
-	if want := e.memory.withheld(storeBytes) / withholdStep * withholdStep; want != t.withheld {
-		t.release()
-		t.withheld, t.release = want, e.cache.Reserve(int(want))
-	}
+	t.unneeded = e.memory.withheld(storeBytes)
 	if !e.SeparatesValues() {
 		return
 	}
