@@ -50,7 +50,6 @@ func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err 
 			if r.unreadable {
 				continue
 			}
-			e.whole = append(e.whole, r.writes...)
 			for _, t := range r.txns {
 				e.partial = append(e.partial, t.revision)
 			}
@@ -62,6 +61,9 @@ func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err 
 		return nil, err
 	}
 	e.tile() // The tail may have changed the directory.
+	for _, s := range survivors {
+		e.whole = append(e.whole, e.pieces.usableWrites(s)...)
+	}
 	if err := errors.Join(e.readFloors(), e.readTransactions()); err != nil {
 		return nil, err
 	}

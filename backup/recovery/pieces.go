@@ -64,13 +64,7 @@ func (all pieces) of(d *rangepb.RangeDescriptor) pieces {
 // choose offers a survivor's replicas as sources. A deposed leader's uncommitted entries never win
 // over its successor's log, which resolves at least as far in a later term (R3).
 func (all pieces) choose(s *survivor) {
-	// A merge in the tail extends a replica over data that another local replica must hold.
-	held := make(map[*piece]bool)
-	for _, r := range s.replicas {
-		for _, p := range all.of(r.applied) {
-			held[p] = !r.unreadable
-		}
-	}
+	held := all.heldBy(s)
 	for _, r := range s.replicas {
 		for _, st := range r.stages {
 			for _, p := range all.of(st.desc) {
@@ -80,4 +74,36 @@ func (all pieces) choose(s *survivor) {
 			}
 		}
 	}
+}
+
+// heldBy returns the pieces whose data a survivor can read. A merge in the tail extends a replica
+// over data that another local replica must hold.
+func (all pieces) heldBy(s *survivor) map[*piece]bool {
+	held := make(map[*piece]bool)
+	for _, r := range s.replicas {
+		for _, p := range all.of(r.applied) {
+			held[p] = !r.unreadable
+		}
+	}
+	return held
+}
+
+// usableWrites returns the revisions of the single-range writes that a survivor can supply. A write
+// after a merge with data that the survivor lacks may be to a piece for which it is no source.
+func (all pieces) usableWrites(s *survivor) (revisions []int64) {
+	held := all.heldBy(s)
+	for _, r := range s.replicas {
+		if r.unreadable {
+			continue
+		}
+		writes := r.writes
+		for _, st := range r.stages {
+			if slices.ContainsFunc(all.of(st.desc), func(p *piece) bool { return !held[p] }) {
+				writes = writes[:st.earlierWrites]
+				break
+			}
+		}
+		revisions = append(revisions, writes...)
+	}
+	return revisions
 }

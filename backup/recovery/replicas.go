@@ -62,6 +62,8 @@ type heldReplica struct {
 type stage struct {
 	desc     *rangepb.RangeDescriptor
 	resolved int64
+	// earlierWrites is how many of the replica's writes precede the split or merge that began it.
+	earlierWrites int
 }
 
 // loggedTxn is a range's part of a multi-range transaction.
@@ -112,7 +114,7 @@ func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &heldReplica{on: s, applied: saved.Descriptor, stages: []stage{{saved.Descriptor, saved.Resolved}}}
+	r := &heldReplica{on: s, applied: saved.Descriptor, stages: []stage{{desc: saved.Descriptor, resolved: saved.Resolved}}}
 	log, err := raftlog.Load(s.DB, id)
 	if err != nil {
 		return nil, err
@@ -151,7 +153,7 @@ func (r *heldReplica) take(c *replica.LoggedCommand, applied bool) error {
 	}
 	now.resolved = c.Revision
 	if c.Becomes != nil {
-		r.stages, r.reconfigures = append(r.stages, stage{c.Becomes, c.Revision}), true
+		r.stages, r.reconfigures = append(r.stages, stage{c.Becomes, c.Revision, len(r.writes)}), true
 	}
 	if c.Effects == nil {
 		return nil
