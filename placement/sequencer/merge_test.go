@@ -344,3 +344,25 @@ func TestMergeRaisesTheMarkOnlyOfADurablyActiveRange(t *testing.T) {
 		t.Error("the range stays active after the thaw")
 	}
 }
+
+// The case for the thaw in R11: node 3 dies after the freeze, and nodes 1 and 2 are a quorum.
+func TestPermanentFreezeBlocksARangeThatHasAQuorum(t *testing.T) {
+	for _, permanent := range []bool{true, false} {
+		w := newMergeWorld(t)
+		x, y := w.seq.directory.get(1), w.seq.directory.get(2)
+		w.start()
+		w.answer(1, 2, 3)
+		for range 10 * mergeTicks {
+			if permanent {
+				x.merge.ticks = 0
+			}
+			w.answer(1, 2)
+			w.tick(1)
+		}
+		g := w.grant(2)
+		busy := g.Reason == placementpb.RefusalReason_REFUSAL_REASON_BUSY
+		if g.Refused != permanent || busy != permanent || x.merging() != permanent || y.merging() != permanent {
+			t.Errorf("permanent=%t: grant %v, merging %t and %t", permanent, g, x.merging(), y.merging())
+		}
+	}
+}
