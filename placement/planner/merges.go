@@ -23,7 +23,7 @@ func (s *step) merge() {
 			if reason != rangepb.MoveReason_MOVE_REASON_REQUESTED {
 				due = s.mergeDue(x, y)
 			}
-			if due && !paired[i] && !paired[i+1] && s.advanceMerge(i, reason) {
+			if due && !x.MergeDeferred && !paired[i] && !paired[i+1] && s.advanceMerge(i, reason) {
 				paired[i], paired[i+1], s.free[i], s.free[i+1] = true, true, false, false
 				pairs++
 			}

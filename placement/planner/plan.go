@@ -66,6 +66,8 @@ type Range struct {
 	// MergeRequested: an operator wants it merged with the next range. Merging: a merge of
 	// which it is a part has begun.
 	MergeRequested, Merging bool
+	// MergeDeferred: an attempt to merge it with the next range was given up recently.
+	MergeDeferred bool
 }
 
 // Action is a split, a move, or a merge with the next range.

@@ -47,9 +47,10 @@ type replicaState struct {
 	abort     bool
 	mergeWith uint64
 	// cancelled: an operator cancelled the last move or merge.
-	cancelled   bool
-	pinnedUntil planner.Millis
-	splitOrders splitOrders
+	cancelled    bool
+	pinnedUntil  planner.Millis
+	splitOrders  splitOrders
+	mergeBackoff mergeBackoff
 }
 
 // busy reports that the range must stay active.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -18,6 +19,16 @@ import (
 
 // mergeTicks bounds each of the two phases, and so how long writes to the right range wait.
 const mergeTicks = 20
+
+// After a thaw the planner leaves the pair alone, because an attempt excludes splits and moves.
+// The pause doubles with each thaw.
+const (
+	firstMergePause = planner.Second
+	maxMergePause   = 32 * planner.Second
+)
+
+// mergeBackoff delays the next attempt to merge a range with its right neighbour.
+type mergeBackoff struct{ pause, until planner.Millis }
 
 // merge is an attempt to merge two ranges, until its entry is applied or it is given up.
 type merge struct {
@@ -131,13 +142,21 @@ func (s *Sequencer) advanceMerge(m *merge) {
 func (s *Sequencer) tickMerges() {
 	for _, m := range slices.Clone(s.reconciler.merges) {
 		if m.ticks++; m.ticks >= mergeTicks {
-			s.stopPolling(m)
-			m.left.merge, m.right.merge = nil, nil
+			s.thaw(m)
 			continue
 		}
 		s.pollMerge(m)
 		s.advanceMerge(m)
 	}
+}
+
+// thaw gives up an attempt that is not proposed.
+func (s *Sequencer) thaw(m *merge) {
+	s.stopPolling(m)
+	m.left.merge, m.right.merge = nil, nil
+	b := &m.left.replicas.mergeBackoff
+	b.pause = min(max(2*b.pause, firstMergePause), maxMergePause)
+	b.until = s.planning.now + b.pause
 }
 
 func (s *Sequencer) stopPolling(m *merge) {

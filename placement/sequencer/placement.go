@@ -256,7 +256,7 @@ func (s *Sequencer) ruleOnMerge(r *placementpb.PlacementRequest) ruling {
 		return rejection(outcomeImpossible, "the merged range would have %d bytes and be split again; raise range-max-bytes (%d) or turn the planner off", size, limit)
 	}
 	return ruling{apply: func() *placementpb.PlacementJob {
-		x.replicas.mergeWith, x.replicas.cancelled = y.id, false
+		x.replicas.mergeWith, x.replicas.cancelled, x.replicas.mergeBackoff = y.id, false, mergeBackoff{}
 		return s.mergeJob(x, y)
 	}}
 }
@@ -275,7 +275,7 @@ func (s *Sequencer) mergeObstacle(x, y *ledger) string {
 				return fmt.Sprintf("range %d has a replica on node %s, which is draining", z.id, s.label(m.NodeID))
 			}
 		}
-		g := z.group(!s.paused())
+		g := z.group(true) // A corrupt replica never reports, whether or not it will be repaired.
 		if from, _ := g.PendingMove(); from == 0 && !z.replicas.busy() && !layout.Steady(&g) {
 			return fmt.Sprintf("range %d lacks a replica or has a corrupt one; see `hawser cluster status`", z.id)
 		}
@@ -370,6 +370,8 @@ func (s *Sequencer) ruleOnRebalance(poll bool) ruling {
 		return pending(s.rebalanceJob())
 	case poll && p.rebalance == outcomeCancelled:
 		return rejection(outcomeCancelled, "the rebalance was cancelled")
+	case poll && p.rebalance == outcomeImpossible:
+		return rejection(outcomeImpossible, "the rebalance has stopped: %s", p.stoppedBy)
 	case poll:
 		return ruling{outcome: p.rebalance}
 	}
@@ -421,10 +423,15 @@ func (s *Sequencer) ruleOnCancel(jobID string) ruling {
 	case placementpb.PlacementJob_KIND_REBALANCE:
 		return cancel(func() { s.planning.rebalance = outcomeCancelled })
 	case placementpb.PlacementJob_KIND_MERGE:
-		if x.merging() {
+		if x.merging() && (x.merge == nil || x.merge.proposed) {
 			return rejection(outcomeImpossible, "the merge has begun and ends within seconds")
 		}
-		return cancel(func() { x.replicas.mergeWith, x.replicas.cancelled = 0, true })
+		return cancel(func() {
+			if m := x.merge; m != nil && m.left == x {
+				s.thaw(m)
+			}
+			x.replicas.mergeWith, x.replicas.cancelled = 0, true
+		})
 	case placementpb.PlacementJob_KIND_MOVE:
 		if slices.ContainsFunc(jobs, func(merge *placementpb.PlacementJob) bool {
 			left := s.directory.get(merge.RangeId)

@@ -223,3 +223,61 @@ func TestRequestsThatCouldNeverFinishAreRejected(t *testing.T) {
 	m.askMember(placementpb.MemberRequest_ACTION_ADD, 4) // and never started
 	m.wantOutcome(outcomeImpossible, "lacks a replica", m.askPlacement(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_MERGE, RangeId: 1}))
 }
+
+// The model's replicas never answer the polls of a merge.
+func TestMergeThatCannotFinishBacksOffAndCanBeCancelled(t *testing.T) {
+	m := newElasticModel(t, 1, 3, 3, 2)
+	merge := &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_MERGE, RangeId: 1}
+	job := m.askPlacement(merge).Job
+	x, y := m.seq.directory.get(1), m.seq.directory.get(2)
+	blocked := 0
+	for range 1000 {
+		if m.tick(); y.merging() {
+			blocked++
+		}
+	}
+	if blocked == 0 || blocked > 200 {
+		t.Errorf("the ranges were merging for %d of 1000 ticks", blocked)
+	}
+	m.until("another attempt", x.merging)
+	m.wantOutcome(outcomeDone, "", m.askPlacement(&placementpb.PlacementRequest{Action: actionCancel, JobId: job.Id}))
+	for range 1000 {
+		if x.merging() || y.merging() {
+			t.Fatal("the merge goes on")
+		}
+		m.tick()
+	}
+	merge.Poll = true
+	m.wantOutcome(outcomeCancelled, "", m.askPlacement(merge))
+}
+
+func TestMergeOfACorruptRangeIsRejectedWhileThePlannerIsOff(t *testing.T) {
+	m := newElasticModel(t, 1, 3, 3, 2)
+	m.set(0, &placementpb.Settings{PlannerOff: proto.Bool(true)})
+	m.reportStores(0, &placementpb.ReplicaRef{RangeId: 2, ReplicaId: 2})
+	m.wantOutcome(outcomeImpossible, "corrupt", m.askPlacement(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_MERGE, RangeId: 1}))
+}
+
+func TestBlockedRebalanceEndsWhenThePlannerIsOff(t *testing.T) {
+	for _, offAtFirst := range []bool{true, false} {
+		m := newElasticModel(t, 1, 4, 3, 2)
+		m.set(0, &placementpb.Settings{PlannerOff: proto.Bool(offAtFirst), RepairAfterMs: proto.Uint64(5000)})
+		rebalance := &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_REBALANCE}
+		m.wantOutcome(outcomePending, "", m.askPlacement(rebalance))
+		m.down[3], rebalance.Poll = true, true
+		for range 10 {
+			m.tick()
+		}
+		if !offAtFirst {
+			m.wantOutcome(outcomePending, "", m.askPlacement(rebalance))
+			m.set(0, &placementpb.Settings{PlannerOff: proto.Bool(true)})
+		}
+		for range 100 {
+			m.tick()
+		}
+		if n := m.replicasOn(3); n != 2 {
+			t.Errorf("%d replicas were repaired with the planner off", 2-n)
+		}
+		m.wantOutcome(outcomeImpossible, "is down and holds range", m.askPlacement(rebalance))
+	}
+}

@@ -36,6 +36,8 @@ type planning struct {
 
 	// rebalance is the outcome of the newest request to rebalance.
 	rebalance placementpb.PlacementOutcome
+	// stoppedBy is the obstacle, if that outcome is outcomeImpossible.
+	stoppedBy string
 	// remaining is the forecast of that rebalance, as of forecastAt.
 	remaining  *placementpb.PlacementJob
 	forecastAt planner.Millis
@@ -96,6 +98,7 @@ func (s *Sequencer) survey(thorough bool) *planner.Cluster {
 		p.ledgers, p.ranges = append(p.ledgers, x), append(p.ranges, planner.Range{
 			Group: x.group(!c.Paused), Load: f.load, Calm: p.now - f.busyAt, Sized: f.sized, Measured: f.epoch == x.desc.Epoch,
 			Overloaded: x.overloaded(), SplitOrdered: p.now < r.splitOrders.again, Pinned: p.now < r.pinnedUntil, Merging: x.merging(),
+			MergeDeferred: p.now < r.mergeBackoff.until,
 		})
 	})
 	c.Ranges = p.ranges
@@ -120,6 +123,7 @@ func (s *Sequencer) planIfDue() {
 	}
 	share := 1 - math.Exp(-float64(p.now-p.last)/float64(loadMemory))
 	s.directory.all(func(x *ledger) { x.replicas.figures.advance(p.now, share) })
+	s.stopBlockedRebalance()
 	c := s.survey(p.rebalancing())
 	actions := planner.Plan(c)
 	for _, a := range actions {
@@ -175,6 +179,18 @@ func (s *Sequencer) orderSplit(x *ledger, byLoad bool) {
 	s.speech.reply(n, m, 0, s.directory.barrier)
 }
 
+// stopBlockedRebalance ends a rebalance that an outage blocks, if the planner is off. While it
+// waited it would override that setting, and the outage would in time start repairs.
+func (s *Sequencer) stopBlockedRebalance() {
+	p := &s.planning
+	if !p.rebalancing() || !s.settings().GetPlannerOff() {
+		return
+	}
+	if why := s.rebalanceObstacle(); why != "" {
+		p.rebalance, p.stoppedBy = outcomeImpossible, why
+	}
+}
+
 // followRebalance ends a rebalance when nothing is left to do, or estimates what is left.
 func (s *Sequencer) followRebalance(c *planner.Cluster, busy bool) {
 	p := &s.planning
@@ -214,6 +230,7 @@ func (s *Sequencer) rangeSplit(x, y *ledger) {
 func (s *Sequencer) rangeMerged(x, y *ledger) {
 	r := &x.replicas
 	r.figures, r.splitOrders, r.mergeWith = r.figures.joined(&y.replicas.figures), splitOrders{}, y.replicas.mergeWith
+	r.mergeBackoff = y.replicas.mergeBackoff
 	s.reconciler.queue = slices.DeleteFunc(s.reconciler.queue, func(z *ledger) bool { return z == y })
 	if y.replicas.active {
 		s.reconciler.stopRange(y)
