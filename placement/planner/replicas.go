@@ -33,6 +33,10 @@ type Layout struct {
 	index   map[uint64]int
 	// voters and copies are the targets; copies includes learners.
 	voters, copies int
+	// meta is set for the meta group, in which only votes can be spread over zones. electable are
+	// the nodes that may get a vote for that reason.
+	meta      bool
+	electable []uint64
 }
 
 // RangeLayout returns the layout of ranges that have at most the given number of replicas.
@@ -51,14 +55,20 @@ func MetaLayout(members []Member) Layout {
 		}
 	}
 	members = slices.Clone(members)
+	var electable []uint64
 	for i := range members {
 		m := &members[i]
+		if m.Zone != "" && m.accepts() {
+			electable = append(electable, m.NodeID)
+		}
 		if m.Role == roleVoter && (m.Lost && up >= MaxMetaVoters || m.Draining && staying >= MaxMetaVoters) {
 			m.Role = placementpb.MemberRole_MEMBER_ROLE_LEARNER
 		}
 		m.Lost, m.Draining = false, false
 	}
-	return newLayout(members, MaxMetaVoters, math.MaxInt)
+	l := newLayout(members, MaxMetaVoters, math.MaxInt)
+	l.meta, l.electable = true, electable
+	return l
 }
 
 const roleVoter = placementpb.MemberRole_MEMBER_ROLE_VOTER

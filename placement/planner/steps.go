@@ -138,6 +138,9 @@ func (l Layout) Next(g Group) (change *rangepb.ReplicaChange, wait bool) {
 		if change := l.beginMove(&g, &c); change != nil {
 			return change, false
 		}
+		if r := l.spreadingLearner(&g, &c); r != nil {
+			return changeOf(rangepb.ReplicaChange_KIND_PROMOTE, r), false
+		}
 	}
 	return nil, wait
 }

@@ -85,13 +85,13 @@ func (l Layout) Begin(g *Group, c *rangepb.ReplicaChange) {
 }
 
 // sharing counts the replicas of a group in a zone, without the one on the node except. A
-// member without a zone shares it with nobody.
+// member without a zone shares it with nobody. In the meta group only voters count.
 func (l Layout) sharing(d *rangepb.RangeDescriptor, zone string, except uint64) (n int) {
 	if zone == "" {
 		return 0
 	}
 	for _, r := range d.Replicas {
-		if m := l.member(r.NodeId); m != nil && r.NodeId != except && m.Zone == zone && !m.Role.Leaving() {
+		if m := l.member(r.NodeId); m != nil && r.NodeId != except && m.Zone == zone && !m.Role.Leaving() && !(l.meta && r.Learner) {
 			n++
 		}
 	}
@@ -141,4 +141,32 @@ func (l Layout) leastUseful(g *Group, c *census) *rangepb.Replica {
 			cmp.Compare(a.member.Bytes, b.member.Bytes),
 		)
 	}).Replica
+}
+
+// spreadingLearner returns a learner of the meta group whose zone has at least two voters fewer than
+// the fullest, or nil. Once it votes, leastUseful picks a voter in the fullest zone, provided that
+// all are heard. Each such exchange lowers the sum of the zones' squared votes, so they end.
+func (l Layout) spreadingLearner(g *Group, c *census) (best *rangepb.Replica) {
+	if len(l.electable) == 0 || c.voters != l.voters {
+		return nil
+	}
+	most := 0
+	for _, h := range c.staying {
+		if h.Learner {
+			continue
+		}
+		if !h.member.Heard {
+			return nil
+		}
+		most = max(most, l.sharing(g.Desc, h.member.Zone, 0))
+	}
+	fewest := most - 1
+	for _, h := range c.staying {
+		if h.Learner && slices.Contains(l.electable, h.NodeId) && slices.Contains(g.CaughtUp, h.NodeId) {
+			if votes := l.sharing(g.Desc, h.member.Zone, 0); votes < fewest {
+				best, fewest = h.Replica, votes
+			}
+		}
+	}
+	return best
 }

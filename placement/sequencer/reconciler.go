@@ -194,6 +194,9 @@ func (r *reconciler) nextMetaStep(list *placementpb.NodeList, progress []*rangep
 		case replica.Learner && m.Role.Leaving() && !r.rangesSettled(list.Nodes[i]):
 			continue
 		}
+		if r.paused {
+			m.Zone = "" // Spreading the votes is automatic balancing.
+		}
 		members = append(members, m)
 	}
 	change, _ := planner.MetaLayout(members).Next(r.meta())
