@@ -42,6 +42,8 @@ type Range struct {
 	Ends []FormerEnd
 	// Intent is the open change of its replicas, or nil.
 	Intent *placementpb.ReplicaIntent
+	// StartPinned overrides Desc.AutomaticStart: an operator has since asked for that boundary.
+	StartPinned bool
 }
 
 // FormerEnd says that up to the epoch the range ended at End, empty for the end of the
@@ -94,6 +96,8 @@ func (d *directory) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, er
 		return true, d.split(e, c.Split)
 	case *placementpb.MetaCommand_Merge:
 		return true, d.merge(e, c.Merge)
+	case *placementpb.MetaCommand_PinBoundary:
+		return true, d.pinBoundary(e, c.PinBoundary)
 	case *placementpb.MetaCommand_Reported:
 		return true, d.reported(e, c.Reported)
 	case *placementpb.MetaCommand_ChangeReplicas:
@@ -254,6 +258,17 @@ func (d *directory) split(e *entry, sp *placementpb.Split) error {
 	return nil
 }
 
+// pinBoundary keeps the planner from merging a range into its left neighbour.
+func (d *directory) pinBoundary(e *entry, p *placementpb.PinBoundary) error {
+	r := d.ranges[p.RangeId]
+	if r == nil {
+		return e.invalid("pin of the start of r%d, which is unknown", p.RangeId)
+	}
+	r.StartPinned = true
+	e.setRange(r)
+	return nil
+}
+
 // keepEnd records the end of a range that is about to get another.
 func (d *directory) keepEnd(e *entry, r *Range) {
 	if before := r.Desc; len(d.leases.all) > 0 {
@@ -266,7 +281,7 @@ func (d *directory) keepEnd(e *entry, r *Range) {
 
 // setRange stages the row of a range as it is now.
 func (e *entry) setRange(r *Range) {
-	e.set(rowKey(rangeRow, r.Desc.RangeId), &placementpb.MetaRange{Desc: r.Desc, Active: r.Active, Mark: r.Mark, Intent: r.Intent})
+	e.set(rowKey(rangeRow, r.Desc.RangeId), &placementpb.MetaRange{Desc: r.Desc, Active: r.Active, Mark: r.Mark, Intent: r.Intent, StartPinned: r.StartPinned})
 }
 
 func (e *entry) setDecided(d *placementpb.Decided) {
@@ -313,7 +328,7 @@ func (d *directory) loadRange(r *row) error {
 		return r.corrupt("descriptor of r%d", m.Desc.GetRangeId())
 	}
 	of := d.loading(m.Desc.RangeId)
-	of.Desc, of.Active, of.Mark, of.Intent = m.Desc, m.Active, m.Mark, m.Intent
+	of.Desc, of.Active, of.Mark, of.Intent, of.StartPinned = m.Desc, m.Active, m.Mark, m.Intent, m.StartPinned
 	return nil
 }
 

@@ -103,3 +103,29 @@ func TestMergeThatDoesNotFitIsInvalid(t *testing.T) {
 		}
 	}
 }
+
+func TestPinnedBoundaryIsStoredAndStaysWithItsKey(t *testing.T) {
+	pin := func(id uint64) *placementpb.MetaCommand {
+		return &placementpb.MetaCommand{Command: &placementpb.MetaCommand_PinBoundary{PinBoundary: &placementpb.PinBoundary{RangeId: id}}}
+	}
+	m := newMergeMachine(t)
+	m.must(pin(2), pin(3), split(5, desc(2, 2, "g", "m"), desc(4, 2, "m", "t")), activate(4))
+	m.must(m.mergeCommand(4, 3))
+	loaded, err := Load(m.db)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range loaded.Ranges() {
+		if r.StartPinned != (string(r.Desc.Start) == "g") {
+			t.Errorf("the start %q: pinned=%t", r.Desc.Start, r.StartPinned)
+		}
+	}
+	if _, err := loaded.Apply(99, 0, pin(3)); err == nil {
+		t.Error("a range that was merged away is pinned")
+	}
+	m = newMachine(t)
+	m.must(bootstrap("g"))
+	if _, err := m.state.Apply(99, 0, pin(2)); err == nil {
+		t.Error("a pin is accepted at cluster version 1")
+	}
+}

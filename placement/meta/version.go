@@ -16,7 +16,7 @@ const versionRow byte = 'v'
 func needsVersion2(cmd *placementpb.MetaCommand) bool {
 	switch cmd.Command.(type) {
 	case *placementpb.MetaCommand_ClusterVersion, *placementpb.MetaCommand_ChangeMembers, *placementpb.MetaCommand_ChangeReplicas,
-		*placementpb.MetaCommand_Merge:
+		*placementpb.MetaCommand_Merge, *placementpb.MetaCommand_PinBoundary:
 		return true
 	}
 	return false

@@ -32,7 +32,7 @@ func (s *step) merge() {
 }
 
 func (s *step) mergeDue(x, y *Range) bool {
-	return x.Bytes+y.Bytes < s.MaxBytes/mergeDivisor && !s.Paused && s.MergeAfter > 0 && y.Desc.AutomaticStart &&
+	return x.Bytes+y.Bytes < s.MaxBytes/mergeDivisor && !s.Paused && s.MergeAfter > 0 && y.Desc.AutomaticStart && !y.StartPinned &&
 		x.Measured && y.Measured && !x.Pinned && !y.Pinned && min(x.Calm, y.Calm) >= s.MergeAfter
 }
 

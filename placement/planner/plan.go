@@ -63,6 +63,8 @@ type Range struct {
 	SplitOrdered bool
 	// Pinned: an operator placed it recently.
 	Pinned bool
+	// StartPinned overrides Desc.AutomaticStart: an operator has since asked for that boundary.
+	StartPinned bool
 	// MergeRequested: an operator wants it merged with the next range. Merging: a merge of
 	// which it is a part has begun.
 	MergeRequested, Merging bool

@@ -45,6 +45,8 @@ type ledger struct {
 	replicas replicaState
 	// merge is the one that the range takes part in, until its entry is applied.
 	merge *merge
+	// startPinned overrides desc.AutomaticStart, in the proposed state.
+	startPinned bool
 
 	// change is the place among changes (R6).
 	change change

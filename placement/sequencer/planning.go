@@ -98,7 +98,7 @@ func (s *Sequencer) survey(thorough bool) *planner.Cluster {
 		p.ledgers, p.ranges = append(p.ledgers, x), append(p.ranges, planner.Range{
 			Group: x.group(!c.Paused), Load: f.load, Calm: p.now - f.busyAt, Sized: f.sized, Measured: f.epoch == x.desc.Epoch,
 			Overloaded: x.overloaded(), SplitOrdered: p.now < r.splitOrders.again, Pinned: p.now < r.pinnedUntil, Merging: x.merging(),
-			MergeDeferred: p.now < r.mergeBackoff.until,
+			MergeDeferred: p.now < r.mergeBackoff.until, StartPinned: x.startPinned,
 		})
 	})
 	c.Ranges = p.ranges

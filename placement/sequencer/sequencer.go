@@ -152,7 +152,7 @@ func (s *Sequencer) load(st *meta.State) {
 	for _, r := range st.Ranges() {
 		x := newLedger(r.Desc)
 		x.committed = r.Desc
-		x.active, x.replicas.intent = r.Active, r.Intent
+		x.active, x.replicas.intent, x.startPinned = r.Active, r.Intent, r.StartPinned
 		// R2, section 3: an active range may have been granted anything up to
 		// the old bound.
 		x.last = r.Mark

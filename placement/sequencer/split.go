@@ -18,7 +18,7 @@ func (s *Sequencer) askSplit(n *node, q *placementpb.SplitRequest) {
 	}
 	x := s.directory.lookup(q.Key)
 	if bytes.Equal(x.desc.Start, q.Key) {
-		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BOUNDARY_EXISTS, s.directory.barrier)
+		s.boundaryExists(x, r)
 		return
 	}
 	if x.open {
@@ -38,7 +38,7 @@ func (s *Sequencer) split(x *ledger, r *splitRequest) {
 	}
 	switch y := s.directory.lookup(r.key); {
 	case bytes.Equal(y.desc.Start, r.key):
-		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BOUNDARY_EXISTS, s.directory.barrier)
+		s.boundaryExists(y, r)
 		return
 	case y != x:
 		// Split meanwhile, elsewhere: who asks again comes to y.
@@ -65,4 +65,19 @@ func (s *Sequencer) split(x *ledger, r *splitRequest) {
 	s.directory.barrier = barrier
 
 	s.speech.decided(x, s.sessions.get(x.reg.node), entry)
+}
+
+// boundaryExists refuses a split at the start of x. If an operator asks for a boundary that the
+// planner chose, it is pinned first, and the answer waits for that entry.
+func (s *Sequencer) boundaryExists(x *ledger, r *splitRequest) {
+	if !r.automatic && x.desc.AutomaticStart && !x.startPinned && s.version.committed.Number() >= placementpb.Version2 {
+		x.startPinned = true
+		s.directory.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_PinBoundary{
+			PinBoundary: &placementpb.PinBoundary{RangeId: x.id}}}, proposal{})
+		// x is in the directory, so a merge that would absorb it is not proposed yet.
+		if m := x.merge; m != nil && m.right == x && m.left.replicas.mergeWith != x.id {
+			s.thaw(m)
+		}
+	}
+	s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BOUNDARY_EXISTS, s.directory.barrier)
 }

@@ -170,6 +170,53 @@ func (x *Merge) GetRevision() int64 {
 	return 0
 }
 
+// PinBoundary is the meta command that records an operator's split at the start of a range, which
+// the planner had chosen. Only a requested merge then removes that boundary. The descriptor stays
+// as it is, because the directory's copy must equal the replicas'.
+type PinBoundary struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PinBoundary) Reset() {
+	*x = PinBoundary{}
+	mi := &file_proto_placementpb_merge_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PinBoundary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PinBoundary) ProtoMessage() {}
+
+func (x *PinBoundary) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_merge_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PinBoundary.ProtoReflect.Descriptor instead.
+func (*PinBoundary) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_merge_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PinBoundary) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
 var File_proto_placementpb_merge_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_merge_proto_rawDesc = "" +
@@ -185,7 +232,9 @@ const file_proto_placementpb_merge_proto_rawDesc = "" +
 	"\x05right\x18\x02 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x05right\x12\x1d\n" +
 	"\n" +
 	"right_mark\x18\x03 \x01(\x03R\trightMark\x12\x1a\n" +
-	"\brevision\x18\x04 \x01(\x03R\brevisionB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
+	"\brevision\x18\x04 \x01(\x03R\brevision\"(\n" +
+	"\vPinBoundary\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeIdB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
 var (
 	file_proto_placementpb_merge_proto_rawDescOnce sync.Once
@@ -199,15 +248,16 @@ func file_proto_placementpb_merge_proto_rawDescGZIP() []byte {
 	return file_proto_placementpb_merge_proto_rawDescData
 }
 
-var file_proto_placementpb_merge_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_proto_placementpb_merge_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_proto_placementpb_merge_proto_goTypes = []any{
 	(*ReplicaPosition)(nil),         // 0: hawser.placementpb.ReplicaPosition
 	(*Merge)(nil),                   // 1: hawser.placementpb.Merge
-	(*rangepb.RangeDescriptor)(nil), // 2: hawser.rangepb.RangeDescriptor
+	(*PinBoundary)(nil),             // 2: hawser.placementpb.PinBoundary
+	(*rangepb.RangeDescriptor)(nil), // 3: hawser.rangepb.RangeDescriptor
 }
 var file_proto_placementpb_merge_proto_depIdxs = []int32{
-	2, // 0: hawser.placementpb.Merge.merged:type_name -> hawser.rangepb.RangeDescriptor
-	2, // 1: hawser.placementpb.Merge.right:type_name -> hawser.rangepb.RangeDescriptor
+	3, // 0: hawser.placementpb.Merge.merged:type_name -> hawser.rangepb.RangeDescriptor
+	3, // 1: hawser.placementpb.Merge.right:type_name -> hawser.rangepb.RangeDescriptor
 	2, // [2:2] is the sub-list for method output_type
 	2, // [2:2] is the sub-list for method input_type
 	2, // [2:2] is the sub-list for extension type_name
@@ -226,7 +276,7 @@ func file_proto_placementpb_merge_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_merge_proto_rawDesc), len(file_proto_placementpb_merge_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -7238,6 +7238,7 @@ type MetaCommand struct {
 	//	*MetaCommand_ChangeMembers
 	//	*MetaCommand_ChangeReplicas
 	//	*MetaCommand_Merge
+	//	*MetaCommand_PinBoundary
 	Command       isMetaCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7465,6 +7466,15 @@ func (x *MetaCommand) GetMerge() *Merge {
 	return nil
 }
 
+func (x *MetaCommand) GetPinBoundary() *PinBoundary {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_PinBoundary); ok {
+			return x.PinBoundary
+		}
+	}
+	return nil
+}
+
 type isMetaCommand_Command interface {
 	isMetaCommand_Command()
 }
@@ -7546,6 +7556,10 @@ type MetaCommand_Merge struct {
 	Merge *Merge `protobuf:"bytes,90,opt,name=merge,proto3,oneof"`
 }
 
+type MetaCommand_PinBoundary struct {
+	PinBoundary *PinBoundary `protobuf:"bytes,91,opt,name=pin_boundary,json=pinBoundary,proto3,oneof"`
+}
+
 func (*MetaCommand_Bootstrap) isMetaCommand_Command() {}
 
 func (*MetaCommand_RaiseBound) isMetaCommand_Command() {}
@@ -7583,6 +7597,8 @@ func (*MetaCommand_ChangeMembers) isMetaCommand_Command() {}
 func (*MetaCommand_ChangeReplicas) isMetaCommand_Command() {}
 
 func (*MetaCommand_Merge) isMetaCommand_Command() {}
+
+func (*MetaCommand_PinBoundary) isMetaCommand_Command() {}
 
 // Bootstrap makes the first state of a cluster.
 type Bootstrap struct {
@@ -8447,8 +8463,10 @@ type MetaRange struct {
 	Desc   *rangepb.RangeDescriptor `protobuf:"bytes,1,opt,name=desc,proto3" json:"desc,omitempty"`
 	Active bool                     `protobuf:"varint,2,opt,name=active,proto3" json:"active,omitempty"`
 	// mark is m while the range is inactive.
-	Mark          int64          `protobuf:"varint,3,opt,name=mark,proto3" json:"mark,omitempty"`
-	Intent        *ReplicaIntent `protobuf:"bytes,4,opt,name=intent,proto3" json:"intent,omitempty"`
+	Mark   int64          `protobuf:"varint,3,opt,name=mark,proto3" json:"mark,omitempty"`
+	Intent *ReplicaIntent `protobuf:"bytes,4,opt,name=intent,proto3" json:"intent,omitempty"`
+	// start_pinned overrides desc.automatic_start; see PinBoundary.
+	StartPinned   bool `protobuf:"varint,5,opt,name=start_pinned,json=startPinned,proto3" json:"start_pinned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8509,6 +8527,13 @@ func (x *MetaRange) GetIntent() *ReplicaIntent {
 		return x.Intent
 	}
 	return nil
+}
+
+func (x *MetaRange) GetStartPinned() bool {
+	if x != nil {
+		return x.StartPinned
+	}
+	return false
 }
 
 // MetaHeader is the durable row of what is one for the cluster.
@@ -9215,7 +9240,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\arefused\x18\x03 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x04 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\"*\n" +
 	"\fLeaseExpired\x12\x1a\n" +
-	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xa1\n" +
+	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xe7\n" +
 	"\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
@@ -9242,7 +9267,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\rregister_node\x182 \x01(\v2\x18.hawser.placementpb.NodeH\x00R\fregisterNode\x12E\n" +
 	"\x0echange_members\x18F \x01(\v2\x1c.hawser.placementpb.NodeListH\x00R\rchangeMembers\x12M\n" +
 	"\x0fchange_replicas\x18G \x01(\v2\".hawser.placementpb.ChangeReplicasH\x00R\x0echangeReplicas\x121\n" +
-	"\x05merge\x18Z \x01(\v2\x19.hawser.placementpb.MergeH\x00R\x05mergeB\t\n" +
+	"\x05merge\x18Z \x01(\v2\x19.hawser.placementpb.MergeH\x00R\x05merge\x12D\n" +
+	"\fpin_boundary\x18[ \x01(\v2\x1f.hawser.placementpb.PinBoundaryH\x00R\vpinBoundaryB\t\n" +
 	"\acommand\"\x93\x01\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -9294,12 +9320,13 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\rMetaFormerEnd\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x10\n" +
-	"\x03end\x18\x03 \x01(\fR\x03end\"\xa7\x01\n" +
+	"\x03end\x18\x03 \x01(\fR\x03end\"\xca\x01\n" +
 	"\tMetaRange\x123\n" +
 	"\x04desc\x18\x01 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x04desc\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\bR\x06active\x12\x12\n" +
 	"\x04mark\x18\x03 \x01(\x03R\x04mark\x129\n" +
-	"\x06intent\x18\x04 \x01(\v2!.hawser.placementpb.ReplicaIntentR\x06intent\"\x9b\x01\n" +
+	"\x06intent\x18\x04 \x01(\v2!.hawser.placementpb.ReplicaIntentR\x06intent\x12!\n" +
+	"\fstart_pinned\x18\x05 \x01(\bR\vstartPinned\"\x9b\x01\n" +
 	"\n" +
 	"MetaHeader\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x1d\n" +
@@ -9530,6 +9557,7 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*PlacementStatus)(nil),         // 125: hawser.placementpb.PlacementStatus
 	(*rangepb.ReplicaChange)(nil),   // 126: hawser.rangepb.ReplicaChange
 	(*rangepb.ReplicaProgress)(nil), // 127: hawser.rangepb.ReplicaProgress
+	(*PinBoundary)(nil),             // 128: hawser.placementpb.PinBoundary
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	11,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -9696,24 +9724,25 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	69,  // 161: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
 	78,  // 162: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
 	120, // 163: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	117, // 164: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	68,  // 165: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	24,  // 166: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 167: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	117, // 168: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	117, // 169: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	105, // 170: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	106, // 171: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	104, // 172: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	117, // 173: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	75,  // 174: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	111, // 175: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	69,  // 176: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	177, // [177:177] is the sub-list for method output_type
-	177, // [177:177] is the sub-list for method input_type
-	177, // [177:177] is the sub-list for extension type_name
-	177, // [177:177] is the sub-list for extension extendee
-	0,   // [0:177] is the sub-list for field type_name
+	128, // 164: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	117, // 165: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	68,  // 166: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	24,  // 167: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 168: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	117, // 169: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	117, // 170: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	105, // 171: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	106, // 172: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	104, // 173: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	117, // 174: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	75,  // 175: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	111, // 176: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	69,  // 177: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	178, // [178:178] is the sub-list for method output_type
+	178, // [178:178] is the sub-list for method input_type
+	178, // [178:178] is the sub-list for extension type_name
+	178, // [178:178] is the sub-list for extension extendee
+	0,   // [0:178] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -9816,6 +9845,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_ChangeMembers)(nil),
 		(*MetaCommand_ChangeReplicas)(nil),
 		(*MetaCommand_Merge)(nil),
+		(*MetaCommand_PinBoundary)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
