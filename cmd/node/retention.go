@@ -16,5 +16,5 @@ func (c *Core) logLimit(rangeID uint64) uint64 {
 	if !measured {
 		return math.MaxUint64 // as after a restart; the node's budget still applies
 	}
-	return uint64(size) / 2
+	return uint64(size)/2 + 1
 }

@@ -74,7 +74,8 @@ type Config struct {
 	// 16 MiB.
 	MaxLogBytes uint64
 	// LogLimit raises that bound: it returns the size up to which the log is cheaper to send than
-	// a snapshot. It must not block. May be nil.
+	// a snapshot, or 0 if space is short. Otherwise only Budget bounds the log while a snapshot is
+	// under way. It must not block. May be nil.
 	LogLimit func() uint64
 	// Budget is the node's, for all its groups. nil: no bound.
 	Budget *raftlog.Budget

@@ -94,3 +94,18 @@ func TestIdleLogIsTruncatedWhenItsLimitFalls(t *testing.T) {
 	n.tickLeader(t, 1, 2)
 	n.wantShortLogs(t, 1, 2)
 }
+
+func TestLogMayOutgrowItsLimitDuringASnapshot(t *testing.T) {
+	limit := uint64(1)
+	n := outage(t, &limit)
+	n.writeMiB(t, 1, 1)
+	n.nodes[3].down, n.nodes[3].stalled = false, true
+	n.tickLeader(t, 1, 1)
+	n.writeMiB(t, 1, 3)
+	n.nodes[3].stalled = false
+	n.tickLeader(t, 1, defaultElection)
+	n.checkAll(t)
+	if n.snapshots != 1 {
+		t.Errorf("%d snapshots, want 1", n.snapshots)
+	}
+}

@@ -48,7 +48,15 @@ func (c *cutter) allows(bytes uint64, snapshotUnderWay bool) bool {
 	if !c.budget.RowsFree() {
 		return false
 	}
-	return bytes <= c.maxLog || snapshotUnderWay && bytes <= c.maxLog*snapshotFactor || c.limit != nil && bytes <= c.limit()
+	if bytes <= c.maxLog || snapshotUnderWay && bytes <= c.maxLog*snapshotFactor {
+		return true
+	}
+	if c.limit == nil {
+		return false
+	}
+	// If the log outgrew a slow snapshot, it would outgrow the next one too.
+	limit := c.limit()
+	return bytes <= limit || snapshotUnderWay && limit > 0
 }
 
 // truncate removes entries that are durably applied here, when that is worth a row. A sole voter

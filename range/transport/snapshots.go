@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -39,6 +38,8 @@ const (
 	// takes room on the disk.
 	maxSnapshotSends    = 2
 	maxSnapshotReceives = 4
+	// chunkCapacity holds a chunk of ordinary rows, so that its buffer does not grow.
+	chunkCapacity = 272 << 10
 	// snapshotSilence without a chunk ends a stream: its sender hangs.
 	snapshotSilence = time.Minute
 	// DefaultSnapshotRate is in bytes a second, over all snapshots that a node sends.
@@ -91,7 +92,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, node uint64, next func(dst
 	}
 	for last := false; !last; {
 		var chunk []byte
-		if chunk, last, err = next(nil); err != nil {
+		if chunk, last, err = next(make([]byte, 0, chunkCapacity)); err != nil {
 			return err
 		}
 		if err := t.pace.wait(ctx, len(chunk)); err != nil {
@@ -217,36 +218,5 @@ func receive(s grpc.ServerStream, sink SnapshotSink) error {
 			}
 			silence.Reset(snapshotSilence)
 		}
-	}
-}
-
-// pace spreads bytes over time. Safe for concurrent use.
-type pace struct {
-	perSecond int64
-
-	mu   sync.Mutex
-	free time.Time // when what was let through so far has had its time
-}
-
-// wait waits until n more bytes may go.
-func (p *pace) wait(ctx context.Context, n int) error {
-	p.mu.Lock()
-	now := time.Now()
-	if p.free.Before(now) {
-		p.free = now
-	}
-	at := p.free
-	p.free = at.Add(time.Duration(float64(n) / float64(p.perSecond) * float64(time.Second)))
-	p.mu.Unlock()
-	if !at.After(now) {
-		return ctx.Err()
-	}
-	timer := time.NewTimer(at.Sub(now))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
