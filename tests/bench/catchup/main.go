@@ -8,19 +8,24 @@ package main
 
 import (
 	"context"
+	cryptorand "crypto/rand"
+	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"log"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/tests/etcdtools"
@@ -30,6 +35,7 @@ import (
 type options struct {
 	server, binary, dir string
 	away, keys, rate    int
+	valueBytes          int
 	span                time.Duration
 }
 
@@ -39,7 +45,8 @@ func main() {
 	flag.StringVar(&o.binary, "hawser", filepath.Join("bin", "hawser"), "binary of hawser")
 	flag.StringVar(&o.dir, "dir", "bin", "directory for the data, on a disk")
 	flag.IntVar(&o.away, "away", 1_800_000, "puts while the member is away: an hour at 500 a second")
-	flag.IntVar(&o.keys, "keys", 200_000, "keys that are put, with 256 bytes")
+	flag.IntVar(&o.keys, "keys", 200_000, "keys in the store")
+	flag.IntVar(&o.valueBytes, "value-bytes", 256, "size of a value, half of which is random")
 	flag.IntVar(&o.rate, "rate", 500, "puts a second that are measured")
 	flag.DurationVar(&o.span, "span", 20*time.Second, "how long is measured before and after")
 	flag.Parse()
@@ -72,7 +79,7 @@ func run(ctx context.Context, o *options) (err error) {
 	if dir, err = filepath.Abs(dir); err != nil {
 		return err
 	}
-	c, err := processes.Start(ctx, processes.Options{Binary: o.binary, Dir: dir})
+	c, err := processes.Start(ctx, processes.Options{Binary: o.binary, Dir: dir, Flags: []string{"--quota-backend-bytes", "34359738368"}})
 	if err != nil {
 		return err
 	}
@@ -83,7 +90,7 @@ func run(ctx context.Context, o *options) (err error) {
 		return err
 	}
 	defer stay.Close()
-	if err := fill(ctx, stay, o, o.keys); err != nil {
+	if err := load(ctx, stay, o); err != nil {
 		return err
 	}
 	report("before", steady(ctx, stay, o, after(o.span)))
@@ -104,7 +111,10 @@ func run(ctx context.Context, o *options) (err error) {
 	var failed error // set before there is closed
 	go func() {
 		defer close(there)
-		failed = caughtUp(ctx, stay, away)
+		if failed = serves(ctx, away); failed == nil {
+			fmt.Printf("it serves a linearizable count of all keys after %s\n", time.Since(began).Round(100*time.Millisecond))
+			failed = caughtUp(ctx, stay, away)
+		}
 	}()
 	beside := steady(ctx, stay, o, there)
 	if failed != nil {
@@ -113,7 +123,41 @@ func run(ctx context.Context, o *options) (err error) {
 	fmt.Printf("it has everything after %s\n", time.Since(began).Round(100*time.Millisecond))
 	report("beside that", beside)
 	report("after", steady(ctx, stay, o, after(o.span)))
+	usage, err := away.Usage()
+	if err != nil {
+		return err
+	}
+	fmt.Printf("it has written %d MB since its start\n", usage.WrittenBytes/1e6)
 	return c.Ended()
+}
+
+// serves returns when the member has answered a read of every range.
+func serves(ctx context.Context, m *processes.Member) error {
+	conn, err := m.Conn()
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	for {
+		all := &pb.RangeRequest{Key: []byte("/catchup/"), RangeEnd: []byte("/catchup0"), CountOnly: true}
+		if _, err := pb.NewKVClient(conn).Range(ctx, all); err == nil || !m.Running() {
+			return err
+		}
+		<-time.After(20 * time.Millisecond)
+	}
+}
+
+var servedElsewhere = regexp.MustCompile(`(?m)^hawser_replicas_arriving [1-9]`)
+
+// arriving reports whether other nodes still serve some of the member's ranges.
+func arriving(m *processes.Member) bool {
+	resp, err := http.Get(m.ClientURL() + "/metrics")
+	if err != nil {
+		return true
+	}
+	defer resp.Body.Close()
+	text, err := io.ReadAll(resp.Body)
+	return err != nil || servedElsewhere.Match(text)
 }
 
 func client(members []*processes.Member) (*clientv3.Client, error) {
@@ -130,9 +174,40 @@ func after(d time.Duration) <-chan struct{} {
 	return done
 }
 
-var value = strings.Repeat("v", 256)
+func (o *options) value() string {
+	b := make([]byte, o.valueBytes)
+	_, _ = cryptorand.Read(b[:len(b)/2]) // never fails
+	return string(b)
+}
 
-func (o *options) key() string { return fmt.Sprintf("/catchup/%08d", rand.IntN(o.keys)) }
+func keyOf(i int) string { return fmt.Sprintf("/catchup/%08d", i) }
+
+func (o *options) key() string { return keyOf(rand.IntN(o.keys)) }
+
+// load writes every key once, in transactions of neighbours.
+func load(ctx context.Context, c *clientv3.Client, o *options) error {
+	const batch = 64
+	var next atomic.Int64
+	errs := make(chan error, 8)
+	for range cap(errs) {
+		go func() {
+			var err error
+			for end := int(next.Add(batch)); end-batch < o.keys && err == nil; end = int(next.Add(batch)) {
+				var puts []clientv3.Op
+				for i := end - batch; i < min(end, o.keys); i++ {
+					puts = append(puts, clientv3.OpPut(keyOf(i), o.value()))
+				}
+				_, err = c.Txn(ctx).Then(puts...).Commit()
+			}
+			errs <- err
+		}()
+	}
+	var err error
+	for range cap(errs) {
+		err = errors.Join(err, <-errs)
+	}
+	return err
+}
 
 // fill puts random keys as fast as 64 clients can.
 func fill(ctx context.Context, c *clientv3.Client, o *options, puts int) error {
@@ -141,7 +216,7 @@ func fill(ctx context.Context, c *clientv3.Client, o *options, puts int) error {
 	for range cap(errs) {
 		go func() {
 			for next.Add(1) <= int64(puts) {
-				if _, err := c.Put(ctx, o.key(), value); err != nil {
+				if _, err := c.Put(ctx, o.key(), o.value()); err != nil {
 					errs <- err
 					return
 				}
@@ -172,7 +247,7 @@ func steady(ctx context.Context, c *clientv3.Client, o *options, done <-chan str
 		case <-time.After(time.Until(due)):
 		}
 		all.Go(func() {
-			if _, err := c.Put(ctx, o.key(), value); err != nil {
+			if _, err := c.Put(ctx, o.key(), o.value()); err != nil {
 				log.Print(err)
 				return
 			}
@@ -197,10 +272,10 @@ func caughtUp(ctx context.Context, stay *clientv3.Client, m *processes.Member) e
 			return err
 		}
 		own, err := c.Get(ctx, "/catchup/", clientv3.WithSerializable())
-		if err == nil && own.Header.Revision >= newest.Header.Revision {
+		if err == nil && own.Header.Revision >= newest.Header.Revision && !arriving(m) {
 			return nil
 		}
-		<-time.After(20 * time.Millisecond)
+		<-time.After(200 * time.Millisecond)
 	}
 }
 

@@ -156,6 +156,11 @@ func (g *growth) awaitDiskSpace(ctx context.Context, before []int64, held map[st
 			m.Name, before[i]/1e6, m.DiskBytes()/1e6, time.Since(start).Seconds(), 100*released(i), verdict(released(i) >= enough, "80%"))
 	}
 	g.showClients("release", time.Now(), false)
+	// Twice the processes share the machine now. This is their latency without any move.
+	if err := pause(ctx, g.baseline); err != nil {
+		return err
+	}
+	g.showClients("at rest", time.Now(), false)
 	return nil
 }
 
