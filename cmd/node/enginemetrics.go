@@ -55,6 +55,7 @@ var (
 	descLevelScore   = engineDesc("engine_level_score", "How much the level needs a compaction: above 1 it does.", "level")
 	descSublevels    = engineDesc("engine_sublevels", "Tables of level 0 that a read may have to look into.")
 	descPressure     = engineDesc("engine_write_pressure", "How far flushes and LSM compactions are behind, from 0 to 16. Each step halves the write rate.")
+	descArriving     = engineDesc("replicas_arriving", "Local replicas that are catching up, while other nodes serve their ranges.")
 	descBlobBytes    = engineDesc("engine_blob_bytes", "Bytes of the files that hold large values.")
 	descDebt         = engineDesc("engine_compaction_debt_bytes", "Bytes that compactions have still to go through until the LSM is in shape.")
 	descCompacting   = engineDesc("engine_compactions_running", "LSM compactions under way.")
@@ -80,7 +81,7 @@ func (e engineCollector) Describe(ch chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		descLevelFiles, descLevelBytes, descLevelScore, descSublevels, descDebt, descCompacting, descCompactions, descMemtables,
 		descLogFiles, descRecycled, descCacheBytes, descCacheHits, descCacheMisses, descStalls, descStallSeconds, descDiskFree, descDiskTotal,
-		descPressure, descBlobBytes, descPending, descPendingKeys, descPendingFrom, descBlocked,
+		descPressure, descArriving, descBlobBytes, descPending, descPendingKeys, descPendingFrom, descBlocked,
 	} {
 		ch <- d
 	}
@@ -101,6 +102,7 @@ func (e engineCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 	send(gauge, descSublevels, float64(m.Levels[0].Sublevels))
 	send(gauge, descPressure, float64(e.c.WritePressure()))
+	send(gauge, descArriving, float64(e.c.Cluster.Ranges.Arriving()))
 	send(gauge, descBlobBytes, float64(m.BlobFiles.LiveSize))
 	send(gauge, descDebt, float64(m.Compact.EstimatedDebt))
 	send(gauge, descCompacting, float64(m.Compact.NumInProgress))

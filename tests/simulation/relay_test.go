@@ -91,15 +91,16 @@ func TestProgressWhileALinkIsCut(t *testing.T) {
 	}
 }
 
-// Without relays, the two nodes beside the sequencer cannot use each other's ranges.
+// Without relays, the two nodes beside the sequencer cannot write to each other's ranges. They read
+// and watch them through the third node, after an election timeout.
 func TestMissingRelayIsNoticed(t *testing.T) {
 	c := newCutWorld(t, 1, 3, NoRelay)
 	c.net.isolate(c.node(1), c.node(2))
 	must(t, c.pass(progressWithin+2*electionTimeout))
 	for _, node := range []int{c.node(1), c.node(2)} {
-		for _, what := range []activity{putting, listing, watching} {
-			if !c.stalls[stall{node, what}] {
-				t.Errorf("no stalled %s on node %d was found: %v", what, node, c.stalls)
+		for what, want := range map[activity]bool{putting: true, listing: false, watching: false} {
+			if c.stalls[stall{node, what}] != want {
+				t.Errorf("a stalled %s on node %d: want %t in %v", what, node, want, c.stalls)
 			}
 		}
 	}
