@@ -105,7 +105,7 @@ func (g *Group) stage(b *pebble.Batch, w *Work) (err error) {
 		}
 	}
 	g.dirty = full
-	if w.Applied || g.cut.due && g.restoring == nil && g.log.Bytes() > g.cut.keepBytes+2*g.cut.minBytes {
+	if w.Applied || g.cut.due && g.restoring == nil && g.cut.isLong(g.log) {
 		if err := g.truncate(b); err != nil {
 			return err
 		}

@@ -103,9 +103,43 @@ func TestLogMayOutgrowItsLimitDuringASnapshot(t *testing.T) {
 	n.tickLeader(t, 1, 1)
 	n.writeMiB(t, 1, 3)
 	n.nodes[3].stalled = false
+	n.nodes[3].installNow()
+	n.writeMiB(t, 1, 1) // the snapshot has ended, and the replay has not
 	n.tickLeader(t, 1, defaultElection)
 	n.checkAll(t)
 	if n.snapshots != 1 {
 		t.Errorf("%d snapshots, want 1", n.snapshots)
+	}
+}
+
+func TestDeposedLeaderRetainsItsLog(t *testing.T) {
+	limit := uint64(8 << 20)
+	n := outage(t, &limit)
+	n.writeMiB(t, 1, 2)
+	n.nodes[2].down = true
+	for n.nodes[1].g.IsLeader() {
+		n.tickLeader(t, 1, 1)
+	}
+	if got := n.nodes[1].g.Status().LogBytes; got < 2<<20 {
+		t.Errorf("%d bytes are left of 2 MiB", got)
+	}
+}
+
+func TestGroupWithALargeLogStaysAwake(t *testing.T) {
+	limit := uint64(8 << 20)
+	n := outage(t, &limit)
+	n.writeMiB(t, 1, 2)
+	settles := func() (settled bool) {
+		for i := 0; i < 2*defaultElection && !settled; i++ {
+			n.tickLeader(t, 1, 1)
+			settled = n.nodes[1].g.Sleep.Settled()
+		}
+		return settled
+	}
+	if settles() {
+		t.Error("it may sleep with a log that nothing could then truncate")
+	}
+	if limit = 0; !settles() {
+		t.Error("it may not sleep after the truncation")
 	}
 }

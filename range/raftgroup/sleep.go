@@ -91,7 +91,8 @@ func (s *Sleep) Settled() bool {
 			s.say(o.id, last, 0)
 		}
 	})
-	return settled
+	// A large log stays loaded, where the node's budget counts it and can have it truncated.
+	return settled && (g.soleVoter || !g.cut.isLong(g.log) || g.log.Bytes() <= g.cut.maxLog)
 }
 
 // Begin has the leader say good night. The replica may be unloaded when Busy is false.

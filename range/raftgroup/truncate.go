@@ -2,6 +2,7 @@ package raftgroup
 
 import (
 	"math"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3"
@@ -24,6 +25,8 @@ type cutter struct {
 	leaderFirst, leaderTerm uint64
 	// due asks for the truncation of a long log even if nothing is applied.
 	due bool
+	// restored are the followers that got a snapshot, and have not replayed the log behind it.
+	restored []uint64
 	// announced is the first index in the messages sent last, which share it.
 	announced *uint64
 }
@@ -59,6 +62,9 @@ func (c *cutter) allows(bytes uint64, snapshotUnderWay bool) bool {
 	return bytes <= limit || snapshotUnderWay && limit > 0
 }
 
+// isLong reports whether a log exceeds what every replica retains.
+func (c *cutter) isLong(log *raftlog.Log) bool { return log.Bytes() > c.keepBytes+2*c.minBytes }
+
 // truncate removes entries that are durably applied here, when that is worth a row. A sole voter
 // retains none of them. Other replicas retain a few, and within their limits what the slowest
 // replica needs. Beyond the limits that replica gets a snapshot.
@@ -69,7 +75,7 @@ func (g *Group) truncate(b *pebble.Batch) error {
 		if at = g.log.TruncateAt(g.durableApplied, g.cut.keepEntries, g.cut.keepBytes); !g.cut.worth(g.log, at) {
 			return nil
 		}
-		if needed, underWay := g.slowest(); needed < at && g.cut.allows(g.log.Bytes(), underWay) {
+		if needed, underWay := g.slowest(at); needed < at && g.cut.allows(g.log.Bytes(), underWay) {
 			at = needed
 		}
 	}
@@ -80,8 +86,9 @@ func (g *Group) truncate(b *pebble.Batch) error {
 }
 
 // slowest returns the highest index that no other replica needs from the log, and whether a
-// snapshot is under way. A follower may lead next, so it retains what its leader does.
-func (g *Group) slowest() (index uint64, underWay bool) {
+// snapshot is under way. That lasts until its receiver has replayed the log up to caughtUp. A
+// follower may lead next, so it retains what its leader does.
+func (g *Group) slowest(caughtUp uint64) (index uint64, underWay bool) {
 	index = math.MaxUint64
 	first, _ := g.log.FirstIndex()
 	if g.state != raft.StateLeader {
@@ -90,16 +97,22 @@ func (g *Group) slowest() (index uint64, underWay bool) {
 		}
 		return index, false
 	}
+	before := g.cut.restored
+	g.cut.restored = nil
 	g.rn.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
 		switch {
 		case id == g.replica:
 		case pr.State == tracker.StateSnapshot:
-			index, underWay = min(index, max(pr.Match, pr.PendingSnapshot)), true
+			index = min(index, max(pr.Match, pr.PendingSnapshot))
+			g.cut.restored = append(g.cut.restored, id)
 		case pr.Next >= first: // otherwise the log cannot help it any more
 			index = min(index, pr.Match)
+			if pr.Match < caughtUp && slices.Contains(before, id) && g.Sleep.Hears(id) {
+				g.cut.restored = append(g.cut.restored, id)
+			}
 		}
 	})
-	return index, underWay
+	return index, len(g.cut.restored) > 0
 }
 
 func carriesFirstIndex(m *raftpb.Message) bool {
@@ -116,6 +129,7 @@ func (g *Group) announceFirstIndex(msgs []*raftpb.Message) {
 		if first, _ := g.log.FirstIndex(); g.cut.announced == nil || *g.cut.announced != first {
 			g.cut.announced = new(first)
 		}
+		g.cut.leaderFirst = *g.cut.announced // it still holds after this replica steps down
 		m.Vote = g.cut.announced
 	}
 }

@@ -11,6 +11,7 @@ const (
 	// maxLoadedBytes is how much of the applied entries Load reads. It runs on a worker, and a log
 	// that is retained for an absent replica can have hundreds of megabytes.
 	maxLoadedBytes = 4 << 20
+	sizeSamples    = 128
 	// maxPointDeletes is the longest truncation that deletes entries one by one. A range deletion
 	// slows every read of its memtable, so it is only for the rare long one.
 	maxPointDeletes = 1024
@@ -19,19 +20,21 @@ const (
 var errLongLog = errors.New("raftlog: scan stopped at its size limit")
 
 // skipApplied extends the log to the applied index without reading all entries. Their sizes are
-// estimated from the loaded ones. They are validated when a follower needs them.
+// estimated from samples. They are validated when a follower needs them.
 func (l *Log) skipApplied() error {
-	last, err := l.readPosition(l.applied.index)
-	if err != nil {
-		return err
-	}
-	if err := l.findTerms(position{l.last, l.terms[len(l.terms)-1].term}, last); err != nil {
-		return err
-	}
-	mean := l.bytes / uint64(len(l.sizes))
-	for ; l.last < last.index; l.last++ {
-		l.sizes = append(l.sizes, uint32(mean))
-		l.bytes += mean
+	step := (l.applied.index-l.last)/sizeSamples + 1
+	for l.last < l.applied.index {
+		sample, size, err := l.readPosition(min(l.last+step, l.applied.index))
+		if err != nil {
+			return err
+		}
+		if err := l.findTerms(position{l.last, l.terms[len(l.terms)-1].term}, sample); err != nil {
+			return err
+		}
+		for ; l.last < sample.index; l.last++ {
+			l.sizes = append(l.sizes, size)
+			l.bytes += uint64(size)
+		}
 	}
 	return nil
 }
@@ -47,7 +50,7 @@ func (l *Log) findTerms(lo, hi position) error {
 		l.terms = append(l.terms, hi)
 		return nil
 	}
-	mid, err := l.readPosition(lo.index + (hi.index-lo.index)/2)
+	mid, _, err := l.readPosition(lo.index + (hi.index-lo.index)/2)
 	if err != nil {
 		return err
 	}
@@ -57,15 +60,15 @@ func (l *Log) findTerms(lo, hi position) error {
 	return l.findTerms(mid, hi)
 }
 
-func (l *Log) readPosition(index uint64) (position, error) {
+func (l *Log) readPosition(index uint64) (_ position, rowBytes uint32, _ error) {
 	key := keys.LogEntry(l.id, index)
 	row, found, err := getRow(l.db, key)
 	if err != nil {
-		return position{}, err
+		return position{}, 0, err
 	}
 	if !found {
-		return position{}, fmt.Errorf("entry %d is missing: %w", index, ErrCorrupt)
+		return position{}, 0, fmt.Errorf("entry %d is missing: %w", index, ErrCorrupt)
 	}
 	e, err := decodeEntry(key, row, index)
-	return position{index, e.GetTerm()}, err
+	return position{index, e.GetTerm()}, uint32(len(row)), err
 }

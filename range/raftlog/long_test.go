@@ -24,8 +24,7 @@ func TestLongLogLoadsWithoutBeingRead(t *testing.T) {
 			if rng.IntN(200) == 0 || i == applied {
 				term += 1 + rng.Uint64N(3)
 			}
-			// The skipped entries are larger than those from which their size is estimated.
-			want[i] = entry(i, term, strings.Repeat("x", int(4096+i*4)))
+			want[i] = entry(i, term, strings.Repeat("x", int(i*4)+rng.IntN(8192)))
 			must(t, l.Append(b, []*raftpb.Entry{want[i]}))
 		}
 		_, err := l.SetHardState(b, HardState{Term: term, Commit: applied})
@@ -33,8 +32,12 @@ func TestLongLogLoadsWithoutBeingRead(t *testing.T) {
 		return apply(l, b, applied, want[applied].GetTerm(), func(dst []byte) []byte { return dst })
 	})
 
+	exact := l.Bytes()
 	l, err := Load(db, testGroup)
 	must(t, err)
+	if got := l.Bytes(); got < exact*9/10 || got > exact*11/10 {
+		t.Errorf("estimated %d bytes of %d", got, exact)
+	}
 	for i := uint64(InitialIndex + 1); i <= last; {
 		got, err := l.Entries(i, last+1, maxMessage)
 		must(t, err)

@@ -16,6 +16,8 @@ const (
 	slowDown, speedUp = 1.5, 1.01
 	// maxSlowness keeps repairs going on a machine that is always busy.
 	maxSlowness = 8
+	// maxExtraWait keeps the pauses of a very low rate below snapshotSilence.
+	maxExtraWait = 10 * time.Second
 )
 
 // pace spreads bytes over time. It slows down while the machine is short of CPU, because clients
@@ -52,7 +54,8 @@ func (p *pace) reserve(now time.Time, n int) time.Time {
 		p.free = now
 	}
 	at := p.free
-	p.free = at.Add(time.Duration(float64(n) * max(p.slowness, 1) / float64(p.perSecond) * float64(time.Second)))
+	share := float64(n) / float64(p.perSecond) * float64(time.Second)
+	p.free = at.Add(time.Duration(share) + min(time.Duration(share*max(p.slowness-1, 0)), maxExtraWait))
 	return at
 }
 
