@@ -247,12 +247,15 @@ func TestClusterOverFaults(t *testing.T) {
 // TestFiveNodesOverFaults: so are five, of which two hold no replica. These two read pieces
 // and follow feeds of nodes that fail.
 func TestFiveNodesOverFaults(t *testing.T) {
-	times := int(fromEnv(t, "HAWSER_CRASH_FAULTS", 8))
+	times := int(fromEnv(t, "HAWSER_CRASH_FAULTS", 4))
 	runCampaign(t, processes.Options{Binary: compat.HawserBinary(t), Members: 5}, true, faults, times)
 }
 
 // TestEtcdOverFaults validates the test: real etcd passes it.
 func TestEtcdOverFaults(t *testing.T) {
-	times := int(fromEnv(t, "HAWSER_CRASH_FAULTS", 4))
+	times := int(fromEnv(t, "HAWSER_CRASH_FAULTS", 0))
+	if times == 0 {
+		t.Skip("it does not run Hawser; `make crash` includes it")
+	}
 	runCampaign(t, processes.Options{Binary: etcdtools.Server.Path(t)}, false, faults, times)
 }

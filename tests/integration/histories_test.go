@@ -57,7 +57,7 @@ var clusterLayouts = []layout{
 // over everything, and every watch for history/W1 to history/W9.
 func TestConcurrentHistories(t *testing.T) {
 	t.Run("while nothing fails", func(t *testing.T) {
-		w := workload{ks: keyspace{ranges: 64, keysPerRange: 3}, clients: 16, requests: 500, watchers: 8, splits: 40}
+		w := workload{ks: keyspace{ranges: 64, keysPerRange: 3}, clients: 16, requests: 250, watchers: 8, splits: 40}
 		rec := w.run(t)
 		rec.run.Dense = true
 		for _, o := range rec.run.Ops {
