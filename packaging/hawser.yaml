@@ -5,13 +5,16 @@ name: default
 data-dir: /var/lib/hawser
 listen-client-urls: http://127.0.0.1:2379
 
-# For a cluster, set a unique name above and these keys before the first start.
+# For a cluster, set these keys before the first start. Above, set the name that this node has in
+# initial-cluster, and change listen-client-urls to the address that it advertises.
 # The peer port gives full access to the data: keep it private, or use TLS.
 #advertise-client-urls: https://10.0.0.1:2379
 #listen-peer-urls: https://10.0.0.1:2380
 #initial-advertise-peer-urls: https://10.0.0.1:2380
 #initial-cluster: n1=https://10.0.0.1:2380,n2=https://10.0.0.2:2380,n3=https://10.0.0.3:2380
 #initial-cluster-token: production
+# To join a running cluster after `etcdctl member add`, change this to existing.
+#initial-cluster-state: new
 
 # TLS applies to https URLs. Use different CAs for clients and peers.
 #client-transport-security:
