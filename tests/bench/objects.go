@@ -105,7 +105,15 @@ func (b *bench) runObjects(ctx context.Context, s *server) (*server, error) {
 	if err != nil {
 		return s, err
 	}
-	return s, o.phase(ctx, objectsList, 1, readTime, o.pager())
+	if err := o.phase(ctx, objectsList, 1, readTime, o.pager()); err != nil || s.cluster != nil {
+		return s, err
+	}
+	s.kill()
+	if s, err = s.target.start(ctx, s.dir); err != nil {
+		return nil, err
+	}
+	fmt.Printf("%s answers %.2f s after a kill and a start\n", s.target.name, s.startToAnswer.Seconds())
+	return s, nil
 }
 
 // phase repeats an operation for some time.
