@@ -24,7 +24,8 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 	if !v.quorum {
 		found = append(found, &adminpb.Problem{
 			Kind: "no-quorum", Critical: true, Command: "hawser node list",
-			Message: "This server cannot reach a sequencer. Start the nodes that are down, or repair the network.",
+			Message: "This server cannot reach a sequencer. Start the nodes that are down, or repair the network. " +
+				"If a majority is lost for good, see 'hawser recover --help'.",
 		})
 	}
 	if len(r.unavailable) > 0 {

@@ -132,7 +132,11 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		case codes.OK:
 			return a, nil
 		case codes.Unavailable, codes.DeadlineExceeded:
-			silent = append(silent, fmt.Sprintf("%s: %s", endpoint, status.Convert(err).Message()))
+			reason := status.Convert(err).Message()
+			if status.Code(err) == codes.DeadlineExceeded && conn.GetState() != connectivity.Ready {
+				reason += " (a node that starts without a quorum does not answer; read its log, and start the other nodes)"
+			}
+			silent = append(silent, fmt.Sprintf("%s: %s", endpoint, reason))
 		default:
 			err = a.explain(err)
 			closeQuietly(conn)

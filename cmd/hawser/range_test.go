@@ -318,6 +318,7 @@ func TestExitCodes(t *testing.T) {
 		{"plain etcd", []string{"range", "list", "--endpoints", etcd}, exitNotHawser, "a plain etcd?"},
 		{"refused connection", []string{"range", "list", "--endpoints", closed}, exitNoAnswer, "no server answers"},
 		{"silent server", []string{"range", "list", "--dial-timeout", "100ms", "--endpoints", silent.Addr().String()}, exitNoAnswer, "no server answers"},
+		{"server that waits for a quorum", []string{"range", "list", "--dial-timeout", "100ms", "--endpoints", silent.Addr().String()}, exitNoAnswer, "starts without a quorum"},
 		{"split without answer", []string{"range", "split", "a", "--command-timeout", "100ms", "--endpoints", stuckAddr}, exitNoAnswer, "may still have succeeded"},
 		{"second endpoint answers", []string{"range", "list", "--endpoints", closed + "," + hawser}, 0, ""},
 		{"TLS without a server that has it", []string{"range", "list", "--endpoints", "https://" + hawser}, exitNoAnswer, "tls: "},
