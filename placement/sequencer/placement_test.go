@@ -281,3 +281,25 @@ func TestBlockedRebalanceEndsWhenThePlannerIsOff(t *testing.T) {
 		m.wantOutcome(outcomeImpossible, "is down and holds range", m.askPlacement(rebalance))
 	}
 }
+
+// After these requests only registered members vote. Without a quorum of them, a cluster that
+// restarts could never elect a sequencer to register the others.
+func TestSettingsAndDrainsWaitForARegisteredQuorum(t *testing.T) {
+	for _, r := range []*placementpb.PlacementRequest{{Action: placementpb.PlacementRequest_ACTION_SET, Replicas: 1}, {Action: actionDrain, NodeId: 5}} {
+		m := newElasticModel(t, 1, 5, 3, 1)
+		for _, member := range m.seq.membership.proposed[2:] {
+			member.Incarnation = nil
+		}
+		for range 50 {
+			m.tick()
+			if result := m.ask(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Placement{Placement: r}}).GetPlacement(); !result.GetRefused() {
+				t.Fatalf("%s with two of five members registered: %v", r.Action, result.GetOutcome())
+			}
+		}
+		m.seq.membership.proposed.Get(3).Incarnation = incarnationOf(3)
+		m.askPlacement(r)
+		if m.seq.membership.proposedList().Generation() == 0 {
+			t.Errorf("%s has changed nothing", r.Action)
+		}
+	}
+}
