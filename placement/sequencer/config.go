@@ -43,6 +43,9 @@ type Config struct {
 	// PromoteTicks is how long after its last request an unfinished promotion is undone.
 	// Default 600.
 	PromoteTicks int
+	// MinRangeMaxBytes is the lowest range-max-bytes that may be set. Default
+	// placementpb.MinRangeMaxBytes.
+	MinRangeMaxBytes uint64
 	// TickMillis is the time for which a tick stands in the planner. Default 100.
 	TickMillis int64
 	// SeparateLeaseTicks: the driver calls TickLeases at an interval of its own. Otherwise
@@ -63,6 +66,7 @@ func (c *Config) EnsureDefaults() {
 	c.UpgradeTicks = cmp.Or(c.UpgradeTicks, 30)
 	c.Replicas = cmp.Or(c.Replicas, 5)
 	c.PromoteTicks = cmp.Or(c.PromoteTicks, 600)
+	c.MinRangeMaxBytes = cmp.Or(c.MinRangeMaxBytes, placementpb.MinRangeMaxBytes)
 	c.TickMillis = cmp.Or(c.TickMillis, 100)
 	c.Leases.EnsureDefaults()
 }

@@ -153,8 +153,8 @@ func (s *Sequencer) ruleOnSettings(r *placementpb.PlacementRequest) ruling {
 	if r.Replicas > maxReplicas {
 		return rejection(outcomeInvalid, "replicas must be between 1 and %d, or auto", maxReplicas)
 	}
-	if size := r.Settings.WithDefaults().GetRangeMaxBytes(); size < placementpb.MinRangeMaxBytes || size > maxRangeMaxBytes {
-		return rejection(outcomeInvalid, "range-max-bytes must be between %d KiB and 1 PiB", placementpb.MinRangeMaxBytes>>10)
+	if size := r.Settings.WithDefaults().GetRangeMaxBytes(); size < s.cfg.MinRangeMaxBytes || size > maxRangeMaxBytes {
+		return rejection(outcomeInvalid, "range-max-bytes must be between %d KiB and 1 PiB", s.cfg.MinRangeMaxBytes>>10)
 	}
 	return ruling{apply: func() *placementpb.PlacementJob {
 		next := s.nextMembers()

@@ -70,7 +70,7 @@ func (c *simClient) act() {
 		c.lease()
 	case n < 40 && w.opt.Auth:
 		w.changeAuthority()
-	case n >= 42 && n < 43 && w.merger != nil:
+	case n >= 42 && n < 43 && w.opt.Merges:
 		w.merger.ask()
 	case c.op == nil:
 		c.request()
@@ -211,8 +211,16 @@ func (c *simClient) split() {
 	w := c.w
 	if n := w.pick(); n != nil {
 		w.stats.Splits++
-		answered := n.asks()
-		n.core.Router.StartSplit(placementpb.Unchecked, c.key(), func(*placementpb.SplitResult, error) { answered() })
+		answered, key := n.asks(), c.key()
+		done := func(res *placementpb.SplitResult, err error) {
+			answered()
+			w.sizer.splitAnswered(key, res, err)
+		}
+		if w.opt.Plant == ManualSplitAsAutomatic {
+			n.core.Router.StartSplitWith(n.core.Client.SplitAutomatically, key, done)
+			return
+		}
+		n.core.Router.StartSplit(placementpb.Unchecked, key, done)
 	}
 }
 

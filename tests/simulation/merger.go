@@ -67,6 +67,7 @@ func (g *merger) ask() {
 		return
 	}
 	i := g.w.rng.IntN(len(all) - 1)
+	g.w.sizer.mergeRequested(all[i+1].RangeId, all[i+1].Start)
 	n.askMerge(all[i].RangeId, all[i+1].RangeId)
 }
 
@@ -89,19 +90,9 @@ func (g *merger) crashes(step mergeStep) bool {
 
 // passed may crash the node that has passed a step, or the sequencer's.
 func (g *merger) passed(n *simNode, step mergeStep) {
-	w := g.w
-	if !g.crashes(step) {
-		return
+	if g.crashes(step) {
+		n.crashOrSequencer()
 	}
-	if s := n.peers.sequencer; s >= 0 && w.rng.IntN(2) == 0 {
-		n = w.nodes[s]
-	}
-	w.time.after(0, func() { // the node is in the middle of a round
-		if !n.down && w.opt.Faults {
-			w.stats.Crashes++
-			w.failedIf(n.crash())
-		}
-	})
 }
 
 // committing may crash a node before it commits the batch of a merge, which writes a tombstone.
@@ -135,6 +126,7 @@ func (g *merger) heard(n *simNode, m *placementpb.FromSequencer) {
 		if !g.removed[id] {
 			g.removed[id] = true
 			g.w.stats.Merges++
+			g.w.sizer.merged(id)
 		}
 		g.passed(n, stepPublished)
 		g.eraseEarly(n, id)

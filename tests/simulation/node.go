@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -227,7 +228,8 @@ func (n *simNode) config() node.CoreConfig {
 			},
 		},
 		// The default costs each start a huge page.
-		MVCC: mvcc.Options{RecentBytes: 256 << 10},
+		MVCC:      mvcc.Options{RecentBytes: 256 << 10},
+		Sequencer: sequencer.Config{MinRangeMaxBytes: smallRangeBytes},
 		Store: store.Config{
 			ManualSync: true, Shards: w.opt.Shards, MetaShard: true, TickInterval: tickInterval,
 			FreeBytes: func() (uint64, error) {
@@ -243,6 +245,7 @@ func (n *simNode) config() node.CoreConfig {
 					}
 				}
 				w.merger.committing(n, b)
+				w.sizer.committing(n, b)
 				if n.crashAfter > 0 {
 					if n.crashAfter--; n.crashAfter == 0 {
 						n.crashed = true
@@ -304,6 +307,20 @@ func (n *simNode) crash() error {
 		return n.crashNoticed(deathNoticed)
 	}
 	return n.crashNoticed(breakNoticed)
+}
+
+// crashOrSequencer crashes the node or the sequencer's, once the current round is over.
+func (n *simNode) crashOrSequencer() {
+	w := n.w
+	if s := n.peers.sequencer; s >= 0 && w.rng.IntN(2) == 0 {
+		n = w.nodes[s]
+	}
+	w.time.after(0, func() {
+		if !n.down && w.opt.Faults {
+			w.stats.Crashes++
+			w.failedIf(n.crash())
+		}
+	})
 }
 
 // crashNoticed is a crash of which the other nodes hear within a time.

@@ -91,6 +91,7 @@ func (p *peers) hear(from int, m *placementpb.FromSequencer) {
 		p.epoch, p.sequencer = m.Epoch, from
 	}
 	p.n.w.merger.heard(p.n, m)
+	p.n.w.sizer.heard(p.n, m)
 	p.n.core.Client.Deliver(p.n.corruptHeard(m))
 }
 
@@ -98,6 +99,7 @@ func (p *peers) hear(from int, m *placementpb.FromSequencer) {
 func (p *peers) Receive(m *placementpb.ToSequencer) {
 	w, from := p.n.w, p.n.index
 	m = w.merger.said(p.n, m)
+	w.sizer.said(p.n, m)
 	switch {
 	case !p.alive() || p.sequencer < 0 || !p.corruptAsked(&m):
 	case p.sequencer == from:

@@ -82,6 +82,8 @@ const (
 	HistoryAfterErase
 	// SplitDuringIntent: a split copies replicas that a move has changed since (R12).
 	SplitDuringIntent
+	// ManualSplitAsAutomatic: the planner may merge a boundary that a client has set.
+	ManualSplitAsAutomatic
 	// RemovedEarly: a member's disk is wiped as soon as its removal has begun (R12).
 	RemovedEarly
 	// PromotedEarly: a learner counts as a voter as soon as its promotion has begun (R12).
@@ -114,7 +116,7 @@ const (
 // rare says that the bug takes hundreds of seeds to be found.
 func (p Plant) rare() bool {
 	switch p {
-	case VoteBeforeSync, OldRowsKept:
+	case VoteBeforeSync, OldRowsKept, ManualSplitAsAutomatic:
 		return true
 	}
 	return false
@@ -143,6 +145,7 @@ func (p Plant) String() string {
 		"token kept over a change of the password",
 		"old merge report counted", "right replica erased early", "wide merge chunk",
 		"erased on absence", "replica id reused", "stale rows counted", "history read after erase", "split during an intent",
+		"manual split taken for an automatic one",
 		"removal answered early", "promotion answered early", "replica change reported on the poll",
 		plants:              "none of them",
 		ConfirmedByOldRound: "confirmed by an old round", TermNotChecked: "term not checked", LeaderNotForgotten: "a leader that is gone not forgotten",

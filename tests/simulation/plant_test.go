@@ -37,6 +37,7 @@ var violations = map[Plant]string{
 	StaleRowsCounted:           `counts \d+ keys, and a scan finds`,
 	HistoryAfterErase:          `from \d+: got .* want|but .* was not sent`,
 	SplitDuringIntent:          `replica sets differ at one version`,
+	ManualSplitAsAutomatic:     `the manual boundary .* was merged away`,
 	RemovedEarly:               `a change of members does not end`,
 	PromotedEarly:              `a change of members does not end: ACTION_REMOVE`,
 	ReportedOnPoll:             `replica sets differ: the directory has|a change of members does not end`,
@@ -69,6 +70,9 @@ func TestCheckersFindPlantedBugs(t *testing.T) {
 			}
 			if p.ofMoves() {
 				options = moveOptions
+			}
+			if p == ManualSplitAsAutomatic {
+				options = sizeOptions
 			}
 			if p.ofMembers() {
 				options = memberOptions

@@ -175,7 +175,7 @@ func simulate(t *testing.T, options func(seed uint64) Options, short, underRace 
 // TestSeedReplaysExactly: the whole run is a function of the seed.
 func TestSeedReplaysExactly(t *testing.T) {
 	for _, seed := range []uint64{3, 8} {
-		for _, opt := range []Options{options(seed), clusterOptions(seed), memberOptions(seed), moveOptions(seed)} {
+		for _, opt := range []Options{options(seed), clusterOptions(seed), memberOptions(seed), sizeOptions(seed)} {
 			a, errA := Simulate(opt)
 			b, errB := Simulate(opt)
 			if a != b || (errA == nil) != (errB == nil) {

@@ -48,6 +48,10 @@ type Stats struct {
 	// Merges were announced by cuts. MergeCrashes came at the steps of one.
 	Merges       int
 	MergeCrashes [mergeSteps]int
+	// The planner ordered AutomaticSplits and AutomaticMerges. SplitCrashes came at the steps of
+	// such a split. ManualBoundaries were found to have stayed.
+	AutomaticSplits, AutomaticSplitsUnderFaults, AutomaticMerges, ManualBoundaries int
+	SplitCrashes                                                                   [splitSteps]int
 	// Moves counts the events of moves and repairs, MoveCrashes the crashes at the steps of a move.
 	Moves       [moveEvents]int
 	MoveCrashes [moveSteps]int
@@ -92,6 +96,10 @@ func (s Stats) String() string {
 	}
 	if s.Merges > 0 {
 		text += fmt.Sprintf("; %d merges, with %v crashes at their steps", s.Merges, s.MergeCrashes)
+	}
+	if s.AutomaticSplits > 0 {
+		text += fmt.Sprintf("; %d automatic splits, %d under faults, with %v crashes at their steps; %d automatic merges; %d manual boundaries kept",
+			s.AutomaticSplits, s.AutomaticSplitsUnderFaults, s.SplitCrashes, s.AutomaticMerges, s.ManualBoundaries)
 	}
 	for e, n := range s.Moves {
 		if n > 0 {
@@ -141,6 +149,8 @@ func (s *Stats) add(o Stats) {
 		{&s.FramesLate, o.FramesLate}, {&s.Skewed, o.Skewed}, {&s.Wiped, o.Wiped}, {&s.TurnedAway, o.TurnedAway},
 		{&s.Balanced, o.Balanced}, {&s.Left, o.Left}, {&s.RemoteReads, o.RemoteReads}, {&s.RemoteHistory, o.RemoteHistory}, {&s.Fed, o.Fed},
 		{&s.Added, o.Added}, {&s.Promoted, o.Promoted}, {&s.Removed, o.Removed}, {&s.Lost, o.Lost},
+		{&s.AutomaticSplits, o.AutomaticSplits}, {&s.AutomaticSplitsUnderFaults, o.AutomaticSplitsUnderFaults},
+		{&s.AutomaticMerges, o.AutomaticMerges}, {&s.ManualBoundaries, o.ManualBoundaries},
 		{&s.SequencerCrashes, o.SequencerCrashes}, {&s.LeaderCrashes, o.LeaderCrashes},
 	} {
 		*f.sum += f.n
@@ -148,6 +158,9 @@ func (s *Stats) add(o Stats) {
 	s.Merges += o.Merges
 	for step, n := range o.MergeCrashes {
 		s.MergeCrashes[step] += n
+	}
+	for step, n := range o.SplitCrashes {
+		s.SplitCrashes[step] += n
 	}
 	for e, n := range o.Moves {
 		s.Moves[e] += n

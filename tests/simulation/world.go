@@ -33,6 +33,8 @@ type Options struct {
 	Splits int
 	// Merges has the clients of a cluster ask for merges.
 	Merges bool
+	// Sizes has the planner split and merge ranges by their size. It needs Moves.
+	Sizes bool
 	// Patience is after how many steps a client may give a request up.
 	Patience int
 	// Shards is the number of workers for the ranges; the meta group has one more.
@@ -95,10 +97,12 @@ type world struct {
 	mover *mover
 	// merger merges ranges, nil if nobody does.
 	merger *merger
-	run    history.Run
-	stats  Stats
-	trace  uint64
-	fail   error
+	// sizer has the planner split and merge ranges, nil if it does not.
+	sizer *sizer
+	run   history.Run
+	stats Stats
+	trace uint64
+	fail  error
 }
 
 func newWorld(opt Options) (*world, error) {
@@ -115,8 +119,11 @@ func newWorld(opt Options) (*world, error) {
 			w.stats.Skewed++
 		}
 	}
-	if opt.Merges {
+	if opt.Merges || opt.Sizes {
 		w.merger = newMerger(w)
+	}
+	if opt.Sizes {
+		w.sizer = newSizer(w)
 	}
 	if opt.MemberChanges+opt.Moves > 0 {
 		w.operator = newOperator(w)

@@ -1,0 +1,196 @@
+package simulation
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/keys"
+)
+
+// splitStep is a point in an automatic split that some node is seen to pass.
+type splitStep int
+
+const (
+	splitOrdered splitStep = iota
+	splitRequested
+	splitDecided
+	splitPublished
+	splitApplying
+	splitSteps
+)
+
+func (s splitStep) String() string {
+	return [...]string{"order", "request", "decided entry", "cut", "commit of the batch"}[s]
+}
+
+// splitCrashOdds: one of so many passes of a step crashes a node. Every node passes the last two.
+var splitCrashOdds = [splitSteps]int{3, 3, 3, 8, 6}
+
+const (
+	// A version has about 30 bytes. Ranges split at one to three times smallRangeBytes, and all
+	// fit into a quarter of largeRangeBytes, so they merge.
+	smallRangeBytes = 60
+	largeRangeBytes = 1 << 20
+	mergeAfter      = 500 * time.Millisecond
+	// splitPhase and mergePhase are the longest times for which the two settings hold.
+	splitPhase = 6 * time.Second
+	mergePhase = 4 * time.Second
+)
+
+// sizer chooses the settings that make the planner split and merge ranges, and watches it do so.
+// It sends no order or request for them itself.
+type sizer struct {
+	w *world
+	// decided and published are the right halves of automatic splits that have passed these steps.
+	decided, published map[uint64]bool
+	// manual are the boundaries that a client was promised. released are those that a client has
+	// tried to merge away, at any time.
+	manual, released map[string]bool
+	// mergedOnRequest are the ranges that began at a released boundary.
+	mergedOnRequest map[uint64]bool
+}
+
+func newSizer(w *world) *sizer {
+	z := &sizer{
+		w: w, decided: map[uint64]bool{}, published: map[uint64]bool{},
+		manual: map[string]bool{}, released: map[string]bool{}, mergedOnRequest: map[uint64]bool{},
+	}
+	w.time.after(0, func() { z.resize(true) })
+	return z
+}
+
+// resize sets range-max-bytes, small and large in turns, until the world has taken its steps.
+func (z *sizer) resize(small bool) {
+	w := z.w
+	if w.stats.Steps >= w.opt.Steps {
+		return
+	}
+	size, lasts := largeRangeBytes, mergePhase
+	if small {
+		size, lasts = smallRangeBytes+w.rng.IntN(2*smallRangeBytes), splitPhase
+	}
+	done := false
+	if n := w.pick(); n != nil && n.up() {
+		n.core.Client.Placement(&placementpb.PlacementRequest{
+			Action: placementpb.PlacementRequest_ACTION_SET, Permit: placementpb.Unchecked,
+			Settings: &placementpb.Settings{RangeMaxBytes: new(uint64(size)), MergeAfterMs: new(uint64(mergeAfter.Milliseconds()))},
+		}, func(res *placementpb.PlacementResult, _ error) {
+			done = res.GetOutcome() == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE
+		})
+	}
+	w.time.after(mergeAfter, func() {
+		if done {
+			w.time.after(w.upTo(lasts), func() { z.resize(!small) })
+		} else {
+			z.resize(small)
+		}
+	})
+}
+
+// crashes draws whether a step is followed by a crash. Each seed aims at one step.
+func (z *sizer) crashes(step splitStep) bool {
+	w := z.w
+	if !w.opt.Faults || splitStep(w.opt.Seed%uint64(splitSteps)) != step || w.rng.IntN(splitCrashOdds[step]) > 0 {
+		return false
+	}
+	w.stats.SplitCrashes[step]++
+	return true
+}
+
+func (z *sizer) passed(n *simNode, step splitStep) {
+	if z.crashes(step) {
+		n.crashOrSequencer()
+	}
+}
+
+// heard sees a message from the sequencer before the node does.
+func (z *sizer) heard(n *simNode, m *placementpb.FromSequencer) {
+	if z == nil {
+		return
+	}
+	if m.GetSplitOrder() != nil {
+		z.passed(n, splitOrdered)
+	}
+	if right := m.GetDecided().GetSplit().GetRight(); right.GetAutomaticStart() {
+		z.decided[right.RangeId] = true
+		z.passed(n, splitDecided)
+	}
+	for _, d := range m.GetCut().GetDescriptors() {
+		if dir := n.core.Router.Directory(); !d.AutomaticStart || dir == nil || dir.ByID(d.RangeId) != nil {
+			continue
+		}
+		if !z.published[d.RangeId] {
+			z.published[d.RangeId] = true
+			z.w.stats.AutomaticSplits++
+			if z.w.opt.Faults {
+				z.w.stats.AutomaticSplitsUnderFaults++
+			}
+		}
+		z.passed(n, splitPublished)
+	}
+}
+
+// said sees a message to the sequencer.
+func (z *sizer) said(n *simNode, m *placementpb.ToSequencer) {
+	if z != nil && m.GetSplit().GetAutomatic() {
+		z.passed(n, splitRequested)
+	}
+}
+
+// committing may crash a node before it commits the batch that creates a right half.
+func (z *sizer) committing(n *simNode, b *pebble.Batch) {
+	if z == nil {
+		return
+	}
+	for _, id := range slices.Sorted(maps.Keys(z.decided)) {
+		if bytes.Contains(b.Repr(), keys.Group(id, keys.KindDescriptor)) && n.core.Ranges.Readers.Known(id) == nil && z.crashes(splitApplying) {
+			n.crashAfter = 1
+		}
+	}
+}
+
+// splitAnswered takes the answer to a client's split. A boundary that exists is the client's too.
+func (z *sizer) splitAnswered(key []byte, res *placementpb.SplitResult, err error) {
+	if z != nil && err == nil && (!res.Refused || res.Reason == placementpb.RefusalReason_REFUSAL_REASON_BOUNDARY_EXISTS) {
+		z.manual[string(key)] = true
+	}
+}
+
+// mergeRequested notes that a client wants a range merged into its left neighbour.
+func (z *sizer) mergeRequested(rangeID uint64, start []byte) {
+	if z != nil {
+		z.mergedOnRequest[rangeID], z.released[string(start)] = true, true
+	}
+}
+
+// merged takes a range that has left the directory.
+func (z *sizer) merged(rangeID uint64) {
+	if z != nil && !z.mergedOnRequest[rangeID] {
+		z.w.stats.AutomaticMerges++
+	}
+}
+
+// checkManualBoundaries checks that the planner has left the clients' boundaries alone. All nodes
+// have the final directory.
+func (z *sizer) checkManualBoundaries() error {
+	if z == nil {
+		return nil
+	}
+	dir := z.w.remaining()[0].core.Router.Directory()
+	for _, key := range slices.Sorted(maps.Keys(z.manual)) {
+		if z.released[key] {
+			continue
+		}
+		if d := dir.Lookup([]byte(key)); string(d.Start) != key {
+			return fmt.Errorf("the manual boundary %q was merged away: it lies in %v", key, d)
+		}
+		z.w.stats.ManualBoundaries++
+	}
+	return nil
+}
