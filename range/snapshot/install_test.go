@@ -203,35 +203,18 @@ func TestSnapshotBehindASplit(t *testing.T) {
 	}
 }
 
-// A deletion of a span that is not written out keeps a snapshot from being taken, and one
-// from being installed, until it is.
+// A deletion of a span that is not written out keeps a snapshot from being installed, until it is.
 func TestPendingDeletionsAreWaitedFor(t *testing.T) {
 	a, b := pair(t)
-	pend := func(n *node, rev int64) {
-		count, err := n.store.Latest().Count([]byte("a"), []byte("b"))
-		must(t, err)
-		n.apply(1, rev, []mvcc.Effect{{Key: []byte("a"), End: []byte("b"), Count: count, Tombstone: true}})
-	}
-	finish := func(n *node) {
-		for n.store.Pending() > 0 {
-			_, err := n.store.MaterialiseStep(10)
-			must(t, err)
-		}
-	}
-	pend(a, 121)
-	if _, err := NewSource(a.db, 1, a.message(1)); !errors.Is(err, ErrPending) {
-		t.Errorf("a snapshot was taken: %v", err)
-	}
-	finish(a)
-	pend(b, 41)
+	b.deleteSpan(1, 41, "a", "b")
 	in := b.take(a.chunks(1))
 	own := b.ownRows(in)
 	if err := in.Install(b.db, b.store, own); !errors.Is(err, ErrPending) {
 		t.Errorf("it was installed: %v", err)
 	}
-	finish(b)
+	b.materialise()
 	must(t, in.Install(b.db, b.store, own))
-	same(t, a, b, 1, 2, 121, 1, 2)
+	same(t, a, b, 1, 2, 120, 1, 2)
 }
 
 // The meta group has rows of its own alone.

@@ -27,7 +27,8 @@ import (
 )
 
 // ErrPending says that a deletion of a span that touches the range is not written out
-// yet, here: a snapshot can neither be taken nor installed before that. Ask again.
+// yet, here. No snapshot can be installed before that, and none can be taken if the deletion
+// begins before the range. Ask again.
 var ErrPending = errors.New("snapshot: a large deletion of the span is still being written out")
 
 // ErrStream says that a stream is damaged, cut off, or does not belong together.

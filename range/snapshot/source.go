@@ -28,6 +28,8 @@ type Source struct {
 	parts  []part // still to be read
 	it     *pebble.Iterator
 	ok     bool // it has a row
+	// tombstones are those of the view's pending deletions.
+	tombstones *mvcc.PendingTombstones
 
 	sum         sum
 	began, done bool
@@ -41,7 +43,7 @@ type part struct{ lower, upper []byte }
 // must have applied what the message names: its batch is committed. Errors: ErrPending;
 // those of damage.
 func NewSource(db *pebble.DB, group uint64, m *raftpb.Message) (_ *Source, err error) {
-	s := &Source{header: &Header{Group: group}}
+	s := &Source{header: &Header{Group: group}, tombstones: &mvcc.PendingTombstones{}}
 	s.view = db.NewSnapshot()
 	defer func() {
 		if err != nil {
@@ -75,10 +77,10 @@ func (s *Source) addVersions(group uint64) error {
 		return err
 	}
 	span := saved.Descriptor.Span()
-	if pending, err := mvcc.PendingIn(s.view, span.Start, span.End); err != nil {
-		return err
-	} else if pending {
+	if s.tombstones, err = mvcc.NewPendingTombstones(s.view, span.Start, span.End); errors.Is(err, mvcc.ErrPending) {
 		return fmt.Errorf("snapshot of range %d: %w", group, ErrPending)
+	} else if err != nil {
+		return err
 	}
 	floor, err := mvcc.FloorIn(s.view, span.Start, span.End)
 	if err != nil {
@@ -130,19 +132,34 @@ func (s *Source) Next(dst []byte) (chunk []byte, last bool, err error) {
 		if err != nil {
 			return nil, false, fmt.Errorf("%s: %w", s.header, err)
 		}
-		before := len(b)
-		b = appendBytes(appendBytes(b, s.it.Key()), value)
-		s.rows++
-		s.bytes += uint64(len(b) - before)
+		key, tombstone, err := s.tombstones.Above(s.it.Key(), value)
+		if err != nil {
+			return nil, false, fmt.Errorf("%s: %w", s.header, err)
+		}
+		if key != nil {
+			b = s.appendRow(b, key, tombstone)
+		}
+		b = s.appendRow(b, s.it.Key(), value)
 	}
 	if len(b)-base > 1 {
 		return seal(b), false, nil
+	}
+	if err := s.tombstones.Finish(); err != nil {
+		return nil, false, fmt.Errorf("%s: %w", s.header, err)
 	}
 	s.done = true
 	b = append(b[:base], chunkEnd)
 	b = binary.AppendUvarint(b, s.rows)
 	b = binary.AppendUvarint(b, s.bytes)
 	return seal(b), true, nil
+}
+
+func (s *Source) appendRow(b, key, value []byte) []byte {
+	before := len(b)
+	b = appendBytes(appendBytes(b, key), value)
+	s.rows++
+	s.bytes += uint64(len(b) - before)
+	return b
 }
 
 // advance goes to the next row.
