@@ -87,6 +87,9 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := CheckIndexComplete(db); err != nil {
+		return nil, err
+	}
 	s.reader.heads.db, s.reader.heads.allowed = db, opts.SeparatesValues
 	s.reader.heads.exist.Store(format >= storeFormatHeads)
 	forgotten, err := s.loadForgotten()

@@ -140,6 +140,9 @@ func (e *evidence) isVoid(t *placementpb.Transaction) (bool, error) {
 
 // hasRevision reports whether an engine has applied a change at a revision.
 func hasRevision(db pebble.Reader, revision int64) (bool, error) {
+	if err := mvcc.CheckIndexComplete(db); err != nil {
+		return false, err
+	}
 	lower, upper := mvcc.EventSpan(revision, revision)
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {

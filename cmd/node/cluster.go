@@ -27,7 +27,7 @@ type Cluster struct {
 	newReplicas *newReplicas
 	// woke: missed has woken ranges since the last tick.
 	woke atomic.Bool
-	// repaired counts the corrupt replicas that were erased.
+	// repaired counts the corrupt replicas that were erased, and a revision index that was rebuilt.
 	repaired atomic.Int64
 }
 
@@ -37,6 +37,9 @@ var errNoConn = errors.New("node: no connection to other nodes")
 // newCluster returns the ranges of all nodes, over those of this one.
 func newCluster(c *Core) (_ *Cluster, err error) {
 	x := &Cluster{core: c, newReplicas: newReplicasOf(c)}
+	if c.indexRebuilt {
+		x.repaired.Add(1)
+	}
 	here := history{host: c.Ranges, ranges: c.Ranges.History, missed: x.missed, lost: x.loseHistory}
 	x.history.Here, x.history.HereEvents, x.history.HerePrevious = here, here.events, here.previous
 	kc := proxy.KeyspaceConfig{
@@ -104,6 +107,7 @@ func (x *Cluster) damagedBehind() (id uint64, applied int64) {
 // revision index of this one is damaged.
 func (x *Cluster) loseHistory(err error) bool {
 	if !x.Ranges.Replicated() {
+		x.core.suspectIndex()
 		return false
 	}
 	if x.history.Lose() {

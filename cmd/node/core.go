@@ -136,6 +136,9 @@ type Core struct {
 	measures   *measures // nil: nothing is measured
 	// damagedElsewhere: there is damage that belongs to no single range.
 	damagedElsewhere atomic.Bool
+	// indexSuspected: the next start checks the revision index. indexRebuilt: this one has rebuilt it.
+	indexSuspected atomic.Bool
+	indexRebuilt   bool
 
 	// marks follows the cuts, for a recovery.
 	marks recovery.Marks
@@ -193,7 +196,7 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 
 func (c *Core) open() (err error) {
 	c.cfg.MVCC.SeparatesValues = c.engine.SeparatesValues
-	if c.MVCC, err = mvcc.Open(c.DB, c.cfg.MVCC); err != nil {
+	if err := c.openMVCC(); err != nil {
 		return c.explain("open the engine", err)
 	}
 	if err := c.bootstrap(); err != nil {

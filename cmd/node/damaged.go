@@ -32,6 +32,7 @@ func (c *Core) deletionDamaged(err error) bool {
 func (c *Core) damagedOutside(what string, err error) {
 	c.damagedElsewhere.Store(true)
 	c.log.Error("data corruption detected", zap.String("what", what), zap.Error(err))
+	c.suspectIndex()
 }
 
 // tellWatchers has the damaged ranges served by other nodes, once the directory says which

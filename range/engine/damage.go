@@ -24,7 +24,8 @@ var (
 	// ErrOtherCluster: its parts come from different clusters.
 	ErrOtherCluster = errors.New("the data directory holds parts of different clusters or nodes: restore all of it from one copy")
 	// ErrDamaged: it cannot be read.
-	ErrDamaged = errors.New("the data directory is corrupt: restore it from a copy, or start with an empty --data-dir; a member of a cluster must be removed and added again instead")
+	ErrDamaged = errors.New("the data directory is corrupt: restore it from a copy, or start with an empty --data-dir; a member of a cluster must be replaced instead: " +
+		"run 'etcdctl member remove' and 'etcdctl member add', then start it with an empty --data-dir and --initial-cluster-state existing")
 	// ErrNoData: it is empty, and was said to have data.
 	ErrNoData = errors.New("the data directory is empty, and --initial-cluster-state=existing names no other member to join: " +
 		"give the right --data-dir, list the members in --initial-cluster, or use --initial-cluster-state=new for a new cluster")

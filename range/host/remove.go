@@ -137,7 +137,20 @@ func (r *removal) erase() error {
 			h.log.Warn("failed to remove the index rows of a corrupt replica", zap.Uint64("range", r.tombstone.RangeID), zap.Error(err))
 		}
 	}
+	if err == nil && h.Damaged.Has(r.tombstone.RangeID) {
+		r.exciseGroupRows()
+	}
 	return errors.Join(err, in.Discard())
+}
+
+// exciseGroupRows drops the deleted rows of a corrupt replica from the tables. A corrupt block of
+// its log would otherwise make every LSM compaction of that table fail.
+func (r *removal) exciseGroupRows() {
+	id := r.tombstone.RangeID
+	if err := r.h.Snapshots.cfg.Engine.Excise(keys.Group(id, 0), keys.Group(id+1, 0)); err != nil {
+		r.h.log.Warn("failed to drop the Raft log of a corrupt replica; if 'damaged file' keeps appearing, "+
+			"replace this node with 'etcdctl member remove' and 'etcdctl member add'", zap.Uint64("range", id), zap.Error(err))
+	}
 }
 
 // span returns the keys of the replica, or nil if it has none. If its descriptor is unreadable, it

@@ -1,0 +1,85 @@
+package engine
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
+)
+
+// Excise drops the rows of [lower, upper) without reading them, and with them any corrupt block in
+// between. A range deletion would leave such a block for LSM compactions to fail on. If
+// CheckExcise fails, nothing changes.
+func (e *Engine) Excise(lower, upper []byte) error {
+	if err := e.CheckExcise(lower, upper); err != nil {
+		return err
+	}
+	return e.Fault.Write(func() error { return e.DB.Excise(context.Background(), pebble.KeyRange{Start: lower, End: upper}) })
+}
+
+// CheckExcise makes the seeks with which Pebble cuts the tables at both bounds. Pebble takes a
+// failed seek for the end of a table, and would drop its rows outside the span as well. The tables
+// are read directly, because an iterator of the engine skips what a range deletion covers.
+func (e *Engine) CheckExcise(lower, upper []byte) (err error) {
+	for range 3 { // an LSM compaction may remove a listed table
+		if err = e.checkCuts(lower, upper); !errors.Is(err, os.ErrNotExist) {
+			break
+		}
+	}
+	return err
+}
+
+func (e *Engine) checkCuts(lower, upper []byte) error {
+	levels, err := e.DB.SSTables(pebble.WithKeyRangeFilter(lower, upper))
+	if err != nil {
+		return err
+	}
+	for _, t := range slices.Concat(levels...) {
+		left, right := bytes.Compare(t.Smallest.UserKey, lower) < 0, bytes.Compare(t.Largest.UserKey, upper) >= 0
+		if !left && !right {
+			continue
+		}
+		path := e.dir.fs.PathJoin(e.dir.enginePath(), t.BackingSSTNum.String()+".sst")
+		if err := e.withTable(path, func(it sstable.Iterator) error {
+			if left && it.SeekLT(lower, 0) == nil && it.Error() != nil {
+				return it.Error()
+			}
+			if right && it.SeekGE(upper, 0) == nil {
+				return it.Error()
+			}
+			return nil
+		}); err != nil {
+			return fmt.Errorf("cannot cut %s: %w", path, err)
+		}
+	}
+	return nil
+}
+
+// withTable calls read with an iterator over a table, which bypasses the block cache.
+func (e *Engine) withTable(path string, read func(sstable.Iterator) error) error {
+	file, err := e.dir.fs.Open(path)
+	if err != nil {
+		return err
+	}
+	readable, err := sstable.NewSimpleReadable(file)
+	if err != nil {
+		return errors.Join(err, file.Close())
+	}
+	opts := e.Options.Clone()
+	opts.EnsureDefaults()
+	r, err := sstable.NewReader(context.Background(), readable, opts.MakeReaderOptions())
+	if err != nil {
+		return errors.Join(err, readable.Close())
+	}
+	it, err := r.NewIter(sstable.NoTransforms, nil, nil, sstable.DebugHandlesBlobContext)
+	if err == nil {
+		err = read(it)
+		_ = it.Close() // it repeats the error of a seek
+	}
+	return errors.Join(err, r.Close())
+}
