@@ -26,3 +26,23 @@ func TestPaceGivesWayOnABusyMachine(t *testing.T) {
 		t.Errorf("with rare late wake-ups: %s", got)
 	}
 }
+
+// At a very low rate, slowing down must not add so much that the receiver gives the snapshot up.
+func TestPaceLimitsItsExtraWait(t *testing.T) {
+	for _, c := range []struct {
+		bytes int
+		want  time.Duration
+	}{
+		{1000, maxSlowness * time.Second},
+		{4000, 4*time.Second + maxExtraWait},
+	} {
+		p, now := &pace{perSecond: 1000, slowness: maxSlowness}, time.Unix(0, 0)
+		p.reserve(now, c.bytes)
+		if got := p.reserve(now, 1).Sub(now); got != c.want {
+			t.Errorf("after %d bytes the next chunk waits %v, want %v", c.bytes, got, c.want)
+		}
+	}
+	if maxExtraWait >= snapshotSilence {
+		t.Errorf("an extra wait of %v outlasts the receiver's patience of %v", maxExtraWait, snapshotSilence)
+	}
+}
