@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	moveSeeds          = 10
+	moveSeeds          = 6
 	moveSeedsUnderRace = 2
 )
 
