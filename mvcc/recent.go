@@ -28,7 +28,8 @@ import (
 // made before that put in nothing after it.
 //
 // Memory is a ring of chunks for each shard, in a region outside of Go's heap. The
-// oldest chunk goes first; what is read often comes in again.
+// oldest chunk goes first; what is read often comes in again. A ring grows only while enough
+// of it is live, so that overwrites of a few keys do not fill the whole region.
 type recent struct {
 	seed   maphash.Seed
 	mask   uint64 // of hashes; a test makes them collide with it
@@ -48,6 +49,10 @@ const (
 	maxRecentBytes = 8 << 10
 	// recentHeadBytes is enough for all of a row but the value.
 	recentHeadBytes = 1 + 3*binary.MaxVarintLen64
+	// ringPerLiveByte keeps all but 2% of the keys that are overwritten at random.
+	ringPerLiveByte = 4
+	// minRingChunks keeps dropped behind the views in use, which could otherwise offer nothing.
+	minRingChunks = 4
 	// DefaultRecentBytes holds some 180,000 versions of 256 bytes.
 	DefaultRecentBytes = 64 << 20
 )
@@ -62,6 +67,8 @@ type recentShard struct {
 	at         int
 	maxChunks  int
 	chunkBytes int
+	// liveBytes is the size of the entries in index.
+	liveBytes int
 	// dropped is the largest revision of an entry that another key displaced.
 	dropped int64
 	// highest is the largest revision that was ever put in.
@@ -83,6 +90,8 @@ type recentEntry struct {
 	key, row []byte
 	partial  bool
 }
+
+func (e recentEntry) size() int { return recentHeaderBytes + len(e.key) + len(e.row) }
 
 func newRecent(bytes int64) *recent {
 	c := &recent{seed: maphash.MakeSeed(), mask: math.MaxUint64}
@@ -215,7 +224,7 @@ func (c *recent) clear() {
 		for j := range s.chunks {
 			s.chunks[j] = s.chunks[j][:0]
 		}
-		s.at = 0
+		s.at, s.liveBytes = 0, 0
 		s.mu.Unlock()
 	}
 }
@@ -268,6 +277,10 @@ func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byt
 		}
 	}
 	chunk := s.room(n)
+	if place, ok := s.index[h]; ok {
+		s.liveBytes -= s.entry(place).size()
+	}
+	s.liveBytes += n
 	s.index[h] = uint32(s.at*s.chunkBytes + len(*chunk))
 	b := binary.LittleEndian.AppendUint64(*chunk, h)
 	b = binary.LittleEndian.AppendUint64(b, uint64(rev))
@@ -291,6 +304,9 @@ func (s *recentShard) room(n int) *[]byte {
 	if len(s.chunks) > 0 {
 		s.at = (s.at + 1) % s.maxChunks
 	}
+	if s.at == len(s.chunks) && s.at >= minRingChunks && ringPerLiveByte*s.liveBytes < s.at*s.chunkBytes {
+		s.at = 0
+	}
 	if s.at == len(s.chunks) {
 		s.chunks = append(s.chunks, s.region.take(s.chunkBytes))
 		return &s.chunks[s.at]
@@ -300,11 +316,12 @@ func (s *recentShard) room(n int) *[]byte {
 		place := uint32(s.at*s.chunkBytes + off)
 		e := s.entry(place)
 		h := binary.LittleEndian.Uint64(b[off:])
-		if s.index[h] == place {
+		if indexed, ok := s.index[h]; ok && indexed == place {
 			delete(s.index, h)
+			s.liveBytes -= e.size()
 		}
 		s.dropped = max(s.dropped, e.rev)
-		off += recentHeaderBytes + len(e.key) + len(e.row)
+		off += e.size()
 	}
 	s.chunks[s.at] = b[:0]
 	return &s.chunks[s.at]
