@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// backupChunkBytes bounds a message with several versions. For a larger one, gRPC clears a pooled
-	// buffer of 1 MiB on each side.
+	// backupChunkBytes bounds a message with several versions. For a larger one, a client with
+	// gRPC's default pool clears a buffer of 1 MiB.
 	backupChunkBytes = 32 << 10
 	// backupVersionBytes exceeds what a version adds to a message besides its key and value.
 	backupVersionBytes = 80

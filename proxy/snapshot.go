@@ -17,8 +17,8 @@ type SnapshotFile interface {
 	Size() int64
 }
 
-// snapshotChunkBytes is the size of a blob in the stream. gRPC clears a pooled buffer of 1 MiB on each
-// side for every message above 32 KiB, so blobs of etcd's size are the slowest choice.
+// snapshotChunkBytes is the size of a blob in the stream. etcdctl clears a pooled buffer of 1 MiB
+// for every message above 32 KiB, so blobs of etcd's size are the slowest choice.
 const snapshotChunkBytes = 256 << 10
 
 // Snapshotter is a Storage that serves the Snapshot stream.
