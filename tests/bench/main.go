@@ -41,10 +41,11 @@ type options struct {
 	CompactRate             int
 	Splits                  int
 	WorkLimit, TotalLimit   time.Duration
-	Dir, Hawser, Etcd, Tool string `json:"-"`
-	Profiles                string `json:"-"`
-	JSON                    string `json:"-"`
-	Keep                    bool   `json:"-"`
+	Dir, Hawser, Etcd, Tool string        `json:"-"`
+	Profiles                string        `json:"-"`
+	ProfileTime             time.Duration `json:"-"`
+	JSON                    string        `json:"-"`
+	Keep                    bool          `json:"-"`
 }
 
 // bench is one run.
@@ -141,6 +142,7 @@ func parse(args []string) (*bench, error) {
 	flags.StringVar(&o.Hawser, "hawser", filepath.Join("bin", "hawser"), "binary of hawser")
 	flags.StringVar(&o.Etcd, "etcd", "", "binary of etcd; built at the version of tests/etcd/go.mod if empty")
 	flags.StringVar(&o.Profiles, "profiles", "", "directory for CPU profiles of every work")
+	flags.DurationVar(&o.ProfileTime, "profile-time", 3*time.Second, "length of each profile, in whole seconds")
 	flags.StringVar(&o.JSON, "json", filepath.Join("bin", "bench.json"), "file for all figures; none if empty")
 	flags.BoolVar(&o.Keep, "keep", false, "leave the data and logs of the servers in -dir")
 	o.register(flags)

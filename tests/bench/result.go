@@ -109,8 +109,8 @@ func (b *bench) profile(s *server) (wait func() error) {
 }
 
 func (b *bench) fetchProfile(address, name string) error {
-	const seconds = 3
-	ctx, cancel := context.WithTimeout(context.Background(), 10*seconds*time.Second)
+	seconds := max(int(b.ProfileTime.Seconds()), 1)
+	ctx, cancel := context.WithTimeout(context.Background(), b.ProfileTime+30*time.Second)
 	defer cancel()
 	url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", address, seconds)
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)

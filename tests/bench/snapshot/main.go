@@ -36,7 +36,7 @@ const (
 type options struct {
 	hawser, dir, sizes string
 	stores, methods    []string
-	restore            bool
+	restore, idle      bool
 	members, clients   int
 	baseline           time.Duration
 }
@@ -55,6 +55,7 @@ func main() {
 	stores := flag.String("stores", "etcd,hawser", "stores to measure")
 	methods := flag.String("methods", "backup,snapshot", "ways to save the data; etcd has only snapshots")
 	flag.BoolVar(&o.restore, "restore", true, "measure restores too")
+	flag.BoolVar(&o.idle, "idle", false, "run the backup command at idle priority (needs chrt)")
 	flag.Parse()
 	o.stores, o.methods = strings.Split(*stores, ","), strings.Split(*methods, ",")
 	if err := run(context.Background(), o); err != nil {
@@ -209,7 +210,11 @@ func loadAndSave(ctx context.Context, o options, s store, dir string, keys int64
 		}
 		if r.method == "backup" {
 			work = func() (err error) {
-				r.commandKiB, err = execute(ctx, s.restorer, "backup", "create", path, "--endpoints", member.ClientURL())
+				command := []string{s.restorer, "backup", "create", path, "--endpoints", member.ClientURL()}
+				if o.idle {
+					command = append([]string{"chrt", "--idle", "0"}, command...)
+				}
+				r.commandKiB, err = execute(ctx, command[0], command[1:]...)
 				return err
 			}
 		}

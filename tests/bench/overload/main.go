@@ -1,0 +1,180 @@
+// Command overload writes to one Hawser node as fast as it accepts, and shows over time whether
+// level 0, memory and read latency stay bounded. It needs Linux.
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"flag"
+	"fmt"
+	mathrand "math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/common/expfmt"
+	"github.com/prometheus/common/model"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/tests/processes"
+)
+
+const (
+	putsPerTxn    = 128
+	keyspace      = 50_000_000
+	probeInterval = 10 * time.Millisecond
+)
+
+type options struct {
+	hawser, dir         string
+	clients, valueBytes int
+	duration, interval  time.Duration
+}
+
+func main() {
+	var o options
+	flag.StringVar(&o.hawser, "hawser", filepath.Join("bin", "hawser"), "binary of hawser")
+	flag.StringVar(&o.dir, "dir", filepath.Join("bin", "bench"), "directory for the data, on a disk")
+	flag.IntVar(&o.clients, "clients", 64, "transactions in flight")
+	flag.IntVar(&o.valueBytes, "value-bytes", 900, "size of a value; LSM compactions copy those below 1 KiB")
+	flag.DurationVar(&o.duration, "duration", 5*time.Minute, "length of the run")
+	flag.DurationVar(&o.interval, "interval", 30*time.Second, "time covered by a row of the report")
+	flag.Parse()
+	if err := run(context.Background(), o); err != nil {
+		fmt.Fprintln(os.Stderr, "overload:", err)
+		os.Exit(1)
+	}
+}
+
+func run(ctx context.Context, o options) error {
+	if o.clients < 1 || o.valueBytes < 1 || o.interval < time.Second || o.duration < o.interval {
+		return errors.New("-clients and -value-bytes must be positive, and -interval between 1s and -duration")
+	}
+	hawser, err := filepath.Abs(o.hawser)
+	if err = cmp.Or(err, os.MkdirAll(o.dir, 0o700)); err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp(o.dir, "overload")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	cluster, err := processes.Start(ctx, processes.Options{
+		Binary: hawser, Dir: dir, Members: 1, Flags: []string{"--quota-backend-bytes", "1099511627776"},
+	})
+	if err != nil {
+		return err
+	}
+	defer cluster.Close()
+	node := cluster.Members[0]
+	conn, err := node.Conn()
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+
+	ctx, stop := context.WithCancel(ctx)
+	w := &writers{kv: pb.NewKVClient(conn), valueBytes: o.valueBytes}
+	var running sync.WaitGroup
+	defer running.Wait()
+	defer stop()
+	for range o.clients {
+		running.Go(func() { w.run(ctx) })
+	}
+	return report(ctx, o, node, w)
+}
+
+func randomKey() []byte { return fmt.Appendf(nil, "/data/%08d", mathrand.IntN(keyspace)) }
+
+// writers put incompressible values to random keys, and count their transactions.
+type writers struct {
+	kv                pb.KVClient
+	valueBytes        int
+	succeeded, failed atomic.Int64
+}
+
+func (w *writers) run(ctx context.Context) {
+	for ctx.Err() == nil {
+		values := make(map[string][]byte, putsPerTxn)
+		for len(values) < putsPerTxn {
+			value := make([]byte, w.valueBytes)
+			_, _ = rand.Read(value) // It never fails.
+			values[string(randomKey())] = value
+		}
+		txn := &pb.TxnRequest{}
+		for key, value := range values {
+			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key), Value: value}}})
+		}
+		if _, err := w.kv.Txn(ctx, txn); err != nil {
+			w.failed.Add(1)
+		} else {
+			w.succeeded.Add(1)
+		}
+	}
+}
+
+// report reads random keys on a connection of its own, and prints a row for each interval.
+func report(ctx context.Context, o options, node *processes.Member, w *writers) error {
+	conn, err := node.Conn()
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	fmt.Println("| Until | Puts/s | Failed transactions | Get p99 | Most sublevels | Highest pressure | Most resident memory | On disk |")
+	fmt.Println("|---|---|---|---|---|---|---|---|")
+	for until := o.interval; until <= o.duration; until += o.interval {
+		var gets []time.Duration
+		var peak gauges
+		start := time.Now()
+		for sampled := (time.Time{}); time.Since(start) < o.interval; time.Sleep(probeInterval) {
+			asked := time.Now()
+			if _, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: randomKey()}); err != nil {
+				return fmt.Errorf("get: %w", err)
+			}
+			gets = append(gets, time.Since(asked))
+			if time.Since(sampled) >= time.Second {
+				if err := peak.raise(node); err != nil {
+					return fmt.Errorf("read the metrics: %w", err)
+				}
+				sampled = time.Now()
+			}
+		}
+		slices.Sort(gets)
+		fmt.Printf("| %v | %.0f | %d | %.0f ms | %.0f | %.0f | %.0f MiB | %d MB |\n", until,
+			float64(w.succeeded.Swap(0)*putsPerTxn)/time.Since(start).Seconds(), w.failed.Swap(0),
+			gets[len(gets)*99/100].Seconds()*1e3, peak.sublevels, peak.pressure, peak.residentBytes/(1<<20), node.DiskBytes()/1e6)
+	}
+	return nil
+}
+
+type gauges struct{ sublevels, pressure, residentBytes float64 }
+
+// raise sets each gauge to the node's present value if that is higher.
+func (g *gauges) raise(node *processes.Member) error {
+	response, err := http.Get(node.ClientURL() + "/metrics")
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	parser := expfmt.NewTextParser(model.UTF8Validation)
+	families, err := parser.TextToMetricFamilies(response.Body)
+	if err != nil {
+		return err
+	}
+	for name, peak := range map[string]*float64{
+		"hawser_engine_sublevels": &g.sublevels, "hawser_engine_write_pressure": &g.pressure, "process_resident_memory_bytes": &g.residentBytes,
+	} {
+		metrics := families[name].GetMetric()
+		if len(metrics) == 0 {
+			return fmt.Errorf("%s is missing", name)
+		}
+		*peak = max(*peak, metrics[0].GetGauge().GetValue())
+	}
+	return nil
+}
