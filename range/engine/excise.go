@@ -22,9 +22,25 @@ func (e *Engine) Excise(lower, upper []byte) error {
 	return e.Fault.Write(func() error { return e.DB.Excise(context.Background(), pebble.KeyRange{Start: lower, End: upper}) })
 }
 
+// cutError reports that a table cannot be read at a bound of an excise.
+type cutError struct {
+	path    string
+	atUpper bool
+	err     error
+}
+
+func (e *cutError) Error() string { return fmt.Sprintf("cannot cut %s: %v", e.path, e.err) }
+
+func (e *cutError) Unwrap() error { return e.err }
+
+// AtUpper is true for the upper bound, and false for the lower one.
+func (e *cutError) AtUpper() bool { return e.atUpper }
+
 // CheckExcise makes the seeks with which Pebble cuts the tables at both bounds. Pebble takes a
 // failed seek for the end of a table, and would drop its rows outside the span as well. The tables
-// are read directly, because an iterator of the engine skips what a range deletion covers.
+// are read directly, because an iterator of the engine skips what a range deletion covers. Only
+// tables that cross a bound are opened: at most two per level or L0 sublevel. The error of such a
+// table has an AtUpper method that tells the bound.
 func (e *Engine) CheckExcise(lower, upper []byte) (err error) {
 	for range 3 { // an LSM compaction may remove a listed table
 		if err = e.checkCuts(lower, upper); !errors.Is(err, os.ErrNotExist) {
@@ -45,16 +61,17 @@ func (e *Engine) checkCuts(lower, upper []byte) error {
 			continue
 		}
 		path := e.dir.fs.PathJoin(e.dir.enginePath(), t.BackingSSTNum.String()+".sst")
+		atUpper := !left
 		if err := e.withTable(path, func(it sstable.Iterator) error {
 			if left && it.SeekLT(lower, 0) == nil && it.Error() != nil {
 				return it.Error()
 			}
-			if right && it.SeekGE(upper, 0) == nil {
+			if atUpper = right; right && it.SeekGE(upper, 0) == nil {
 				return it.Error()
 			}
 			return nil
 		}); err != nil {
-			return fmt.Errorf("cannot cut %s: %w", path, err)
+			return &cutError{path: path, atUpper: atUpper, err: err}
 		}
 	}
 	return nil

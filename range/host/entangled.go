@@ -47,7 +47,7 @@ func (h *Host) entangled(id uint64, span rangepb.Span) (e entanglement, err erro
 			continue
 		}
 		var edge *snapshot.EdgeError
-		if err := snapshot.CheckEdges(h.cfg.DB, e.span); !engine.IsDamage(err) || !errors.As(err, &edge) {
+		if err := snapshot.CheckEdges(h.Snapshots.cfg.Engine, e.span); !engine.IsDamage(err) || !errors.As(err, &edge) {
 			slices.Sort(e.others)
 			return e, err
 		}

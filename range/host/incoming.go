@@ -55,7 +55,7 @@ func (s *Snapshots) newIncoming() (*snapshot.Incoming, error) {
 	name := fmt.Sprintf("%06d", s.mu.last)
 	s.mu.Unlock()
 	e := s.cfg.Engine
-	return snapshot.NewIncoming(e.DB, e.Options, e.Options.FS.PathJoin(e.SnapshotDir(), name))
+	return snapshot.NewIncoming(e.DB, e.Options, e, e.Options.FS.PathJoin(e.SnapshotDir(), name))
 }
 
 // Take takes the next chunk. After an error nothing more is taken: see Abort.

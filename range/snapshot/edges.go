@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -24,24 +22,18 @@ func (e *EdgeError) Error() string {
 
 func (e *EdgeError) Unwrap() error { return e.Err }
 
-// CheckEdges makes the seeks that Pebble makes to excise a span's versions. It must pass before an
-// excise: Pebble takes a failed seek for the end of a table, and would drop the table's rows beyond
-// the span as well.
-func CheckEdges(db pebble.Reader, span rangepb.Span) error {
-	lower, upper := mvcc.VersionSpan(span.Start, endOf(span))
-	for _, atEnd := range []bool{false, true} {
-		it, err := db.NewIter(nil)
-		if err != nil {
-			return err
-		}
-		if atEnd {
-			it.SeekGE(upper)
-		} else {
-			it.SeekLT(lower)
-		}
-		if err := errors.Join(it.Error(), it.Close()); err != nil {
-			return &EdgeError{Span: span, AtEnd: atEnd, Err: err}
-		}
+// ExciseChecker is the part of *engine.Engine that tells whether an excise is safe.
+type ExciseChecker interface {
+	CheckExcise(lower, upper []byte) error
+}
+
+// CheckEdges must pass before a span's versions are excised, or Pebble may drop rows beyond the
+// span as well. A table that cannot be cut gives an *EdgeError.
+func CheckEdges(x ExciseChecker, span rangepb.Span) error {
+	err := x.CheckExcise(mvcc.VersionSpan(span.Start, endOf(span)))
+	var cut interface{ AtUpper() bool }
+	if errors.As(err, &cut) {
+		return &EdgeError{Span: span, AtEnd: cut.AtUpper(), Err: err}
 	}
-	return nil
+	return err
 }

@@ -149,7 +149,7 @@ func (c *cluster) send(m *member, want *raftpb.Message) {
 }
 
 func (c *cluster) install(m *member, i *raftgroup.Install) {
-	in, err := NewIncoming(m.db, m.opts, m.fs.PathJoin("db", "snapshots", string(i.Snapshot.GetData())))
+	in, err := NewIncoming(m.db, m.opts, intact{}, m.fs.PathJoin("db", "snapshots", string(i.Snapshot.GetData())))
 	must(c.t, err)
 	for _, chunk := range c.streams[string(i.Snapshot.GetData())] {
 		must(c.t, in.Take(chunk))

@@ -43,6 +43,8 @@ type Incoming struct {
 	dir  string
 	opts sstable.WriterOptions
 
+	excises ExciseChecker
+
 	header *Header
 	sum    sum
 	done   bool
@@ -64,13 +66,13 @@ type Incoming struct {
 
 // NewIncoming returns what takes one stream. dir is on the file system of db, and is made; it
 // must not exist. opts are those that db was opened with.
-func NewIncoming(db *pebble.DB, opts *pebble.Options, dir string) (*Incoming, error) {
+func NewIncoming(db *pebble.DB, opts *pebble.Options, excises ExciseChecker, dir string) (*Incoming, error) {
 	if err := opts.FS.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("snapshot: %w", err)
 	}
 	opts = opts.Clone()
 	opts.EnsureDefaults()
-	return &Incoming{fs: opts.FS, dir: dir, opts: opts.MakeWriterOptions(len(opts.Levels)-1, db.TableFormat())}, nil
+	return &Incoming{fs: opts.FS, dir: dir, excises: excises, opts: opts.MakeWriterOptions(len(opts.Levels)-1, db.TableFormat())}, nil
 }
 
 // Header is what the stream says of itself, nil before its first chunk. Who takes a

@@ -65,7 +65,7 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 		} else if pending {
 			return ErrPending
 		}
-		if err := CheckEdges(db, span); err != nil {
+		if err := CheckEdges(in.excises, span); err != nil {
 			return err
 		}
 		if in.descriptor { // a removal leaves no replica to complete

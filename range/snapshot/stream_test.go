@@ -169,7 +169,7 @@ func FuzzIncoming(f *testing.F) {
 	i := 0
 	f.Fuzz(func(t *testing.T, chunk []byte) {
 		i++
-		in, err := NewIncoming(n.db, n.opts, fmt.Sprint("db/fuzz", i))
+		in, err := NewIncoming(n.db, n.opts, intact{}, fmt.Sprint("db/fuzz", i))
 		must(t, err)
 		var s sum
 		for range 2 { // the second one behind a header, if the first was one
@@ -219,7 +219,7 @@ func TestStreamNeedsLittleMemory(t *testing.T) {
 	src, err := NewSource(a.db, 1, a.message(1))
 	must(t, err)
 	defer func() { must(t, src.Close()) }()
-	in, err := NewIncoming(b.db, b.opts, vfs.Default.PathJoin(dir, "b", "snapshots"))
+	in, err := NewIncoming(b.db, b.opts, intact{}, vfs.Default.PathJoin(dir, "b", "snapshots"))
 	must(t, err)
 	heap := func() uint64 {
 		runtime.GC()

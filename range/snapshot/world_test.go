@@ -37,6 +37,11 @@ type node struct {
 	logs  map[uint64]*raftlog.Log
 }
 
+// intact allows every excise. The tests of range/host have corrupt tables.
+type intact struct{}
+
+func (intact) CheckExcise(_, _ []byte) error { return nil }
+
 type quiet struct{}
 
 func (quiet) Infof(string, ...any)              {}
@@ -174,7 +179,7 @@ func (n *node) chunks(group uint64) (chunks [][]byte) {
 }
 
 func (n *node) incoming(name string) *Incoming {
-	in, err := NewIncoming(n.db, n.opts, n.fs.PathJoin("db", "snapshots", name))
+	in, err := NewIncoming(n.db, n.opts, intact{}, n.fs.PathJoin("db", "snapshots", name))
 	must(n.t, err)
 	return in
 }
