@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // This file validates requests to change the members. A request only changes a member's
@@ -40,7 +41,7 @@ func (s *Sequencer) askMembers(n *node, r *placementpb.MemberRequest) {
 		}
 		var ok bool
 		switch ok, result.Blockers = s.requireVersion(placementpb.Version2, except); {
-		case ok:
+		case ok && quorumRegistered(s.reconciler.metaGroup, s.membership.proposed):
 			s.proposeMember(v.member)
 		case len(result.Blockers) > 0:
 			v = refusal(placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION)
@@ -106,6 +107,18 @@ func (s *Sequencer) votersWithout(nodeID uint64) (e electorate) {
 }
 
 func quorum(voters int) int { return voters/2 + 1 }
+
+// quorumRegistered reports whether a majority of the meta group's voters has registered. Once the
+// member list has changed, the others do not vote, and they need a sequencer to register.
+func quorumRegistered(metaGroup *rangepb.RangeDescriptor, members meta.Nodes) bool {
+	voters, registered := metaGroup.Voters(), 0
+	for _, r := range voters {
+		if members.Get(r.NodeId).Started() {
+			registered++
+		}
+	}
+	return registered >= quorum(len(voters))
+}
 
 // checkPeerURLs refuses an empty list, and a URL of another member.
 func (s *Sequencer) checkPeerURLs(r *placementpb.MemberRequest) placementpb.RefusalReason {

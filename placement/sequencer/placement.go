@@ -69,23 +69,11 @@ func (s *Sequencer) membersKnown(roughly bool) bool {
 		!slices.ContainsFunc(r.members, func(m planner.Member) bool { return !m.Heard && !m.Down && r.metaGroup.ReplicaOn(m.NodeID) != nil }))
 }
 
-// quorumRegistered reports whether a majority of the meta group's voters has registered. Once the
-// member list has changed, the others do not vote, and they need a sequencer to register.
-func (s *Sequencer) quorumRegistered() bool {
-	voters, registered := s.reconciler.metaGroup.Voters(), 0
-	for _, r := range voters {
-		if s.membership.proposed.Get(r.NodeId).Started() {
-			registered++
-		}
-	}
-	return registered >= quorum(len(voters))
-}
-
 func (s *Sequencer) carryOut(r *placementpb.PlacementRequest, result *placementpb.PlacementResult) {
 	v := s.rule(r)
 	if v.apply != nil {
 		changesMembers := r.Action == placementpb.PlacementRequest_ACTION_SET || r.Action == placementpb.PlacementRequest_ACTION_DRAIN
-		if changesMembers && !s.quorumRegistered() {
+		if changesMembers && !quorumRegistered(s.reconciler.metaGroup, s.membership.proposed) {
 			result.Reason = placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING
 			return
 		}

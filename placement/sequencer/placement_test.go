@@ -303,3 +303,49 @@ func TestSettingsAndDrainsWaitForARegisteredQuorum(t *testing.T) {
 		}
 	}
 }
+
+func TestMemberChangesWaitForARegisteredQuorum(t *testing.T) {
+	for _, r := range []*placementpb.MemberRequest{
+		{Action: placementpb.MemberRequest_ACTION_UPDATE, NodeId: 1, Strict: true},
+		{Action: placementpb.MemberRequest_ACTION_ADD_LEARNER, NodeId: 6, Strict: true, MaxLearners: 1},
+		{Action: placementpb.MemberRequest_ACTION_ADD, NodeId: 6},
+		{Action: placementpb.MemberRequest_ACTION_REMOVE, NodeId: 5},
+	} {
+		r.PeerUrls = []string{"new"}
+		m := newElasticModel(t, 1, 5, 3, 1)
+		for _, member := range m.seq.membership.proposed[2:] {
+			member.Incarnation = nil
+		}
+		ask := func() *placementpb.MemberResult {
+			m.tick()
+			return m.ask(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Member{Member: r}}).GetMember()
+		}
+		for range 50 {
+			if result := ask(); result.GetReason() != placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING {
+				t.Errorf("%s with two of five members registered: %v", r.Action, result.GetReason())
+				break
+			}
+		}
+		m.seq.membership.proposed.Get(3).Incarnation = incarnationOf(3)
+		if result := ask(); result.GetRefused() || result.GetNodes().Generation() == 0 {
+			t.Errorf("%s with three of five members registered: %v", r.Action, result)
+		}
+	}
+}
+
+// Without the strict check, a removal may begin that would leave too few registered voters.
+func TestMetaGroupKeepsARegisteredQuorum(t *testing.T) {
+	m := newElasticModel(t, 1, 3, 3, 1)
+	m.seq.membership.proposed.Get(3).Incarnation = nil
+	remove := &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_REMOVE, NodeId: 2}
+	for range 50 {
+		m.tick()
+		m.ask(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Member{Member: remove}})
+	}
+	if !m.metaGroup.HasVoterOn(2) {
+		t.Fatalf("only node 1 is registered in %v", m.metaGroup)
+	}
+	m.send(3, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Node{Node: &placementpb.NodeRegister{
+		Id: 1, Node: &placementpb.Node{NodeId: 3, Incarnation: incarnationOf(3)}}}})
+	m.until("the removal", func() bool { return m.state.Members().Removed(2) })
+}

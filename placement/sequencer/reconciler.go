@@ -205,8 +205,11 @@ func (r *reconciler) nextMetaStep(list *placementpb.NodeList, progress []*rangep
 	}
 	change.ReplicaId = list.MetaReplica(change.NodeId)
 	// A new learner changes no quorum, and its entry commits whenever any other does.
-	if change.Kind != rangepb.ReplicaChange_KIND_ADD_LEARNER && !change.KeepsQuorum(progress) {
-		return MetaStep{}
+	if change.Kind != rangepb.ReplicaChange_KIND_ADD_LEARNER {
+		after, err := r.metaGroup.After(change)
+		if err != nil || !change.KeepsQuorum(progress) || !quorumRegistered(after, list.Nodes) {
+			return MetaStep{}
+		}
 	}
 	if !slices.ContainsFunc(progress, func(p *rangepb.ReplicaProgress) bool { return p.Leader && p.ReplicaId == change.ReplicaId }) {
 		return MetaStep{Change: change}
