@@ -27,9 +27,11 @@ func (c *Core) suspectIndex() {
 	if !c.mayRebuildIndex() || c.indexSuspected.Swap(true) {
 		return
 	}
-	if err := c.engine.Fault.Write(func() error { return c.DB.Set(suspectIndexKey, nil, pebble.Sync) }); err == nil {
-		c.log.Warn("the revision index may be corrupt; restart this node to check and rebuild it")
+	if err := c.engine.Fault.Write(func() error { return c.DB.Set(suspectIndexKey, nil, pebble.Sync) }); err != nil {
+		c.indexSuspected.Store(false) // the next finding tries again
+		return
 	}
+	c.log.Warn("the revision index may be corrupt; restart this node to check and rebuild it")
 }
 
 // openMVCC opens the store. It repairs the revision index first if that is suspect, or if the
@@ -40,8 +42,11 @@ func (c *Core) openMVCC() (err error) {
 		if err := errors.Join(closer.Close(), c.repairIndex()); err != nil {
 			return err
 		}
-		if err := c.DB.Delete(suspectIndexKey, pebble.Sync); err != nil {
-			return err
+		// After a failed rebuild the row stays, so that the next start tries again.
+		if !c.damagedElsewhere.Load() {
+			if err := c.DB.Delete(suspectIndexKey, pebble.Sync); err != nil {
+				return err
+			}
 		}
 	case !errors.Is(err, pebble.ErrNotFound):
 		return err
@@ -72,8 +77,8 @@ func (c *Core) repairIndex() error {
 		c.log.Info("rebuilt the revision index")
 	case isDamage(err):
 		c.damagedElsewhere.Store(true)
-		c.log.Error("cannot rebuild the revision index; replace this node with 'etcdctl member remove' and 'etcdctl member add', "+
-			"or restore a single node from a backup", zap.Error(err))
+		c.log.Error("cannot rebuild the revision index; restart this node once its corrupt replicas have been replaced; "+
+			"if this repeats, replace it with 'etcdctl member remove' and 'etcdctl member add', or restore a single node from a backup", zap.Error(err))
 	default:
 		return err
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"bytes"
 	"errors"
 	"testing"
 
@@ -38,5 +39,68 @@ func TestStartRebuildsACorruptRevisionIndex(t *testing.T) {
 	}
 	if resp, err := c.Get(t.Context(), "", clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil || resp.Count != 3 {
 		t.Errorf("count: %v, %v", resp, err)
+	}
+}
+
+// replaceFirstRow overwrites the first row of a span, and returns its old value.
+func replaceFirstRow(db *pebble.DB, lower, upper, value []byte) (old []byte, err error) {
+	it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+	if err != nil {
+		return nil, err
+	}
+	if !it.First() {
+		return nil, errors.Join(errors.New("the span has no row"), it.Close())
+	}
+	old = bytes.Clone(it.Value())
+	return old, errors.Join(db.Set(it.Key(), value, pebble.Sync), it.Close())
+}
+
+// A corrupt version prevents the rebuild until its replica has been replaced.
+func TestFailedIndexRebuildIsRepeatedAtTheNextStart(t *testing.T) {
+	disk, _ := filled(t)
+	start := func() (rebuilt, corrupt bool) {
+		n, err := Start(t.Context(), testConfig(disk))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer closeTest(t, n)
+		_, corrupt = n.core.Damaged()
+		return n.core.indexRebuilt, corrupt
+	}
+	start() // After a clean stop, a start does not read the events.
+	var version []byte
+	lower, upper := mvcc.VersionSpan([]byte("a"), []byte("b"))
+	withEngine(t, disk, func(db *pebble.DB) (err error) {
+		first, end := mvcc.EventSpan(2, 2)
+		if _, err := replaceFirstRow(db, first, end, []byte{0xff}); err != nil {
+			return err
+		}
+		version, err = replaceFirstRow(db, lower, upper, []byte{0xff})
+		return errors.Join(err, db.Set(suspectIndexKey, nil, pebble.Sync))
+	})
+	for i := range 2 {
+		if rebuilt, corrupt := start(); rebuilt || !corrupt {
+			t.Fatalf("start %d with a corrupt version: rebuilt %t, corrupt %t", i, rebuilt, corrupt)
+		}
+	}
+	withEngine(t, disk, func(db *pebble.DB) error {
+		_, err := replaceFirstRow(db, lower, upper, version)
+		return err
+	})
+	if rebuilt, corrupt := start(); !rebuilt || corrupt {
+		t.Errorf("after the repair: rebuilt %t, corrupt %t", rebuilt, corrupt)
+	}
+}
+
+func TestSuspicionIsNotRememberedUnlessStored(t *testing.T) {
+	disk, _ := filled(t)
+	n, err := Start(t.Context(), testConfig(disk))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = n.Close(t.Context()) }() // it reports the fault
+	n.core.engine.Fault.Set(errors.New("the disk has failed"))
+	if n.core.suspectIndex(); n.core.indexSuspected.Load() {
+		t.Error("a failed write would not be repeated")
 	}
 }
