@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -128,7 +129,7 @@ func (e *evidence) isVoid(t *placementpb.Transaction) (bool, error) {
 				if p.resolved < step.Revision {
 					continue
 				}
-				if found, err := hasRevision(p.source.on.DB, step.Revision); found || err != nil {
+				if found, err := hasApplied(p.source, effect, step.Revision); found || err != nil {
 					return false, err
 				}
 				passed = true
@@ -138,11 +139,25 @@ func (e *evidence) isVoid(t *placementpb.Transaction) (bool, error) {
 	return passed, nil
 }
 
+// hasApplied reports whether a source's node has applied the revision of an effect. A partial
+// index cannot show that it has not, so the versions of the effect's keys are read instead.
+func hasApplied(source *heldReplica, effect mvcc.Effect, revision int64) (found bool, err error) {
+	if !source.on.partialIndex {
+		return hasRevision(source.on.DB, revision)
+	}
+	span := rangepb.Span{Start: effect.Key, End: effect.End}
+	if !effect.IsSpan() {
+		span.End = append(slices.Clone(effect.Key), 0)
+	}
+	err = eachStored(context.Background(), &piece{Span: span, source: source}, func(v *mvcc.Version) error {
+		found = found || v.Revision == revision
+		return nil
+	})
+	return found, err
+}
+
 // hasRevision reports whether an engine has applied a change at a revision.
 func hasRevision(db pebble.Reader, revision int64) (bool, error) {
-	if err := mvcc.CheckIndexComplete(db); err != nil {
-		return false, err
-	}
 	lower, upper := mvcc.EventSpan(revision, revision)
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
@@ -285,6 +300,7 @@ func (e *evidence) prefix() (end, proven int64, err error) {
 	if proven, err = e.pieces.extend(0, e.newest, false, inLog); err != nil {
 		return 0, 0, err
 	}
+	// A partial index has no wrong rows, so it can only end the prefix early.
 	var indexes []*pebble.Iterator
 	lower, upper := mvcc.EventSpan(0, e.newest)
 	for _, s := range e.survivors {

@@ -1,6 +1,10 @@
 package recovery
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -66,6 +70,47 @@ func TestWritesAfterAMergeNeedTheMergedReplica(t *testing.T) {
 		check(t, err)
 		if end, proven, err := e.prefix(); end != want || proven != want || err != nil {
 			t.Errorf("right replica %s: the prefix ends at %d and is proven to %d, want %d (%v)", right, end, proven, want, err)
+		}
+	}
+}
+
+// interruptingExciser ends a rebuild of the revision index once the old index is gone.
+type interruptingExciser struct{ db *pebble.DB }
+
+var errInterrupted = errors.New("interrupted")
+
+func (interruptingExciser) CheckExcise(_, _ []byte) error { return nil }
+
+func (x interruptingExciser) Excise(lower, upper []byte) error {
+	return errors.Join(x.db.Excise(context.Background(), pebble.KeyRange{Start: lower, End: upper}), errInterrupted)
+}
+
+// The survivor has applied a transaction at revision 5, and has passed revision 6 without one.
+func TestInterruptedIndexRebuildIsReportedAndVoidsNothing(t *testing.T) {
+	cluster := meta.NewBootstrap(7, nil, nil)
+	held := survivorAt(t, 1, cluster, 9, cluster.Ranges[0])
+	db, effects := held.DB.(*pebble.DB), []mvcc.Effect{{Key: []byte("a"), Version: 1}}
+	store, err := mvcc.Open(db, mvcc.Options{})
+	check(t, err)
+	b := db.NewBatch()
+	check(t, errors.Join(store.Apply(b, 5, effects), b.Commit(pebble.NoSync)))
+	if err := mvcc.RebuildIndex(db, interruptingExciser{db}); !errors.Is(err, errInterrupted) {
+		t.Fatal(err)
+	}
+	var warnings []string
+	warn := func(format string, args ...any) { warnings = append(warnings, fmt.Sprintf(format, args...)) }
+	s, err := readSurvivor(held.Survivor, warn)
+	check(t, err)
+	s.replicas, held.replicas[0].on = held.replicas, s
+	e, err := gather([]*survivor{s}, warn)
+	check(t, err)
+	if len(warnings) != 1 || !strings.Contains(warnings[0], "revision index") {
+		t.Errorf("warnings: %q", warnings)
+	}
+	for revision, want := range map[int64]bool{5: false, 6: true} {
+		txn := &placementpb.Transaction{Revision: revision, Participants: []*placementpb.Participant{{RangeId: 1, Effects: mvcc.AppendEffects(nil, effects)}}}
+		if void, err := e.isVoid(txn); void != want || err != nil {
+			t.Errorf("revision %d: void %t (%v), want %t", revision, void, err, want)
 		}
 	}
 }

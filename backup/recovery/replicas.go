@@ -36,6 +36,8 @@ type survivor struct {
 	// cut is the revision of marks, or 0.
 	cut   int64
 	marks []mark
+	// partialIndex is true if the revision index may lack any revision.
+	partialIndex bool
 }
 
 // heldReplica is a replica with its whole log taken as committed. The commit index is not stored, so
@@ -85,6 +87,13 @@ func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err er
 		return nil, fmt.Errorf("%s: %w", s.Dir, err)
 	}
 	s.pending.spans = deletions
+	if err := mvcc.CheckIndexComplete(s.DB); s.isDamage(err) {
+		s.partialIndex = true
+		warn("%s: the revision index is incomplete, so the recovery may end at an earlier revision; to complete it, "+
+			"start that node as usual until it logs 'rebuilt the revision index': %v", s.Dir, err)
+	} else if err != nil {
+		return nil, fmt.Errorf("%s: %w", s.Dir, err)
+	}
 	if s.cut, s.marks, err = readMarks(s.DB); err != nil {
 		warn("%s: %v", s.Dir, err)
 	}
