@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -101,5 +102,81 @@ func TestRebuildIndex(t *testing.T) {
 	compact(last)
 	if left, err := s.Garbage(); err != nil || left != 0 {
 		t.Errorf("a compaction leaves %d versions: %v", left, err)
+	}
+}
+
+// The store is split, and its right range lags at the rebuild. It then applies revisions below the
+// newest in the index. A store that was never rebuilt gives the expected results.
+func TestRebuildIndexWithALaggingRange(t *testing.T) {
+	const splitAt, lagsFrom, last = 10, 30, 60
+	boundary := []byte("k09")
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	run := func(rebuild bool) (text string) {
+		db, err := pebble.Open("db", EngineOptions(vfs.NewMem()))
+		check(err)
+		defer func() { check(db.Close()) }()
+		s, err := Open(db, Options{})
+		check(err)
+		keyAt := func(rev int64) []byte { return fmt.Appendf(nil, "k%02d", rev*7%19) }
+		lags := func(rev int64) bool { return rev >= lagsFrom && bytes.Compare(keyAt(rev), boundary) >= 0 }
+		apply := func(rev int64) {
+			request := &Request{Put: &pb.PutRequest{Key: keyAt(rev)}}
+			if rev > 20 && rev%3 == 0 {
+				request = &Request{DeleteRange: &pb.DeleteRangeRequest{Key: keyAt(rev)}}
+			}
+			result, err := Evaluate(s.Latest(), request, Env{})
+			check(err)
+			b := db.NewBatch()
+			if rev == splitAt {
+				check(s.EnsureBoundary(b, boundary))
+			}
+			check(errors.Join(s.Apply(b, rev, result.Effects), b.Commit(pebble.NoSync), b.Close()))
+		}
+		observe := func() {
+			for _, span := range [][2][]byte{{[]byte("k"), boundary}, {boundary, nil}, {[]byte("k"), nil}} {
+				for rev := int64(2); rev <= last; rev++ {
+					v, err := s.View(rev)
+					check(err)
+					count, err := v.Count(span[0], span[1])
+					check(errors.Join(err, v.Close()))
+					text += fmt.Sprintf("%s at %d: %d\n", span, rev, count)
+				}
+			}
+			check(s.Events([]byte("k"), nil, 1, last, true, func(e Event) (bool, error) {
+				text += fmt.Sprintln(e.Revision, e.Sub, e.Delete, e.Kv, e.PrevKv)
+				return true, nil
+			}))
+		}
+		for rev := int64(2); rev <= last; rev++ {
+			if !lags(rev) {
+				apply(rev)
+			}
+		}
+		if rebuild {
+			check(RebuildIndex(db, exciser{db: db}))
+			s, err = Open(db, Options{})
+			check(err)
+			// A node announces the boundaries of its ranges at every start.
+			b := db.NewBatch()
+			check(errors.Join(s.EnsureBoundary(b, boundary), b.Commit(pebble.NoSync), b.Close()))
+		}
+		for rev := int64(lagsFrom); rev <= last; rev++ {
+			if lags(rev) {
+				apply(rev)
+			}
+		}
+		observe()
+		s, err = Open(db, Options{}) // as after a crash
+		check(err)
+		observe()
+		return text
+	}
+	if got, want := run(true), run(false); got != want {
+		t.Errorf("with a rebuild:\n%s\nwithout:\n%s", got, want)
 	}
 }
