@@ -23,7 +23,8 @@ var errBadRemoval = errors.New("host: bad removal")
 // come yet, and bars all lower ids with it. start is the first key of the range, and epoch one
 // that it has had. done is called once, on any goroutine, and must not block.
 // With nil the removal is durable; after an error
-// or a crash it has happened wholly or not at all, and the caller asks again. Errors that pass
+// or a crash it has happened wholly or not at all, and the caller asks again. Only a corrupt
+// replica may be left without its versions. Errors that pass
 // with time: snapshot.ErrOverlap (a snapshot or a removal is under way, or the split that
 // begins the range is not applied here), snapshot.ErrPending, store.ErrReloaded, errEntangled,
 // a shortage.
@@ -120,6 +121,11 @@ func (r *removal) run() {
 // erase puts the tombstone in the place of the replica's rows and versions.
 func (r *removal) erase() error {
 	h, s := r.h, r.h.Snapshots
+	// First, so that a replica whose rows are excised is one that disentangle has marked.
+	exciseGroup, err := r.mayExciseGroup()
+	if err != nil {
+		return err
+	}
 	span, err := r.span()
 	if err == nil && span != nil {
 		*span, err = r.disentangle(*span)
@@ -131,26 +137,32 @@ func (r *removal) erase() error {
 	if err != nil {
 		return err
 	}
+	in.ExciseGroup = exciseGroup
 	err = s.cfg.Engine.Fault.Write(func() error { return in.Remove(h.cfg.DB, h.cfg.MVCC, r.tombstone, span) })
 	if err == nil && span != nil && h.Damaged.Has(r.tombstone.RangeID) {
 		if err := h.Eraser.sweeper.sweepNow(*span); err != nil {
 			h.log.Warn("failed to remove the index rows of a corrupt replica", zap.Uint64("range", r.tombstone.RangeID), zap.Error(err))
 		}
 	}
-	if err == nil && h.Damaged.Has(r.tombstone.RangeID) {
-		r.exciseGroupRows()
+	if err == nil && !exciseGroup && h.Damaged.Has(r.tombstone.RangeID) {
+		h.log.Warn("failed to drop the Raft log of a corrupt replica; if 'damaged file' keeps appearing, "+
+			"replace this node with 'etcdctl member remove' and 'etcdctl member add'", zap.Uint64("range", r.tombstone.RangeID))
 	}
 	return errors.Join(err, in.Discard())
 }
 
-// exciseGroupRows drops the deleted rows of a corrupt replica from the tables. A corrupt block of
-// its log would otherwise make every LSM compaction of that table fail.
-func (r *removal) exciseGroupRows() {
+// mayExciseGroup reports whether the replica is corrupt and its rows can be dropped from the
+// tables. If they are only deleted, a corrupt block of its log makes LSM compactions fail.
+func (r *removal) mayExciseGroup() (bool, error) {
 	id := r.tombstone.RangeID
-	if err := r.h.Snapshots.cfg.Engine.Excise(keys.Group(id, 0), keys.Group(id+1, 0)); err != nil {
-		r.h.log.Warn("failed to drop the Raft log of a corrupt replica; if 'damaged file' keeps appearing, "+
-			"replace this node with 'etcdctl member remove' and 'etcdctl member add'", zap.Uint64("range", id), zap.Error(err))
+	if !r.h.Damaged.Has(id) {
+		return false, nil
 	}
+	err := r.h.Snapshots.cfg.Engine.CheckExcise(keys.Group(id, 0), keys.Group(id+1, 0))
+	if IsDamage(err) { // the block is shared with another group
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // span returns the keys of the replica, or nil if it has none. If its descriptor is unreadable, it

@@ -38,6 +38,10 @@ type Incoming struct {
 	// Absorbs is the local range, if any, that was merged into the snapshot's. Install replaces it
 	// with a tombstone. The caller has stopped it.
 	Absorbs uint64
+	// ExciseGroup has Remove drop the group's rows from the tables instead of hiding them. A crash
+	// may then leave the replica without its versions, so the caller has marked it as corrupt. The
+	// caller has also checked the excise.
+	ExciseGroup bool
 
 	fs   vfs.FS
 	dir  string

@@ -97,10 +97,13 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 	// One version edit: the versions of before go, and all the new rows come. The
 	// group's rows of before are hidden by a deletion in its table.
 	in.step("synced")
-	if in.header.HasData {
-		lower, upper := mvcc.VersionSpan(span.Start, endOf(span))
-		_, err = db.IngestAndExcise(context.Background(), append([]string{groupTable}, in.tables...), nil, nil, pebble.KeyRange{Start: lower, End: upper})
-	} else {
+	lower, upper := mvcc.VersionSpan(span.Start, endOf(span))
+	switch versions := (pebble.KeyRange{Start: lower, End: upper}); {
+	case in.ExciseGroup:
+		err = in.exciseBoth(db, groupTable, versions)
+	case in.header.HasData:
+		_, err = db.IngestAndExcise(context.Background(), append([]string{groupTable}, in.tables...), nil, nil, versions)
+	default:
 		err = db.Ingest(context.Background(), []string{groupTable})
 	}
 	if err != nil {

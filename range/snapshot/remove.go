@@ -1,12 +1,14 @@
 package snapshot
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -30,6 +32,19 @@ func (in *Incoming) Remove(db *pebble.DB, store *mvcc.Store, t replica.Tombstone
 		in.header.HasData, in.header.Span = true, *span
 	}
 	return in.install(db, store, []raftlog.Row{t.Row()})
+}
+
+// exciseBoth drops the versions, and then the group's rows. An ingest excises only one span, and
+// the tombstone comes with the last, so an interrupted removal is repeated.
+func (in *Incoming) exciseBoth(db *pebble.DB, groupTable string, versions pebble.KeyRange) error {
+	if in.header.HasData {
+		if err := db.Excise(context.Background(), versions); err != nil {
+			return err
+		}
+	}
+	rows := pebble.KeyRange{Start: keys.Group(in.header.Group, 0), End: keys.Group(in.header.Group+1, 0)}
+	_, err := db.IngestAndExcise(context.Background(), []string{groupTable}, nil, nil, rows)
+	return err
 }
 
 // CheckTombstones returns replica.ErrRemoved if the snapshot of a range would bring a removed
