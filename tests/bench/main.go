@@ -8,6 +8,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -119,7 +120,7 @@ func parse(args []string) (*bench, error) {
 	o := &b.options
 	flags := flag.NewFlagSet("bench", flag.ContinueOnError)
 	var names, works string
-	flags.StringVar(&names, "targets", "etcd,hawser-1,hawser-64", "servers, in turn: etcd, hawser-N with N ranges")
+	flags.StringVar(&names, "targets", "etcd,hawser-1,hawser-64", "servers, in turn: etcd, hawser-N with N ranges, hawser-N=BINARY for another build")
 	flags.StringVar(&works, "works", "put,put1,put8,put64,get,get1,get8,get64,sget,cas,watch,ycsb-a,ycsb-b,ycsb-e,large,compact,split", "what to measure, of: "+strings.Join(workNames(), ", "))
 	o.randomOptions.declare(flags)
 	flags.IntVar(&o.Rounds, "rounds", 3, "rounds over all targets; large, compact and split run in the first alone")
@@ -199,13 +200,16 @@ func (b *bench) findBinaries() error {
 	for i := range b.targets {
 		t := &b.targets[i]
 		if t.ranges > 0 {
-			path, err := exec.LookPath(b.Hawser)
+			path, err := exec.LookPath(cmp.Or(t.binary, b.Hawser))
 			if err != nil {
 				return fmt.Errorf("hawser is not built (make build): %w", err)
 			}
 			if t.binary, err = filepath.Abs(path); err != nil {
 				return err
 			}
+			continue
+		}
+		if t.binary != "" {
 			continue
 		}
 		if b.Etcd == "" {

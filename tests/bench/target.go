@@ -32,8 +32,13 @@ type target struct {
 	pprof bool
 }
 
-// parseTarget reads "etcd" or "hawser-N".
+// parseTarget reads "etcd", "hawser-N", or "hawser-N=BINARY" for another build.
 func parseTarget(name string) (target, error) {
+	if name, binary, ok := strings.Cut(name, "="); ok {
+		t, err := parseTarget(name)
+		t.name, t.binary = name+"-"+filepath.Base(binary), binary
+		return t, err
+	}
 	if name == "etcd" {
 		return target{name: name}, nil
 	}
