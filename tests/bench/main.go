@@ -172,6 +172,9 @@ func parse(args []string) (*bench, error) {
 		if err != nil {
 			return nil, err
 		}
+		if slices.ContainsFunc(b.targets, func(other target) bool { return other.name == t.name }) {
+			return nil, fmt.Errorf("two targets are named %s: give their binaries different file names", t.name)
+		}
 		t.pprof, t.members = o.Profiles != "", o.Members
 		b.targets = append(b.targets, t)
 	}

@@ -12,6 +12,7 @@ import (
 	mathrand "math/rand/v2"
 	"net/http"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -26,9 +27,10 @@ import (
 )
 
 const (
-	putsPerTxn    = 128
-	keyspace      = 50_000_000
-	probeInterval = 10 * time.Millisecond
+	putsPerTxn  = 128
+	keyspace    = 50_000_000
+	getInterval = 10 * time.Millisecond
+	getTimeout  = time.Minute
 )
 
 type options struct {
@@ -46,7 +48,9 @@ func main() {
 	flag.DurationVar(&o.duration, "duration", 5*time.Minute, "length of the run")
 	flag.DurationVar(&o.interval, "interval", 30*time.Second, "time covered by a row of the report")
 	flag.Parse()
-	if err := run(context.Background(), o); err != nil {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+	if err := run(ctx, o); err != nil {
 		fmt.Fprintln(os.Stderr, "overload:", err)
 		os.Exit(1)
 	}
@@ -97,6 +101,20 @@ type writers struct {
 	kv                pb.KVClient
 	valueBytes        int
 	succeeded, failed atomic.Int64
+
+	mu sync.Mutex
+	// written has one key of each successful transaction.
+	written [][]byte
+}
+
+// writtenKey returns a random key that exists, or nil if there is none yet.
+func (w *writers) writtenKey() []byte {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.written) == 0 {
+		return nil
+	}
+	return w.written[mathrand.IntN(len(w.written))]
 }
 
 func (w *writers) run(ctx context.Context) {
@@ -113,44 +131,70 @@ func (w *writers) run(ctx context.Context) {
 		}
 		if _, err := w.kv.Txn(ctx, txn); err != nil {
 			w.failed.Add(1)
-		} else {
-			w.succeeded.Add(1)
+			continue
 		}
+		w.succeeded.Add(1)
+		w.mu.Lock()
+		w.written = append(w.written, txn.Success[0].GetRequestPut().Key)
+		w.mu.Unlock()
 	}
 }
 
-// report reads random keys on a connection of its own, and prints a row for each interval.
+// report reads keys on a connection of its own, and prints a row for each interval.
 func report(ctx context.Context, o options, node *processes.Member, w *writers) error {
 	conn, err := node.Conn()
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	fmt.Println("| Until | Puts/s | Failed transactions | Get p99 | Most sublevels | Highest pressure | Most resident memory | On disk |")
-	fmt.Println("|---|---|---|---|---|---|---|---|")
+	fmt.Println("| Until | Puts/s | Failed transactions | Get p99 | Slowest get | Most sublevels | Highest pressure | Most resident memory | On disk |")
+	fmt.Println("|---|---|---|---|---|---|---|---|---|")
 	for until := o.interval; until <= o.duration; until += o.interval {
-		var gets []time.Duration
-		var peak gauges
 		start := time.Now()
-		for sampled := (time.Time{}); time.Since(start) < o.interval; time.Sleep(probeInterval) {
-			asked := time.Now()
-			if _, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: randomKey()}); err != nil {
-				return fmt.Errorf("get: %w", err)
+		var (
+			peak     gauges
+			peakErr  error
+			sampling sync.WaitGroup
+		)
+		sampling.Go(func() {
+			for ; peakErr == nil && ctx.Err() == nil && time.Since(start) < o.interval; time.Sleep(time.Second) {
+				peakErr = peak.raise(node)
 			}
-			gets = append(gets, time.Since(asked))
-			if time.Since(sampled) >= time.Second {
-				if err := peak.raise(node); err != nil {
-					return fmt.Errorf("read the metrics: %w", err)
-				}
-				sampled = time.Now()
-			}
+		})
+		gets, err := timeGets(ctx, pb.NewKVClient(conn), w, o.interval)
+		sampling.Wait()
+		if err := cmp.Or(err, peakErr); err != nil {
+			return err
 		}
-		slices.Sort(gets)
-		fmt.Printf("| %v | %.0f | %d | %.0f ms | %.0f | %.0f | %.0f MiB | %d MB |\n", until,
+		fmt.Printf("| %v | %.0f | %d | %.0f ms | %.0f ms | %.0f | %.0f | %.0f MiB | %d MB |\n", until,
 			float64(w.succeeded.Swap(0)*putsPerTxn)/time.Since(start).Seconds(), w.failed.Swap(0),
-			gets[len(gets)*99/100].Seconds()*1e3, peak.sublevels, peak.pressure, peak.residentBytes/(1<<20), node.DiskBytes()/1e6)
+			gets[len(gets)*99/100].Seconds()*1e3, gets[len(gets)-1].Seconds()*1e3,
+			peak.sublevels, peak.pressure, peak.residentBytes/(1<<20), node.DiskBytes()/1e6)
 	}
 	return nil
+}
+
+// timeGets sends gets on a schedule, whether or not earlier ones have been answered. It returns
+// their latencies in order, counted from when each was due.
+func timeGets(ctx context.Context, kv pb.KVClient, w *writers, duration time.Duration) ([]time.Duration, error) {
+	ctx, cancel := context.WithTimeout(ctx, duration+getTimeout)
+	defer cancel()
+	latencies, errs := make([]time.Duration, duration/getInterval), make([]error, duration/getInterval)
+	var gets sync.WaitGroup
+	for i, due := 0, time.Now(); i < len(latencies) && ctx.Err() == nil; i, due = i+1, due.Add(getInterval) {
+		time.Sleep(time.Until(due))
+		key := w.writtenKey()
+		if key == nil {
+			key = randomKey()
+		}
+		gets.Go(func() {
+			_, errs[i] = kv.Range(ctx, &pb.RangeRequest{Key: key})
+			latencies[i] = time.Since(due)
+		})
+	}
+	gets.Wait()
+	slices.Sort(latencies)
+	return latencies, cmp.Or(ctx.Err(), cmp.Or(errs...))
 }
 
 type gauges struct{ sublevels, pressure, residentBytes float64 }
