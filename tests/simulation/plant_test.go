@@ -21,7 +21,7 @@ var violations = map[Plant]string{
 	OldGrantUsed:               `a granted revision does not grow`,
 	VoteBeforeSync:             `a promise is forgotten|votes twice`,
 	AppendBeforeSync:           `a promise is forgotten`,
-	OldRowsKept:                `nodes \d+ and \d+`,
+	OldRowsKept:                `nodes \d+ and \d+|versions are left by the compaction`,
 	ServedUnresolved:           `RangeRequest.* the answer is`,
 	ProposedAgain:              `was made by no request`,
 	TruncatedForGood:           `does not come to rest`,
@@ -86,6 +86,9 @@ func TestCheckersFindPlantedBugs(t *testing.T) {
 				opt := options(seed)
 				opt.Plant = p
 				opt.Auth = opt.Auth || p == OldPermitUsed || p == TokenKept
+				if p == OldRowsKept { // It needs a compaction that a replica misses, and then a snapshot.
+					opt.Compactions, opt.Faults, opt.KeepEntries, opt.MaxLogBytes = true, true, 4, 1
+				}
 				// The bug may break something else first. Only its own violation counts.
 				if _, err := Simulate(opt); err != nil && want.MatchString(err.Error()) {
 					t.Logf("seed %d: %.300v", seed, err)
