@@ -157,7 +157,7 @@ func report(ctx context.Context, o options, node *processes.Member, w *writers) 
 			sampling sync.WaitGroup
 		)
 		sampling.Go(func() {
-			for ; peakErr == nil && ctx.Err() == nil && time.Since(start) < o.interval; time.Sleep(time.Second) {
+			for tick := time.Tick(time.Second); peakErr == nil && ctx.Err() == nil && time.Since(start) < o.interval; <-tick {
 				peakErr = peak.raise(node)
 			}
 		})
@@ -182,7 +182,10 @@ func timeGets(ctx context.Context, kv pb.KVClient, w *writers, duration time.Dur
 	latencies, errs := make([]time.Duration, duration/getInterval), make([]error, duration/getInterval)
 	var gets sync.WaitGroup
 	for i, due := 0, time.Now(); i < len(latencies) && ctx.Err() == nil; i, due = i+1, due.Add(getInterval) {
-		time.Sleep(time.Until(due))
+		select {
+		case <-time.After(time.Until(due)):
+		case <-ctx.Done():
+		}
 		key := w.writtenKey()
 		if key == nil {
 			key = randomKey()
