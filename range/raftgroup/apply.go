@@ -32,6 +32,7 @@ func (g *Group) applyHeld(b *pebble.Batch, w *Work) (again bool, err error) {
 			g.uncommitted = g.uncommitted || n > 0
 			w.NeedsSync = w.NeedsSync || confChanged
 			g.heldDone += n
+			g.reportApplied(entries[:n])
 			// After that raft has more only if it held entries back, or if what was
 			// applied makes it leave a joint configuration.
 			again = again || confChanged || g.autoLeave
@@ -40,15 +41,23 @@ func (g *Group) applyHeld(b *pebble.Batch, w *Work) (again bool, err error) {
 			return again, nil // BatchCommitted, Durable or Tick goes on
 		}
 		g.held, g.heldDone = g.held[1:], 0
-		// Effects need not be durable before raft counts them as applied: the synced
-		// log replays them.
-		for _, r := range m.GetResponses() {
-			g.mustStep(r)
-		}
-		g.log.Release(entries[n-1].GetIndex(), g.cut.keepTail(!g.soleVoter && g.state == raft.StateLeader))
 		again = again || entries[n-1].GetIndex() < g.committed
 	}
 	return again, nil
+}
+
+// reportApplied tells raft that entries are applied, even if the rest of their page still waits:
+// raft drops a configuration change until it knows that the previous one is applied. Effects need
+// not be durable first, because the synced log replays them.
+func (g *Group) reportApplied(entries []*raftpb.Entry) {
+	if len(entries) == 0 {
+		return
+	}
+	for _, r := range g.held[0].GetResponses() {
+		r.Entries = entries // raft keeps no reference to its response
+		g.mustStep(r)
+	}
+	g.log.Release(entries[len(entries)-1].GetIndex(), g.cut.keepTail(!g.soleVoter && g.state == raft.StateLeader))
 }
 
 // settled returns how many of the entries can be applied now. A Settler waits for the

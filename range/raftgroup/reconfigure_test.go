@@ -1,0 +1,68 @@
+package raftgroup
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+func addLearner(id uint64) *rangepb.ReplicaChange {
+	return &rangepb.ReplicaChange{Kind: rangepb.ReplicaChange_KIND_ADD_LEARNER, ReplicaId: id}
+}
+
+// raft replaces a change with an empty entry until it knows that the previous change, or the log
+// that a new leader inherited, is applied. Both can share a page with a write whose apply waits.
+func TestChangeIsNotDroppedWhileAWriteWaits(t *testing.T) {
+	for name, prepare := range map[string]func(*testing.T, *network) *node{
+		"after a change": func(t *testing.T, n *network) *node {
+			leader := n.nodes[1]
+			must(t, leader.g.ChangeReplica(addLearner(4), nil))
+			leader.ready()
+			return leader
+		},
+		"after an election": func(t *testing.T, n *network) *node {
+			must(t, n.nodes[1].g.Propose([]byte("inherited")))
+			n.nodes[1].ready()
+			for len(n.msgs) > 0 {
+				n.deliver(0)
+			}
+			n.nodes[1].down = true
+			n.elect(2)
+			for leader := n.nodes[2]; !leader.g.IsLeader(); {
+				for _, nd := range []*node{n.nodes[3], leader} {
+					for len(n.msgs) > 0 {
+						n.deliver(0)
+					}
+					nd.ready()
+					nd.sync()
+				}
+			}
+			return n.nodes[2]
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newNetwork(t, 1, 2, 3)
+			defer n.close()
+			n.elect(1)
+			n.stabilize()
+			leader := prepare(t, n)
+			n.msgs = nil // the last entry is sent again, and commits together with the write
+			leader.j.failAt, leader.j.fail = leader.g.Status().LastIndex+1, ErrBlocked
+			must(t, leader.g.Propose([]byte("waits")))
+			must(t, leader.g.Tick())
+			n.stabilize()
+			if st := leader.g.Status(); st.Applied != leader.j.failAt-1 || st.Committed != leader.j.failAt {
+				t.Fatalf("the write does not wait: %s", st)
+			}
+
+			must(t, leader.g.ChangeReplica(addLearner(5), nil))
+			leader.j.fail = nil
+			leader.g.Unblock()
+			n.stabilize()
+			if learners := leader.g.Status().Learners; !slices.Contains(learners, 5) || leader.g.ChangePending() {
+				t.Errorf("learners %v, pending %t", learners, leader.g.ChangePending())
+			}
+		})
+	}
+}
