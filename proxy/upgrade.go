@@ -86,7 +86,7 @@ func upgradeBlockers(st *adminpb.UpgradeStatusResponse) (blockers []*placementpb
 // downgradeError answers every action of etcd's Downgrade call with what is possible instead.
 func downgradeError(v VersionGate) error {
 	const prefix = "hawser: the Downgrade call is not supported: "
-	if v == nil || v.Current() <= placementpb.Version1 {
+	if v == nil || v.Current() <= placementpb.Version1 || v.Current() < v.Supported() {
 		return status.Error(codes.Unimplemented, prefix+"until the cluster version is raised, roll back by restarting one member "+
 			"at a time with the earlier release; 'hawser upgrade status' shows which members can (see docs/upgrade.md)")
 	}

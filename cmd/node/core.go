@@ -168,7 +168,7 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 		cfg.Random = rand.Reader
 	}
 	cfg.MaxVersion = cmp.Or(cfg.MaxVersion, placementpb.MaxVersion)
-	cfg.Engine.ClusterVersion = uint32(cfg.MaxVersion)
+	cfg.Engine.ClusterVersion = uint32(min(cmp.Or(placementpb.Version(cfg.Engine.ClusterVersion), cfg.MaxVersion), cfg.MaxVersion))
 	cfg.Engine.Logger = cfg.Logger
 	var m *measures
 	if cfg.Registry != nil {

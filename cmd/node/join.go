@@ -12,7 +12,9 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -25,8 +27,19 @@ import (
 const discoverTimeouts = 5
 
 // Discover implements placementpb.NodesServer.
-func (s nodesServer) Discover(context.Context, *placementpb.DiscoverRequest) (*placementpb.DiscoverResponse, error) {
-	return &placementpb.DiscoverResponse{ClusterId: s.core.ClusterID, Members: s.core.Members.List()}, nil
+func (s nodesServer) Discover(_ context.Context, r *placementpb.DiscoverRequest) (*placementpb.DiscoverResponse, error) {
+	c := s.core
+	if current, supported := c.Version.Current(), discoveredVersion(r.MaxVersion); supported < current {
+		// With this code, the caller's --force-new-cluster check still counts this member as running.
+		return nil, status.Errorf(codes.Unimplemented,
+			"the cluster version is %d, and the joining node's release supports only %d: upgrade that node", current, supported)
+	}
+	return &placementpb.DiscoverResponse{ClusterId: c.ClusterID, Members: c.Members.List(), StoredVersion: c.engine.ClusterVersion()}, nil
+}
+
+// discoveredVersion reads a version field of Discover, which releases of version 2 leave out.
+func discoveredVersion(field uint32) placementpb.Version {
+	return max(placementpb.Version(field), placementpb.Version2)
 }
 
 // configureJoin prepares a node without data to join the running cluster that its flags name.
@@ -41,6 +54,8 @@ func (n *Node) configureJoin(ctx context.Context, cluster config.Cluster, cc *Co
 		return err
 	}
 	cc.Engine.MustExist = false
+	// The node can roll back as far as the others, and replacing members does not raise the version.
+	cc.Engine.ClusterVersion = uint32(discoveredVersion(found.StoredVersion))
 	switch {
 	case self.Started():
 		return BootstrappedError{self.NodeId}
@@ -159,7 +174,7 @@ func (n *Node) askPeer(ctx context.Context, urls []string) (*placementpb.Discove
 	defer conn.Close()
 	ctx, cancel := context.WithTimeout(ctx, network.DialTimeout())
 	defer cancel()
-	found, err := placementpb.NewNodesClient(conn).Discover(ctx, &placementpb.DiscoverRequest{})
+	found, err := placementpb.NewNodesClient(conn).Discover(ctx, &placementpb.DiscoverRequest{MaxVersion: uint32(placementpb.MaxVersion)})
 	if err != nil {
 		return nil, err
 	}

@@ -97,6 +97,7 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 		// Behind that cut, which the next flushCuts sends.
 		s.speech.replyInOrder(p.node, m, s.speech.rounds.needed())
 	case *placementpb.MetaCommand_ClusterVersion:
+		s.endOutdatedSessions(c.ClusterVersion.Number())
 		s.version.applied(c.ClusterVersion, &s.changes)
 
 	case *placementpb.MetaCommand_Alarm:

@@ -32,7 +32,8 @@ type versionSupport struct {
 }
 
 func supportOf(s *placementpb.Subscribe) versionSupport {
-	return versionSupport{max: placementpb.VersionOf(s.GetMaxVersion()), stored: placementpb.VersionOf(s.GetStoredVersion())}
+	supported := placementpb.VersionOf(s.GetMaxVersion())
+	return versionSupport{max: supported, stored: min(placementpb.VersionOf(s.GetStoredVersion()), supported)}
 }
 
 // ask sends all nodes a step of the newest attempt.
@@ -73,7 +74,7 @@ func (s *Sequencer) requireVersion(version placementpb.Version, except uint64) (
 	u := &s.upgrade
 	old := s.blockers(except, placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_OLD_RELEASE,
 		func(v versionSupport) bool { return v.max != 0 && v.max < version })
-	if len(old) > 0 {
+	if old = append(old, s.outdatedProxies(version)...); len(old) > 0 {
 		u.end()
 		return false, old
 	}
@@ -98,6 +99,32 @@ func (s *Sequencer) requireVersion(version placementpb.Version, except uint64) (
 		return false, waiting
 	}
 	return false, nil
+}
+
+// outdatedProxies returns the standalone proxies that the version would shut out.
+func (s *Sequencer) outdatedProxies(version placementpb.Version) (blockers []*placementpb.UpgradeBlocker) {
+	for _, n := range s.sessions.order {
+		if n.outdated(version) && s.isProxy(n) {
+			blockers = append(blockers, &placementpb.UpgradeBlocker{
+				NodeId: n.id, Obstacle: placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_OLD_RELEASE, Proxy: true})
+		}
+	}
+	return blockers
+}
+
+// outdated reports whether the node has a session although it does not support the version.
+func (n *node) outdated(version placementpb.Version) bool {
+	return !n.ended && n.support.max != 0 && n.support.max < version
+}
+
+// endOutdatedSessions ends the sessions that a committed version does not allow, such as that
+// of a proxy which connected during the raise. Their next Subscribe is refused.
+func (s *Sequencer) endOutdatedSessions(version placementpb.Version) {
+	for _, n := range s.sessions.order {
+		if n.outdated(version) {
+			s.endSession(n, n.session)
+		}
+	}
 }
 
 // unprepared returns the members whose data directories are not known to be at the version.
@@ -139,23 +166,29 @@ func (s *Sequencer) blockers(except uint64, obstacle placementpb.UpgradeObstacle
 	return blockers
 }
 
-// raiseIfPrepared raises the version unasked once no member can roll back anyway. New data
+// raiseIfPrepared raises the version unasked as far as no member can roll back anyway. New data
 // directories begin raised, so this starts new clusters at the newest version. It also
 // completes an attempt whose caller or sequencer has gone.
 func (s *Sequencer) raiseIfPrepared() {
-	const version = placementpb.MaxVersion
-	if s.phase != serving || s.version.proposed.Number() >= version {
+	if s.phase != serving {
 		return
 	}
-	prepared := len(s.unprepared(version, 0)) == 0
+	for version := placementpb.MaxVersion; version > s.version.proposed.Number(); version-- {
+		if s.prepared(version) {
+			s.proposeVersion(version)
+			return
+		}
+	}
+}
+
+// prepared reports whether every member's data directory is at the version.
+func (s *Sequencer) prepared(version placementpb.Version) bool {
 	if len(s.membership.proposed) == 0 {
 		// A node that began alone is not on record before it registers.
-		prepared = len(s.sessions.order) > 0 &&
+		return slices.ContainsFunc(s.sessions.order, func(n *node) bool { return !s.isProxy(n) }) &&
 			!slices.ContainsFunc(s.sessions.order, func(n *node) bool { return n.support.stored < version })
 	}
-	if prepared {
-		s.proposeVersion(version)
-	}
+	return len(s.unprepared(version, 0)) == 0
 }
 
 // versionReported takes a node's answer to a step.

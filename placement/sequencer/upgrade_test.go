@@ -117,9 +117,11 @@ func (c *upgradeCluster) deliver(id uint64, m *placementpb.FromSequencer) {
 }
 
 // require repeats requireVersion once a tick, and returns "ok" or the blockers.
-func (c *upgradeCluster) require(except uint64) string {
+func (c *upgradeCluster) require(except uint64) string { return c.raise(placementpb.Version2, except) }
+
+func (c *upgradeCluster) raise(version placementpb.Version, except uint64) string {
 	for range 100 {
-		ok, blockers := c.seq.requireVersion(placementpb.Version2, except)
+		ok, blockers := c.seq.requireVersion(version, except)
 		c.settle()
 		if ok {
 			return "ok"

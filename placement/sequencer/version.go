@@ -35,9 +35,17 @@ func (v *clusterVersion) applied(record *placementpb.ClusterVersion, changes *ch
 	changes.now = true
 }
 
-// proposeVersion proposes the version with a new token secret.
+// proposeVersion proposes a higher version. An existing token secret stays, and so do all logins.
 func (s *Sequencer) proposeVersion(version placementpb.Version) {
-	record := &placementpb.ClusterVersion{Version: uint32(version), TokenSecret: s.cfg.NewSecret()}
+	secret := s.version.proposed.GetTokenSecret()
+	if secret == nil {
+		secret = s.cfg.NewSecret()
+	}
+	s.proposeVersionRecord(version, secret)
+}
+
+func (s *Sequencer) proposeVersionRecord(version placementpb.Version, secret []byte) {
+	record := &placementpb.ClusterVersion{Version: uint32(version), TokenSecret: secret}
 	s.version.proposed = record
 	s.version.barrier = s.proposals.propose(
 		&placementpb.MetaCommand{Command: &placementpb.MetaCommand_ClusterVersion{ClusterVersion: record}}, proposal{})
@@ -48,6 +56,6 @@ func (s *Sequencer) proposeVersion(version placementpb.Version) {
 // Every node with a session or a meta replica learns the new one.
 func (s *Sequencer) rotateTokenSecret() {
 	if current := s.version.proposed.Number(); current >= placementpb.Version2 {
-		s.proposeVersion(current)
+		s.proposeVersionRecord(current, s.cfg.NewSecret())
 	}
 }

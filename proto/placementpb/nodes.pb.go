@@ -184,7 +184,9 @@ func (x *IntroduceResponse) GetMembers() *NodeList {
 }
 
 type DiscoverRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// max_version is the highest cluster version that the caller supports. 0 stands for 2.
+	MaxVersion    uint32 `protobuf:"varint,1,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -219,10 +221,19 @@ func (*DiscoverRequest) Descriptor() ([]byte, []int) {
 	return file_proto_placementpb_nodes_proto_rawDescGZIP(), []int{2}
 }
 
+func (x *DiscoverRequest) GetMaxVersion() uint32 {
+	if x != nil {
+		return x.MaxVersion
+	}
+	return 0
+}
+
 type DiscoverResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Members       *NodeList              `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Members   *NodeList              `protobuf:"bytes,2,opt,name=members,proto3" json:"members,omitempty"`
+	// stored_version is the cluster version of the answering node's data directory. 0 stands for 2.
+	StoredVersion uint32 `protobuf:"varint,3,opt,name=stored_version,json=storedVersion,proto3" json:"stored_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,6 +280,13 @@ func (x *DiscoverResponse) GetMembers() *NodeList {
 		return x.Members
 	}
 	return nil
+}
+
+func (x *DiscoverResponse) GetStoredVersion() uint32 {
+	if x != nil {
+		return x.StoredVersion
+	}
+	return 0
 }
 
 type LoadRequest struct {
@@ -589,12 +607,15 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\n" +
 	"takes_part\x18\x03 \x01(\bR\ttakesPart\x12\x1a\n" +
 	"\breplicas\x18\x04 \x01(\rR\breplicas\x126\n" +
-	"\amembers\x18F \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\"\x11\n" +
-	"\x0fDiscoverRequest\"i\n" +
+	"\amembers\x18F \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\"2\n" +
+	"\x0fDiscoverRequest\x12\x1f\n" +
+	"\vmax_version\x18\x01 \x01(\rR\n" +
+	"maxVersion\"\x90\x01\n" +
 	"\x10DiscoverResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x126\n" +
-	"\amembers\x18\x02 \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\",\n" +
+	"\amembers\x18\x02 \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\x12%\n" +
+	"\x0estored_version\x18\x03 \x01(\rR\rstoredVersion\",\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xda\x01\n" +

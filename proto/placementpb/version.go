@@ -16,8 +16,11 @@ const (
 	Version1 Version = 1
 	// Version2 allows membership changes, and signs simple tokens with a cluster secret.
 	Version2 Version = 2
+	// Version3 allows the protocol rules that save round trips: grants without a confirmation
+	// round, and transactions that latch all their ranges at once.
+	Version3 Version = 3
 	// MaxVersion is the highest version that this release supports.
-	MaxVersion = Version2
+	MaxVersion = Version3
 )
 
 // TokenSecretBytes is the length of ClusterVersion.TokenSecret.
@@ -48,6 +51,9 @@ func (e *UpgradeError) Error() string {
 			reason = "has not updated its data directory (check its log and try again)"
 		}
 		reasons[i] = fmt.Sprintf("member %s (%q) %s", NodeID(b.NodeId), b.Name, reason)
+		if b.Proxy {
+			reasons[i] = fmt.Sprintf("standalone proxy %s runs an older release (upgrade or stop it)", NodeID(b.NodeId))
+		}
 	}
 	return fmt.Sprintf("hawser: cannot raise the cluster version to %d: %s", e.Version, strings.Join(reasons, "; "))
 }

@@ -245,10 +245,12 @@ func (x *VersionReport) GetStoredVersion() uint32 {
 
 // UpgradeBlocker is a member that keeps the cluster version from rising.
 type UpgradeBlocker struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Obstacle      UpgradeObstacle        `protobuf:"varint,3,opt,name=obstacle,proto3,enum=hawser.placementpb.UpgradeObstacle" json:"obstacle,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	NodeId   uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Name     string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Obstacle UpgradeObstacle        `protobuf:"varint,3,opt,name=obstacle,proto3,enum=hawser.placementpb.UpgradeObstacle" json:"obstacle,omitempty"`
+	// proxy says that it is no member but a standalone proxy, which the raise would shut out.
+	Proxy         bool `protobuf:"varint,4,opt,name=proxy,proto3" json:"proxy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -304,6 +306,13 @@ func (x *UpgradeBlocker) GetObstacle() UpgradeObstacle {
 	return UpgradeObstacle_UPGRADE_OBSTACLE_UNSPECIFIED
 }
 
+func (x *UpgradeBlocker) GetProxy() bool {
+	if x != nil {
+		return x.Proxy
+	}
+	return false
+}
+
 var File_proto_placementpb_version_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_version_proto_rawDesc = "" +
@@ -317,11 +326,12 @@ const file_proto_placementpb_version_proto_rawDesc = "" +
 	"\aprepare\x18\x02 \x01(\rR\aprepare\"P\n" +
 	"\rVersionReport\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\x04R\aattempt\x12%\n" +
-	"\x0estored_version\x18\x02 \x01(\rR\rstoredVersion\"~\n" +
+	"\x0estored_version\x18\x02 \x01(\rR\rstoredVersion\"\x94\x01\n" +
 	"\x0eUpgradeBlocker\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12?\n" +
-	"\bobstacle\x18\x03 \x01(\x0e2#.hawser.placementpb.UpgradeObstacleR\bobstacle*\x9a\x01\n" +
+	"\bobstacle\x18\x03 \x01(\x0e2#.hawser.placementpb.UpgradeObstacleR\bobstacle\x12\x14\n" +
+	"\x05proxy\x18\x04 \x01(\bR\x05proxy*\x9a\x01\n" +
 	"\x0fUpgradeObstacle\x12 \n" +
 	"\x1cUPGRADE_OBSTACLE_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cUPGRADE_OBSTACLE_OLD_RELEASE\x10\x01\x12 \n" +

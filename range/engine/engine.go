@@ -78,9 +78,11 @@ type Engine struct {
 	Options *pebble.Options
 
 	dir *dataDir
-	// raised: the directory has raisedFormat. raising orders those who raise it.
-	raised  atomic.Bool
-	raising sync.Mutex
+	// clusterVersion is that of the directory, and raised says that it is 2 or more. raising
+	// orders those who raise it.
+	clusterVersion atomic.Uint32
+	raised         atomic.Bool
+	raising        sync.Mutex
 	// synced is the notes of what is synced; nil if none are made.
 	synced *syncedTable
 	logs   *logFiles
@@ -117,7 +119,7 @@ func Open(cfg Config) (_ *Engine, err error) {
 		return nil, err
 	}
 	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir, memory: memory}
-	e.raised.Store(dir.id.Format >= raisedFormat)
+	e.setFormat(dir.id.Format)
 	if err := e.Fault.Write(func() error { return e.open(cfg) }); err != nil {
 		return nil, errors.Join(err, e.Close())
 	}

@@ -51,7 +51,7 @@ func FuzzIdentity(f *testing.F) {
 		case errors.Is(err, ErrDamaged), errors.Is(err, ErrNewerFormat):
 		case err != nil:
 			t.Errorf("an error that names no way out: %v", err)
-		case got.Checksum != got.sum() || got.Format > raisedFormat:
+		case got.Checksum != got.sum() || got.Format > newestFormat:
 			t.Errorf("taken: %+v", got)
 		}
 	})

@@ -17,7 +17,7 @@ import (
 )
 
 // dataFormat is the version of the layout of a data directory at cluster
-// version 1. A server refuses one that is newer than raisedFormat. Format 1 did not say whether there are
+// version 1. A server refuses one that is newer than newestFormat. Format 1 did not say whether there are
 // notes of what is synced.
 const dataFormat = 2
 
@@ -75,9 +75,9 @@ func readIdentity(fs vfs.FS, dir string) (Identity, error) {
 	}{&id.Format}); err != nil || id.Format < 1 {
 		return id, fmt.Errorf("%s: the file %s cannot be read: %w", dir, identityFile, ErrDamaged)
 	}
-	if id.Format > raisedFormat {
+	if id.Format > newestFormat {
 		return id, fmt.Errorf("%s: %w: %w", dir, ErrNewerFormat,
-			&durable.NewerFormatError{What: "the file " + identityFile, Format: uint32(id.Format), Known: raisedFormat})
+			&durable.NewerFormatError{What: "the file " + identityFile, Format: uint32(id.Format), Known: newestFormat})
 	}
 	if err := json.Unmarshal(b, &id); err != nil || id.Checksum != id.sum() {
 		return id, fmt.Errorf("%s: the file %s cannot be read: %w", dir, identityFile, ErrDamaged)

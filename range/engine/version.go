@@ -2,26 +2,31 @@ package engine
 
 import "fmt"
 
-// raisedFormat is dataFormat with one more meaning: the directory may hold what cluster
-// version 2 allows, so releases that support only version 1 must not open it.
-const raisedFormat = 3
+// These formats are dataFormat with one more meaning: the directory may hold what a cluster
+// version allows, so releases that do not support that version must not open it.
+const (
+	raisedFormat       = 3 // cluster version 2
+	thirdVersionFormat = 4
+	newestFormat       = thirdVersionFormat
+)
 
 // formatFor returns the format of a data directory at a cluster version, 0 for the newest.
 func formatFor(clusterVersion uint32) int {
-	if clusterVersion == 1 {
-		return dataFormat
+	if clusterVersion == 0 {
+		return newestFormat
 	}
-	return raisedFormat
+	return dataFormat + int(clusterVersion) - 1
+}
+
+// setFormat notes the format that the directory durably has.
+func (e *Engine) setFormat(format int) {
+	e.raised.Store(format >= raisedFormat)
+	e.clusterVersion.Store(uint32(max(format, dataFormat) - dataFormat + 1))
 }
 
 // ClusterVersion returns the cluster version to which the data directory is raised. Safe for
 // concurrent use.
-func (e *Engine) ClusterVersion() uint32 {
-	if e.raised.Load() {
-		return 2
-	}
-	return 1
-}
+func (e *Engine) ClusterVersion() uint32 { return e.clusterVersion.Load() }
 
 // RaiseClusterVersion durably marks the data directory so that releases without support for
 // the cluster version refuse it. It cannot be undone. Safe for concurrent use.
@@ -31,14 +36,14 @@ func (e *Engine) RaiseClusterVersion(version uint32) error {
 	switch {
 	case version <= e.ClusterVersion():
 		return nil
-	case version > 2:
+	case formatFor(version) > newestFormat:
 		return fmt.Errorf("%s: this release does not support cluster version %d", e.dir.path, version)
 	}
 	id := e.dir.id
-	id.Format = raisedFormat
+	id.Format = formatFor(version)
 	if err := writeIdentity(e.dir.fs, e.dir.path, id.sealed()); err != nil {
 		return err
 	}
-	e.raised.Store(true)
+	e.setFormat(id.Format)
 	return nil
 }

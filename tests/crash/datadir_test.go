@@ -203,11 +203,11 @@ func TestDataDirectoryOfANewerFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(name, bytes.Replace(b, []byte(`"format":3`), []byte(`"format":4,"more":[1]`), 1), 0o600); err != nil {
+	if err := os.WriteFile(name, bytes.Replace(b, []byte(`"format":4`), []byte(`"format":5,"more":[1]`), 1), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	before := contents(t, dir)
-	refused(t, dir, "newer release", "run that release", "format 4")
+	refused(t, dir, "newer release", "run that release", "format 5")
 	wantSame(t, dir, before)
 }
 

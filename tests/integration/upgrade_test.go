@@ -133,17 +133,22 @@ func (c *upgradeCluster) awaitStatus(want string) {
 }
 
 func awaitVersion2(t *testing.T, nodes []*testcluster.Node) {
+	awaitVersion(t, nodes, placementpb.Version2)
+}
+
+// awaitVersion waits until the nodes are at the version or a higher one.
+func awaitVersion(t *testing.T, nodes []*testcluster.Node, version placementpb.Version) {
 	for _, n := range nodes {
-		testcluster.Wait(t, func() string { return "cluster version 2" },
-			func() bool { return n.Inside().Core().Version.Current() == placementpb.Version2 })
+		testcluster.Wait(t, func() string { return fmt.Sprint("cluster version ", version) },
+			func() bool { return n.Inside().Core().Version.Current() >= version })
 	}
 }
 
-func TestNewClustersBeginAtVersion2(t *testing.T) {
-	if v := testcluster.Start(t, testcluster.Options{}).Inside().Core().Version.Current(); v != placementpb.Version2 {
+func TestNewClustersBeginAtTheNewestVersion(t *testing.T) {
+	if v := testcluster.Start(t, testcluster.Options{}).Inside().Core().Version.Current(); v != placementpb.MaxVersion {
 		t.Errorf("a node alone serves at version %d", v)
 	}
-	awaitVersion2(t, testcluster.StartCluster(t, 3, testcluster.Options{}).Nodes)
+	awaitVersion(t, testcluster.StartCluster(t, 3, testcluster.Options{}).Nodes, placementpb.MaxVersion)
 }
 
 func TestFinishUpgrade(t *testing.T) {
