@@ -1,7 +1,6 @@
 package node
 
 import (
-	"runtime"
 	"time"
 
 	"go.uber.org/zap"
@@ -83,7 +82,7 @@ func (n *monitoredNode) Usage() stats.Usage {
 		return stats.Usage{}
 	}
 	return stats.Usage{
-		Elapsed: time.Since(processStart), CPU: cpuTime() / time.Duration(runtime.GOMAXPROCS(0)), Workers: n.c.Store.Busy(),
+		Elapsed: time.Since(processStart), CPU: processCPU.perCore(time.Now()), Workers: n.c.Store.Busy(),
 	}
 }
 

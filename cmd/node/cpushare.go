@@ -1,0 +1,45 @@
+package node
+
+import (
+	"io/fs"
+	"os"
+	"runtime"
+	"sync"
+	"time"
+
+	"github.com/hawser-kv/hawser/range/cgroup"
+)
+
+// cpuQuotaInterval is how often the cgroup's quota is read, since a container can be resized.
+const cpuQuotaInterval = 10 * time.Second
+
+// cpuShare measures CPU time against what the process may use. GOMAXPROCS alone overstates that:
+// Go rounds a cgroup's quota up, to two cores at least. Safe for concurrent use.
+type cpuShare struct {
+	root fs.FS
+	used func() time.Duration
+
+	mu struct {
+		sync.Mutex
+		quota  float64
+		readAt time.Time
+		// perCore is the share of the CPU time up to counted.
+		counted, perCore time.Duration
+	}
+}
+
+var processCPU = &cpuShare{root: os.DirFS("/"), used: cpuTime}
+
+// perCore returns the CPU time so far per available core. It grows like wall time while the
+// process uses all that it may.
+func (s *cpuShare) perCore(now time.Time) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now.Sub(s.mu.readAt) >= cpuQuotaInterval {
+		s.mu.quota, s.mu.readAt = cgroup.Cores(s.root), now
+	}
+	used, cores := s.used(), min(s.mu.quota, float64(min(runtime.GOMAXPROCS(0), runtime.NumCPU())))
+	s.mu.perCore += time.Duration(float64(used-s.mu.counted) / cores)
+	s.mu.counted = used
+	return s.mu.perCore
+}
