@@ -171,7 +171,7 @@ func (p *peering) begin(ctx context.Context) error {
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Logger: p.n.log,
 		Member: func(node uint64) bool { return p.transport.Conn(node) != nil }, Proxy: c.admitProxy,
 	}).Register(p.server)
-	p.n.metrics.Registry().MustRegister(memberCollector{c.Members}, sequencerCollector{c.Placement})
+	p.n.metrics.Registry().MustRegister(memberCollector{c.Members}, peerCollector{c.NodeID, p.transport}, sequencerCollector{c.Placement})
 	c.Members.Observe(p.followMembers)
 	if err := p.introduce(ctx); err != nil {
 		return err

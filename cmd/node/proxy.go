@@ -29,6 +29,8 @@ type Proxy struct {
 	link  *placementremote.Link
 	// member is the newest description of a member, normally the sequencer's node.
 	member atomic.Pointer[placementpb.MemberDescription]
+	// replacement belongs to watchCluster.
+	replacement replacement
 	// certificates is the temporary directory of generated certificates, or empty.
 	certificates string
 }
@@ -64,6 +66,7 @@ func (p *Proxy) start(ctx context.Context) error {
 		return err
 	}
 	p.member.Store(found)
+	p.conns.SetCluster(found.ClusterId)
 	if err := p.openCore(found); err != nil {
 		return err
 	}

@@ -66,18 +66,24 @@ func (p *Proxy) askSeeds(ctx context.Context) (found []*placementpb.MemberDescri
 	var asking sync.WaitGroup
 	for i, seed := range urlStrings(p.seeds) {
 		asking.Go(func() {
-			conn, err := p.conns.Dial(func() []string { return []string{seed} })
-			if err == nil {
-				defer conn.Close()
-				found[i], err = p.describe(ctx, conn)
-			}
-			if err != nil {
+			var err error
+			if found[i], err = p.describeAt(ctx, seed); err != nil {
 				errs[i] = fmt.Errorf("%s: %w", seed, err)
 			}
 		})
 	}
 	asking.Wait()
 	return slices.DeleteFunc(found, func(d *placementpb.MemberDescription) bool { return d == nil }), errors.Join(errs...)
+}
+
+// describeAt asks whichever node answers at the URLs.
+func (p *Proxy) describeAt(ctx context.Context, urls ...string) (*placementpb.MemberDescription, error) {
+	conn, err := p.conns.Dial(func() []string { return urls })
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return p.describe(ctx, conn)
 }
 
 // describe asks one member about its cluster.
@@ -115,6 +121,7 @@ func (p *Proxy) watchCluster() {
 		case <-t.C:
 		}
 		if leader := c.Meta.Leader(); leader != 0 {
+			p.replacement = replacement{}
 			if d := p.describeMember(ctx, leader); d != nil && p.isOwnCluster(d) {
 				p.member.Store(d)
 			}
@@ -143,7 +150,7 @@ func (p *Proxy) searchCluster(ctx context.Context) error {
 	found := make([]*placementpb.MemberDescription, len(known))
 	var asking sync.WaitGroup
 	for i, m := range known {
-		asking.Go(func() { found[i] = p.describeMember(ctx, m.NodeId) })
+		asking.Go(func() { found[i], _ = p.describeAt(ctx, m.PeerUrls...) })
 	}
 	atSeeds, _ := p.askSeeds(ctx)
 	asking.Wait()
@@ -158,7 +165,10 @@ func (p *Proxy) searchCluster(ctx context.Context) error {
 			other = d
 		}
 	}
-	if own == nil && other != nil {
+	if own != nil {
+		other = nil
+	}
+	if p.replacement.confirmed(known, other, time.Now()) {
 		return fmt.Errorf("cluster %x was restored or replaced, and cluster %x answers at its addresses: restart the proxy to serve that one",
 			c.ClusterID, other.ClusterId)
 	}
@@ -171,7 +181,7 @@ func (p *Proxy) sequencerConn(node uint64) (grpc.ClientConnInterface, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ownClusterConn{conn, p}, nil
+	return ownClusterConn{conn, p, node}, nil
 }
 
 // ownClusterConn opens streams only to the cluster that the proxy has joined. The ids in a stream
@@ -179,6 +189,7 @@ func (p *Proxy) sequencerConn(node uint64) (grpc.ClientConnInterface, error) {
 type ownClusterConn struct {
 	grpc.ClientConnInterface
 	proxy *Proxy
+	node  uint64
 }
 
 // NewStream checks after the stream is open, because a member that is replaced later breaks it.
@@ -188,13 +199,37 @@ func (c ownClusterConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, me
 	if err != nil {
 		return nil, err
 	}
-	switch d, err := c.proxy.describe(ctx, c.ClientConnInterface); {
+	// A member that is slow to describe itself keeps its connection; a wrong process loses it.
+	var slow error
+	err = c.proxy.conns.Verify(c.node, func() error {
+		if err := c.introduce(ctx); err != nil {
+			return err
+		}
+		var d *placementpb.MemberDescription
+		if d, slow = c.proxy.describe(ctx, c.ClientConnInterface); slow == nil && !c.proxy.isOwnCluster(d) {
+			return errors.New("the node belongs to another cluster")
+		}
+		return nil
+	})
+	switch {
 	case err != nil:
-		return nil, status.Error(codes.Unavailable, err.Error())
-	case !c.proxy.isOwnCluster(d):
-		return nil, errors.New("the node belongs to another cluster")
+		return nil, err
+	case slow != nil:
+		return nil, status.Error(codes.Unavailable, slow.Error())
 	}
 	return stream, nil
+}
+
+// introduce fails unless the other end has the member's IDs. Every release answers it at once,
+// even during its start.
+func (c ownClusterConn) introduce(ctx context.Context) error {
+	const timeout = 10 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	core := c.proxy.n.core
+	_, err := placementpb.NewNodesClient(c.ClientConnInterface).Introduce(ctx,
+		&placementpb.IntroduceRequest{ClusterId: core.ClusterID, NodeId: core.NodeID, To: c.node})
+	return err
 }
 
 // isOwnCluster also detects a cluster that was bootstrapped again with the same flags, and so the same id.

@@ -1,6 +1,7 @@
 package peernet
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -23,6 +24,7 @@ const (
 	purposeResume                    // a session's next carrier
 	purposeRelay                     // the receiver shall connect this stream to node To
 	purposeTunnel                    // a relay brings a stream, which begins with a hello of its own
+	purposeDirect                    // a process that is no member sends plain HTTP/2 next
 )
 
 // hello is the first message on a connection, in big-endian order.
@@ -44,6 +46,7 @@ const (
 	refusedSession
 	refusedTarget
 	refusedPurpose
+	refusedWrongNode // the receiver's Identity follows
 )
 
 func (v verdict) Error() string {
@@ -63,7 +66,7 @@ var errNoProtocol = errors.New("the peer does not support relaying")
 
 // greet sends a hello and waits for the reply. It closes conn on failure.
 func (n *Network) greet(ctx context.Context, conn net.Conn, h hello) error {
-	h.Magic, h.Cluster, h.From = magic, n.cfg.ClusterID, n.cfg.NodeID
+	h.Magic, h.Cluster, h.From = magic, cmp.Or(h.Cluster, n.cfg.ClusterID), n.cfg.NodeID
 	return during(ctx, conn, func() error {
 		if err := binary.Write(conn, binary.BigEndian, h); err != nil {
 			return err
@@ -76,10 +79,14 @@ func (n *Network) greet(ctx context.Context, conn net.Conn, h hello) error {
 		case err != nil:
 			return err
 		}
-		if v := verdict(answer[len(magic)]); v != accepted {
+		switch v := verdict(answer[len(magic)]); v {
+		case accepted:
+			return nil
+		case refusedWrongNode:
+			return readWrongNode(conn, h)
+		default:
 			return v
 		}
-		return nil
 	})
 }
 

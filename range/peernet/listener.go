@@ -109,7 +109,13 @@ func (l *listener) dispatch(conn net.Conn, tunnelled bool) (net.Conn, error) {
 	case plain != nil:
 		return plain, nil
 	// The services on a stream decide whom they serve, and explain their refusals.
-	case h.Purpose == purposeOpen:
+	case h.Purpose == purposeOpen, h.Purpose == purposeDirect:
+		if err := n.checkTarget(conn, h); err != nil {
+			return nil, err
+		}
+		if h.Purpose == purposeDirect {
+			return conn, reply(conn, accepted)
+		}
 		return n.acceptSession(conn, h)
 	case h.Purpose == purposeResume:
 		return nil, n.resumeSession(conn, h)

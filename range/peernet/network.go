@@ -39,6 +39,8 @@ type Config struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Proxy selects the proxy for a peer URL. Default http.ProxyFromEnvironment.
 	Proxy func(*http.Request) (*url.URL, error)
+	// Misdirected is told of a refused connection that was meant for another node. May be nil.
+	Misdirected func(from net.Addr, why WrongNodeError)
 	// Logger may be nil.
 	Logger *zap.Logger
 }

@@ -101,12 +101,8 @@ func (n *Network) dialProbes(ctx context.Context, p *peer) (net.Conn, error) {
 		return nil, err
 	}
 	if err := n.greet(ctx, conn, hello{Purpose: purposeProbe, To: p.id}); err != nil {
-		// A peer without this protocol keeps its endpoint: nothing says that it is the wrong one.
-		if err == errNoProtocol {
-			n.prefer(p, e, 0)
-		} else {
-			n.prefer(p, e, 1)
-		}
+		// A server without this protocol may be an older release, or no member at all.
+		n.prefer(p, e, 1)
 		return nil, err
 	}
 	n.prefer(p, e, 0)

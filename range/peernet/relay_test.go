@@ -177,7 +177,7 @@ func TestAbandonedMoveDoesNotDisplaceALaterOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = conn.Close() })
-		return conn, n.greet(t.Context(), conn, hello{Purpose: p, Session: sessionID{7}, Carrier: attempt})
+		return conn, n.greet(t.Context(), conn, hello{Purpose: p, To: 2, Session: sessionID{7}, Carrier: attempt})
 	}
 	if _, err := greet(purposeOpen, 0); err != nil {
 		t.Fatal(err)

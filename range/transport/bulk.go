@@ -112,7 +112,11 @@ func (p *peer) sendBulk(ctx context.Context) {
 			}
 			continue
 		}
+		closeSocket := p.snapshots.closer()
 		if err := p.sendBulkFrame(ctx, msgs); err != nil {
+			if fromStranger(err) {
+				closeSocket()
+			}
 			if ctx.Err() == nil && p.t.episodes.due(fmt.Sprintf("bulk %d", p.node)) {
 				p.log.Warn("a large Raft message did not reach a peer and will be sent again", zap.Error(err))
 			}

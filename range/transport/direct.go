@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"math"
 	"net"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
@@ -21,22 +23,41 @@ type Direct struct {
 	cfg     Config
 	network *peernet.Network
 
-	mu    sync.RWMutex
-	urls  map[uint64][]string
-	conns map[uint64]*grpc.ClientConn
+	mu      sync.RWMutex
+	cluster uint64
+	urls    map[uint64][]string
+	conns   map[uint64]*memberConn
 }
 
 // NewDirect returns a Direct without members. The caller must call Stop.
 func NewDirect(network peernet.Config) *Direct {
-	d := &Direct{cfg: Config{Network: network}, network: peernet.New(network), conns: make(map[uint64]*grpc.ClientConn)}
+	d := &Direct{cfg: Config{Network: network}, network: peernet.New(network), conns: make(map[uint64]*memberConn)}
 	d.cfg.ensureDefaults()
 	return d
 }
 
 // Dial returns a connection to the peer URLs that urls returns at each attempt. The caller closes it.
 func (d *Direct) Dial(urls func() []string) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///member",
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return d.network.DialDirect(ctx, urls()) }),
+	return d.newClient(grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return d.network.DialDirect(ctx, urls()) }))
+}
+
+// dialMember returns a connection to a member. Each attempt begins at the next of its URLs, so
+// that one which leads to the wrong process cannot hide the others.
+func (d *Direct) dialMember(node uint64) (_ *memberConn, err error) {
+	c := new(memberConn)
+	var attempts atomic.Uint64
+	c.ClientConn, err = d.newClient(c.dialWith(func(ctx context.Context) (net.Conn, error) {
+		d.mu.RLock()
+		member, urls := peernet.Identity{Cluster: d.cluster, Node: node}, d.urls[node]
+		d.mu.RUnlock()
+		first := (attempts.Add(1) - 1) % uint64(max(len(urls), 1))
+		return d.network.DialMember(ctx, member, slices.Concat(urls[first:], urls[:first]))
+	}))
+	return c, err
+}
+
+func (d *Direct) newClient(dialer grpc.DialOption) (*grpc.ClientConn, error) {
+	return grpc.NewClient("passthrough:///member", dialer,
 		grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: d.cfg.MinBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: d.cfg.MaxBackoff},
@@ -45,6 +66,14 @@ func (d *Direct) Dial(urls func() []string) (*grpc.ClientConn, error) {
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)),
 		grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow))
+}
+
+// SetCluster names the members' cluster. Call it before SetMembers: until then, any node may
+// answer for a member.
+func (d *Direct) SetCluster(id uint64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.cluster = id
 }
 
 // SetMembers replaces the members, given as peer URLs by node ID. A member whose URLs change
@@ -66,11 +95,7 @@ func (d *Direct) SetMembers(urls map[uint64][]string) error {
 		if d.conns[node] != nil {
 			continue
 		}
-		conn, err := d.Dial(func() []string {
-			d.mu.RLock()
-			defer d.mu.RUnlock()
-			return d.urls[node]
-		})
+		conn, err := d.dialMember(node)
 		if err != nil {
 			return fmt.Errorf("transport: node %x: %w", node, err)
 		}
@@ -84,9 +109,26 @@ func (d *Direct) Conn(node uint64) (grpc.ClientConnInterface, error) {
 	d.mu.RLock()
 	defer d.mu.RUnlock()
 	if conn := d.conns[node]; conn != nil {
-		return conn, nil
+		return conn.ClientConn, nil
 	}
 	return nil, fmt.Errorf("node %x is not a member", node)
+}
+
+// Verify runs check on the connection to a member. If it fails, the socket that was in use before
+// is closed, so that the member's URLs are resolved and dialled again.
+func (d *Direct) Verify(node uint64, check func() error) error {
+	d.mu.RLock()
+	conn := d.conns[node]
+	d.mu.RUnlock()
+	if conn == nil {
+		return fmt.Errorf("node %x is not a member", node)
+	}
+	closeSocket := conn.closer()
+	err := check()
+	if err != nil {
+		closeSocket()
+	}
+	return err
 }
 
 // Stop closes all connections.

@@ -7,12 +7,15 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strings"
 
+	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/hawser-kv/hawser/range/peernet"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
@@ -52,7 +55,7 @@ func (t *Transport) NodeOf(conn *grpc.ClientConn) (node uint64, ok bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	for node, p := range t.mu.peers {
-		if p.conn == conn {
+		if p.conn.ClientConn == conn {
 			return node, true
 		}
 	}
@@ -139,9 +142,16 @@ func (t *Transport) urlsOf(node uint64) []string {
 
 // dial returns a client connection, which connects on first use. Name resolution, proxies and
 // TLS are left to package peernet.
-func (t *Transport) dial(node uint64) (*grpc.ClientConn, error) {
-	return grpc.NewClient(fmt.Sprintf("passthrough:///%x", node), append([]grpc.DialOption{
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return t.network.Dial(ctx, node) }),
+func (t *Transport) dial(node uint64) (_ *memberConn, err error) {
+	c := new(memberConn)
+	c.ClientConn, err = grpc.NewClient(fmt.Sprintf("passthrough:///%x", node), append([]grpc.DialOption{
+		c.dialWith(func(ctx context.Context) (net.Conn, error) {
+			socket, err := t.network.Dial(ctx, node)
+			if wrong := (peernet.WrongNodeError{}); errors.As(err, &wrong) {
+				t.logWrongNode(wrong)
+			}
+			return socket, err
+		}),
 		grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: t.cfg.MinBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: t.cfg.MaxBackoff},
@@ -151,4 +161,23 @@ func (t *Transport) dial(node uint64) (*grpc.ClientConn, error) {
 		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(MaxFrameBytes)),
 		grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow),
 	}, t.cfg.DialOptions...)...)
+	return c, err
+}
+
+// logWrongNode warns once a minute that a peer's address leads to another node.
+func (t *Transport) logWrongNode(wrong peernet.WrongNodeError) {
+	otherCluster := wrong.Got.Cluster != wrong.Want.Cluster
+	if !t.episodes.due(fmt.Sprint("wrong node ", wrong.Want.Node, otherCluster)) {
+		return
+	}
+	log := t.log.With(zap.String("peer", fmt.Sprintf("%x", wrong.Want.Node)), zap.String("address", strings.Join(t.urlsOf(wrong.Want.Node), ",")),
+		zap.Stringer("expected", wrong.Want), zap.Stringer("found", wrong.Got))
+	if !otherCluster {
+		log.Warn("another member answers at the address of a peer; redialing")
+		return
+	}
+	// Start scripts for etcd, such as Bitnami's, match the whole error field.
+	log.Warn("another cluster answers at the address of a peer; redialing", zap.String("error", "cluster ID mismatch"),
+		zap.String("hint", "unless the address is stale, the data directories were made with different values of --initial-cluster or "+
+			"--initial-cluster-token, or a joining node lacked --initial-cluster-state existing; correct the new node's flags and empty its data directory"))
 }

@@ -20,9 +20,9 @@ import (
 type peer struct {
 	t    *Transport
 	node uint64
-	conn *grpc.ClientConn
+	conn *memberConn
 	// snapshots is a connection of its own.
-	snapshots *grpc.ClientConn
+	snapshots *memberConn
 	log       *zap.Logger
 
 	ctx    context.Context
@@ -40,6 +40,7 @@ type peer struct {
 	}
 	up                               atomic.Bool
 	frames, bytes, messages, dropped atomic.Uint64
+	snapshotBytes, receivedBytes     atomic.Uint64
 }
 
 type outgoing struct {
@@ -52,7 +53,7 @@ type outgoing struct {
 // elections and heartbeats must not be lost behind a follower that is slow.
 const controlShare = 8
 
-func newPeer(t *Transport, node uint64, conn, snapshots *grpc.ClientConn) *peer {
+func newPeer(t *Transport, node uint64, conn, snapshots *memberConn) *peer {
 	p := &peer{
 		t: t, node: node, conn: conn, snapshots: snapshots, wake: make(chan struct{}, 1),
 		log: t.log.With(zap.String("peer", fmt.Sprintf("%x", node))),
@@ -146,10 +147,13 @@ func (p *peer) run() {
 	}()
 	pause := p.t.cfg.MinBackoff
 	for p.ctx.Err() == nil {
-		began := time.Now()
+		began, closeSocket := time.Now(), p.conn.closer()
 		err := p.stream()
 		if p.ctx.Err() != nil {
 			return
+		}
+		if !p.up.Load() { // whoever is there has not proved to be the node
+			closeSocket()
 		}
 		p.down(err)
 		p.dropQueued()
@@ -170,7 +174,10 @@ func (p *peer) run() {
 func (p *peer) stream() error {
 	ctx, cancel := context.WithCancel(p.ctx)
 	defer cancel()
+	// An interceptor may call the other end first, and a stranger need not answer.
+	silent := time.AfterFunc(max(handshakeTimeout, 2*p.t.network.DialTimeout()), cancel)
 	s, err := open(ctx, p.conn)
+	silent.Stop()
 	if err != nil {
 		return err
 	}
@@ -333,7 +340,8 @@ func (p *peer) away() string { return fmt.Sprintf("away %d", p.node) }
 func (p *peer) arrived() {
 	p.up.Store(true)
 	p.t.episodes.ends(p.away())
-	p.log.Info("connected to peer", p.address())
+	// Start scripts for etcd, such as Bitnami's, wait for these words.
+	p.log.Info("established TCP streaming connection with remote peer", p.address())
 	if p.t.cfg.Link != nil {
 		p.t.cfg.Link(p.node, true, nil)
 	}
@@ -355,5 +363,6 @@ func (p *peer) stats() Stats {
 	return Stats{
 		Up: p.up.Load(), QueuedBytes: p.mu.bytes + p.mu.bulk.bytes, Frames: p.frames.Load(), Bytes: p.bytes.Load(),
 		Messages: p.messages.Load(), Dropped: p.dropped.Load(),
+		SnapshotBytes: p.snapshotBytes.Load(), ReceivedBytes: p.receivedBytes.Load(),
 	}
 }

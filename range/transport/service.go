@@ -183,6 +183,7 @@ func (t *Transport) takeFrame(m *message, node *uint64) error {
 		return fmt.Errorf("%w: a stream of node %x has a frame of node %x", errRefused, *node, e.from)
 	}
 	*node = e.from
+	t.received(e.from, len(b))
 	for d := (&decoder{rest: msgs}); ; {
 		group, m, ok, err := d.next()
 		if err != nil || !ok {
@@ -196,6 +197,13 @@ func (t *Transport) takeFrame(m *message, node *uint64) error {
 				errRefused, e.from, m.GetFrom(), group, t.Addresses.Node(group, m.GetFrom()))
 		}
 		t.cfg.Receive(group, m)
+	}
+}
+
+// received counts bytes from a node.
+func (t *Transport) received(node uint64, bytes int) {
+	if p := t.peer(node); p != nil {
+		p.receivedBytes.Add(uint64(bytes))
 	}
 }
 

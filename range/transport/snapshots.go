@@ -65,7 +65,7 @@ var snapshotDesc = grpc.ServiceDesc{
 // SendSnapshot sends a snapshot to a node: the chunks that next appends to dst, until it
 // says that one was the last. It waits for its turn, for the pace, and for the receiver's
 // answer: nil says that the receiver has installed it, or had no use for it.
-func (t *Transport) SendSnapshot(ctx context.Context, node uint64, next func(dst []byte) (chunk []byte, last bool, err error)) error {
+func (t *Transport) SendSnapshot(ctx context.Context, node uint64, next func(dst []byte) (chunk []byte, last bool, err error)) (err error) {
 	select {
 	case t.sending <- struct{}{}:
 		defer func() { <-t.sending }()
@@ -79,6 +79,12 @@ func (t *Transport) SendSnapshot(ctx context.Context, node uint64, next func(dst
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(p.ctx, cancel)()
+	closeSocket := p.snapshots.closer()
+	defer func() {
+		if fromStranger(err) {
+			closeSocket()
+		}
+	}()
 	s, err := p.snapshots.NewStream(ctx, &snapshotDesc.Streams[0], "/"+snapshotService+"/"+streamName, callOptions()...)
 	if err != nil {
 		return err
@@ -98,6 +104,7 @@ func (t *Transport) SendSnapshot(ctx context.Context, node uint64, next func(dst
 		if err := t.pace.wait(ctx, len(chunk)); err != nil {
 			return err
 		}
+		p.snapshotBytes.Add(uint64(len(chunk)))
 		if err := s.SendMsg(&message{mem.SliceBuffer(chunk)}); err != nil {
 			return answer(s, err)
 		}
@@ -154,7 +161,7 @@ func (t *Transport) takeSnapshot(s grpc.ServerStream) (err error) {
 	if err != nil {
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
-	if err := receive(s, sink); err != nil {
+	if err := receive(s, sink, func(bytes int) { t.received(node, bytes) }); err != nil {
 		sink.Abort(err)
 		if _, ok := status.FromError(err); ok {
 			return err
@@ -168,8 +175,8 @@ func (t *Transport) takeSnapshot(s grpc.ServerStream) (err error) {
 	return s.SendMsg(done)
 }
 
-// receive gives the chunks of a stream to the sink.
-func receive(s grpc.ServerStream, sink SnapshotSink) error {
+// receive gives the chunks of a stream to the sink, and their sizes to count.
+func receive(s grpc.ServerStream, sink SnapshotSink, count func(bytes int)) error {
 	type received struct {
 		m   message
 		err error
@@ -211,6 +218,7 @@ func receive(s grpc.ServerStream, sink SnapshotSink) error {
 			if r.m.buf != nil {
 				b = r.m.buf.ReadOnlyData()
 			}
+			count(len(b))
 			err := sink.Take(b)
 			r.m.free()
 			if err != nil {

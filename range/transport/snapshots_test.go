@@ -179,7 +179,7 @@ func TestSnapshotsAreRefused(t *testing.T) {
 	if err := x.SetPeer(2, b.addr); err != nil {
 		t.Fatal(err)
 	}
-	if err := x.SendSnapshot(t.Context(), 2, numbered(5, -1)); status.Code(err) != codes.FailedPrecondition {
+	if err := x.SendSnapshot(t.Context(), 2, numbered(5, -1)); !strings.Contains(fmt.Sprint(err), "of cluster c1 answers") {
 		t.Errorf("of another cluster: %v", err)
 	}
 	if err := a.SendSnapshot(t.Context(), 7, numbered(5, -1)); err == nil {

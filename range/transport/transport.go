@@ -8,6 +8,7 @@ package transport
 import (
 	"context"
 	"maps"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -124,6 +125,7 @@ func New(cfg Config) *Transport {
 		sending: make(chan struct{}, maxSnapshotSends), receiving: make(chan struct{}, maxSnapshotReceives),
 	}
 	cfg.Network.ClusterID, cfg.Network.NodeID, cfg.Network.Logger = cfg.ClusterID, cfg.NodeID, cfg.Logger
+	cfg.Network.Misdirected = func(from net.Addr, why peernet.WrongNodeError) { t.refused(from.String(), why) }
 	t.network = peernet.New(cfg.Network)
 	t.pace.perSecond = cfg.SnapshotRate
 	t.mu.peers = make(map[uint64]*peer)
@@ -135,7 +137,7 @@ func New(cfg Config) *Transport {
 // is removed.
 func (t *Transport) Conn(node uint64) *grpc.ClientConn {
 	if p := t.peer(node); p != nil {
-		return p.conn
+		return p.conn.ClientConn
 	}
 	return nil
 }
@@ -198,6 +200,8 @@ type Stats struct {
 	Up                               bool
 	QueuedBytes                      int
 	Frames, Bytes, Messages, Dropped uint64
+	// SnapshotBytes were sent besides the Bytes of frames. ReceivedBytes counts both kinds.
+	SnapshotBytes, ReceivedBytes uint64
 }
 
 // Stats returns what the connection to a node does; ok is false if it is not known.
@@ -220,6 +224,6 @@ func callOptions() []grpc.CallOption {
 }
 
 // open begins a stream of frames.
-func open(ctx context.Context, conn *grpc.ClientConn) (grpc.ClientStream, error) {
+func open(ctx context.Context, conn grpc.ClientConnInterface) (grpc.ClientStream, error) {
 	return conn.NewStream(ctx, &serviceDesc.Streams[0], "/"+serviceName+"/"+streamName, callOptions()...)
 }

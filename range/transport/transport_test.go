@@ -310,10 +310,10 @@ func TestStrangersAreRefused(t *testing.T) {
 		id, to  uint64 // to: who it takes the receiver for
 		says    string
 	}{
-		{"another cluster", testCluster + 1, 1, 2, "is of cluster c2, this one of c1"},
+		{"another cluster", testCluster + 1, 1, 2, "node 2 of cluster c1 answers at the address of node 2 of cluster c2"},
 		{"no member", testCluster, 9, 2, "node 9 is not a member"},
-		{"another node's address", testCluster, 1, 3, "means node 3, this is 2"},
-		{"the receiver's own id", testCluster, 2, 3, "means node 3, this is 2"},
+		{"another node's address", testCluster, 1, 3, "node 2 of cluster c1 answers at the address of node 3"},
+		{"the receiver's own id", testCluster, 2, 3, "node 2 of cluster c1 answers at the address of node 3"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			a, b := newHost(t, testCluster, 1, nil), newHost(t, testCluster, 2, nil)

@@ -66,7 +66,7 @@ func TestNodeWithAnotherTokenStaysOut(t *testing.T) {
 				cfg.InitialClusterToken = "another"
 			}
 		},
-		Tune: func(cfg *node.CoreConfig) { cfg.Logger = zap.New(warnings) },
+		Logger: zap.New(warnings),
 	})
 	odd := startAllButLast(t, c)
 	ctx, giveUp := context.WithCancel(t.Context())
@@ -75,8 +75,8 @@ func TestNodeWithAnotherTokenStaysOut(t *testing.T) {
 	go func() { ended <- odd.TryRestartUntil(ctx) }()
 	testcluster.Wait(t, func() string { return fmt.Sprintf("a line about the token in %v", log.All()) }, func() bool {
 		return log.Filter(func(e observer.LoggedEntry) bool {
-			text := fmt.Sprint(e.ContextMap()["error"])
-			return strings.Contains(text, "cluster ID mismatch") && strings.Contains(text, "--initial-cluster-token")
+			fields := e.ContextMap()
+			return fields["error"] == "cluster ID mismatch" && strings.Contains(fmt.Sprint(fields["hint"]), "--initial-cluster-token")
 		}).Len() > 0
 	})
 	if _, err := c.Nodes[0].Client().Put(t.Context(), "k", "v"); err != nil {

@@ -29,6 +29,8 @@ import (
 type Options struct {
 	// Splits are keys at which the keyspace is cut before Start returns.
 	Splits []string
+	// Logger is the node's log. nil: none.
+	Logger *zap.Logger
 	// FS is the node's disk. nil: the real one.
 	FS vfs.FS
 	// Configure changes the flags. May be nil.
@@ -46,7 +48,7 @@ const (
 )
 
 func (o *Options) config(dir string) node.Config {
-	cfg := node.Config{FS: o.FS, Logger: zap.NewNop(), TuneServer: o.TuneServer}
+	cfg := node.Config{FS: o.FS, Logger: o.Logger, TuneServer: o.TuneServer}
 	cfg.DataDir = dir
 	cfg.ListenClientURLs = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
 	if o.Configure != nil {

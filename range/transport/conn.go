@@ -1,0 +1,58 @@
+package transport
+
+import (
+	"context"
+	"net"
+	"strings"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
+)
+
+// memberConn is a gRPC connection to a member that can be made to dial again.
+//
+// gRPC keeps a socket for as long as the other end speaks HTTP/2, even if that end refuses every
+// call. Package peernet rejects a wrong node when it dials, but it cannot tell who an older release
+// or an unrelated gRPC server is. Those show only in the calls that they refuse.
+type memberConn struct {
+	*grpc.ClientConn
+	socket atomic.Pointer[net.Conn]
+}
+
+// dialWith returns the option that makes gRPC connect with dial.
+func (c *memberConn) dialWith(dial func(context.Context) (net.Conn, error)) grpc.DialOption {
+	return grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+		socket, err := dial(ctx)
+		if err == nil {
+			c.socket.Store(&socket)
+		}
+		return socket, err
+	})
+}
+
+// closer returns a function that closes the socket in use now, and never a later one. Take it
+// before a call, and use it if the call is refused. A call that itself caused the dial closes
+// nothing; its retry does.
+func (c *memberConn) closer() (closeSocket func()) {
+	socket := c.socket.Load()
+	if socket == nil || c.GetState() != connectivity.Ready {
+		return func() {}
+	}
+	return func() { _ = (*socket).Close() } // it may be closed already
+}
+
+// fromStranger reports whether a snapshot or a bulk frame failed in a way that the intended peer
+// would not cause. Other failures must leave the connection to the transfers that share it.
+func fromStranger(err error) bool {
+	s, isStatus := status.FromError(err)
+	switch s.Code() {
+	case codes.OK, codes.Canceled, codes.DeadlineExceeded, codes.ResourceExhausted:
+		return false
+	case codes.FailedPrecondition:
+		return strings.HasPrefix(s.Message(), errRefused.Error()+":")
+	}
+	return isStatus
+}
