@@ -152,6 +152,7 @@ func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
 		n := &adminpb.NodeStatus{NodeId: m.NodeId, Name: m.Name, Zone: m.Zone, Role: roleWord(m.Role), Draining: m.Draining, Replicas: replicas[m.NodeId]}
 		if load := v.loads[m.NodeId]; load != nil {
 			n.Alive, n.Leaders, n.DiskUsed, n.DiskFree = true, new(uint64(len(load.Leads))), &load.DiskUsed, &load.DiskFree
+			n.CatchingUp = load.CatchingUp
 		}
 		if store := v.store(m.NodeId); store != nil {
 			n.Bytes, n.WritesPerSecond = &store.Bytes, &store.WritesPerSecond
@@ -193,12 +194,13 @@ type replication struct {
 	// target is the number of voters that each range should have, or 0 if it is unknown.
 	target                       int
 	unavailable, underReplicated []uint64
-	// margin is the least number of working voters above a majority in any group.
+	// margin is the least number of working voters above a majority in any group. A node that is
+	// catching up counts in no group.
 	margin int
 }
 
-// replication counts the voters that answer and are not corrupt. replicas is the configured
-// number, or 0 if it is unknown: each range's own voters are then its target.
+// replication counts the voters that answer and are neither corrupt nor behind. replicas is the
+// configured number, or 0 if it is unknown: each range's own voters are then its target.
 func (v *clusterView) replication(replicas int) replication {
 	var voting []uint64
 	for _, n := range v.nodes.GetNodes() {
@@ -215,15 +217,25 @@ func (v *clusterView) replication(replicas int) replication {
 	}
 	r := replication{target: min(replicas, len(voting)), margin: math.MaxInt}
 	for _, d := range v.ranges {
-		voters, working := d.Voters(), 0
+		voters := d.Voters()
+		var up, working, caughtUp int
 		for _, voter := range voters {
-			if v.loads[voter.NodeId] != nil && !corrupt[replicaID{d.RangeId, voter.ReplicaId}] {
+			load := v.loads[voter.NodeId]
+			if load == nil || corrupt[replicaID{d.RangeId, voter.ReplicaId}] {
+				continue
+			}
+			up++
+			if _, lags := slices.BinarySearch(load.LaggingRanges, d.RangeId); !lags {
 				working++
 			}
+			if !load.CatchingUp {
+				caughtUp++
+			}
 		}
-		margin := working - (len(voters)/2 + 1)
-		r.margin = min(r.margin, margin)
-		if margin < 0 {
+		majority := len(voters)/2 + 1
+		r.margin = min(r.margin, caughtUp-majority)
+		// If all voters lag, as during an election, none is behind another.
+		if up < majority || 0 < working && working < majority {
 			r.unavailable = append(r.unavailable, d.RangeId)
 		} else if working < r.target || r.target == 0 && working < len(voters) {
 			r.underReplicated = append(r.underReplicated, d.RangeId)
@@ -236,7 +248,7 @@ func (v *clusterView) replication(replicas int) replication {
 	size := min(len(voting), max(maxMetaVoters, len(v.metaVoters)))
 	margin := size - (size/2 + 1)
 	for _, node := range voting {
-		if v.loads[node] == nil {
+		if load := v.loads[node]; load == nil || load.CatchingUp {
 			margin--
 		}
 	}

@@ -42,6 +42,13 @@ func TestClusterStatusCountsFailuresAndNamesProblems(t *testing.T) {
 			}
 		}
 	}
+	lag := func(ranges []uint64, nodes ...uint64) func(*clusterView) {
+		return func(v *clusterView) {
+			for _, node := range nodes {
+				v.loads[node] = &placementpb.NodeLoad{CatchingUp: true, LaggingRanges: ranges}
+			}
+		}
+	}
 	for name, tc := range map[string]struct {
 		view   *clusterView
 		change func(*clusterView)
@@ -62,6 +69,12 @@ func TestClusterStatusCountsFailuresAndNamesProblems(t *testing.T) {
 			v.planner.Stores[3].Corrupt = []*placementpb.ReplicaRef{{RangeId: 2, ReplicaId: 4}}
 		},
 			"degraded survives=0 replicas-corrupt[2] ranges-under-replicated[2]"},
+		"one catching up":            {three(), lag([]uint64{2}, 3), "degraded survives=0 node-catching-up[2] ranges-under-replicated[2]"},
+		"only the meta replica lags": {five(5), lag(nil, 3), "degraded survives=1 node-catching-up"},
+		"one down and one catching up": {three(), func(v *clusterView) { down(1)(v); lag([]uint64{1}, 2)(v) },
+			"unavailable survives=0 ranges-unavailable[1] node-down node-catching-up[1]"},
+		"all wait for an election": {three(), lag([]uint64{1}, 1, 2, 3),
+			"degraded survives=0 node-catching-up[1] node-catching-up[1] node-catching-up[1] ranges-under-replicated[1]"},
 		"no space": {three(), func(v *clusterView) {
 			v.planner.Stores[0].Full, v.alarms = true, []*pb.AlarmMember{{MemberID: 1, Alarm: pb.AlarmType_NOSPACE}}
 		}, "unavailable survives=1 alarm-nospace disk-full"},

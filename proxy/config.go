@@ -167,6 +167,8 @@ type Config struct {
 	// Stalled returns why this node cannot advance its watches, nil if it can. The function
 	// may be nil.
 	Stalled func() error
+	// Readiness is nil on a server without replicas.
+	Readiness Readiness
 	// Fallback answers some requests without a quorum.
 	Fallback Fallback
 	// Awaited says what reads on this node wait for at this moment, "" if for nothing

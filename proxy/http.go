@@ -97,9 +97,12 @@ func (s *Server) readSomething(ctx context.Context, serializable bool) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
-	_, err := s.cfg.Router.Range(ctx, placementpb.Unchecked, &pb.RangeRequest{Key: []byte{0}, KeysOnly: true, Limit: 1, Serializable: serializable})
+	resp, err := s.cfg.Router.Range(ctx, placementpb.Unchecked, &pb.RangeRequest{Key: []byte{0}, KeysOnly: true, Limit: 1, Serializable: serializable})
 	if err == nil {
-		return nil
+		if serializable || s.cfg.Readiness == nil {
+			return nil
+		}
+		return s.cfg.Readiness.Await(ctx, resp.Header.Revision)
 	}
 	err = toGRPC(err)
 	if s.cfg.Awaited != nil {

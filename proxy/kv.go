@@ -28,6 +28,8 @@ type kvServer struct {
 	metrics  *Metrics
 	// sampler may be nil.
 	sampler *traffic.Sampler
+	// readiness may be nil.
+	readiness Readiness
 
 	limits          mvcc.Limits
 	maxRequestBytes int
@@ -51,6 +53,11 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 	c, err := s.guard.who(ctx)
 	if err != nil {
 		return nil, toGRPC(err)
+	}
+	if isHealthProbe(r) {
+		if err := s.awaitCaughtUp(ctx); err != nil {
+			return nil, err
+		}
 	}
 	res, share, err := s.run(ctx, c, &mvcc.Request{Range: r})
 	if err != nil {

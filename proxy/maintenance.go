@@ -15,8 +15,8 @@ import (
 )
 
 // maintenanceServer is etcd's Maintenance service. What describes the one Raft
-// group of an etcd cluster describes the meta group here (etcd/S10): the
-// values are those of a real group and only grow.
+// group of an etcd cluster describes the meta group here (etcd/S10), except
+// that the indexes also count revisions.
 type maintenanceServer struct {
 	pb.UnsafeMaintenanceServer
 	isLearner  func() bool
@@ -25,6 +25,7 @@ type maintenanceServer struct {
 	guard      *Guard
 	fallback   Fallback
 	meta       Meta
+	readiness  Readiness // may be nil
 	storage    Storage
 	warnings   *warnings
 	metrics    *Metrics
@@ -41,23 +42,21 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 	if _, err := s.guard.authenticated(ctx); err != nil {
 		return nil, toGRPC(err)
 	}
-	committed, applied := s.meta.Indexes()
 	size, inUse := s.storage.Size()
 	resp := &pb.StatusResponse{
-		Header:           &pb.ResponseHeader{},
-		Version:          EtcdVersion,
-		StorageVersion:   StorageVersion,
-		DbSize:           size,
-		DbSizeInUse:      inUse,
-		DbSizeQuota:      s.quotaBytes,
-		Leader:           s.meta.Leader(),
-		RaftIndex:        committed,
-		RaftAppliedIndex: applied,
-		RaftTerm:         s.meta.Term(),
-		IsLearner:        s.isLearner(),
-		DowngradeInfo:    &pb.DowngradeInfo{Enabled: false},
+		Header:         &pb.ResponseHeader{},
+		Version:        EtcdVersion,
+		StorageVersion: StorageVersion,
+		DbSize:         size,
+		DbSizeInUse:    inUse,
+		DbSizeQuota:    s.quotaBytes,
+		Leader:         s.meta.Leader(),
+		RaftTerm:       s.meta.Term(),
+		IsLearner:      s.isLearner(),
+		DowngradeInfo:  &pb.DowngradeInfo{Enabled: false},
 	}
 	s.hdr.fill(resp.Header)
+	s.fillIndexes(ctx, resp)
 	if resp.Leader == 0 {
 		resp.Errors = append(resp.Errors, rpctypes.ErrorDesc(rpctypes.ErrGRPCNoLeader))
 	}

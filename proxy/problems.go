@@ -31,7 +31,7 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 	if len(r.unavailable) > 0 {
 		found = append(found, &adminpb.Problem{
 			Kind: "ranges-unavailable", Critical: true, RangeIds: firstRanges(r.unavailable),
-			Message: fmt.Sprintf("A majority of voters is missing in %d of %d ranges. Start the nodes that hold them.", len(r.unavailable), st.Ranges),
+			Message: fmt.Sprintf("A majority of voters is missing in %d of %d ranges. Start the nodes that hold them, and let them catch up.", len(r.unavailable), st.Ranges),
 			Command: fmt.Sprintf("hawser range describe %d", r.unavailable[0]),
 		})
 	}
@@ -105,6 +105,10 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 	remove, store := fmt.Sprintf("etcdctl member remove %x", n.NodeId), v.store(n.NodeId)
 	repairAfter := time.Duration(settings.GetRepairAfterMs()) * time.Millisecond
 	switch {
+	case n.CatchingUp:
+		lagging := v.loads[n.NodeId].GetLaggingRanges()
+		add("node-catching-up", "hawser cluster status", "is catching up; ranges left: %d. Wait before you stop another node.", len(lagging)).
+			RangeIds = firstRanges(lagging)
 	case n.Alive:
 	case !v.quorum: // nothing can be removed now
 		add("node-down", "hawser node list", "does not answer. Start it.")

@@ -61,6 +61,7 @@ type (
 		Role            string   `json:"role"`
 		Draining        bool     `json:"draining"`
 		Alive           bool     `json:"alive"`
+		CatchingUp      bool     `json:"catching_up"`
 		Replicas        uint64   `json:"replicas"`
 		Leaders         *uint64  `json:"leaders"`
 		Bytes           *uint64  `json:"bytes"`
@@ -104,7 +105,7 @@ func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 	for _, n := range r.Nodes {
 		st.Nodes = append(st.Nodes, nodeStatusJSON{
 			ID: n.NodeId, Name: n.Name, Zone: n.Zone, Role: n.Role, Draining: n.Draining, Alive: n.Alive, Replicas: n.Replicas,
-			Leaders: n.Leaders, Bytes: n.Bytes, WritesPerSecond: n.WritesPerSecond, DiskUsedBytes: n.DiskUsed, DiskFreeBytes: n.DiskFree,
+			CatchingUp: n.CatchingUp, Leaders: n.Leaders, Bytes: n.Bytes, WritesPerSecond: n.WritesPerSecond, DiskUsedBytes: n.DiskUsed, DiskFreeBytes: n.DiskFree,
 		})
 	}
 	for _, p := range r.Problems {
@@ -145,6 +146,9 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON) error {
 		if n.Alive {
 			alive = "up"
 			up++
+		}
+		if n.CatchingUp {
+			alive = "catching-up"
 		}
 		nodes = append(nodes, []string{
 			nodeName(n.ID, names), orDash(n.Zone), alive, nodeState(n.Role, n.Draining, n.Replicas), decimal(n.Replicas), known(n.Leaders, "-", decimal),

@@ -140,6 +140,8 @@ type Core struct {
 	indexSuspected atomic.Bool
 	indexRebuilt   bool
 
+	// catchUp tells whether the local replicas are behind.
+	catchUp *catchUp
 	// marks follows the cuts, for a recovery.
 	marks recovery.Marks
 

@@ -30,6 +30,7 @@ func (c *Core) takeServingCut(cut *placementpb.Cut) {
 func (c *Core) takeCut(cut *placementpb.Cut) {
 	c.takeServingCut(cut)
 	c.marks.Cut(cut)
+	c.catchUp.cut(cut)
 	c.tellWatchers()
 	c.Ranges.Eraser.Cut(cut)
 	c.Compactor.Request(cut.Compacted)
@@ -50,6 +51,9 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Members.Learn(c.Placement.Members())
 	// Feeds of other nodes move the frontier, too, and do not tell the compactor.
 	c.Compactor.Tick()
+	for _, id := range c.catchUp.tick() {
+		c.Cluster.Ranges.Nudge(id)
+	}
 	if nudged := c.Cluster.Tick(c.cfg.ElectionTicks); len(nudged) > 0 {
 		c.log.Info("watches are waiting for lagging ranges; waking them", zap.Int("ranges", len(nudged)), zap.Uint64("first-range", nudged[0]))
 	}

@@ -73,6 +73,9 @@ func (m *metaMember) Handle(ev any) {
 	case *raftpb.Message, raftgroup.Received, raftgroup.Sent:
 		if err := m.raft.Handle(ev); err != nil {
 			m.core.log.Debug("meta group: message dropped", zap.Error(err))
+		} else if msg, ok := ev.(*raftpb.Message); ok {
+			known := &m.core.Meta.leaderCommitted
+			known.Store(max(known.Load(), raftgroup.CommittedAtSender(msg)))
 		}
 	case replica.Replaced:
 		switch {
@@ -186,6 +189,8 @@ type metaStatus struct {
 	contact contact
 
 	term, leader, committed, applied atomic.Uint64
+	// leaderCommitted is the highest index that a leader has shown to be committed.
+	leaderCommitted atomic.Uint64
 	// voters are the replicas that vote in the applied configuration.
 	voters atomic.Pointer[[]uint64]
 }

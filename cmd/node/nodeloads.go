@@ -20,7 +20,9 @@ type nodeLoads = map[uint64]*placementpb.NodeLoad
 func (c *Core) NodeLoad() *placementpb.NodeLoad {
 	used, _ := c.Size()
 	free, _ := c.freeBytes() // 0: not known
+	behind, lagging := c.catchUp.lagging()
 	return &placementpb.NodeLoad{
+		CatchingUp: behind, LaggingRanges: lagging,
 		Leads: c.Ranges.Leads(), DiskUsed: uint64(used), DiskFree: free, Leaving: c.Ranges.Leaders.Leaving() || unfitToLead(c),
 		MaxVersion: uint32(c.cfg.MaxVersion), StoredVersion: c.engine.ClusterVersion(),
 	}

@@ -93,6 +93,10 @@ func (b *balancer) spread() {
 		b.usage = usage
 	}
 	b.withLoads(func(loads nodeLoads) {
+		// In any order. To the plan, a node returns when it has caught up.
+		for _, load := range loads {
+			load.Leaving = load.Leaving || load.CatchingUp
+		}
 		if m, ok := b.plan.Observe(b.now, loads, c.replicasOf); ok {
 			b.move(m)
 		} else {

@@ -28,6 +28,7 @@ func (c *Core) wire() error {
 		return c.explain("list of the replicas", err)
 	}
 	c.wireStatistics()
+	c.catchUp = newCatchUp(c.NodeID, c.cfg.ElectionTicks, c.founding.Joined != nil, readiness{c})
 	// The meta group is read first, as the node cannot be without it: if it is damaged,
 	// the node has written nothing yet.
 	if err := c.wirePlacement(); err != nil {

@@ -1177,8 +1177,10 @@ type NodeStatus struct {
 	Leaders         *uint64  `protobuf:"varint,10,opt,name=leaders,proto3,oneof" json:"leaders,omitempty"`
 	DiskUsed        *uint64  `protobuf:"varint,11,opt,name=disk_used,json=diskUsed,proto3,oneof" json:"disk_used,omitempty"`
 	DiskFree        *uint64  `protobuf:"varint,12,opt,name=disk_free,json=diskFree,proto3,oneof" json:"disk_free,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// catching_up: it is alive, but its votes cannot be counted on yet.
+	CatchingUp    bool `protobuf:"varint,13,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatus) Reset() {
@@ -1293,6 +1295,13 @@ func (x *NodeStatus) GetDiskFree() uint64 {
 		return *x.DiskFree
 	}
 	return 0
+}
+
+func (x *NodeStatus) GetCatchingUp() bool {
+	if x != nil {
+		return x.CatchingUp
+	}
+	return false
 }
 
 // Problem is something that an operator should look at.
@@ -1483,7 +1492,7 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x06_bytesB\f\n" +
 	"\n" +
 	"_imbalanceB\a\n" +
-	"\x05_jobs\"\xa6\x03\n" +
+	"\x05_jobs\"\xc7\x03\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
@@ -1498,7 +1507,9 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\aleaders\x18\n" +
 	" \x01(\x04H\x02R\aleaders\x88\x01\x01\x12 \n" +
 	"\tdisk_used\x18\v \x01(\x04H\x03R\bdiskUsed\x88\x01\x01\x12 \n" +
-	"\tdisk_free\x18\f \x01(\x04H\x04R\bdiskFree\x88\x01\x01B\b\n" +
+	"\tdisk_free\x18\f \x01(\x04H\x04R\bdiskFree\x88\x01\x01\x12\x1f\n" +
+	"\vcatching_up\x18\r \x01(\bR\n" +
+	"catchingUpB\b\n" +
 	"\x06_bytesB\x14\n" +
 	"\x12_writes_per_secondB\n" +
 	"\n" +

@@ -343,6 +343,10 @@ type NodeLoad struct {
 	// leaving: the node hands over what it leads, and gets nothing: it is about to end, or its
 	// disk has too little room, or it has no file descriptors left.
 	Leaving bool `protobuf:"varint,4,opt,name=leaving,proto3" json:"leaving,omitempty"`
+	// catching_up: the node's votes cannot be counted on yet. lagging_ranges are the ranges that it
+	// waits for, ascending. Earlier releases send neither.
+	CatchingUp    bool     `protobuf:"varint,10,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
+	LaggingRanges []uint64 `protobuf:"varint,11,rep,packed,name=lagging_ranges,json=laggingRanges,proto3" json:"lagging_ranges,omitempty"`
 	// max_version and stored_version are as in Subscribe.
 	MaxVersion    uint32 `protobuf:"varint,20,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
 	StoredVersion uint32 `protobuf:"varint,21,opt,name=stored_version,json=storedVersion,proto3" json:"stored_version,omitempty"`
@@ -406,6 +410,20 @@ func (x *NodeLoad) GetLeaving() bool {
 		return x.Leaving
 	}
 	return false
+}
+
+func (x *NodeLoad) GetCatchingUp() bool {
+	if x != nil {
+		return x.CatchingUp
+	}
+	return false
+}
+
+func (x *NodeLoad) GetLaggingRanges() []uint64 {
+	if x != nil {
+		return x.LaggingRanges
+	}
+	return nil
 }
 
 func (x *NodeLoad) GetMaxVersion() uint32 {
@@ -618,12 +636,16 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\x0estored_version\x18\x03 \x01(\rR\rstoredVersion\",\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xda\x01\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xa2\x02\n" +
 	"\bNodeLoad\x122\n" +
 	"\x05leads\x18\x01 \x03(\v2\x1c.hawser.placementpb.LedRangeR\x05leads\x12\x1b\n" +
 	"\tdisk_used\x18\x02 \x01(\x04R\bdiskUsed\x12\x1b\n" +
 	"\tdisk_free\x18\x03 \x01(\x04R\bdiskFree\x12\x18\n" +
 	"\aleaving\x18\x04 \x01(\bR\aleaving\x12\x1f\n" +
+	"\vcatching_up\x18\n" +
+	" \x01(\bR\n" +
+	"catchingUp\x12%\n" +
+	"\x0elagging_ranges\x18\v \x03(\x04R\rlaggingRanges\x12\x1f\n" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\"9\n" +

@@ -24,6 +24,7 @@ export function showUnknownHealth() {
 function showSummary(status) {
   const up = status.nodes.filter((n) => n.alive).length;
   const down = status.nodes.length - up;
+  const behind = status.nodes.filter((n) => n.catchingUp).length;
   const unavailable = Number(status.unavailableRanges);
   const weak = Number(status.underReplicatedRanges);
   const health = status.quorum ? status.health[0].toUpperCase() + status.health.slice(1) : 'No quorum';
@@ -32,8 +33,10 @@ function showSummary(status) {
   show($('#summary .body'),
     tile('health', 'Health', health, status.problems.length ? plural(status.problems.length, 'problem') : 'no problems', tone),
     tile('survives', 'Survives', plural(status.failuresSurvived, 'failure'), 'whichever nodes fail',
-      down && !status.failuresSurvived ? 'warn' : ''),
-    tile('nodes-up', 'Nodes', `${up} of ${status.nodes.length} up`, down ? `${down} not answering` : 'all answering', down ? 'bad' : ''),
+      (down || behind) && !status.failuresSurvived ? 'warn' : ''),
+    tile('nodes-up', 'Nodes', `${up} of ${status.nodes.length} up`,
+      [down && `${down} not answering`, behind && `${behind} catching up`].filter(Boolean).join(', ') || 'all answering',
+      down ? 'bad' : behind ? 'warn' : ''),
     tile('range-count', 'Ranges', count(status.ranges), replication.filter(Boolean).join(', ') || 'fully replicated',
       unavailable ? 'bad' : weak ? 'warn' : ''),
     tile('data', 'Data', size(status.bytes), 'one copy, with history'));
@@ -52,13 +55,17 @@ function showNodes(status) {
     cell.title = `Node ${hexID(n.nodeId)}`;
     return cell;
   };
+  const state = (n) => {
+    if (n.catchingUp) return el('span', 'state warn', 'catching up');
+    return el('span', n.alive ? 'state good' : 'state bad', n.alive ? 'up' : 'down');
+  };
   const disk = (n) => {
     const used = Number(n.diskUsed) / (Number(n.diskUsed) + Number(n.diskFree));
     return n.alive && bar(used, used > 0.9 ? 'full' : '');
   };
   show($('#nodes .body'), table([
     ['Node', name],
-    ['State', (n) => el('span', n.alive ? 'state good' : 'state bad', n.alive ? 'up' : 'down')],
+    ['State', state],
     ['Replicas', (n) => count(n.replicas), 'number'],
     ['Leaders', (n) => count(n.leaders), 'number'],
     ['Writes/s', (n) => rate(n.alive ? n.writesPerSecond : null), 'number'],

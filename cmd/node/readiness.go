@@ -1,0 +1,88 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy"
+)
+
+// readinessPoll is how often a waiting health check looks at the replicas.
+const readinessPoll = 5 * time.Millisecond
+
+// readiness implements proxy.Readiness, and the localState of catchUp.
+type readiness struct{ c *Core }
+
+// readinessOf returns nil for a standalone proxy, which has no vote.
+func readinessOf(c *Core) proxy.Readiness {
+	if c.diskless() {
+		return nil
+	}
+	return readiness{c}
+}
+
+// Await implements proxy.Readiness. It waits for the revision even on a node that counts as caught
+// up, because one that was frozen has not measured its lag yet.
+func (r readiness) Await(ctx context.Context, revision int64) error {
+	if len(r.members().GetNodes()) == 1 {
+		return nil
+	}
+	metaIndex, _ := r.metaIndexes()
+	reached := func(s catchUpState) bool {
+		return !s.behind && s.reached.revision >= revision && s.reached.metaIndex >= metaIndex
+	}
+	if !reached(r.poll(ctx, stallTimeouts, func(s catchUpState) bool { return reached(s) || s.behind && !s.undecided })) {
+		return proxy.ErrCatchingUp
+	}
+	return nil
+}
+
+// Status implements proxy.Readiness.
+func (r readiness) Status(ctx context.Context, revision int64) (index, applied uint64, behind bool) {
+	behind = r.poll(ctx, 1, func(s catchUpState) bool { return !s.undecided }).behind
+	index, applied = r.c.catchUp.indexes(revision)
+	return index, applied, behind
+}
+
+// poll returns the first state that is done, or the last one within so many election timeouts.
+func (r readiness) poll(ctx context.Context, timeouts time.Duration, done func(catchUpState) bool) catchUpState {
+	ctx, cancel := context.WithTimeout(ctx, timeouts*r.c.cfg.electionTimeout())
+	defer cancel()
+	for {
+		s := r.c.catchUp.state()
+		if done(s) || ctx.Err() != nil {
+			return s
+		}
+		select {
+		case <-time.After(readinessPoll):
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (r readiness) replica(d *rangepb.RangeDescriptor) (epoch uint64, resolved int64) {
+	// Have comes first, because the others read the engine for a range without a replica.
+	if !r.c.Ranges.Have(d.Span()) {
+		return 0, 0
+	}
+	epoch = r.c.Ranges.Readers.Descriptor(d.RangeId).GetEpoch()
+	resolved, _ = r.c.Ranges.Readers.Resolved(d.RangeId)
+	return epoch, resolved
+}
+
+func (r readiness) corrupt(rangeID uint64) bool { return r.c.Ranges.Damaged.Has(rangeID) }
+
+func (r readiness) metaIndexes() (committed, applied uint64) {
+	committed, applied = r.c.Meta.Indexes()
+	return max(committed, r.c.Meta.leaderCommitted.Load()), applied
+}
+
+func (r readiness) metaVoters() []uint64 { return *r.c.Meta.voters.Load() }
+
+func (r readiness) members() *placementpb.NodeList { return r.c.Members.List() }
+
+func (r readiness) cutOff() bool {
+	return r.c.Meta.contact.quietTicks() >= stallTimeouts*r.c.cfg.ElectionTicks
+}

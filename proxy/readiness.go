@@ -1,0 +1,56 @@
+package proxy
+
+import (
+	"context"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Readiness tells whether the votes of this node's replicas can count. Reads do not show that,
+// because other nodes serve them meanwhile. Safe for concurrent use.
+type Readiness interface {
+	// Await returns nil once the local replicas have applied a revision. It returns ErrCatchingUp
+	// if that takes more than a moment.
+	Await(ctx context.Context, revision int64) error
+	// Status returns the Raft indexes to report beside a revision, and whether the node is behind.
+	Status(ctx context.Context, revision int64) (index, applied uint64, behind bool)
+}
+
+// ErrCatchingUp is how a node that is behind fails health checks.
+var ErrCatchingUp = status.Error(codes.Unavailable, "hawser: this member is catching up; do not stop another member yet")
+
+// isHealthProbe reports whether a request is the read of `etcdctl endpoint health`.
+func isHealthProbe(r *pb.RangeRequest) bool {
+	return string(r.Key) == "health" && len(r.RangeEnd) == 0 && !r.Serializable && r.Revision <= 0
+}
+
+// awaitCaughtUp precedes the permission check, because etcdctl takes a denial for good health.
+func (s *kvServer) awaitCaughtUp(ctx context.Context) error {
+	if s.readiness == nil {
+		return nil
+	}
+	current, err := s.router.Confirm(ctx, placementpb.Unchecked)
+	if err != nil {
+		return toGRPC(err)
+	}
+	return s.readiness.Await(ctx, current)
+}
+
+// fillIndexes sets the Raft indexes of a response that has its header. They include the revision,
+// because restore procedures derive the size of a revision bump from them.
+func (s *maintenanceServer) fillIndexes(ctx context.Context, resp *pb.StatusResponse) {
+	revision := resp.Header.Revision
+	if s.readiness == nil {
+		committed, applied := s.meta.Indexes()
+		resp.RaftIndex, resp.RaftAppliedIndex = committed+uint64(revision), applied+uint64(revision)
+		return
+	}
+	var behind bool
+	if resp.RaftIndex, resp.RaftAppliedIndex, behind = s.readiness.Status(ctx, revision); behind {
+		resp.Errors = append(resp.Errors, status.Convert(ErrCatchingUp).Message())
+	}
+}
