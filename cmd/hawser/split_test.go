@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 // The range that holds a key is cut about log2(n) times by n boundaries, in whatever
@@ -89,7 +90,7 @@ func TestProgressOfManySplits(t *testing.T) {
 	tick := make(chan time.Time)
 	stop := a.tellProgress(s, 3, tick)
 	tick <- time.Time{}
-	<-errs.wrote
+	deadline.Receive(t, errs.wrote)
 	stop()
 	if got := errs.String(); got != "1 of 3 splits are done\n" {
 		t.Errorf("progress %q", got)

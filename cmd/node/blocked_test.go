@@ -16,6 +16,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 // spoil makes the newest version of a key one that cannot be read.
@@ -100,7 +101,7 @@ func TestDamageUnderALargeDeletionStopsItsRangeOnly(t *testing.T) {
 			t.Errorf("watch %d ends with %v", i, last.Err())
 		}
 	}
-	if err := <-compacted; !errors.Is(err, rpctypes.ErrCorrupt) {
+	if err := deadline.Receive(t, compacted); !errors.Is(err, rpctypes.ErrCorrupt) {
 		t.Errorf("physical compaction at the deletion: %v", err)
 	}
 	othersGoOn := func() {

@@ -25,6 +25,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 // testDir is the data directory of these tests, on a disk in memory.
@@ -135,7 +136,7 @@ func splitAt(key string) *adminpb.SplitRangeRequest {
 
 func dialGRPC(t *testing.T, n *Node) *grpc.ClientConn {
 	t.Helper()
-	conn, err := grpc.NewClient(n.ClientAddr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	conn, err := grpc.NewClient(n.ClientAddr(), deadline.DialOptions(t, grpc.WithTransportCredentials(insecure.NewCredentials()))...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 // TestDamagedRangeHoldsUpACompaction: a range that is damaged before it has applied
@@ -44,7 +45,7 @@ func TestDamagedRangeHoldsUpACompaction(t *testing.T) {
 
 	d.Store.Post(1, replica.Damage{Err: pebble.ErrCorruption})
 	d.settle()
-	for _, err := range []error{<-before, d.WaitCompacted(ctx, rev+1)} {
+	for _, err := range []error{deadline.Receive(t, before), d.WaitCompacted(ctx, rev+1)} {
 		var re *rangepb.Error
 		if !errors.As(err, &re) || re.Kind != rangepb.Corrupt || re.RangeID != 1 || !errors.Is(err, errHeldUp) {
 			t.Errorf("waiting for the removal: %v", err)

@@ -14,6 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 // faultyDisk is a disk whose writes to the engine's log fail while it is broken.
@@ -116,7 +118,7 @@ func TestStopAfterFaultOfTheDiskReportsIt(t *testing.T) {
 		if _, err := dial(t, n).Put(t.Context(), "b", "1"); err == nil {
 			t.Fatal("a put on a broken disk was acknowledged")
 		}
-		fault := <-n.Err()
+		fault := deadline.Receive(t, n.Err())
 		if !errors.Is(fault, errorfs.ErrInjected) {
 			t.Fatalf("fault: %v", fault)
 		}
@@ -149,7 +151,7 @@ func TestStopAfterFaultWritesNothing(t *testing.T) {
 	if _, err := dial(t, n).Put(t.Context(), "b", "1"); err == nil {
 		t.Fatal("a put that was not committed was acknowledged")
 	}
-	<-n.Err()
+	deadline.Receive(t, n.Err())
 	before := allRows(t, n.core.DB)
 	if err := await(t, "the stop", n.Close); !errors.Is(err, errFault) {
 		t.Errorf("close: %v, want %v", err, errFault)
@@ -276,16 +278,16 @@ func TestStopAfterFaultThatLeavesLocksHeld(t *testing.T) {
 				n.background(func() {
 					_ = c.engine.Fault.Write(func() error { wait(); return fillLog(c.DB) })
 				})
-				<-began
+				deadline.Receive(t, began)
 				disk.broken.Store(true)
 				put()
-				<-c.Store.Failed()
+				deadline.Receive(t, c.Store.Failed())
 				close(goOn)
 			case beside:
 				onCommit = wait
 				armed.Store(true)
 				put()
-				<-began
+				deadline.Receive(t, began)
 				disk.broken.Store(true)
 				if err := c.engine.Fault.Write(func() error { return fillLog(c.DB) }); !errors.Is(err, errorfs.ErrInjected) {
 					t.Errorf("write: %v, want %v", err, errorfs.ErrInjected)
@@ -295,12 +297,12 @@ func TestStopAfterFaultThatLeavesLocksHeld(t *testing.T) {
 				n.background(func() {
 					_ = c.engine.Fault.Write(func() error { wait(); return fillLog(c.DB) })
 				})
-				<-began
+				deadline.Receive(t, began)
 				disk.broken.Store(true)
 				onCommit = func() { _ = fillLog(c.DB) }
 				armed.Store(true)
 				put()
-				<-c.Store.Failed()
+				deadline.Receive(t, c.Store.Failed())
 				close(goOn)
 			}
 			if err := await(t, "the fault", func(ctx context.Context) error {

@@ -11,6 +11,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap/zaptest"
+
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 func startOnSocket(t *testing.T, dir, socket string) (*Node, error) {
@@ -32,7 +34,7 @@ func TestUnixSocketServesClients(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, endpoint := range []string{n.ClientAddr(), "unix://" + socket} {
-		c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}})
+		c, err := clientv3.New(clientv3.Config{Endpoints: []string{endpoint}, DialOptions: deadline.DialOptions(t)})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,6 +11,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 // scrape returns the node's metrics by name.
@@ -65,7 +66,7 @@ func TestMetricsCountWhatWasDone(t *testing.T) {
 	left, right := fmt.Sprintf("range=%d", split.Left.RangeId), fmt.Sprintf("range=%d", split.Right.RangeId)
 
 	events := c.Watch(t.Context(), "a", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
-	<-events
+	deadline.Receive(t, events)
 	const puts = 7
 	for range puts {
 		if _, err := c.Put(t.Context(), "a", "12345"); err != nil {
@@ -73,7 +74,7 @@ func TestMetricsCountWhatWasDone(t *testing.T) {
 		}
 	}
 	for seen := 0; seen < puts; {
-		r, ok := <-events
+		r, ok := deadline.ReceiveOK(t, events)
 		if !ok {
 			t.Fatal("the watch ended")
 		}

@@ -13,6 +13,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap/zaptest"
+
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 var anyPort = []url.URL{{Scheme: "http", Host: "127.0.0.1:0"}}
@@ -42,7 +44,7 @@ func closeTest(t *testing.T, n *Node) {
 
 func dial(t *testing.T, n *Node) *clientv3.Client {
 	t.Helper()
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{n.ClientAddr()}})
+	c, err := clientv3.New(clientv3.Config{Endpoints: []string{n.ClientAddr()}, DialOptions: deadline.DialOptions(t)})
 	if err != nil {
 		t.Fatal(err)
 	}

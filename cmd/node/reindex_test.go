@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 // After a crash, the start itself reads the newest events.
@@ -34,7 +35,7 @@ func TestStartRebuildsACorruptRevisionIndex(t *testing.T) {
 		t.Fatal("the index was not rebuilt")
 	}
 	c := dial(t, n)
-	if resp := <-c.Watch(t.Context(), "a", clientv3.WithRev(2)); len(resp.Events) != 1 || resp.Events[0].Kv.ModRevision != 2 {
+	if resp := deadline.Receive(t, c.Watch(t.Context(), "a", clientv3.WithRev(2))); len(resp.Events) != 1 || resp.Events[0].Kv.ModRevision != 2 {
 		t.Errorf("watch: %v, %v", resp.Events, resp.Err())
 	}
 	if resp, err := c.Get(t.Context(), "", clientv3.WithPrefix(), clientv3.WithCountOnly()); err != nil || resp.Count != 3 {

@@ -26,6 +26,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
 	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/testcluster"
@@ -86,7 +87,7 @@ func dial(t testing.TB, endpoint, user string) *clientv3.Client {
 	t.Helper()
 	c := must(clientv3.New(clientv3.Config{
 		Endpoints: []string{endpoint}, Username: user, Password: user, Logger: zap.NewNop(), DialTimeout: hangLimit,
-		DialOptions: []grpc.DialOption{grpc.WithDefaultCallOptions(grpc.WaitForReady(true))},
+		DialOptions: deadline.DialOptions(t, grpc.WithDefaultCallOptions(grpc.WaitForReady(true))),
 	}))(t)
 	t.Cleanup(func() { _ = c.Close() })
 	return c
@@ -258,7 +259,7 @@ func observe(t testing.TB, endpoint string) (facts []string) {
 	}
 	watch := c.Watch(ctx, "/", clientv3.WithPrefix(), clientv3.WithRev(compacted), clientv3.WithPrevKV())
 	for seen := int64(0); seen < current; {
-		response, ok := <-watch
+		response, ok := deadline.ReceiveOK(t, watch)
 		if !ok || response.Err() != nil {
 			t.Fatalf("the watch ended at revision %d of %d: %v", seen, current, response.Err())
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -109,7 +110,7 @@ func TestSnapshotKeepsARevisionWithoutAWrite(t *testing.T) {
 		}
 		watch := c.Watch(t.Context(), "", clientv3.WithFromKey(), clientv3.WithRev(written+1))
 		must(c.Put(t.Context(), "next", "v"))(t)
-		if e := (<-watch).Events[0]; string(e.Kv.Key) != "next" || e.Kv.ModRevision != current+1 {
+		if e := deadline.Receive(t, watch).Events[0]; string(e.Kv.Key) != "next" || e.Kv.ModRevision != current+1 {
 			t.Errorf("the first event is %s", describe(e.Kv))
 		}
 		must(c.Compact(t.Context(), current+1, clientv3.WithCompactPhysical()))(t)
@@ -135,7 +136,7 @@ func TestBumpRevisionMakesWatchersListAgain(t *testing.T) {
 		if got.Header.Revision != last+bump || got.Count != want.Count || describe(got.Kvs[0]) != describe(want.Kvs[0]) {
 			t.Errorf("revision %d with %d keys, want %d with %d", got.Header.Revision, got.Count, last+bump, want.Count)
 		}
-		if r := <-c.Watch(t.Context(), "/", clientv3.WithPrefix(), clientv3.WithRev(last+1)); !errors.Is(r.Err(), rpctypes.ErrCompacted) {
+		if r := deadline.Receive(t, c.Watch(t.Context(), "/", clientv3.WithPrefix(), clientv3.WithRev(last+1))); !errors.Is(r.Err(), rpctypes.ErrCompacted) {
 			t.Errorf("a resumed watch got %v", r.Err())
 		}
 		deleted := must(c.Delete(t.Context(), "/", clientv3.WithPrefix()))(t)

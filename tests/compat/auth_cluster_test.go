@@ -7,6 +7,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
@@ -17,7 +18,7 @@ func TestTokensAreGoodOnAllNodes(t *testing.T) {
 	c := processes.Run(t, processes.Options{Binary: HawserBinary(t), Dir: t.TempDir(), Flags: []string{"--bcrypt-cost=4"}})
 	open := c.Client(t)
 	for _, err := range []error{
-		second(open.UserAdd(t.Context(), "root", "pw")), second(open.UserGrantRole(t.Context(), "root", "root")), second(open.AuthEnable(t.Context())),
+		second(open.UserAdd(deadline.Context(t), "root", "pw")), second(open.UserGrantRole(deadline.Context(t), "root", "root")), second(open.AuthEnable(deadline.Context(t))),
 	} {
 		if err != nil {
 			t.Fatal(err)
@@ -29,12 +30,12 @@ func TestTokensAreGoodOnAllNodes(t *testing.T) {
 	}
 	defer client.Close()
 	for i := range 30 {
-		if _, err := client.Put(t.Context(), "k", fmt.Sprint(i)); err != nil {
+		if _, err := client.Put(deadline.Context(t), "k", fmt.Sprint(i)); err != nil {
 			t.Fatalf("request %d: %v", i, err)
 		}
 	}
 
-	answer, err := client.Authenticate(t.Context(), "root", "pw")
+	answer, err := client.Authenticate(deadline.Context(t), "root", "pw")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +45,7 @@ func TestTokensAreGoodOnAllNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer one.Close()
-		if _, err := one.Get(t.Context(), "k"); err != nil {
+		if _, err := one.Get(deadline.Context(t), "k"); err != nil {
 			t.Errorf("%s: %v", endpoint, err)
 		}
 	}

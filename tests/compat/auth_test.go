@@ -25,6 +25,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
 )
 
@@ -51,7 +52,7 @@ func newAuthPair(t *testing.T, seed uint64, ranges int, flags ...string) *authPa
 	for i := 1; i < ranges; i++ {
 		keys = append(keys, []byte(fmt.Sprintf("%c%03d", "abcdefgh"[i%8], i)))
 	}
-	if err := hawser.Split(t.Context(), keys); err != nil {
+	if err := hawser.Split(deadline.Context(t), keys); err != nil {
 		t.Fatal(err)
 	}
 	for i, s := range []Server{etcd, hawser} {

@@ -13,6 +13,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 // ctlFormats are the values of --write-out.
@@ -159,7 +161,7 @@ func TestEtcdctlPrintsTheSame(t *testing.T) {
 	settings := ReadSettings(t)
 	a, b := Etcd{}.Start(t), settings.Target.Start(t)
 	splits := [][]byte{[]byte("ctl/b"), []byte("ctl/c"), []byte("watch/m"), []byte("x")}
-	if err := b.Split(t.Context(), splits); err != nil {
+	if err := b.Split(deadline.Context(t), splits); err != nil {
 		t.Fatal(err)
 	}
 	pair := ctlPair{newCtl(t, a), newCtl(t, b)}
@@ -215,7 +217,7 @@ func TestEtcdctlPrintsTheSameOfACluster(t *testing.T) {
 				revision := pairs[0].revision(t)
 				for i, command := range slices.DeleteFunc(slices.Clone(script), ofOneMember) {
 					if n := (len(splits) + 3) / 4; n > 0 {
-						if err := cluster.Split(t.Context(), splits[:n]); err != nil {
+						if err := cluster.Split(deadline.Context(t), splits[:n]); err != nil {
 							t.Fatal(err)
 						}
 						splits = splits[n:]
@@ -243,7 +245,7 @@ func TestEtcdctlAlarms(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				_, err = pb.NewMaintenanceClient(conn).Alarm(t.Context(), &pb.AlarmRequest{
+				_, err = pb.NewMaintenanceClient(conn).Alarm(deadline.Context(t), &pb.AlarmRequest{
 					Action: pb.AlarmRequest_ACTIVATE, MemberID: 1, Alarm: pb.AlarmType_NOSPACE})
 				if err = errors.Join(err, conn.Close()); err != nil {
 					t.Fatal(err)

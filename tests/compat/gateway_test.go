@@ -12,6 +12,7 @@ import (
 	"google.golang.org/genproto/googleapis/api/annotations"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
 )
 
@@ -23,7 +24,7 @@ func startGatewayPair(t *testing.T, ranges ...string) *gatewayPair {
 	for _, key := range ranges {
 		keys = append(keys, []byte(key))
 	}
-	if err := servers[1].Split(t.Context(), keys); err != nil {
+	if err := servers[1].Split(deadline.Context(t), keys); err != nil {
 		t.Fatal(err)
 	}
 	return newGatewayPair(t, servers)
@@ -188,7 +189,7 @@ func TestGatewayAnswersAsEtcds(t *testing.T) {
 	p.same("/v3/cluster/member/update", `{"ID":"1","peerURLs":["unix:///nowhere"]}`)
 	p.same("/v3/cluster/member/promote", `{"ID":"1"}`)
 	p.asked["/v3/maintenance/snapshot"] = true
-	if r := p.post(t.Context(), 1, "/v3/maintenance/snapshot", `{}`, nil); !strings.HasPrefix(r.text, "200 OK") || !strings.Contains(r.text, `"blob"`) {
+	if r := p.post(deadline.Context(t), 1, "/v3/maintenance/snapshot", `{}`, nil); !strings.HasPrefix(r.text, "200 OK") || !strings.Contains(r.text, `"blob"`) {
 		t.Errorf("/v3/maintenance/snapshot: %.200s", r.text)
 	}
 	// What Hawser does not have (README).
@@ -196,10 +197,10 @@ func TestGatewayAnswersAsEtcds(t *testing.T) {
 		"/v3/maintenance/downgrade": `{"action":"CANCEL"}`,
 	} {
 		p.asked[path] = true
-		if r := p.post(t.Context(), 1, path, body, nil); !strings.HasPrefix(r.text, "501 Not Implemented, application/json") || !strings.Contains(r.text, `"code":12`) {
+		if r := p.post(deadline.Context(t), 1, path, body, nil); !strings.HasPrefix(r.text, "501 Not Implemented, application/json") || !strings.Contains(r.text, `"code":12`) {
 			t.Errorf("%s: %s", path, r.text)
 		}
-		if r := p.post(t.Context(), 0, path, body, nil); strings.HasPrefix(r.text, "404 Not Found") && strings.Contains(r.text, `"Not Found"`) {
+		if r := p.post(deadline.Context(t), 0, path, body, nil); strings.HasPrefix(r.text, "404 Not Found") && strings.Contains(r.text, `"Not Found"`) {
 			t.Errorf("%s: etcd has no such path", path)
 		}
 	}
@@ -224,7 +225,7 @@ func TestWebAccessAsEtcds(t *testing.T) {
 			for _, method := range []string{http.MethodGet, http.MethodPost, http.MethodOptions} {
 				var got [2]string
 				for i, endpoint := range p.endpoint {
-					r, err := http.NewRequestWithContext(t.Context(), method, "http://"+endpoint+"/v3/kv/range", strings.NewReader(`{"key":"YQ=="}`))
+					r, err := http.NewRequestWithContext(deadline.Context(t), method, "http://"+endpoint+"/v3/kv/range", strings.NewReader(`{"key":"YQ=="}`))
 					if err != nil {
 						t.Fatal(err)
 					}

@@ -18,13 +18,14 @@ import (
 
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 // leaseSides starts a real etcd and the target with a few ranges.
 func leaseSides(t *testing.T) [2]*side {
 	settings := ReadSettings(t)
 	servers := [2]Server{Etcd{}.Start(t), settings.Target.Start(t)}
-	if err := servers[1].Split(t.Context(), [][]byte{[]byte("e"), []byte("l/m"), []byte("x")}); err != nil {
+	if err := servers[1].Split(deadline.Context(t), [][]byte{[]byte("e"), []byte("l/m"), []byte("x")}); err != nil {
 		t.Fatal(err)
 	}
 	var sides [2]*side
@@ -105,7 +106,7 @@ func watchLeasesExpire(t *testing.T, s *side) (report []string) {
 	}
 	put("kept", kept)
 	put("a3", 2) // changes its lease
-	stream, err := s.watch.Watch(t.Context())
+	stream, err := s.watch.Watch(deadline.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -277,7 +278,7 @@ func TestEtcdctlOnLeases(t *testing.T) {
 	settings := ReadSettings(t)
 	var reports [2][]string
 	for i, server := range []Server{Etcd{}.Start(t), settings.Target.Start(t)} {
-		if err := server.Split(t.Context(), [][]byte{[]byte("l/b"), []byte("x/b")}); err != nil {
+		if err := server.Split(deadline.Context(t), [][]byte{[]byte("l/b"), []byte("x/b")}); err != nil {
 			t.Fatal(err)
 		}
 		c := newCtl(t, server)

@@ -25,6 +25,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
 	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/processes"
@@ -194,10 +195,10 @@ func (s *memberScript) note(what string, value any) {
 // probe records a member's health endpoints and the metrics whose names contain one of the texts.
 func (s *memberScript) probe(what string, m *processes.Member, metrics ...string) {
 	for _, path := range []string{"/livez", "/readyz", "/readyz/non_learner", "/readyz?exclude=non_learner", "/health", "/health?serializable=true"} {
-		code, body := s.http(s.t.Context(), m, http.MethodGet, path, nil)
+		code, body := s.http(deadline.Context(s.t), m, http.MethodGet, path, nil)
 		s.note(what+" "+path, fmt.Sprint(code, slices.Sorted(strings.Lines(string(body)))))
 	}
-	_, body := s.http(s.t.Context(), m, http.MethodGet, "/metrics", nil)
+	_, body := s.http(deadline.Context(s.t), m, http.MethodGet, "/metrics", nil)
 	var samples []string
 	for line := range strings.Lines(strings.NewReplacer(s.names...).Replace(string(body))) {
 		if slices.ContainsFunc(metrics, func(name string) bool { return strings.HasPrefix(line, name) }) {
@@ -353,7 +354,7 @@ func (s *memberScript) askLearner(m *processes.Member, id uint64) {
 }
 
 func (s *memberScript) enableAuth() {
-	c, ctx := s.Client(s.t, s.Members[0]), s.t.Context()
+	c, ctx := s.Client(s.t, s.Members[0]), deadline.Context(s.t)
 	for _, user := range []string{"root", "user"} {
 		_, err := c.UserAdd(ctx, user, user)
 		s.check(err)
@@ -401,7 +402,7 @@ func TestUpdateRejectsInvalidPeerURLs(t *testing.T) {
 	m := s.Members[0]
 	id := s.succeed("list", m, callList, &pb.MemberListRequest{}).(*pb.MemberListResponse).Header.MemberId
 	for _, urls := range [][]string{nil, {"nonsense"}, {m.PeerURL(), ""}} {
-		_, err := pb.NewClusterClient(s.conns[m]).MemberUpdate(t.Context(), &pb.MemberUpdateRequest{ID: id, PeerURLs: urls})
+		_, err := pb.NewClusterClient(s.conns[m]).MemberUpdate(deadline.Context(t), &pb.MemberUpdateRequest{ID: id, PeerURLs: urls})
 		if !errors.Is(err, rpctypes.ErrGRPCMemberBadURLs) {
 			t.Errorf("%q: %v", urls, err)
 		}

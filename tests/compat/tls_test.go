@@ -15,6 +15,7 @@ import (
 
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
 	"github.com/hawser-kv/hawser/tests/certificates"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
@@ -84,7 +85,7 @@ func TestTLS(t *testing.T) {
 // refusal returns how a connection ends that a server does not want.
 func refusal(t *testing.T, m *processes.Member, as *tls.Config) string {
 	t.Helper()
-	raw, err := m.Dial(t.Context())
+	raw, err := m.Dial(deadline.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +108,7 @@ func gateway(t *testing.T, m *processes.Member, as *tls.Config) string {
 	t.Helper()
 	web := &http.Transport{TLSClientConfig: as}
 	defer web.CloseIdleConnections()
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, m.ClientURL()+"/v3/kv/range", strings.NewReader(`{"key":"YQ=="}`))
+	r, err := http.NewRequestWithContext(deadline.Context(t), http.MethodPost, m.ClientURL()+"/v3/kv/range", strings.NewReader(`{"key":"YQ=="}`))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,9 +134,9 @@ func lock(t *testing.T, m *processes.Member, as *tls.Config, name string) string
 		t.Fatal(err)
 	}
 	defer func() { _ = c.Close() }() // the answer is there
-	resp, err := lpb.NewLockClient(c).Lock(t.Context(), &lpb.LockRequest{Name: []byte(name)})
+	resp, err := lpb.NewLockClient(c).Lock(deadline.Context(t), &lpb.LockRequest{Name: []byte(name)})
 	if err == nil {
-		_, err = lpb.NewLockClient(c).Unlock(t.Context(), &lpb.UnlockRequest{Key: resp.Key})
+		_, err = lpb.NewLockClient(c).Unlock(deadline.Context(t), &lpb.UnlockRequest{Key: resp.Key})
 	}
 	return status.Convert(err).String()
 }
@@ -178,7 +179,7 @@ func TestClusterWithTLS(t *testing.T) {
 	if err := last.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Await(t.Context(), last); err != nil {
+	if err := c.Await(deadline.Context(t), last); err != nil {
 		t.Fatal(err)
 	}
 	run(last, "OK", "put", "k", "renewed")
@@ -201,7 +202,7 @@ func TestClusterWithTLS(t *testing.T) {
 		}
 	}
 	peer.Replace(t, ca.Issue(t, "peer", nil))
-	if err := c.Await(t.Context(), last); err != nil {
+	if err := c.Await(deadline.Context(t), last); err != nil {
 		t.Fatal(err)
 	}
 	reasons := map[string]int{}
@@ -224,7 +225,7 @@ func TestClusterWithGeneratedCertificates(t *testing.T) {
 		Binary: HawserBinary(t), Dir: t.TempDir(), ClientTLS: &tls.Config{InsecureSkipVerify: true}, PeerTLS: true,
 		Flags: []string{"--auto-tls", "--peer-auto-tls"},
 	})
-	if _, err := c.Client(t).Put(t.Context(), "k", "v"); err != nil {
+	if _, err := c.Client(t).Put(deadline.Context(t), "k", "v"); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -45,7 +46,7 @@ func TestDamageOfOneReplica(t *testing.T) {
 
 	ctx := within(t)
 	live := cl.Watch(ctx, "key", clientv3.WithRange("kez"), clientv3.WithCreatedNotify())
-	if resp := <-live; !resp.Created {
+	if resp := deadline.Receive(t, live); !resp.Created {
 		t.Fatalf("created: %v", resp)
 	}
 	if n := readable(t, address, keys); n > 0 {
@@ -76,7 +77,7 @@ func TestDamageOfOneReplica(t *testing.T) {
 		t.Fatalf("transaction: %v, %v", txn, err)
 	}
 	for seen := int64(0); seen < txn.Header.Revision; {
-		resp, ok := <-live
+		resp, ok := deadline.ReceiveOK(t, live)
 		if !ok || resp.Err() != nil {
 			t.Fatalf("the watch ends at revision %d: %v", seen, resp.Err())
 		}

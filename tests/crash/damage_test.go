@@ -25,6 +25,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -156,6 +157,8 @@ func TestDamageFoundWhileRunning(t *testing.T) {
 	// The next process finds the same, at the latest when it is read.
 	p = launch(t, dir)
 	select {
+	case <-within(t).Done():
+		t.Fatal("the server neither serves nor exits")
 	case <-p.ready:
 		if readable(t, p.address, keys) == 0 {
 			t.Error("the damage is forgotten")
@@ -297,7 +300,7 @@ func othersGoOn(t *testing.T, address string, keys, ranges int) {
 	// On one stream: the watch of everything is refused, the other goes on.
 	ctx := within(t)
 	healthy := c.Watch(ctx, keyName(1), clientv3.WithCreatedNotify())
-	if resp := <-healthy; !resp.Created {
+	if resp := deadline.Receive(t, healthy); !resp.Created {
 		t.Fatalf("created: %v", resp)
 	}
 	var last clientv3.WatchResponse
@@ -311,7 +314,7 @@ func othersGoOn(t *testing.T, address string, keys, ranges int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if resp := <-healthy; len(resp.Events) != 1 || resp.Events[0].Kv.ModRevision != put.Header.Revision {
+	if resp := deadline.Receive(t, healthy); len(resp.Events) != 1 || resp.Events[0].Kv.ModRevision != put.Header.Revision {
 		t.Errorf("a watch of another range: %v, %v", resp, resp.Err())
 	}
 	if resp, err := c.Txn(ctx).Then(clientv3.OpPut(keyName(2), "x"), clientv3.OpPut(keyName(keys-1), "x")).Commit(); err != nil || !resp.Succeeded {

@@ -72,6 +72,8 @@ func refused(t *testing.T, dir string, texts ...string) {
 	t.Helper()
 	p := launch(t, dir)
 	select {
+	case <-within(t).Done():
+		t.Fatal("the server neither serves nor exits")
 	case <-p.ready:
 		t.Fatalf("it serves from %s", dir)
 	case <-p.exited:

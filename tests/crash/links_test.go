@@ -21,6 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/certificates"
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/processes"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -259,7 +260,7 @@ func (w *linkLoad) watch(node string, client *clientv3.Client) {
 	events := new(atomic.Int64)
 	w.counters, w.events = append(w.counters, events), append(w.events, events)
 	responses := client.Watch(clientv3.WithRequireLeader(w.t.Context()), "/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
-	if first := <-responses; !first.Created || first.Err() != nil {
+	if first := deadline.Receive(w.t, responses); !first.Created || first.Err() != nil {
 		w.t.Fatalf("watch on %s: %+v", node, first)
 	}
 	go func() { // ends with the test; if it ends earlier, the count of events falls behind

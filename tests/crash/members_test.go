@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawser-kv/hawser/tests/certificates"
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/processes"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -76,7 +77,7 @@ func (e *elastic) login(m *processes.Member, user string) (c *clientv3.Client) {
 	e.retry("login on "+m.Name, rpctypes.Error(rpctypes.ErrGRPCNotSupportedForLearner), func() (err error) {
 		c, err = clientv3.New(clientv3.Config{
 			Endpoints: []string{m.ClientURL()}, Username: user, Password: user, DialTimeout: tooLong, Logger: zap.NewNop(),
-			DialOptions: m.DialOptions(),
+			DialOptions: deadline.DialOptions(e.t, m.DialOptions()...),
 		})
 		return err
 	})

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -58,7 +59,7 @@ func TestShortageDuringASnapshotOfTheMetaGroup(t *testing.T) {
 		return disk.met.Load() >= 3
 	})
 	disk.short.Store(false)
-	if err := <-started; err != nil {
+	if err := deadline.Receive(t, started); err != nil {
 		t.Fatalf("start: %v", err)
 	}
 	if _, err := away.Client().Put(within(t), "k", "v"); err != nil {

@@ -27,6 +27,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 // tooLong bounds every wait: a machine that is busy with other things does not
@@ -258,7 +259,7 @@ func (e *endpoint) dialOptions() []grpc.DialOption {
 // conn is a connection of its own, closed with the test.
 func (e *endpoint) conn(tb testing.TB) *grpc.ClientConn {
 	tb.Helper()
-	c, err := grpc.NewClient("passthrough:///hawser", e.dialOptions()...)
+	c, err := grpc.NewClient("passthrough:///hawser", deadline.DialOptions(tb, e.dialOptions()...)...)
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -270,7 +271,7 @@ func (e *endpoint) conn(tb testing.TB) *grpc.ClientConn {
 func (e *endpoint) client(tb testing.TB) *clientv3.Client {
 	tb.Helper()
 	c, err := clientv3.New(clientv3.Config{
-		Endpoints: []string{"http://hawser"}, DialOptions: e.dialOptions(), Logger: zap.NewNop(),
+		Endpoints: []string{"http://hawser"}, DialOptions: deadline.DialOptions(tb, e.dialOptions()...), Logger: zap.NewNop(),
 	})
 	if err != nil {
 		tb.Fatal(err)
@@ -289,14 +290,14 @@ func at(address string) *endpoint {
 // await waits until cond holds; what says what for.
 func await(tb testing.TB, what string, cond func() bool) {
 	tb.Helper()
-	deadline := time.NewTimer(tooLong)
-	defer deadline.Stop()
+	limit := time.NewTimer(tooLong)
+	defer limit.Stop()
 	again := time.NewTicker(time.Millisecond)
 	defer again.Stop()
 	for !cond() {
 		select {
 		case <-again.C:
-		case <-deadline.C:
+		case <-limit.C:
 			tb.Fatalf("waited too long: %s", what)
 		}
 	}

@@ -423,6 +423,8 @@ func TestFullFileSystem(t *testing.T) {
 	// A start without any room fails, or serves what it can.
 	p = launch(t, dir)
 	select {
+	case <-within(t).Done():
+		t.Fatal("the server neither serves nor exits")
 	case <-p.ready:
 		p.kill()
 	case <-p.exited:

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/history"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -162,7 +163,7 @@ func TestSecondSignalEndsTheDrain(t *testing.T) {
 	if code := p.awaitExit(t); code != 1 || !strings.Contains(p.output(), "without waiting for in-flight requests") {
 		t.Errorf("exit code %d\n%s", code, p.tail(2<<10))
 	}
-	if err := <-profile; err == nil {
+	if err := deadline.Receive(t, profile); err == nil {
 		t.Error("the request under way ended well")
 	}
 	// It was no clean stop, but nothing is lost.

@@ -22,6 +22,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -65,6 +66,7 @@ func (n *authNode) as(user string) *clientv3.Client {
 	n.t.Helper()
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{n.Inside().ClientAddr()}, DialTimeout: time.Minute, Username: user, Password: "pw " + user, Logger: zap.NewNop(),
+		DialOptions: deadline.DialOptions(n.t),
 	})
 	if err != nil {
 		n.t.Fatal(err)
@@ -209,6 +211,8 @@ func TestPublishedAdvisories(t *testing.T) {
 	}
 	txn := func(ctx context.Context, t *pb.TxnRequest) error { _, err := kv.Txn(ctx, t); return err }
 	watch := func(ctx context.Context, key, end string) error {
+		ctx, cancel := context.WithTimeout(ctx, deadline.Limit)
+		defer cancel()
 		stream, err := pb.NewWatchClient(conn).Watch(ctx)
 		if err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -61,7 +62,7 @@ func checkOneEtcd(t *testing.T, nodes int) {
 	for i, w := range watches {
 		seen := 0
 		for seen < puts {
-			resp, ok := <-w
+			resp, ok := deadline.ReceiveOK(t, w)
 			if !ok || resp.Err() != nil {
 				t.Fatalf("watch of node %d: %v", i+1, resp.Err())
 			}

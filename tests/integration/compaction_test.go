@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -51,7 +52,7 @@ func TestPhysicalCompactionEndsWhenFeedsCatchUp(t *testing.T) {
 	}})
 	n := c.Nodes[slices.IndexFunc(c.Nodes, func(n *testcluster.Node) bool { return n.Inside().Core().Ranges.Readers.Descriptor(1) == nil })]
 	client, compactor := n.Client(), n.Inside().Core().Compactor
-	<-client.Watch(t.Context(), "k", clientv3.WithCreatedNotify()) // only a watched range has a feed
+	deadline.Receive(t, client.Watch(t.Context(), "k", clientv3.WithCreatedNotify())) // only a watched range has a feed
 	put, err := client.Put(t.Context(), "k", "v")
 	if err != nil {
 		t.Fatal(err)
@@ -64,7 +65,7 @@ func TestPhysicalCompactionEndsWhenFeedsCatchUp(t *testing.T) {
 	testcluster.Wait(t, func() string { return "a compaction that waits" }, func() bool { return compactor.Waiting() && compactor.Awaited() })
 	close(released)
 	testcluster.Wait(t, func() string { return "the end of the compaction" }, func() bool { return len(ended) > 0 })
-	if err := <-ended; err != nil {
+	if err := deadline.Receive(t, ended); err != nil {
 		t.Error(err)
 	}
 }

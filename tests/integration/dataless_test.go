@@ -6,6 +6,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -27,7 +28,7 @@ func TestProxyWithoutData(t *testing.T) {
 	}
 	got, want := 0, 16
 	for got < want {
-		r := <-watch
+		r := deadline.Receive(t, watch)
 		if err := r.Err(); err != nil {
 			t.Fatal(err)
 		}

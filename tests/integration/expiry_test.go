@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -56,7 +57,7 @@ func TestLeasesThatExpireTogetherEndEachInOneRevision(t *testing.T) {
 	const keys = leases / 4 * (1 + 2 + 3)
 	at := map[int64][]string{}
 	for seen := 0; seen < keys; {
-		resp, ok := <-deleted
+		resp, ok := deadline.ReceiveOK(t, deleted)
 		if !ok || resp.Err() != nil {
 			t.Fatalf("watch: %v", resp.Err())
 		}
@@ -118,7 +119,7 @@ func TestLeasesWithManyKeysEndApart(t *testing.T) {
 	}
 	at := map[int64]int{}
 	for seen := 0; seen < leases*keys; {
-		resp := <-deleted
+		resp := deadline.Receive(t, deleted)
 		if resp.Err() != nil {
 			t.Fatal(resp.Err())
 		}
@@ -151,7 +152,7 @@ func TestLeasesOfARangeThatWasCutEnd(t *testing.T) {
 	n.Split(keys[1:]...)
 	at := map[int64]string{}
 	for seen := 0; seen < len(keys); {
-		resp := <-deleted
+		resp := deadline.Receive(t, deleted)
 		if resp.Err() != nil {
 			t.Fatal(resp.Err())
 		}

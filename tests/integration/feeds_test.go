@@ -6,6 +6,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -34,7 +35,7 @@ func TestFeedsFollowWatchers(t *testing.T) {
 		t.Helper()
 		var got []string
 		for len(got) < len(keys) {
-			r := <-w
+			r := deadline.Receive(t, w)
 			if err := r.Err(); err != nil {
 				t.Fatal(err)
 			}

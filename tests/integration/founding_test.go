@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -83,7 +84,7 @@ func TestNodeWithAnotherTokenStaysOut(t *testing.T) {
 		t.Error(err)
 	}
 	giveUp()
-	if err := <-ended; !errors.Is(err, context.Canceled) {
+	if err := deadline.Receive(t, ended); !errors.Is(err, context.Canceled) {
 		t.Errorf("the start ended with %v", err)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/tests/history"
 	"github.com/hawser-kv/hawser/tests/testcluster"
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 // checkLimit bounds porcupine's search: the histories here take it seconds.
@@ -245,15 +246,19 @@ func watchEverything(ctx context.Context, t *testing.T, rec *recorder, n server,
 	ch := c.Watch(ctx, "\x00", clientv3.WithFromKey(), clientv3.WithRev(1), clientv3.WithProgressNotify())
 	known := final.known
 	last := int64(-1)
+	var overdue <-chan time.Time
 	again := time.NewTicker(50 * time.Millisecond)
 	defer again.Stop()
 	for {
 		select {
 		case <-known:
-			known, last = nil, final.get()
+			known, last, overdue = nil, final.get(), time.After(deadline.Limit)
 			if rec.seen.Load() >= last {
 				return
 			}
+		case <-overdue:
+			t.Errorf("the watch did not reach revision %d", last)
+			return
 		case <-again.C:
 			// A request is lost with the stream it was sent on.
 			if err := c.RequestProgress(ctx); err != nil {

@@ -24,6 +24,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -202,7 +203,7 @@ func TestColdReadDoesNotHoldUpOtherWrites(t *testing.T) {
 	defer cancel()
 	must(t)(c.Put(ctx, "warm", "2"))
 	release()
-	must(t)(nil, <-cold)
+	must(t)(nil, deadline.Receive(t, cold))
 }
 
 // meteredFS counts the bytes written to its files.

@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -80,7 +81,7 @@ func TestARevokeEndsTheKeysOfALeaseInOneRevision(t *testing.T) {
 	if _, err := c.Revoke(ctx, a); err != nil {
 		t.Fatal(err)
 	}
-	got := <-events
+	got := deadline.Receive(t, events)
 	var deleted []string
 	for _, ev := range got.Events {
 		if ev.Type != clientv3.EventTypeDelete || ev.Kv.ModRevision != before.Header.Revision+1 {
@@ -168,7 +169,7 @@ func TestALeaseExpiresUnlessItIsKeptAlive(t *testing.T) {
 		}
 	})
 	deleted := c.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithFilterPut())
-	got := <-deleted
+	got := deadline.Receive(t, deleted)
 	if len(got.Events) != 2 || string(got.Events[0].Kv.Key) != "a-lost" || string(got.Events[1].Kv.Key) != "z-lost" {
 		t.Fatalf("deleted: %v", got.Events)
 	}

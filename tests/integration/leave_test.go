@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -62,13 +63,13 @@ func TestNodeLeavesUnfelt(t *testing.T) {
 		}
 		enough := func() {
 			for range 100 {
-				<-wrote
+				deadline.Receive(t, wrote)
 			}
 		}
 		enough()
 		leaves.Close()
 		for len(wrote) > 0 {
-			<-wrote
+			deadline.Receive(t, wrote)
 		}
 		enough()
 		stop()

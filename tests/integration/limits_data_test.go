@@ -127,7 +127,7 @@ func TestLargeValuesByTheThousand(t *testing.T) {
 		t.FailNow()
 	}
 	for seen += w.counts[1]; seen < n; {
-		resp, err := w.stream.Recv()
+		resp, err := w.recv()
 		if err != nil {
 			t.Fatal(err)
 		}

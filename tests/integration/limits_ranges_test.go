@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/history"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -102,7 +103,7 @@ func TestThousandRanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := watch.record(t, <-watch.got); err != nil { // created
+	if err := watch.record(t, deadline.Receive(t, watch.got)); err != nil { // created
 		t.Fatal(err)
 	}
 	first := w.From

@@ -8,11 +8,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -29,7 +31,7 @@ func connect(t *testing.T, p *testcluster.Process, window int32) *grpc.ClientCon
 	if window > 0 {
 		opts = append(opts, grpc.WithInitialWindowSize(window), grpc.WithInitialConnWindowSize(8*window))
 	}
-	conn, err := grpc.NewClient("passthrough:///node", opts...)
+	conn, err := grpc.NewClient("passthrough:///node", deadline.DialOptions(t, opts...)...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,6 +48,12 @@ type watchCall struct {
 
 func createWatch(req *pb.WatchCreateRequest) *pb.WatchRequest {
 	return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: req}}
+}
+
+// recv returns the next response, and ends the call if none comes.
+func (c *watchCall) recv() (*pb.WatchResponse, error) {
+	defer time.AfterFunc(2*deadline.Limit, c.cancel).Stop()
+	return c.stream.Recv()
 }
 
 // openCall opens a call with watchers for the requests; their ids are set, from
@@ -71,7 +79,7 @@ func openCall(t *testing.T, conn *grpc.ClientConn, reqs []*pb.WatchCreateRequest
 		sent <- nil
 	}()
 	for created := 0; created < len(reqs); {
-		resp, err := stream.Recv()
+		resp, err := c.recv()
 		if err != nil {
 			t.Errorf("create watchers: %v", err)
 			return nil
@@ -82,7 +90,7 @@ func openCall(t *testing.T, conn *grpc.ClientConn, reqs []*pb.WatchCreateRequest
 			return nil
 		}
 	}
-	if err := <-sent; err != nil {
+	if err := deadline.Receive(t, sent); err != nil {
 		t.Errorf("create watchers: %v", err)
 		return nil
 	}
@@ -105,7 +113,7 @@ func (c *watchCall) readUpTo(t *testing.T, rev int64) {
 		return
 	}
 	for {
-		resp, err := c.stream.Recv()
+		resp, err := c.recv()
 		if err != nil {
 			t.Errorf("read a watch: %v", err)
 			return
@@ -242,7 +250,7 @@ func TestWatcherThatNeverReads(t *testing.T) {
 	for _, c := range []*watchCall{beside, elsewhere} {
 		reading.Go(func() {
 			for c.counts[1] < puts {
-				resp, err := c.stream.Recv()
+				resp, err := c.recv()
 				if err != nil {
 					t.Errorf("a watcher beside the silent one: %v", err)
 					return
@@ -316,7 +324,7 @@ func TestCompactionOvertakesASilentWatcher(t *testing.T) {
 	}
 	seen := int64(0)
 	for {
-		resp, err := c.stream.Recv()
+		resp, err := c.recv()
 		if err != nil {
 			t.Fatal(err)
 		}

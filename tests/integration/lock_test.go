@@ -15,6 +15,7 @@ import (
 
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -117,7 +118,7 @@ func TestWhoWaitsForALockCanLeave(t *testing.T) {
 	// Others can read the key before its put is answered. The call waits only once it watches.
 	testcluster.Wait(t, func() string { return "the waiter's watch" }, func() bool { return n.Inside().Core().Watch.Stats().Watchers == 1 })
 	leave()
-	if err := <-left; status.Code(err) != codes.Canceled {
+	if err := deadline.Receive(t, left); status.Code(err) != codes.Canceled {
 		t.Errorf("who left is told %v", err)
 	}
 	waiting(1)
@@ -135,7 +136,7 @@ func TestWhoWaitsForALockCanLeave(t *testing.T) {
 	if _, err := c.Revoke(ctx, clientv3.LeaseID(kv.Kvs[0].Lease)); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-next; err != nil {
+	if err := deadline.Receive(t, next); err != nil {
 		t.Errorf("the next: %v", err)
 	}
 	if _, err := locks.Lock(ctx, &lpb.LockRequest{Name: []byte("l"), Lease: 77}); status.Code(err) != codes.Unknown || status.Convert(err).Message() != "etcdserver: requested lease not found" {
@@ -160,7 +161,7 @@ func TestWhoWaitsForALockCanLeave(t *testing.T) {
 	}()
 	waiting(2)
 	n.Close()
-	if err := <-next; err == nil {
+	if err := deadline.Receive(t, next); err == nil {
 		t.Error("a lock was given by a node that has stopped")
 	}
 }
@@ -218,7 +219,7 @@ func TestTheElectionService(t *testing.T) {
 	if _, err := elections.Resign(ctx, &epb.ResignRequest{Leader: one.Leader}); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-elected; err != nil {
+	if err := deadline.Receive(t, elected); err != nil {
 		t.Fatal(err)
 	}
 	saw("two")

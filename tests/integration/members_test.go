@@ -17,6 +17,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -29,7 +30,8 @@ func TestAllNodesTellTheSameMembers(t *testing.T) {
 	for _, n := range c.Nodes {
 		addresses = append(addresses, "http://"+n.Inside().ClientAddr())
 	}
-	client, err := clientv3.New(clientv3.Config{Endpoints: addresses[:1], Logger: zap.NewNop()})
+	client, err := clientv3.New(clientv3.Config{Endpoints: addresses[:1], Logger: zap.NewNop(),
+		DialOptions: deadline.DialOptions(t)})
 	if err != nil {
 		t.Fatal(err)
 	}

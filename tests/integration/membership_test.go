@@ -16,6 +16,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -196,7 +197,7 @@ func TestLearnerServesOnlyStatusAndSerializableReads(t *testing.T) {
 	e.wantReplicas(1, 1)
 
 	conn := learner.Client().ActiveConnection()
-	kv, ctx := pb.NewKVClient(conn), t.Context()
+	kv, ctx := pb.NewKVClient(conn), deadline.Context(t)
 	if got, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte("k4-probe"), Serializable: true}); err != nil || got.Count != 1 {
 		t.Errorf("serializable read: %v, %v", got, err)
 	}
@@ -341,6 +342,7 @@ func TestRemovalSucceedsWithAuthentication(t *testing.T) {
 	must(t)(e.via.AuthEnable(ctx))
 	root, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{e.Nodes[0].Inside().ClientAddr()}, Username: "root", Password: "secret", Logger: zap.NewNop(),
+		DialOptions: deadline.DialOptions(t),
 	})
 	if err != nil {
 		t.Fatal(err)

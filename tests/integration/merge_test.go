@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/store"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/history"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -80,7 +81,7 @@ func (d *mergeData) check(n *testcluster.Node) {
 	}
 	var got []string
 	for w := c.Watch(d.t.Context(), "k", clientv3.WithPrefix(), clientv3.WithRev(1)); len(got) < len(d.events); {
-		resp, open := <-w
+		resp, open := deadline.ReceiveOK(d.t, w)
 		if !open || resp.Err() != nil {
 			d.t.Fatalf("the watch ended after %q: %v", got, resp.Err())
 		}

@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -127,7 +128,7 @@ func TestMoveUnderLoad(t *testing.T) {
 		}
 		events := c.Watch(t.Context(), "a", clientv3.WithPrefix(), clientv3.WithRev(first))
 		for seen := 0; seen < keys; {
-			resp := <-events
+			resp := deadline.Receive(t, events)
 			must(t)(nil, resp.Err())
 			for _, ev := range resp.Events {
 				if string(ev.Kv.Key) != fmt.Sprintf("a%04d", seen) || len(ev.Kv.Value) != valueBytes {

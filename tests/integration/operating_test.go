@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -25,7 +26,7 @@ func TestStopWithWatcherThatDoesNotRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	stream, err := pb.NewWatchClient(conn).Watch(t.Context())
+	stream, err := pb.NewWatchClient(conn).Watch(deadline.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,6 +21,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -69,7 +70,7 @@ func TestStandaloneProxy(t *testing.T) {
 			t.Fatal(err)
 		}
 		for events := 0; events < 2; {
-			r := <-watch
+			r := deadline.Receive(t, watch)
 			if events += len(r.Events); r.Err() != nil {
 				t.Fatal(r.Err())
 			}
@@ -184,7 +185,7 @@ func TestProxyFollowsMembers(t *testing.T) {
 	e.retire(e.Nodes[1])
 	writeEverywhere(t, c, "v")
 	must(t)(a.Client().Put(ctx, "w", "v"))
-	if r := <-watch; len(r.Events) != 1 {
+	if r := deadline.Receive(t, watch); len(r.Events) != 1 {
 		t.Fatalf("watch: %+v", r)
 	}
 	// A read on a member shows that it has the write.
@@ -266,7 +267,7 @@ func TestProxyExplainsWhyItCannotJoin(t *testing.T) {
 	one.Each(func(n *testcluster.Node) { n.Kill(); n.Lose() })
 	one.Each(func(n *testcluster.Node) { n.Restart() })
 	testcluster.Wait(t, func() string { return "the end of the proxy" }, func() bool { return len(p.Err()) > 0 })
-	if err := <-p.Err(); !strings.Contains(err.Error(), "restart the proxy") {
+	if err := deadline.Receive(t, p.Err()); !strings.Contains(err.Error(), "restart the proxy") {
 		t.Errorf("after the cluster was replaced: %v", err)
 	}
 }

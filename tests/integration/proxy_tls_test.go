@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/tests/certificates"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -45,7 +46,8 @@ func TestProxyWithTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{"https://" + p.ClientAddr()}, TLS: clients.Client(t, clients.Issue(t, "user", nil)), Logger: zap.NewNop()})
+	c, err := clientv3.New(clientv3.Config{Endpoints: []string{"https://" + p.ClientAddr()}, TLS: clients.Client(t, clients.Issue(t, "user", nil)), Logger: zap.NewNop(),
+		DialOptions: deadline.DialOptions(t)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,6 +19,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -113,10 +114,10 @@ func TestStartWithoutQuorum(t *testing.T) {
 	}
 
 	c.Nodes[1].Restart()
-	if err := <-started; err != nil {
+	if err := deadline.Receive(t, started); err != nil {
 		t.Fatal(err)
 	}
-	if err := <-answered; rpctypes.Error(err) != rpctypes.ErrUserEmpty {
+	if err := deadline.Receive(t, answered); rpctypes.Error(err) != rpctypes.ErrUserEmpty {
 		t.Errorf("a call without credentials, made before the node had joined: %v, want %v", err, rpctypes.ErrUserEmpty)
 	}
 	if got, body := probe(t, "unix", metrics, "GET", "/readyz", ""); got != 200 {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -86,7 +87,7 @@ func (e *elastic) remove(id uint64) {
 func (e *elastic) retire(n *testcluster.Node) {
 	e.t.Helper()
 	e.remove(idOf(n))
-	if err := <-n.Inside().Err(); !errors.As(err, new(node.RemovedError)) {
+	if err := deadline.Receive(e.t, n.Inside().Err()); !errors.As(err, new(node.RemovedError)) {
 		e.t.Fatalf("a removed node ends with %v", err)
 	}
 	n.Abandon()
@@ -173,7 +174,7 @@ func steadyLoad(t *testing.T, n *testcluster.Node) (finish func()) {
 		writer.Wait()
 		var seen []int64
 		for len(seen) < len(written) && !t.Failed() {
-			resp, open := <-events
+			resp, open := deadline.ReceiveOK(t, events)
 			if !open || resp.Err() != nil {
 				t.Errorf("the watch ended after %d of %d events: %v", len(seen), len(written), resp.Err())
 			}

@@ -5,6 +5,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -19,7 +20,7 @@ func TestLeaderKnownAtStart(t *testing.T) {
 		}
 		n.Kill()
 		n.Restart()
-		w := <-n.Client().Watch(clientv3.WithRequireLeader(t.Context()), "k", clientv3.WithCreatedNotify())
+		w := deadline.Receive(t, n.Client().Watch(clientv3.WithRequireLeader(t.Context()), "k", clientv3.WithCreatedNotify()))
 		if err := w.Err(); err != nil {
 			t.Fatalf("a watch at a node that has just begun to serve: %v", err)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -28,7 +29,7 @@ func bounded(t *testing.T) context.Context {
 func createdWatch(ctx context.Context, t *testing.T, c *clientv3.Client, key string, opts ...clientv3.OpOption) clientv3.WatchChan {
 	t.Helper()
 	w := c.Watch(ctx, key, append(opts, clientv3.WithCreatedNotify())...)
-	if resp := <-w; !resp.Created || resp.Err() != nil {
+	if resp := deadline.Receive(t, w); !resp.Created || resp.Err() != nil {
 		t.Fatalf("the watch on %q was not created: %v", key, resp.Err())
 	}
 	return w
@@ -36,7 +37,7 @@ func createdWatch(ctx context.Context, t *testing.T, c *clientv3.Client, key str
 
 func wantEvent(t *testing.T, w clientv3.WatchChan, value string) {
 	t.Helper()
-	if resp := <-w; len(resp.Events) == 0 || string(resp.Events[0].Kv.Value) != value {
+	if resp := deadline.Receive(t, w); len(resp.Events) == 0 || string(resp.Events[0].Kv.Value) != value {
 		t.Errorf("watch: %v, %v; want the value %q", resp.Events, resp.Err(), value)
 	}
 }
@@ -92,7 +93,7 @@ func TestNodeWithoutVoteLosesItsLeader(t *testing.T) {
 	}
 	w := createdWatch(clientv3.WithRequireLeader(bounded(t)), t, last.Client(), "k")
 	killOthers(c, last)
-	if resp := <-w; !errors.Is(resp.Err(), rpctypes.ErrNoLeader) {
+	if resp := deadline.Receive(t, w); !errors.Is(resp.Err(), rpctypes.ErrNoLeader) {
 		t.Errorf("the watch ended with %v, want %v", resp.Err(), rpctypes.ErrNoLeader)
 	}
 	for path, want := range map[string]int{"/livez": 200, "/health?serializable=true": 200, "/readyz": 503} {
@@ -119,7 +120,7 @@ func TestStalledRangeEndsTheStreamsItStalls(t *testing.T) {
 	core.Frontier.Cut(&placementpb.Cut{Revision: revision, Compacted: compacted, Marks: []*placementpb.Mark{
 		{RangeId: core.Router.Directory().Lookup([]byte("z")).RangeId, Revision: revision + 1},
 	}})
-	if resp := <-stalled; !errors.Is(resp.Err(), rpctypes.ErrNoLeader) {
+	if resp := deadline.Receive(t, stalled); !errors.Is(resp.Err(), rpctypes.ErrNoLeader) {
 		t.Fatalf("the watch ended with %v, want %v", resp.Err(), rpctypes.ErrNoLeader)
 	}
 	address := n.Inside().ClientAddr()

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -119,9 +120,9 @@ func TestUsageAndTopOverNodesWithDifferentRanges(t *testing.T) {
 	}
 
 	events := statisticsOf(t, cluster.Nodes[1]).Watch(t.Context(), "/a/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
-	<-events
+	deadline.Receive(t, events)
 	c.load(3, 100_000, func(i int) string { return fmt.Sprint("/a/big/", i) })
-	<-events
+	deadline.Receive(t, events)
 	c.load(400, 10, func(i int) string { return fmt.Sprintf("/b/%d/%d", i%4, i) })
 	c.load(300, 10, func(i int) string { return fmt.Sprintf("/c/%03d", i) })
 	c.check(c.Put(t.Context(), "top", "secret"))
@@ -208,9 +209,9 @@ func TestStatisticsAreForRoot(t *testing.T) {
 	}
 	alice := as("alice")
 	events := c.Watch(alice, "a", clientv3.WithCreatedNotify())
-	<-events
+	deadline.Receive(t, events)
 	c.check(c.Put(alice, "a", ""))
-	<-events
+	deadline.Receive(t, events)
 	for _, ctx := range []context.Context{ctx, alice} {
 		_, usage := c.admin.Usage(ctx, &adminpb.UsageRequest{})
 		_, top := c.admin.Top(ctx, &adminpb.TopRequest{})

@@ -25,6 +25,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -184,7 +185,7 @@ func TestFinishUpgrade(t *testing.T) {
 	}
 	root := (&authNode{Node: c.Nodes[1], t: t}).as("root")
 	before := root.Watch(t.Context(), "k", clientv3.WithCreatedNotify())
-	<-before
+	deadline.Receive(t, before)
 
 	for range 2 {
 		if err := c.finish(); err != nil {
@@ -203,12 +204,12 @@ func TestFinishUpgrade(t *testing.T) {
 	}
 	// The client logs in again by itself, but keeps its Watch stream.
 	after := root.Watch(t.Context(), "k", clientv3.WithCreatedNotify())
-	if r := <-after; r.Err() != nil {
+	if r := deadline.Receive(t, after); r.Err() != nil {
 		t.Fatalf("a watch on a stream from before the raise: %v", r.Err())
 	}
 	must(t)(root.Put(t.Context(), "k", "v"))
 	for _, watch := range []clientv3.WatchChan{before, after} {
-		if r := <-watch; len(r.Events) != 1 {
+		if r := deadline.Receive(t, watch); len(r.Events) != 1 {
 			t.Errorf("watch response %+v", r)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/history"
 )
 
@@ -231,7 +232,7 @@ func (s *watchStream) readUpTo(t *testing.T, last int64) bool {
 			t.Errorf("ask for progress: %v", err)
 			return false
 		}
-		resp, ok := <-s.got
+		resp, ok := deadline.ReceiveOK(t, s.got)
 		if !ok {
 			t.Errorf("read a watch to the end: %v", s.err)
 			return false

@@ -21,6 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 // Options say how a node is started. The zero value is a node as a user starts
@@ -116,7 +117,9 @@ func (n *Node) Restart() {
 // TryRestart is Restart for a node that may not start.
 func (n *Node) TryRestart() error {
 	n.tb.Helper()
-	return n.TryRestartUntil(context.Background())
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
+	defer cancel()
+	return n.TryRestartUntil(ctx)
 }
 
 // TryRestartUntil is TryRestart, and gives up when ctx ends.
@@ -158,7 +161,7 @@ func (n *Node) take() *node.Node {
 // Close stops the node as SIGTERM does.
 func (n *Node) Close() {
 	n.tb.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), farOff)
+	ctx, cancel := context.WithTimeout(context.Background(), waitLimit)
 	defer cancel()
 	if err := n.take().Close(ctx); err != nil {
 		n.tb.Errorf("close the node: %v", err)
@@ -210,9 +213,9 @@ func client(tb testing.TB, dial func(context.Context) (net.Conn, error)) *client
 	tb.Helper()
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"http://node.test:1"}, // a name for the dialer
-		DialOptions: []grpc.DialOption{
+		DialOptions: deadline.DialOptions(tb,
 			grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dial(ctx) }),
-		},
+		),
 		Logger: zap.NewNop(),
 	})
 	if err != nil {
@@ -255,13 +258,13 @@ func split(tb testing.TB, c *clientv3.Client, keys []string) {
 // says what is waited for.
 func Wait(tb testing.TB, what func() string, cond func() bool) {
 	tb.Helper()
-	deadline := time.NewTimer(waitLimit)
-	defer deadline.Stop()
+	limit := time.NewTimer(waitLimit)
+	defer limit.Stop()
 	again := time.NewTicker(5 * time.Millisecond)
 	defer again.Stop()
 	for !cond() {
 		select {
-		case <-deadline.C:
+		case <-limit.C:
 			tb.Fatalf("it never came: %s", what())
 		case <-again.C:
 		}

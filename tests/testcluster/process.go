@@ -236,6 +236,7 @@ func StartProcess(tb testing.TB, opt ProcessOptions) *Process {
 
 func (p *Process) line() string {
 	p.tb.Helper()
+	defer time.AfterFunc(waitLimit, func() { _ = p.cmd.Process.Kill() }).Stop()
 	line, err := p.out.ReadString('\n')
 	if err != nil {
 		p.tb.Fatalf("the node's process ended: %v", err)
@@ -245,7 +246,7 @@ func (p *Process) line() string {
 
 func (p *Process) stop() {
 	_ = p.in.Close() // it may have died
-	end := time.AfterFunc(farOff, func() { _ = p.cmd.Process.Kill() })
+	end := time.AfterFunc(waitLimit, func() { _ = p.cmd.Process.Kill() })
 	defer end.Stop()
 	if err := p.cmd.Wait(); err != nil {
 		p.tb.Errorf("the node's process: %v", err)

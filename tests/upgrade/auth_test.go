@@ -7,6 +7,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+
+	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
 const (
@@ -33,7 +35,7 @@ func connect(t *testing.T, user, password string, endpoints ...string) *clientv3
 	soon.BaseDelay, soon.MaxDelay = reconnectDelay, reconnectDelay
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: endpoints, Username: user, Password: password, DialTimeout: patience, Logger: zap.NewNop(),
-		DialOptions: []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{Backoff: soon, MinConnectTimeout: patience})},
+		DialOptions: deadline.DialOptions(t, grpc.WithConnectParams(grpc.ConnectParams{Backoff: soon, MinConnectTimeout: patience})),
 	})
 	check(t, err)
 	t.Cleanup(func() { _ = c.Close() })

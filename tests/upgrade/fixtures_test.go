@@ -21,6 +21,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -194,7 +195,7 @@ func (f fixture) describe(t *testing.T, endpoint string) string {
 
 	watch := c.Watch(ctx, "/", clientv3.WithPrefix(), clientv3.WithRev(compactedAt+1))
 	for seen := int64(0); seen < last; {
-		resp, ok := <-watch
+		resp, ok := deadline.ReceiveOK(t, watch)
 		if !ok || resp.Err() != nil {
 			t.Fatalf("the history ends at %d of %d: %v", seen, last, resp.Err())
 		}
