@@ -128,6 +128,7 @@ func (r *Ranges) awaitNext(s *replicaSearch, m *rangepb.AwaitRequest, done func(
 // Nudge says that a reader waits too long for the range: all replicas hear of it, for the
 // one that leads may be cut off from this node.
 func (r *Ranges) Nudge(rangeID uint64) {
+	r.suspect(rangeID)
 	r.prodAll(&rangepb.ProdRequest{ClusterId: r.cfg.ClusterID, RangeId: rangeID, Nudge: true})
 }
 

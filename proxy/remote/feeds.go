@@ -114,6 +114,9 @@ func (f *Feeds) Tick(patience int) {
 	for _, id := range overdue {
 		f.r.Nudge(id)
 	}
+	for _, d := range f.r.tickSuspects(patience) {
+		f.CheckLag(d.RangeId, f.watch.Taken(d.Span()))
+	}
 }
 
 func (f *Feeds) followLocked(d *rangepb.RangeDescriptor) {

@@ -141,6 +141,10 @@ func (h *History) sourcesOf(pieces []rangepb.Piece, after int64) (sources []*sou
 func (h *History) here(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
 	err := h.Here.PickEventsOf(spans, after, upTo, pick, fn)
 	if isUnresolved(err) {
+		pieces, _ := h.pieces(spans, upTo) // none before the first cut
+		for _, p := range pieces {
+			h.Feeds.r.suspect(p.RangeID)
+		}
 		return h.later(err)
 	}
 	return err
@@ -186,6 +190,7 @@ func (h *History) read(s *source, upTo int64, needs func(mvcc.PendingSpan) bool)
 	case err != nil:
 		for _, p := range s.pieces { // the next replica is asked
 			r.passOver(p.RangeID, s.node)
+			r.suspect(p.RangeID)
 		}
 		return h.later(err)
 	case slices.ContainsFunc(part.Pending, needs):
@@ -330,6 +335,9 @@ func (h *History) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 		var re *rangepb.Error
 		if !errors.As(err, &re) || re.Kind != rangepb.Stale && !isUnresolved(err) || try == previousTries {
 			return kv, err
+		}
+		if d != nil {
+			r.suspect(d.RangeId)
 		}
 		if err := h.later(err); r.ctx.Err() != nil {
 			return nil, err

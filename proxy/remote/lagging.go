@@ -7,8 +7,9 @@ import "github.com/hawser-kv/hawser/proto/rangepb"
 const lagGraceShare = 10
 
 // CheckLag takes a revision for which this node has waited too long. If another replica of the
-// range has resolved it and the local one has not, the others serve the range until the local one
-// has caught up. A range that is stalled everywhere stays here, so serializable reads continue.
+// range has resolved it in the current epoch and the local one has not, the others serve the range
+// until the local one has caught up. A range that is stalled everywhere stays here, so serializable
+// reads continue.
 func (f *Feeds) CheckLag(rangeID uint64, rev int64) {
 	r := f.r
 	d := r.Shared(rangeID)
@@ -26,7 +27,7 @@ func (f *Feeds) CheckLag(rangeID uint64, rev int64) {
 // serveElsewhere leaves the events up to rev to history, so that the backlog is not sent twice.
 func (f *Feeds) serveElsewhere(d *rangepb.RangeDescriptor, rev int64) {
 	r := f.r
-	if r.ctx.Err() != nil || f.watch.Taken(d.Span()) >= rev || !r.fallBehind(d, rev) {
+	if r.ctx.Err() != nil || f.watch.Taken(d.Span()) >= rev && r.serves(d) || !r.fallBehind(d, rev) {
 		return
 	}
 	f.watch.Loaded(d.Span(), rev)

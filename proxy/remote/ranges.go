@@ -97,6 +97,7 @@ type Ranges struct {
 	cfg Config
 	places
 	contacts contacts
+	suspects suspects
 	// watch has what the feeds have brought; nil without feeds.
 	watch Watch
 	// ctx ends with Close.

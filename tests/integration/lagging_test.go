@@ -18,11 +18,7 @@ func TestLaggingNodeServesFromOtherReplicas(t *testing.T) {
 	gate := testcluster.NewGate()
 	defer gate.Open()
 	c := testcluster.StartCluster(t, 3, testcluster.Options{Configure: quickElections, Splits: []string{"m"}})
-	leader := c.Leader()
-	slow := c.Nodes[slices.IndexFunc(c.Nodes, func(n *testcluster.Node) bool { return n != leader })]
-	slow.Close()
-	slow.SetFS(gate.FS(vfs.Default))
-	slow.Restart()
+	leader, slow := restartBehind(c, gate)
 	there, here := leader.Client(), slow.Client()
 	w := createdWatch(t.Context(), t, here, "", clientv3.WithPrefix())
 
@@ -54,4 +50,56 @@ func TestLaggingNodeServesFromOtherReplicas(t *testing.T) {
 	if got, err := here.Get(bounded(t), "", clientv3.WithPrefix(), clientv3.WithSerializable()); err != nil || got.Count != 2 {
 		t.Errorf("serializable read without quorum: %v, %v", got, err)
 	}
+}
+
+// A split takes no revision, so a replica that has not applied it does not hold back the frontier.
+// It cannot serve the new ranges either.
+func TestNodeThatMissesASplitServesFromOtherReplicas(t *testing.T) {
+	t.Parallel()
+	for name, use := range map[string]func(t *testing.T, there, here *clientv3.Client, w clientv3.WatchChan){
+		"watch": func(t *testing.T, there, _ *clientv3.Client, w clientv3.WatchChan) {
+			if _, err := there.Put(t.Context(), "a", "left"); err != nil {
+				t.Fatal(err)
+			}
+			wantEvent(t, w, "left")
+		},
+		"get": func(t *testing.T, _, here *clientv3.Client, _ clientv3.WatchChan) {
+			if got, err := here.Get(bounded(t), "", clientv3.WithPrefix()); err != nil || got.Count != 1 {
+				t.Errorf("get through the lagging node: %v, %v", got, err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			gate := testcluster.NewGate()
+			defer gate.Open()
+			c := testcluster.StartCluster(t, 3, testcluster.Options{Configure: quickElections})
+			leader, slow := restartBehind(c, gate)
+			there, here := leader.Client(), slow.Client()
+			w := createdWatch(t.Context(), t, here, "", clientv3.WithPrefix())
+			if _, err := there.Put(t.Context(), "z", "before"); err != nil {
+				t.Fatal(err)
+			}
+			wantEvent(t, w, "before")
+			ranges := slow.Inside().Core().Cluster.Ranges
+			testcluster.Wait(t, func() string { return "the local replica to serve" }, func() bool { return ranges.Arriving() == 0 })
+
+			gate.Shut()
+			leader.Split("m")
+			use(t, there, here, w)
+
+			gate.Open()
+			testcluster.Wait(t, func() string { return "the local replicas to serve" }, func() bool { return ranges.Arriving() == 0 })
+		})
+	}
+}
+
+// restartBehind restarts a node other than the sequencer's, with its disk behind a gate.
+func restartBehind(c *testcluster.Cluster, gate *testcluster.Gate) (leader, slow *testcluster.Node) {
+	leader = c.Leader()
+	slow = c.Nodes[slices.IndexFunc(c.Nodes, func(n *testcluster.Node) bool { return n != leader })]
+	slow.Close()
+	slow.SetFS(gate.FS(vfs.Default))
+	slow.Restart()
+	return leader, slow
 }
