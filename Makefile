@@ -23,6 +23,9 @@ CRASH_FAULTS ?= 300
 CRASH_KEYS   ?= 100000
 NODES        ?= 3
 SCALEFLAGS   ?=
+# A round-trip time between the members of test clusters, such as 2ms.
+PEER_DELAY   ?= $(HAWSER_PEER_DELAY)
+export HAWSER_PEER_DELAY := $(PEER_DELAY)
 BENCHCOUNT   ?= 6
 PLATFORMS    ?= linux/amd64 linux/arm64 darwin/arm64
 UNIT_TESTS   ?= ./mvcc/... ./range/... ./placement/... ./proxy/... ./cmd/config/... ./proto/...
@@ -123,7 +126,7 @@ limits: ## the limit tests at full size and on three nodes
 
 .PHONY: failover
 failover: build ## how long clients wait when a member of a cluster fails: etcd and bin/hawser in turn
-	go run ./tests/failover
+	go run ./tests/failover $(BENCHFLAGS)
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME each
@@ -136,6 +139,10 @@ bench: build $(TOOLS)/.bench ## 4 KB values on large stores against etcd, micro-
 .PHONY: bench-cluster
 bench-cluster: build ## the same load on three members of etcd and of bin/hawser
 	go run ./tests/bench -members 3 -conns 12
+
+.PHONY: bench-roundtrips
+bench-roundtrips: build ## latencies and rates with 10 ms between members, on etcd and on bin/hawser (BENCHFLAGS=-h)
+	go run ./tests/bench/roundtrips $(BENCHFLAGS)
 
 .PHONY: bench-kube
 bench-kube: build ## the load of a kube-apiserver on etcd and on bin/hawser in turn (three minutes)
@@ -156,8 +163,9 @@ bench-snapshot: build ## snapshots and backups of 0.5 GB and 5 GB, on etcd and o
 # The first run downloads Kubernetes and compiles it, which takes some minutes.
 .PHONY: kube
 kube: build ## Kubernetes' own tests of its storage, on bin/hawser: one node, then three
+	go build -o bin/delay ./tests/delay/delay
 	cd tests/kube && for members in 1 3; do \
-		HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_KUBE_MEMBERS=$$members \
+		HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_KUBE_DELAY=$(CURDIR)/bin/delay HAWSER_KUBE_MEMBERS=$$members \
 			go test -count=1 -p 1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(KUBE_TESTS) || exit 1; done
 
 .PHONY: kube-migration
@@ -166,9 +174,9 @@ kube-migration: build ## a kube-apiserver's data from etcd to three nodes and ba
 
 .PHONY: kube-churn
 kube-churn: build ## the same through `hawser proxy`, while the ranges of four nodes split, move and merge
-	go build -o bin/churn ./tests/churn/churn
+	go build -o bin/ ./tests/churn/churn ./tests/delay/delay
 	cd tests/kube && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_KUBE_MEMBERS=4 HAWSER_KUBE_CHURN=$(CURDIR)/bin/churn \
-		go test -count=1 -p 1 -timeout $(LONG_TIMEOUT) $(TESTFLAGS) $(KUBE_TESTS)
+		HAWSER_KUBE_DELAY=$(CURDIR)/bin/delay go test -count=1 -p 1 -timeout $(LONG_TIMEOUT) $(TESTFLAGS) $(KUBE_TESTS)
 
 .PHONY: lint
 lint: $(TOOLS)/.lint ## go vet and staticcheck

@@ -27,11 +27,16 @@ type client struct {
 	errors  map[string]int
 }
 
-func newClient(ctx context.Context, conn *grpc.ClientConn, key, member int, every time.Duration) *client {
+// newClient starts a client, whose first put waits for offset.
+func newClient(ctx context.Context, conn *grpc.ClientConn, key, member int, offset, every time.Duration) *client {
 	c := &client{key: key, member: member, done: make(chan struct{}), well: time.Now(), errors: make(map[string]int)}
 	kv := pb.NewKVClient(conn)
 	go func() {
 		defer close(c.done)
+		select {
+		case <-time.After(offset):
+		case <-ctx.Done():
+		}
 		for n := 0; ctx.Err() == nil; n++ {
 			c.sent()
 			_, err := kv.Put(ctx, &pb.PutRequest{Key: fmt.Appendf(nil, "%sm%d", keyOf(key), member), Value: fmt.Append(nil, n)}, grpc.WaitForReady(true))

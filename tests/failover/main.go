@@ -77,6 +77,9 @@ func parse(args []string) (*options, error) {
 	if o.Keys < 1 || o.Faults < 1 || o.Rounds < 1 {
 		return nil, errors.New("-keys, -faults and -rounds: at least 1")
 	}
+	if o.Settle < o.Every {
+		return nil, errors.New("-settle: at least as long as -every, so that each client meets each fault")
+	}
 	return o, nil
 }
 

@@ -12,7 +12,7 @@ func TestOptionsAreChecked(t *testing.T) {
 	if err != nil || o.Keys != 7 || len(o.Kinds) != 2 || len(o.Servers) != 1 {
 		t.Errorf("%+v, %v", o, err)
 	}
-	for _, bad := range [][]string{{"-kinds", "SIGHUP"}, {"-servers", "zookeeper"}, {"-faults", "0"}, {"-keys", "-1"}} {
+	for _, bad := range [][]string{{"-kinds", "SIGHUP"}, {"-servers", "zookeeper"}, {"-faults", "0"}, {"-keys", "-1"}, {"-every", "3s"}} {
 		if _, err := parse(bad); err == nil {
 			t.Errorf("%q is taken", bad)
 		}

@@ -92,7 +92,9 @@ func newTrial(ctx context.Context, c *processes.Cluster, network *processes.Netw
 	ctx, t.stop = context.WithCancel(ctx)
 	for key := range o.Keys {
 		for m := range c.Members {
-			t.clients = append(t.clients, newClient(ctx, t.conns[m], key, m, o.Every))
+			// Spread over the period, some client meets a pause at its very start.
+			offset := o.Every * time.Duration(m*o.Keys+key) / time.Duration(len(c.Members)*o.Keys)
+			t.clients = append(t.clients, newClient(ctx, t.conns[m], key, m, offset, o.Every))
 		}
 	}
 	return t, nil

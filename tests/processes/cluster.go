@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/tests/delay"
 	"github.com/hawser-kv/hawser/tests/ports"
 )
 
@@ -32,6 +34,9 @@ type Options struct {
 	PeerTLS   bool
 	// Network has a place for each member. nil: all listen on the loopback address.
 	Network *Network
+	// PeerDelay is the round-trip time that a forwarder adds on each peer port, for members and
+	// proxies alike. 0: that of HAWSER_PEER_DELAY, if any. It has no effect with ConfigFile.
+	PeerDelay time.Duration
 }
 
 // tailBytes of a log stand in errors.
@@ -53,6 +58,12 @@ type Cluster struct {
 func Start(ctx context.Context, opt Options) (*Cluster, error) {
 	if opt.Members == 0 {
 		opt.Members = 3
+	}
+	if opt.PeerDelay == 0 {
+		var err error
+		if opt.PeerDelay, err = delay.FromEnvironment(); err != nil {
+			return nil, err
+		}
 	}
 	c := &Cluster{opt: opt, token: opt.Dir}
 	for range opt.Members {

@@ -37,6 +37,8 @@ type Member struct {
 	cluster *Cluster
 	// proxyArgs is the command line of a standalone proxy, nil for a member.
 	proxyArgs []string
+	// behindForwarder is where the process listens for peers if a forwarder is at Peer.
+	behindForwarder string
 	// place is its number in the cluster's network.
 	place int
 
@@ -95,9 +97,14 @@ func (m *Member) Start() error {
 	}
 	// A server must not outlive a program that is killed.
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	stopForwarding, err := m.forward()
+	if err != nil {
+		return fmt.Errorf("start %s: %w", m.Name, err)
+	}
 	started := make(chan error)
 	go func() {
 		defer close(p.done)
+		defer stopForwarding()
 		// The signal follows the thread that forked, and the process has its network. A
 		// thread that entered a namespace ends with this goroutine.
 		runtime.LockOSThread()
@@ -127,7 +134,7 @@ func (m *Member) args() []string {
 	return slices.Concat([]string{
 		"--name", m.Name, "--data-dir", m.dataDir(),
 		"--initial-cluster", strings.Join(all, ","), "--initial-cluster-token", m.cluster.token, "--initial-cluster-state", "new",
-		"--listen-peer-urls", m.PeerURL(), "--initial-advertise-peer-urls", m.PeerURL(),
+		"--listen-peer-urls", m.listenPeerURL(), "--initial-advertise-peer-urls", m.PeerURL(),
 		"--listen-client-urls", m.ClientURL(), "--advertise-client-urls", m.ClientURL(),
 	}, m.cluster.opt.Flags, m.Flags)
 }

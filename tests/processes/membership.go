@@ -14,7 +14,11 @@ import (
 func (c *Cluster) NewMember() (*Member, error) {
 	place := len(c.Members)
 	m := &Member{Name: fmt.Sprintf("n%d", place+1), PeerTLS: c.opt.PeerTLS, cluster: c, place: place}
-	for _, address := range []*string{&m.Client, &m.Peer} {
+	addresses := []*string{&m.Client, &m.Peer}
+	if c.delayed() {
+		addresses = append(addresses, &m.behindForwarder)
+	}
+	for _, address := range addresses {
 		r, err := c.opt.Network.reserve(place)
 		if err != nil {
 			return nil, err

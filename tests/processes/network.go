@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strings"
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -28,6 +29,8 @@ import (
 type Network struct {
 	router *os.File
 	places []*os.File
+	// open orders Close after the dials of forwarders, which may outlive their member.
+	open sync.RWMutex
 }
 
 // ErrNoNetwork: this user, or this machine, cannot make a Network.
@@ -115,6 +118,8 @@ func ruleOf(from, to int) string {
 
 // Close gives the network up. It lives on until the last process in it has ended.
 func (n *Network) Close() {
+	n.open.Lock()
+	defer n.open.Unlock()
 	for _, f := range append(n.places, n.router) {
 		if f != nil {
 			_ = f.Close() // nothing was written to it

@@ -8,6 +8,8 @@
 //	HAWSER_KUBE_MEMBERS  how many processes a cluster has, 1 by default
 //	HAWSER_KUBE_CHURN    the command tests/churn/churn, as an absolute path: clients then use `hawser proxy`,
 //	                     and the ranges, which have three replicas, split, move and merge all the time
+//	HAWSER_PEER_DELAY    a round-trip time between members, such as 2ms
+//	HAWSER_KUBE_DELAY    the command tests/delay/delay, as an absolute path, which adds that time
 //	HAWSER_KUBE_ETCD     a real etcd to start instead, to see whether a failure is ours
 package embed
 
@@ -86,6 +88,8 @@ type layout struct {
 	splits  []string
 	// churn is the command that changes the ranges, or empty.
 	churn string
+	// delay is the command that stands at each peer port, or empty.
+	delay string
 }
 
 func layoutFromEnvironment() (layout, error) {
@@ -100,6 +104,11 @@ func layoutFromEnvironment() (layout, error) {
 		var err error
 		if l.members, err = strconv.Atoi(text); err != nil || l.members < 1 {
 			return l, fmt.Errorf("HAWSER_KUBE_MEMBERS=%s is not a number of members", text)
+		}
+	}
+	if os.Getenv("HAWSER_PEER_DELAY") != "" {
+		if l.delay = os.Getenv("HAWSER_KUBE_DELAY"); l.delay == "" {
+			return l, errors.New("HAWSER_PEER_DELAY needs HAWSER_KUBE_DELAY; `make kube` sets it")
 		}
 	}
 	if l.churn != "" && l.members < 4 {

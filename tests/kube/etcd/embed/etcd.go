@@ -43,7 +43,7 @@ func StartEtcd(cfg *Config) (*Etcd, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Etcd{errs: make(chan error, l.members+2)}
+	e := &Etcd{errs: make(chan error, 2*l.members+2)}
 	e.Server = &Server{etcd: e, ready: make(chan struct{})}
 	if err := e.start(cfg, l); err != nil {
 		e.Close()

@@ -19,6 +19,8 @@ import (
 type member struct {
 	name         string
 	client, peer *reservation
+	// forwarder, if not nil, listens at peer. The process then listens at the forwarder's peer.
+	forwarder *member
 
 	cmd  *exec.Cmd
 	done chan struct{} // closed when the process has ended
@@ -41,9 +43,20 @@ func newMember(name string) (*member, error) {
 
 // start starts the process. If it ends by itself, errs gets an error.
 func (m *member) start(cfg *Config, l layout, cluster string, errs chan<- error) error {
+	listen := m.peer
+	if l.delay != "" {
+		var err error
+		if m.forwarder, err = newMember(m.name + "-delay"); err != nil {
+			return err
+		}
+		listen = m.forwarder.peer
+		if err := m.forwarder.run(cfg, l.delay, []string{m.peer.address, listen.address}, errs); err != nil {
+			return err
+		}
+	}
 	args := append([]string{
 		"--name", m.name, "--data-dir", filepath.Join(cfg.Dir, m.name), "--initial-cluster", cluster,
-		"--listen-peer-urls", m.peer.url(), "--initial-advertise-peer-urls", m.peer.url(),
+		"--listen-peer-urls", listen.url(), "--initial-advertise-peer-urls", m.peer.url(),
 		"--listen-client-urls", m.client.url(), "--advertise-client-urls", m.client.url(),
 	}, cfg.flags()...)
 	if l.churn != "" {
@@ -91,6 +104,9 @@ func (m *member) kill() {
 		m.wanted.Store(true)
 		_ = m.cmd.Process.Kill() // it may have ended
 		<-m.done
+	}
+	if m.forwarder != nil {
+		m.forwarder.kill()
 	}
 	m.client.release()
 	m.peer.release()
