@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
+	"strings"
 	"unicode/utf8"
 
 	"go.etcd.io/etcd/api/v3/authpb"
@@ -37,59 +39,82 @@ func exportAuth(s *auth.State) etcdfile.Auth {
 // rootRole may be held by users while no such role exists.
 const rootRole = "root"
 
-// importAuth converts etcd's state of authentication. Hawser identifies users, roles and
-// permissions by the auth revision that created them, which etcd does not record, so they are
-// numbered in order. Permissions on empty intervals, which etcd 3.4 accepted and which allow
-// nothing, are dropped.
-func importAuth(in *etcdfile.Auth) (*auth.State, error) {
+// importAuth converts etcd's state of authentication, and warns of what it had to change. Hawser
+// identifies users, roles and permissions by the auth revision that created them, which etcd does
+// not record, so they are numbered in order.
+func importAuth(in *etcdfile.Auth) (_ *auth.State, warnings []string, err error) {
+	if in.Revision >= math.MaxInt64 {
+		return nil, nil, fmt.Errorf("%w: its auth revision is out of range", etcdfile.ErrDamaged)
+	}
 	all := &placementpb.AuthSnapshot{}
 	last := auth.FirstRevision
 	nextID := func() uint64 { last++; return last }
-	roleIDs := map[string]uint64{rootRole: 0}
-	valid := in.Revision < math.MaxInt64
-	for _, r := range in.Roles {
-		id := nextID()
-		roleIDs[string(r.Name)] = id
-		all.Roles = append(all.Roles, &placementpb.AuthRole{Id: id, Name: string(r.Name)})
-		valid = valid && utf8.Valid(r.Name)
+	var dropped, renamed examples
+	// roles is indexed by the names that etcd had.
+	roles := map[string]*placementpb.AuthHeldRole{rootRole: {Name: rootRole}}
+	for i, name := range validNames(in.Roles, &renamed) {
+		r, id := in.Roles[i], nextID()
+		roles[string(r.Name)] = &placementpb.AuthHeldRole{Name: name, Id: id}
+		all.Roles = append(all.Roles, &placementpb.AuthRole{Id: id, Name: name})
 		for _, p := range r.KeyPermission {
-			valid = valid && p.PermType >= authpb.Permission_READ && p.PermType <= authpb.Permission_READWRITE
-			if interval := intervalOf(p); interval != nil {
-				all.Permissions = append(all.Permissions, &placementpb.AuthPermission{
-					RoleId: id, Id: nextID(), Interval: interval, Access: placementpb.AuthAccess(p.PermType),
-				})
+			if !coversKeys(p) {
+				dropped.add("%.40q to %.40q in role %.40q", p.Key, p.RangeEnd, r.Name)
+				continue
 			}
+			// Both servers store an unknown type, and it allows nothing.
+			all.Permissions = append(all.Permissions, &placementpb.AuthPermission{
+				RoleId: id, Id: nextID(), Interval: &placementpb.AuthInterval{Key: p.Key, RangeEnd: p.RangeEnd}, Access: placementpb.AuthAccess(p.PermType),
+			})
 		}
 	}
-	for _, u := range in.Users {
-		user := &placementpb.AuthUser{Id: nextID(), Name: string(u.Name), Password: u.Password, NoPassword: u.GetOptions().GetNoPassword()}
-		valid = valid && utf8.Valid(u.Name)
-		for _, name := range slices.Compact(slices.Sorted(slices.Values(u.Roles))) {
-			if id, exists := roleIDs[name]; exists {
-				user.Roles = append(user.Roles, &placementpb.AuthHeldRole{Name: name, Id: id})
+	for i, name := range validNames(in.Users, &renamed) {
+		u := in.Users[i]
+		user := &placementpb.AuthUser{Id: nextID(), Name: name, Password: u.Password, NoPassword: u.GetOptions().GetNoPassword()}
+		for _, name := range u.Roles {
+			if role := roles[name]; role != nil {
+				user.Roles = append(user.Roles, role)
 			}
 		}
+		slices.SortFunc(user.Roles, func(a, b *placementpb.AuthHeldRole) int { return strings.Compare(a.Name, b.Name) })
+		user.Roles = slices.Compact(user.Roles)
 		all.Users = append(all.Users, user)
 	}
-	if !valid {
-		return nil, fmt.Errorf("%w: a user or role has a name that is not UTF-8, or an unknown permission", etcdfile.ErrDamaged)
-	}
-	all.Header = &placementpb.AuthHeader{Enabled: in.Enabled, Revision: max(in.Revision, last), RootId: roleIDs[rootRole]}
+	all.Header = &placementpb.AuthHeader{Enabled: in.Enabled, Revision: max(in.Revision, last), RootId: roles[rootRole].Id}
 	state, err := auth.FromSnapshot(all)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", etcdfile.ErrDamaged, err)
+		return nil, nil, fmt.Errorf("%w: %w", etcdfile.ErrDamaged, err)
 	}
-	return state, nil
+	return state, slices.Concat(
+		dropped.warning("Permissions that cover no key, and allowed nothing in etcd, were dropped"),
+		renamed.warning("Users and roles whose names are not UTF-8 were renamed"),
+	), nil
 }
 
-// intervalOf returns the keys of a permission, or nil if there are none.
-func intervalOf(p *authpb.Permission) *placementpb.AuthInterval {
-	key, end := p.Key, p.RangeEnd
-	if len(key) == 0 && len(end) > 0 {
-		key = []byte{0} // The smallest key.
+// coversKeys is false for the intervals that only older versions of etcd accept. An empty key is
+// one of them whatever the range end, because etcd's permission check sorts it after all keys.
+func coversKeys(p *authpb.Permission) bool {
+	return len(p.Key) > 0 && (len(p.RangeEnd) == 0 || bytes.Equal(p.RangeEnd, []byte{0}) || bytes.Compare(p.Key, p.RangeEnd) < 0)
+}
+
+// validNames returns distinct UTF-8 names for all users or all roles. Other names, which etcd
+// accepts up to 3.6, are escaped.
+func validNames[T interface{ GetName() []byte }](all []T, renamed *examples) []string {
+	names, taken := make([]string, len(all)), make(map[string]bool, len(all))
+	for i, one := range all {
+		names[i] = string(one.GetName())
+		taken[names[i]] = true
 	}
-	if len(key) == 0 || len(end) > 0 && !bytes.Equal(end, []byte{0}) && bytes.Compare(key, end) >= 0 {
-		return nil
+	for i, old := range names {
+		if utf8.ValidString(old) {
+			continue
+		}
+		name := strconv.Quote(old)
+		name = name[1 : len(name)-1]
+		for taken[name] {
+			name += "_"
+		}
+		names[i], taken[name] = name, true
+		renamed.add("%.40q to %.120q", old, name)
 	}
-	return &placementpb.AuthInterval{Key: key, RangeEnd: end}
+	return names
 }

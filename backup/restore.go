@@ -61,6 +61,8 @@ type Restore struct {
 	// Keys counts the live keys, and Unleased those of them whose lease is not in the snapshot. As
 	// in etcd, such keys never expire. Load sets both.
 	Keys, Unleased int64
+	// Warnings tell the operator where the restored cluster differs from its source.
+	Warnings []string
 
 	opts     RestoreOptions
 	space    scratch.Space
@@ -116,9 +118,10 @@ func (r *Restore) readContent(ctx context.Context, file *etcdfile.Reader) error 
 	if err := r.adopt(state.Revision, state.Compacted, state.Leases); err != nil {
 		return err
 	}
-	if r.Meta.Auth, err = importAuth(&state.Auth); err != nil {
+	if r.Meta.Auth, r.Warnings, err = importAuth(&state.Auth); err != nil {
 		return err
 	}
+	r.Warnings = append(r.Warnings, corruptionWarning(state.Corrupt)...)
 	step := r.stage(ctx, Reading, file.Size())
 	return r.sortVersions(func(visit func(*mvcc.Version) error) error {
 		return file.Versions(func(v *mvcc.Version) error {

@@ -49,9 +49,9 @@ func NewReader(file io.ReaderAt, size int64) (r *Reader, err error) {
 	}
 	if version := r.StorageVersion(); version != "" {
 		var major, minor, patch uint
-		if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil || major != 3 || minor > 7 {
-			return nil, fmt.Errorf("the snapshot has etcd's storage version %.20q, and this release reads up to %s: "+
-				"use a newer Hawser, or downgrade etcd first", version, StorageVersion)
+		if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil || major != 3 || minor > newestMinorVersion {
+			return nil, fmt.Errorf("the snapshot has etcd's storage version %.20q, and this release reads up to 3.%d: "+
+				"use a newer Hawser, or downgrade etcd first", version, newestMinorVersion)
 		}
 	}
 	return r, nil
@@ -128,8 +128,26 @@ func (r *Reader) State() (s *State, err error) {
 	if s.Leases, err = r.leases(); err != nil {
 		return nil, err
 	}
+	if s.Corrupt, err = r.corruptMembers(); err != nil {
+		return nil, err
+	}
 	s.Auth, err = r.auth()
 	return s, err
+}
+
+func (r *Reader) corruptMembers() (ids []uint64, err error) {
+	const corruptAlarm = 2
+	err = r.each(alarmBucket, func(key, _ []byte) error {
+		alarm, ok := parseSmall(key) // An AlarmMember message.
+		if !ok {
+			return damaged("alarm %.20x is invalid", key)
+		}
+		if alarm.numbers[2] == corruptAlarm {
+			ids = append(ids, alarm.numbers[1])
+		}
+		return nil
+	})
+	return ids, err
 }
 
 // revisions returns the revisions with which etcd would start. A compaction that was scheduled
@@ -187,8 +205,8 @@ func (r *Reader) auth() (a Auth, err error) {
 		a.Revision = binary.BigEndian.Uint64(revision)
 	}
 	err = r.each(userBucket, func(key, value []byte) error {
-		u := &authpb.User{}
-		if proto.Unmarshal(value, u) != nil || !bytes.Equal(u.Name, key) {
+		u, ok := decodeUser(value)
+		if !ok || !bytes.Equal(nameKey(u.Name), key) {
 			return damaged("user %.40q is invalid", key)
 		}
 		a.Users = append(a.Users, u)
@@ -199,13 +217,34 @@ func (r *Reader) auth() (a Auth, err error) {
 	}
 	err = r.each(roleBucket, func(key, value []byte) error {
 		role := &authpb.Role{}
-		if proto.Unmarshal(value, role) != nil || !bytes.Equal(role.Name, key) {
+		if proto.Unmarshal(value, role) != nil || !bytes.Equal(nameKey(role.Name), key) {
 			return damaged("role %.40q is invalid", key)
 		}
 		a.Roles = append(a.Roles, role)
 		return nil
 	})
 	return a, err
+}
+
+// decodeUser accepts role names that are not UTF-8, as etcd does up to 3.6 and proto.Unmarshal
+// does not.
+func decodeUser(value []byte) (*authpb.User, bool) {
+	u := &authpb.User{}
+	var err error
+	ok := eachField(value, func(field protowire.Number, _ uint64, data []byte) {
+		switch field {
+		case 1:
+			u.Name = bytes.Clone(data)
+		case 2:
+			u.Password = bytes.Clone(data)
+		case 3:
+			u.Roles = append(u.Roles, string(data))
+		case 4:
+			u.Options = &authpb.UserAddOptions{}
+			err = errors.Join(err, proto.Unmarshal(data, u.Options))
+		}
+	})
+	return u, ok && err == nil
 }
 
 // Versions visits all versions in revision order. A version is valid during the call. Rows that

@@ -3,11 +3,14 @@
 package etcdfile
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
+	"go.etcd.io/bbolt"
 	"go.etcd.io/etcd/api/v3/authpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -16,8 +19,13 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
-// StorageVersion is the etcd schema that Write produces, and the newest that can be read.
-const StorageVersion = "3.7.0"
+const (
+	// StorageVersion is the etcd schema that Writer produces. etcd 3.7 has the same one and raises
+	// the number itself, while 3.6 refuses a higher one. Earlier versions ignore it.
+	StorageVersion = "3.6.0"
+	// newestMinorVersion is that of the newest schema that can be read.
+	newestMinorVersion = 7
+)
 
 // Buckets of etcd's database.
 const (
@@ -57,6 +65,8 @@ type State struct {
 	Compacted int64
 	Leases    []Lease
 	Auth      Auth
+	// Corrupt lists the members that have a CORRUPT alarm. It is not written.
+	Corrupt []uint64
 }
 
 // Lease is a client lease. Times are in seconds. Remaining is 0 unless it was checkpointed.
@@ -68,6 +78,16 @@ type Auth struct {
 	Revision uint64
 	Users    []*authpb.User
 	Roles    []*authpb.Role
+}
+
+// nameKey returns the key of a user's or a role's row. Only Hawser accepts a name that is too long
+// for a key. etcd lists such a row, and does not find it by its name.
+func nameKey(name []byte) []byte {
+	if len(name) <= bbolt.MaxKeySize {
+		return name
+	}
+	sum := sha256.Sum256(name)
+	return slices.Concat(name[:bbolt.MaxKeySize-len(sum)], sum[:])
 }
 
 // A key of the key bucket is the revision, '_' and the sub-revision, with 't' appended for a

@@ -118,9 +118,10 @@ func (w *Writer) commit() (err error) {
 
 // Finish adds the state and completes the database.
 func (w *Writer) Finish(s *State) error {
-	// etcd takes its revision from the last row. If nothing was written at s.Revision, a tombstone
-	// of the empty key, which no request can name, keeps the revision from moving back.
-	if s.Revision > max(w.lastRevision, s.Compacted, 1) {
+	// etcd takes its revision from the last row, and etcdutl bumps that row's even if the compacted
+	// revision is higher. If nothing was written at s.Revision, a tombstone of the empty key, which
+	// no request can name, keeps the revision from moving back.
+	if s.Revision > max(w.lastRevision, 1) {
 		if err := w.put(keyBucket, appendPlace(nil, mvcc.Place{Revision: s.Revision}, true), []byte{}); err != nil {
 			return err
 		}
@@ -168,7 +169,7 @@ func (w *Writer) putAuth(s *State) error {
 		if err != nil {
 			return err
 		}
-		return w.put(bucket, name, value)
+		return w.put(bucket, nameKey(name), value)
 	}
 	for _, u := range s.Auth.Users {
 		if err := putMessage(userBucket, u.Name, u); err != nil {

@@ -192,6 +192,9 @@ func (a *app) restoreSnapshot(ctx context.Context, path string, cfg node.Restore
 	if err != nil {
 		return err
 	}
+	for _, warning := range r.Warnings {
+		fmt.Fprintln(a.stderr, "Warning:", warning)
+	}
 	if r.UnleasedKeys > 0 {
 		fmt.Fprintf(a.stderr, "Warning: %d keys have a lease that is not in the snapshot. As in etcd, they do not expire.\n", r.UnleasedKeys)
 	}

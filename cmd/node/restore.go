@@ -48,6 +48,8 @@ type Restored struct {
 	Ranges, Leases    int
 	// Keys and UnleasedKeys are as in backup.Restore.
 	Keys, UnleasedKeys int64
+	// Warnings are sentences for the operator.
+	Warnings []string
 }
 
 // Restore creates the data directory of a founder of a new cluster from an etcd snapshot. After an
@@ -153,6 +155,7 @@ func (j *restoreJob) build(ctx context.Context, dir string) (Restored, error) {
 	return Restored{
 		ClusterID: clusterID, NodeID: j.nodeID, Revision: r.Meta.Revision,
 		Ranges: len(r.Boundaries) + 1, Leases: len(r.Meta.Leases), Keys: r.Keys, UnleasedKeys: r.Unleased,
+		Warnings: r.Warnings,
 	}, nil
 }
 
