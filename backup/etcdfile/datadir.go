@@ -57,10 +57,36 @@ func ReadFile(file *os.File) (*Reader, error) {
 // Close closes the database.
 func (d *DataDir) Close() error { return d.file.Close() }
 
-// Signature changes when etcd writes to the database, or when the database is replaced.
+// Signature changes when anything writes to the database, even a tool that changes no data.
 func (d *DataDir) Signature() (string, error) {
 	revision, _, err := d.revisions()
-	return fmt.Sprintf("etcd revision %d, transaction %d, %d pages\n", revision, d.bolt.transaction, d.bolt.pages), err
+	return signaturePrefix(revision) + fmt.Sprintf("transaction %d, %d pages\n", d.bolt.transaction, d.bolt.pages), err
+}
+
+func signaturePrefix(revision int64) string { return fmt.Sprintf("etcd revision %d, ", revision) }
+
+// SameRevision reports whether the database has the revision that it had at an earlier Signature.
+func (d *DataDir) SameRevision(signature string) bool {
+	revision, _, err := d.revisions()
+	return err == nil && strings.HasPrefix(signature, signaturePrefix(revision))
+}
+
+// WALFiles returns the paths of the WAL's files in order. There is at least one.
+func (d *DataDir) WALFiles() (paths []string, err error) {
+	dir := filepath.Join(d.path, "member", "wal")
+	entries, err := os.ReadDir(dir)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return nil, err
+	}
+	for _, entry := range entries { // The names start with a fixed-width sequence number.
+		if strings.HasSuffix(entry.Name(), ".wal") {
+			paths = append(paths, filepath.Join(dir, entry.Name()))
+		}
+	}
+	if len(paths) == 0 {
+		return nil, fmt.Errorf("there is no WAL in %s to compare with the database", dir)
+	}
+	return paths, nil
 }
 
 // Membership describes the cluster that a data directory belongs to.
@@ -88,16 +114,16 @@ func (d *DataDir) Membership() (Membership, error) {
 		return Membership{}, fmt.Errorf("%w: the WAL is ahead of the database, which ends at index %d", ErrUnsafe, applied)
 	}
 	// etcdutl writes the first term's member list and nothing else. Any election raises the term.
-	m := Membership{Self: wal.nodeID, Restored: !wal.served && wal.term <= 1 && wal.firstIndex == 1 && applied == uint64(len(wal.members))}
-	members := make(map[uint64]Member)
-	maps.Copy(members, wal.members)
+	m := Membership{Self: wal.nodeID, Restored: !wal.served && wal.term <= 1 && wal.firstIndex == 1 && applied == uint64(len(wal.changes))}
+	stored := make(map[uint64]Member)
 	if !m.Restored {
-		if err := d.addMembers(members); err != nil {
+		if err := d.addMembers(stored); err != nil {
 			return Membership{}, err
 		}
-		if len(members) > 1 {
-			return Membership{}, fmt.Errorf("%w: it belongs to one of %d members, and the others may be ahead", ErrUnsafe, len(members))
-		}
+	}
+	members := possibleMembers(stored, wal.changes, applied)
+	if !m.Restored && len(members) > 1 {
+		return Membership{}, fmt.Errorf("%w: it belongs to one of %d members, and the others may be ahead", ErrUnsafe, len(members))
 	}
 	if _, ok := members[m.Self]; !ok || m.Self == 0 {
 		return Membership{}, fmt.Errorf("%w: its member %x is not in the cluster", ErrUnsafe, m.Self)
@@ -119,19 +145,12 @@ func (d *DataDir) addMembers(members map[uint64]Member) error {
 }
 
 func (d *DataDir) readWAL() (*walSummary, error) {
-	dir := filepath.Join(d.path, "member", "wal")
-	entries, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	paths, err := d.WALFiles()
+	if err != nil {
 		return nil, err
 	}
-	// The names start with a fixed-width sequence number.
-	entries = slices.DeleteFunc(entries, func(e os.DirEntry) bool { return !strings.HasSuffix(e.Name(), ".wal") })
-	if len(entries) == 0 {
-		return nil, fmt.Errorf("there is no WAL in %s to compare with the database", dir)
-	}
 	wal := &walSummary{}
-	for _, entry := range entries {
-		path := filepath.Join(dir, entry.Name())
+	for _, path := range paths {
 		if err := wal.readFile(path); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}

@@ -2,7 +2,6 @@ package etcdfile
 
 import (
 	"bufio"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -21,11 +20,10 @@ const (
 	snapshotRecord = 5
 )
 
-// Types of Raft entries and of configuration changes.
+// Types of Raft entries.
 const (
-	normalEntry      = 0
-	confChangeEntry  = 1
-	removeNodeChange = 1
+	normalEntry     = 0
+	confChangeEntry = 1
 )
 
 // Member is a member of an etcd cluster, in etcd's JSON.
@@ -45,8 +43,8 @@ type walSummary struct {
 	firstIndex, lastWrite uint64
 	// served is true if there is any entry besides configuration changes.
 	served bool
-	// members were added by the entries and not removed.
-	members map[uint64]Member
+	// changes are in the order of the file.
+	changes []memberChange
 
 	// checksum chains the records of all files.
 	checksum uint32
@@ -131,7 +129,7 @@ func (w *walSummary) addRecord(encoded []byte) bool {
 	case stateRecord:
 		w.term = max(w.term, m.numbers[1])
 	case entryRecord:
-		return w.addEntry(m.numbers[1], m.numbers[3], m.data[4])
+		return w.addEntry(m.numbers[1], m.numbers[2], m.numbers[3], m.data[4])
 	case checksumRecord, snapshotRecord:
 	default:
 		return false
@@ -139,7 +137,7 @@ func (w *walSummary) addRecord(encoded []byte) bool {
 	return true
 }
 
-func (w *walSummary) addEntry(kind, index uint64, data []byte) bool {
+func (w *walSummary) addEntry(kind, term, index uint64, data []byte) bool {
 	if index == 0 {
 		return false
 	}
@@ -154,18 +152,8 @@ func (w *walSummary) addEntry(kind, index uint64, data []byte) bool {
 		}
 		return true
 	case confChangeEntry:
-		change, ok := parseSmall(data)
-		id := change.numbers[3]
-		if change.numbers[2] == removeNodeChange {
-			delete(w.members, id)
-			return ok
-		}
-		var member Member
-		_ = json.Unmarshal(change.data[4], &member) // Without URLs the member still counts.
-		if member.ID = id; w.members == nil {
-			w.members = make(map[uint64]Member)
-		}
-		w.members[id] = member
+		change, ok := parseMemberChange(index, term, data)
+		w.changes = append(w.changes, change)
 		return ok
 	}
 	return false

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -26,18 +27,24 @@ func hasEtcdData(dir string) bool {
 }
 
 // importEtcd builds Hawser's files beside those of an etcd in the data directory, unless they exist
-// already. It never changes etcd's files.
+// already, and then sets etcd's database aside.
 func (c *Config) importEtcd(ctx context.Context) error {
-	if !hasEtcdData(c.DataDir) {
-		return nil
-	}
 	if engine.HasIdentity(vfs.Default, c.DataDir) {
-		return checkEtcdUnchanged(c.DataDir)
+		return c.finishImport()
+	}
+	if !hasEtcdData(c.DataDir) {
+		aside := engine.SetAsidePath(vfs.Default, c.DataDir)
+		if _, err := os.Stat(aside); err != nil {
+			return nil
+		}
+		return fmt.Errorf("%s was imported from etcd, and Hawser's files are missing: to start without data, empty the directory; "+
+			"to import etcd's outdated data again, replace the file %s with %s",
+			c.DataDir, filepath.Dir(etcdfile.DatabasePath(c.DataDir)), aside)
 	}
 	err := c.runImport(ctx)
 	switch {
 	case err == nil:
-		return nil
+		return c.finishImport()
 	case errors.Is(err, etcdfile.ErrUnsafe):
 		return fmt.Errorf("%s: %w\nWith etcd running, take a snapshot. Then stop etcd, and restore the snapshot on every member:\n%s",
 			c.DataDir, err, c.migrationCommands())
@@ -77,6 +84,9 @@ func (c *Config) runImport(ctx context.Context) error {
 	c.Logger.Info("imported an etcd data directory; its member subdirectory is no longer used",
 		zap.Int64("revision", restored.Revision), zap.Int64("keys", restored.Keys), zap.Int("ranges", restored.Ranges),
 		zap.Int("leases", restored.Leases), zap.Int64("keys-with-unknown-lease", restored.UnleasedKeys))
+	for _, warning := range restored.Warnings {
+		c.Logger.Warn("imported data needs attention", zap.String("warning", warning))
+	}
 	return nil
 }
 
@@ -109,34 +119,57 @@ func logProgress(log *zap.Logger) func(backup.Stage, float64) {
 	}
 }
 
-// checkEtcdUnchanged rejects a directory whose etcd files may be newer than Hawser's: etcd ran on
-// them after the import, or a restore replaced them. Ignoring them would serve the wrong data.
-func checkEtcdUnchanged(path string) error {
-	imported, err := engine.ImportedFrom(vfs.Default, path)
+// finishImport runs at every start on Hawser's files. It rejects a directory whose etcd files may be
+// newer: etcd ran on them after the import, or a restore replaced them. Ignoring them would serve
+// the wrong data. Otherwise it sets the imported database aside, which a crash or an earlier release
+// may have left in place.
+func (c *Config) finishImport() error {
+	imported, err := engine.ReadImport(vfs.Default, c.DataDir)
 	if err != nil {
 		return err
 	}
-	dir, err := etcdfile.OpenDataDir(path)
-	if err == nil {
-		defer dir.Close()
-	}
-	switch {
+	// Any other error means that etcd's files are missing or of no use to anyone.
+	switch dir, err := etcdfile.OpenDataDir(c.DataDir); {
 	case errors.Is(err, etcdfile.ErrUnsafe):
-		return fmt.Errorf("%s: etcd is running on this data directory: stop it first", path)
-	case err != nil:
-		return nil // Unreadable files of etcd are of no use to anyone.
-	case imported == "":
-		// Earlier releases ignored etcd's files here, so only a restore counts.
-		if m, err := dir.Membership(); err != nil || !m.Restored {
-			return nil
-		}
-	default:
-		if now, err := dir.Signature(); err != nil || now == imported {
-			return nil
+		return fmt.Errorf("%s: etcd is running on this data directory: stop it first", c.DataDir)
+	case err == nil:
+		defer dir.Close()
+		if mayBeNewer(dir, imported) {
+			return fmt.Errorf("%[1]s holds Hawser's data and etcd data that was not imported: to keep Hawser's, move %[2]s away; "+
+				"to import etcd's, move everything else in %[1]s away", c.DataDir, filepath.Join(c.DataDir, "member"))
 		}
 	}
-	return fmt.Errorf("%[1]s holds Hawser's data and etcd data that was not imported: to keep Hawser's, move %[2]s away; "+
-		"to import etcd's, move everything else in %[1]s away", path, filepath.Join(path, "member"))
+	if imported == nil || imported.Finished {
+		return nil
+	}
+	// etcd's files may be on a read-only mount. That is no reason not to serve.
+	if err := engine.FinishImport(vfs.Default, c.DataDir); err != nil {
+		c.Logger.Warn("failed to set etcd's outdated database aside; a copy of it is not a backup",
+			zap.String("path", etcdfile.DatabasePath(c.DataDir)), zap.Error(err))
+	}
+	return nil
+}
+
+// mayBeNewer reports whether etcd's files beside Hawser's may be the data that the operator wants.
+func mayBeNewer(dir *etcdfile.DataDir, imported *engine.Import) bool {
+	if imported == nil {
+		// Earlier releases ignored etcd's files here, so only a restore counts.
+		m, err := dir.Membership()
+		return err == nil && m.Restored
+	}
+	if imported.Finished {
+		return true
+	}
+	if now, err := dir.Signature(); err != nil || now == imported.Source {
+		return false
+	}
+	// 'etcdutl hashkv' and 'etcdutl defrag' write to the database, but only etcd and a restore write
+	// to the WAL.
+	paths, err := dir.WALFiles()
+	return err != nil || !dir.SameRevision(imported.Source) || slices.ContainsFunc(paths, func(path string) bool {
+		info, err := os.Stat(path)
+		return err != nil || info.ModTime().After(imported.Time)
+	})
 }
 
 // migrationCommands returns the commands that move this member's data through a snapshot.

@@ -67,6 +67,7 @@ func TestImportOfDirectoriesThatEtcdutlRestored(t *testing.T) {
 	for _, n := range h.start().Nodes {
 		wantSame(t, "imported", observe(t, address(n)), want)
 	}
+	putEtcdFilesBack(t, h.Nodes[0].Dir())
 	if !maps.Equal(files(t, etcdFiles), before) {
 		t.Error("etcd's files were changed")
 	}
@@ -108,7 +109,9 @@ func TestImportOfAStoppedEtcd(t *testing.T) {
 		}
 		n.Close()
 
-		// etcd can still use its files. Hawser then cannot know which data is wanted.
+		// etcd can use its files once they are back. Hawser then cannot know which data is wanted.
+		wantEtcdRefuses(t, binary, n.Dir())
+		putEtcdFilesBack(t, n.Dir())
 		etcd = startEtcd(t, binary, n.Dir())
 		must(dial(t, etcd.Endpoint, "root").Put(t.Context(), "/new", "etcd"))(t)
 		etcd.Stop()
