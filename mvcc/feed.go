@@ -13,7 +13,11 @@ import (
 // EventsLimit bounds what is read of the revision index at once: it ends before a row once
 // there are as many bytes of keys and values, or as many rows were walked, whosever they
 // are.
-type EventsLimit struct{ Bytes, Rows int }
+type EventsLimit struct {
+	Bytes, Rows int
+	// Revisions, unless 0, ends the read once so many whole revisions have events.
+	Revisions int
+}
 
 // EventsPart is a part of the events of some spans.
 type EventsPart struct {
@@ -107,9 +111,10 @@ func (l *pendingList) appendEvents(events []Event, start, end []byte, after, upT
 func (s *Store) readEvents(part *EventsPart, from Place, upTo int64, limit EventsLimit, pause func() error, wants func(EventRow) bool) error {
 	part.Next = Place{Revision: max(from.Revision, upTo+1)}
 	rows, size := 0, 0
+	revisions, last := 0, int64(0)
 	var paused error
 	err := s.walkEvents(from, upTo, false, func(row EventRow) (want, more bool) {
-		if rows > 0 && (rows >= limit.Rows || size >= limit.Bytes) {
+		if rows > 0 && (rows >= limit.Rows || size >= limit.Bytes || limit.Revisions > 0 && revisions >= limit.Revisions && row.Revision > last) {
 			part.Next = Place{row.Revision, row.Sub}
 			return false, false
 		}
@@ -122,6 +127,9 @@ func (s *Store) readEvents(part *EventsPart, from Place, upTo int64, limit Event
 	}, func(e Event) (bool, error) {
 		part.Events = append(part.Events, e)
 		size += len(e.Kv.Key) + len(e.Kv.Value)
+		if e.Revision > last {
+			revisions, last = revisions+1, e.Revision
+		}
 		return true, nil
 	})
 	return cmp.Or(err, paused)

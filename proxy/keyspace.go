@@ -84,6 +84,7 @@ func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 	k.Watch = watch.NewService(k.Frontier, cfg.Watch)
 	k.Feeds = remote.NewFeeds(k.Ranges, k.Watch, cfg.Logger)
 	k.History.Feeds, k.Feeds.Wanted = k.Feeds, k.Frontier.Follows
+	k.Feeds.Previous = k.Watch.PreviousDemand()
 	k.Frontier.OnDemand(k.Ranges.IsRemote)
 
 	cfg.Router.Ranges, cfg.Router.Frontier, cfg.Router.Logger = k.Ranges, routerFrontier{k.Frontier, k.Ranges, &k.pace}, cfg.Logger

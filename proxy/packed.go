@@ -47,15 +47,15 @@ func (p *packedResponse) buffers() mem.BufferSlice {
 
 // sendPacked sends a response with the events of a large revision, which are encoded:
 // in one message, or in fragments if the watcher asked for them.
-func (s *watchServer) sendPacked(ctx context.Context, r *watch.Response, stream grpc.ServerStream) error {
+func (s *watchServer) sendPacked(ctx context.Context, r *watch.Response, previous watch.PreviousReader, stream grpc.ServerStream) error {
 	n := r.NumEvents()
 	wr := &pb.WatchResponse{Header: &pb.ResponseHeader{Revision: r.Revision}, WatchId: r.WatchID}
 	s.cfg.FillHeader(wr.Header)
 	var err error
 	if r.Fragment {
-		err = s.sendPackedFragments(r, wr, stream)
+		err = s.sendPackedFragments(r, previous, wr, stream)
 	} else {
-		err = s.sendPackedWhole(ctx, r, wr, stream)
+		err = s.sendPackedWhole(ctx, r, previous, wr, stream)
 	}
 	if err == nil && s.cfg.Sent != nil {
 		s.cfg.Sent(n)
@@ -64,7 +64,7 @@ func (s *watchServer) sendPacked(ctx context.Context, r *watch.Response, stream 
 }
 
 // sendPackedWhole is sendWhole.
-func (s *watchServer) sendPackedWhole(ctx context.Context, r *watch.Response, wr *pb.WatchResponse, stream grpc.ServerStream) error {
+func (s *watchServer) sendPackedWhole(ctx context.Context, r *watch.Response, previous watch.PreviousReader, wr *pb.WatchResponse, stream grpc.ServerStream) error {
 	frame, err := proto.Marshal(wr)
 	if err != nil {
 		return err
@@ -72,10 +72,10 @@ func (s *watchServer) sendPackedWhole(ctx context.Context, r *watch.Response, wr
 	p := &packedResponse{frame: frame}
 	share := s.cfg.Responses.NewShare()
 	if r.ReadsPrevious() {
-		err = s.cfg.Responses.Try(ctx, share, func() error { return s.encode(r, p, share.HoldEncoded) })
+		err = s.cfg.Responses.Try(ctx, share, func() error { return s.encode(r, previous, p, share.HoldEncoded) })
 	} else {
 		size := int64(0)
-		if err = s.encode(r, p, func(n int64) error { size += n; return nil }); err == nil {
+		if err = s.encode(r, previous, p, func(n int64) error { size += n; return nil }); err == nil {
 			err = s.cfg.Responses.Wait(ctx, share, size)
 		}
 	}
@@ -92,8 +92,8 @@ func (s *watchServer) sendPackedWhole(ctx context.Context, r *watch.Response, wr
 
 // encode puts the events of a response into p. hold is told of the bytes of each
 // piece; after its error p has no events.
-func (s *watchServer) encode(r *watch.Response, p *packedResponse, hold func(n int64) error) error {
-	events, err := s.pieces(r, hold)
+func (s *watchServer) encode(r *watch.Response, previous watch.PreviousReader, p *packedResponse, hold func(n int64) error) error {
+	events, err := s.pieces(r, previous, hold)
 	if err == nil {
 		err = hold(int64(len(p.frame)))
 	}
@@ -103,8 +103,8 @@ func (s *watchServer) encode(r *watch.Response, p *packedResponse, hold func(n i
 	return err
 }
 
-func (s *watchServer) pieces(r *watch.Response, hold func(n int64) error) (events [][]byte, err error) {
-	for b, err := range r.Encoded(s.cfg.Previous, s.cfg.PreviousBatch) {
+func (s *watchServer) pieces(r *watch.Response, previous watch.PreviousReader, hold func(n int64) error) (events [][]byte, err error) {
+	for b, err := range r.Encoded(previous, nil) {
 		if err != nil {
 			return nil, err
 		}
@@ -117,7 +117,7 @@ func (s *watchServer) pieces(r *watch.Response, hold func(n int64) error) (event
 }
 
 // sendPackedFragments cuts where sendFragments does.
-func (s *watchServer) sendPackedFragments(r *watch.Response, wr *pb.WatchResponse, stream grpc.ServerStream) error {
+func (s *watchServer) sendPackedFragments(r *watch.Response, previous watch.PreviousReader, wr *pb.WatchResponse, stream grpc.ServerStream) error {
 	wr.Fragment = true
 	more, err := proto.Marshal(wr)
 	if err != nil {
@@ -130,7 +130,7 @@ func (s *watchServer) sendPackedFragments(r *watch.Response, wr *pb.WatchRespons
 	}
 	piece := &packedResponse{frame: more}
 	n, size := 0, len(more)
-	for b, err := range r.Encoded(s.cfg.Previous, s.cfg.PreviousBatch) {
+	for b, err := range r.Encoded(previous, nil) {
 		if err != nil {
 			return err
 		}

@@ -28,7 +28,9 @@ type WatchConfig struct {
 	Guard *Guard
 	// Previous reads the version of a key at a revision, for prev_kv.
 	Previous watch.PreviousReader
-	// PreviousBatch reads those of several keys at once. May be nil.
+	// PreviousVersions reads many at once. nil: PreviousBatch does.
+	PreviousVersions watch.VersionsReader
+	// PreviousBatch reads those of one revision at once. May be nil.
 	PreviousBatch watch.BatchReader
 	// FillHeader completes a header that has its revision.
 	FillHeader func(*pb.ResponseHeader)
@@ -54,6 +56,9 @@ type watchServer struct {
 // NewWatchServer returns etcd's Watch service.
 func NewWatchServer(cfg WatchConfig) pb.WatchServer {
 	cfg.Previous = watch.ReadPrevious(cfg.Previous)
+	if cfg.PreviousVersions == nil {
+		cfg.PreviousVersions = cfg.PreviousBatch.Versions()
+	}
 	if cfg.Guard == nil {
 		cfg.Guard = NewGuard(off{}, nil, false)
 	}
@@ -182,7 +187,9 @@ func known(req *pb.WatchRequest) bool {
 
 // send sends what the service queues for the stream.
 func (s *watchServer) send(ctx context.Context, stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse], client *watch.Client) error {
+	ahead := watch.ReadAhead{One: s.cfg.Previous, Many: s.cfg.PreviousVersions}
 	for {
+		ahead.Release()
 		responses, err := client.Next(ctx)
 		if err != nil {
 			return err
@@ -190,12 +197,12 @@ func (s *watchServer) send(ctx context.Context, stream grpc.BidiStreamingServer[
 		for i, r := range responses {
 			responses[i] = nil // what is sent is not held
 			if r.Packed() {
-				if err := s.sendPacked(ctx, r, stream); err != nil {
+				if err := s.sendPacked(ctx, r, ahead.For(r, responses[i+1:]), stream); err != nil {
 					return err
 				}
 				continue
 			}
-			wr, err := r.WatchResponse(s.cfg.Previous)
+			wr, err := r.WatchResponse(ahead.For(r, responses[i+1:]))
 			if err != nil {
 				return err
 			}

@@ -2140,7 +2140,12 @@ type EventsRequest struct {
 	FromSub      uint32      `protobuf:"varint,4,opt,name=from_sub,json=fromSub,proto3" json:"from_sub,omitempty"`
 	UpTo         int64       `protobuf:"varint,5,opt,name=up_to,json=upTo,proto3" json:"up_to,omitempty"`
 	// max_bytes bounds the events. 0: the replica's own bound, which holds in any case.
-	MaxBytes      uint32 `protobuf:"varint,6,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	MaxBytes uint32 `protobuf:"varint,6,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	// previous asks for events with their previous versions. Any event may still come without.
+	// Older releases ignore it.
+	Previous bool `protobuf:"varint,7,opt,name=previous,proto3" json:"previous,omitempty"`
+	// max_revisions bounds the revisions that have events. 0: no bound. Older releases ignore it.
+	MaxRevisions  uint32 `protobuf:"varint,8,opt,name=max_revisions,json=maxRevisions,proto3" json:"max_revisions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2213,6 +2218,20 @@ func (x *EventsRequest) GetUpTo() int64 {
 func (x *EventsRequest) GetMaxBytes() uint32 {
 	if x != nil {
 		return x.MaxBytes
+	}
+	return 0
+}
+
+func (x *EventsRequest) GetPrevious() bool {
+	if x != nil {
+		return x.Previous
+	}
+	return false
+}
+
+func (x *EventsRequest) GetMaxRevisions() uint32 {
+	if x != nil {
+		return x.MaxRevisions
 	}
 	return 0
 }
@@ -2315,7 +2334,9 @@ type FeedsRequest struct {
 	// replica has resolved is, which is left to the history.
 	After int64 `protobuf:"varint,4,opt,name=after,proto3" json:"after,omitempty"`
 	// cancel ends the feed.
-	Cancel        bool `protobuf:"varint,5,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	Cancel bool `protobuf:"varint,5,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	// previous is as in EventsRequest.
+	Previous      bool `protobuf:"varint,6,opt,name=previous,proto3" json:"previous,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2381,6 +2402,13 @@ func (x *FeedsRequest) GetAfter() int64 {
 func (x *FeedsRequest) GetCancel() bool {
 	if x != nil {
 		return x.Cancel
+	}
+	return false
+}
+
+func (x *FeedsRequest) GetPrevious() bool {
+	if x != nil {
+		return x.Previous
 	}
 	return false
 }
@@ -3025,7 +3053,7 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\"K\n" +
 	"\x16TransferLeaderResponse\x121\n" +
-	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\"\xd2\x01\n" +
+	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\"\x93\x02\n" +
 	"\rEventsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x120\n" +
@@ -3033,21 +3061,24 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\rfrom_revision\x18\x03 \x01(\x03R\ffromRevision\x12\x19\n" +
 	"\bfrom_sub\x18\x04 \x01(\rR\afromSub\x12\x13\n" +
 	"\x05up_to\x18\x05 \x01(\x03R\x04upTo\x12\x1b\n" +
-	"\tmax_bytes\x18\x06 \x01(\rR\bmaxBytes\"\xea\x01\n" +
+	"\tmax_bytes\x18\x06 \x01(\rR\bmaxBytes\x12\x1a\n" +
+	"\bprevious\x18\a \x01(\bR\bprevious\x12#\n" +
+	"\rmax_revisions\x18\b \x01(\rR\fmaxRevisions\"\xea\x01\n" +
 	"\x0eEventsResponse\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\x12\x16\n" +
 	"\x06events\x18\x02 \x01(\fR\x06events\x12#\n" +
 	"\rnext_revision\x18\x03 \x01(\x03R\fnextRevision\x12\x19\n" +
 	"\bnext_sub\x18\x04 \x01(\rR\anextSub\x12\x1a\n" +
 	"\bcomplete\x18\x05 \x01(\x03R\bcomplete\x121\n" +
-	"\apending\x18\x06 \x01(\v2\x17.hawser.rangepb.PendingR\apending\"\x8c\x01\n" +
+	"\apending\x18\x06 \x01(\v2\x17.hawser.rangepb.PendingR\apending\"\xa8\x01\n" +
 	"\fFeedsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x14\n" +
 	"\x05after\x18\x04 \x01(\x03R\x05after\x12\x16\n" +
-	"\x06cancel\x18\x05 \x01(\bR\x06cancel\"\xc7\x01\n" +
+	"\x06cancel\x18\x05 \x01(\bR\x06cancel\x12\x1a\n" +
+	"\bprevious\x18\x06 \x01(\bR\bprevious\"\xc7\x01\n" +
 	"\rFeedsResponse\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12-\n" +
 	"\x05chunk\x18\x02 \x01(\v2\x15.hawser.rangepb.ChunkH\x00R\x05chunk\x123\n" +

@@ -27,10 +27,11 @@ var ErrMalformed = errors.New("rangewire: malformed message")
 //	row    key length, key | create revision | mod revision | version | lease | value length, value
 //	event  flags | revision | sub | key length, key | [span end length, end]
 //	       | [create revision | version | lease | value length, value]
+//	       | [create revision | mod revision | version | lease | value length, value]
 //	entry  revision | sub | crc | length | flags
 //
 // The key of an event is followed by an end if it is the deletion of a span, and by the
-// rest if it is no deletion.
+// rest if it is no deletion. The last part is the previous version, if a flag says so.
 const (
 	minRowBytes   = 6
 	minEventBytes = 4
@@ -41,8 +42,9 @@ const (
 	eventDelete byte = 1 << iota
 	eventSpan
 	eventSpanEnd
+	eventPrevious
 
-	knownEventFlags = eventDelete | eventSpan | eventSpanEnd
+	knownEventFlags = eventDelete | eventSpan | eventSpanEnd | eventPrevious
 )
 
 const (
@@ -54,7 +56,11 @@ const (
 
 // AppendRow appends a key-value; keysOnly leaves the value out.
 func AppendRow(dst []byte, kv *mvccpb.KeyValue, keysOnly bool) []byte {
-	dst = appendBytes(dst, kv.Key)
+	return appendVersion(appendBytes(dst, kv.Key), kv, keysOnly)
+}
+
+// appendVersion appends a row without its key.
+func appendVersion(dst []byte, kv *mvccpb.KeyValue, keysOnly bool) []byte {
 	dst = binary.AppendUvarint(dst, uint64(kv.CreateRevision))
 	dst = binary.AppendUvarint(dst, uint64(kv.ModRevision))
 	dst = binary.AppendUvarint(dst, uint64(kv.Version))
@@ -73,12 +79,7 @@ func DecodeRows(b []byte) ([]*mvccpb.KeyValue, error) {
 		all = append(all, mvccpb.KeyValue{})
 		kv := &all[len(all)-1]
 		kv.Key = d.bytes()
-		kv.CreateRevision, kv.ModRevision, kv.Version = d.positive(), d.positive(), d.positive()
-		kv.Lease = int64(d.uvarint())
-		if kv.Value = d.bytes(); len(kv.Value) == 0 {
-			kv.Value = nil
-		}
-		d.bad = d.bad || len(kv.Key) == 0 || kv.CreateRevision > kv.ModRevision
+		d.version(kv)
 	}
 	if d.bad {
 		return nil, fmt.Errorf("%w: row %d", ErrMalformed, len(all))
@@ -88,6 +89,27 @@ func DecodeRows(b []byte) ([]*mvccpb.KeyValue, error) {
 		rows[i] = &all[i]
 	}
 	return rows, nil
+}
+
+// version reads the rest of a row whose key is in kv.
+func (d *decoder) version(kv *mvccpb.KeyValue) {
+	kv.CreateRevision, kv.ModRevision, kv.Version = d.positive(), d.positive(), d.positive()
+	kv.Lease = int64(d.uvarint())
+	if kv.Value = d.bytes(); len(kv.Value) == 0 {
+		kv.Value = nil
+	}
+	d.bad = d.bad || len(kv.Key) == 0 || kv.CreateRevision > kv.ModRevision
+}
+
+// AppendEventWithPrevious appends an event and its previous version, which may be nil. It is only
+// for a peer that has asked: older releases take such an event for malformed.
+func AppendEventWithPrevious(dst []byte, e *mvcc.Event, previous *mvccpb.KeyValue) []byte {
+	flagsAt := len(dst)
+	if dst = AppendEvent(dst, e); previous == nil {
+		return dst
+	}
+	dst[flagsAt] |= eventPrevious
+	return appendVersion(dst, previous, false)
 }
 
 // AppendEvent appends an event, without its PrevKv.
@@ -149,14 +171,18 @@ func (d *decoder) event() (e mvcc.Event) {
 	}
 	d.bad = d.bad || flags&^knownEventFlags != 0 || len(kv.Key) == 0 ||
 		e.Span && !e.Delete || flags&eventSpanEnd != 0 && !e.Span
-	if e.Delete {
-		return e
+	if !e.Delete {
+		kv.CreateRevision, kv.Version, kv.Lease = d.positive(), d.positive(), int64(d.uvarint())
+		if kv.Value = d.bytes(); len(kv.Value) == 0 {
+			kv.Value = nil
+		}
+		d.bad = d.bad || kv.CreateRevision > e.Revision
 	}
-	kv.CreateRevision, kv.Version, kv.Lease = d.positive(), d.positive(), int64(d.uvarint())
-	if kv.Value = d.bytes(); len(kv.Value) == 0 {
-		kv.Value = nil
+	if flags&eventPrevious != 0 {
+		e.PrevKv = &mvccpb.KeyValue{Key: kv.Key}
+		d.version(e.PrevKv)
+		d.bad = d.bad || e.Span || e.PrevKv.ModRevision >= e.Revision
 	}
-	d.bad = d.bad || kv.CreateRevision > e.Revision
 	return e
 }
 

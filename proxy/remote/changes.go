@@ -3,6 +3,7 @@ package remote
 import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
 // Changes visits the events of pieces from a place up to a revision, in order, and holds one part
@@ -16,24 +17,9 @@ func (h *History) Changes(pieces []rangepb.Piece, from mvcc.Place, upTo int64, v
 	for _, s := range sources {
 		s.next = from
 	}
-	for {
-		var first *source
-		for _, s := range sources {
-			for len(s.events) == 0 && s.next.Revision <= upTo {
-				if err := h.read(s, upTo, everyDeletion); err != nil {
-					return err
-				}
-			}
-			if len(s.events) > 0 && (first == nil || comparePlaces(s.head(), first.head()) < 0) {
-				first = s
-			}
-		}
-		if first == nil {
-			return nil
-		}
-		if err := visit(&first.events[0]); err != nil {
-			return err
-		}
-		first.events = first.events[1:]
-	}
+	return h.merge(sources, &watch.Scan{
+		UpTo: upTo, Needs: everyDeletion,
+		Pick: func(mvcc.EventRow) (want, more bool) { return true, true },
+		Take: func(e mvcc.Event) error { return visit(&e) },
+	})
 }

@@ -16,6 +16,8 @@ type feed struct {
 	// node that was asked, and how many were before without a chunk in between.
 	node    uint64
 	attempt int
+	// previous: the node was asked for previous versions.
+	previous bool
 	// pending are the deletions whose events the history lacks.
 	pending []mvcc.PendingSpan
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
+	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
 // Watch takes what feeds bring: proxy/watch.Service, and the frontier below it. No method
@@ -39,6 +40,9 @@ type Watch interface {
 type Feeds struct {
 	// Wanted reports whether a remote range needs its feed. nil: all do. Set it before the first cut.
 	Wanted func(rangeID uint64) bool
+	// Previous has the spans whose feeds carry previous versions. nil: none do. Set it before the
+	// first cut.
+	Previous *watch.PreviousDemand
 
 	r     *Ranges
 	watch Watch
@@ -48,6 +52,8 @@ type Feeds struct {
 		sync.Mutex
 		feeds   map[uint64]*feed
 		streams map[uint64]*feedStream
+		// previousVersion is that of Previous when the feeds were last compared with it.
+		previousVersion uint64
 	}
 }
 
@@ -107,6 +113,7 @@ func (f *Feeds) Tick(patience int) {
 			f.dropLocked(d.RangeId)
 		}
 	}
+	f.followPreviousLocked()
 	f.mu.Unlock()
 	if len(switched) > 0 {
 		f.watch.HistoryGrew() // the pending deletions of those feeds no longer count
@@ -274,7 +281,8 @@ func (f *Feeds) request(id, node uint64) *rangepb.FeedsRequest {
 		return m
 	}
 	span := x.desc.Span()
-	m.Epoch = x.desc.Epoch
+	x.previous = f.Previous != nil && f.Previous.Overlaps(span)
+	m.Epoch, m.Previous = x.desc.Epoch, x.previous
 	f.mu.Unlock()
 	if m.After = f.watch.Taken(span); m.After == 0 {
 		m.After = -1

@@ -5,12 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 	"sync/atomic"
 	"time"
-
-	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -46,7 +43,10 @@ type History struct {
 	lost atomic.Bool
 }
 
-var _ watch.SpanHistory = (*History)(nil)
+var (
+	_ watch.SpanHistory = (*History)(nil)
+	_ watch.ScanHistory = (*History)(nil)
+)
 
 // Lose says that the history of this node is damaged: that of others is read from now on,
 // where they have any. It reports whether that is news.
@@ -69,46 +69,71 @@ func everyDeletion(mvcc.PendingSpan) bool { return true }
 // PickEventsOf implements watch.SpanHistory.
 func (h *History) PickEventsOf(spans []rangepb.Span, after, upTo int64, needs func(mvcc.PendingSpan) bool,
 	pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
+	return h.Scan(&watch.Scan{Spans: spans, After: after, UpTo: upTo, Needs: needs, Pick: pick, Take: fn})
+}
+
+// Scan implements watch.ScanHistory.
+func (h *History) Scan(scan *watch.Scan) error {
 	if h.Feeds.r.elsewhere.Load() == 0 && !h.lost.Load() {
-		return h.here(spans, after, upTo, pick, fn)
+		return h.here(scan.Spans, scan.After, scan.UpTo, scan.Pick, scan.Take)
 	}
-	pieces, err := h.pieces(spans, upTo)
+	pieces, err := h.pieces(scan.Spans, scan.UpTo)
 	if err != nil {
 		return h.later(err)
 	}
-	sources, err := h.sourcesOf(pieces, after)
+	sources, err := h.sourcesOf(pieces, scan.After)
 	if err != nil {
 		return h.later(err)
 	}
 	if len(sources) == 1 && sources[0].node == h.Feeds.r.cfg.NodeID && h.Here != nil {
-		return h.here(spans, after, upTo, pick, fn)
+		return h.here(scan.Spans, scan.After, scan.UpTo, scan.Pick, scan.Take)
 	}
-	for {
-		var first *source
-		for _, s := range sources {
-			for len(s.events) == 0 && s.next.Revision <= upTo {
-				if err := h.read(s, upTo, needs); err != nil {
-					return err
-				}
+	return h.merge(sources, scan)
+}
+
+// merge gives a scan the events of the sources, in order. A source is read when it has no event
+// left and its position is the lowest.
+func (h *History) merge(sources []*source, scan *watch.Scan) error {
+	page := page{upTo: scan.UpTo, needs: scan.Needs, revisions: scan.Revisions}
+	for len(sources) > 0 {
+		first := slices.MinFunc(sources, func(a, b *source) int { return comparePlaces(a.head(), b.head()) })
+		if len(first.events) == 0 {
+			if first.next.Revision > scan.UpTo || scan.Stop != nil && scan.Stop(first.next.Revision) {
+				break
 			}
-			if len(s.events) > 0 && (first == nil || comparePlaces(s.head(), first.head()) < 0) {
-				first = s
+			page.previous = scan.Previous != nil && scan.Previous()
+			if err := h.refill(sources, page); err != nil {
+				return err
 			}
-		}
-		if first == nil {
-			return nil
+			page.revisions = 0 // the estimate was too low
+			continue
 		}
 		e := first.events[0]
 		first.events = first.events[1:]
-		switch want, more := pick(mvcc.EventRow{Key: e.Kv.Key, Revision: e.Revision, Sub: e.Sub, Delete: e.Delete}); {
+		switch want, more := scan.Pick(mvcc.EventRow{Key: e.Kv.Key, Revision: e.Revision, Sub: e.Sub, Delete: e.Delete}); {
 		case !more:
 			return nil
 		case want:
-			if err := fn(e); err != nil {
+			if err := scan.Take(e); err != nil {
 				return err
 			}
 		}
 	}
+	return nil
+}
+
+// page says what is asked of a source.
+type page struct {
+	upTo      int64
+	needs     func(mvcc.PendingSpan) bool
+	revisions int
+	previous  bool
+}
+
+// refill reads all sources that have no event left, at the same time.
+func (h *History) refill(sources []*source, p page) error {
+	empty := slices.DeleteFunc(slices.Clone(sources), func(s *source) bool { return len(s.events) > 0 || s.next.Revision > p.upTo })
+	return h.Feeds.r.parallel(len(empty), len(empty), func(i int) error { return h.read(empty[i], p) })
 }
 
 // sourcesOf shares pieces out among the nodes that are asked for them.
@@ -164,20 +189,24 @@ type source struct {
 	next   mvcc.Place
 }
 
+// head returns the lowest place that the source's next event can have.
 func (s *source) head() mvcc.Place {
+	if len(s.events) == 0 {
+		return s.next
+	}
 	return mvcc.Place{Revision: s.events[0].Revision, Sub: s.events[0].Sub}
 }
 
 // read reads the next part of a source. If that has not written out a deletion that is needed,
 // the watchers wait.
-func (h *History) read(s *source, upTo int64, needs func(mvcc.PendingSpan) bool) error {
+func (h *History) read(s *source, p page) error {
 	r := h.Feeds.r
 	var part mvcc.EventsPart
 	var err error
 	if s.node == r.cfg.NodeID && h.HereEvents != nil {
-		part, err = h.HereEvents(s.pieces, s.next, upTo, mvcc.EventsLimit{Bytes: 1 << 20, Rows: 64 << 10}, r.ctx.Err)
+		part, err = h.HereEvents(s.pieces, s.next, p.upTo, mvcc.EventsLimit{Bytes: 1 << 20, Rows: 64 << 10, Revisions: p.revisions}, r.ctx.Err)
 	} else {
-		part, err = h.readAt(s, upTo)
+		part, err = h.readAt(s, p)
 	}
 	var re *rangepb.Error
 	switch {
@@ -193,20 +222,21 @@ func (h *History) read(s *source, upTo int64, needs func(mvcc.PendingSpan) bool)
 			r.suspect(p.RangeID)
 		}
 		return h.later(err)
-	case slices.ContainsFunc(part.Pending, needs):
+	case slices.ContainsFunc(part.Pending, p.needs):
 		return h.later(mvcc.ErrPending)
 	}
 	s.events, s.next = part.Events, part.Next
 	return nil
 }
 
-func (h *History) readAt(s *source, upTo int64) (part mvcc.EventsPart, err error) {
-	r := h.Feeds.r
+func (h *History) readAt(s *source, p page) (part mvcc.EventsPart, err error) {
+	r, upTo := h.Feeds.r, p.upTo
 	c, err := r.client(s.node)
 	if err != nil {
 		return part, err
 	}
 	m := &rangepb.EventsRequest{ClusterId: r.cfg.ClusterID, FromRevision: s.next.Revision, FromSub: s.next.Sub, UpTo: upTo, MaxBytes: r.cfg.ChunkBytes}
+	m.Previous, m.MaxRevisions = p.previous, uint32(p.revisions)
 	for i := range s.pieces {
 		m.Pieces = append(m.Pieces, rangewire.PieceRefOf(&s.pieces[i]))
 	}
@@ -308,96 +338,4 @@ func (h *History) later(err error) error {
 		}
 	}
 	return fmt.Errorf("%w: %w", watch.ErrLater, err)
-}
-
-// Previous reads the version of a key at a revision, for prev_kv. What is forgotten is
-// mvcc.ErrCompacted.
-func (h *History) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
-	r := h.Feeds.r
-	point := pointOf(key)
-	for try := 0; ; try++ {
-		d := r.cfg.Lookup(key)
-		var kv *mvccpb.KeyValue
-		var err error
-		switch {
-		case r.elsewhere.Load() == 0 || h.HerePrevious != nil && d != nil && r.IsHere(d.RangeId):
-			kv, err = h.HerePrevious(key, rev)
-		case d == nil:
-			err = &rangepb.Error{Kind: rangepb.Stale}
-		default:
-			piece := rangepb.Piece{RangeID: d.RangeId, Epoch: d.Epoch, Start: point.Start, End: point.End, Resolve: rev}
-			var v mvcc.OpenView
-			if v, err = r.View(rev, []rangepb.Piece{piece}); err == nil {
-				kv, err = v.Get(key)
-				err = errors.Join(err, v.Close())
-			}
-		}
-		var re *rangepb.Error
-		if !errors.As(err, &re) || re.Kind != rangepb.Stale && !isUnresolved(err) || try == previousTries {
-			return kv, err
-		}
-		if d != nil {
-			r.suspect(d.RangeId)
-		}
-		if err := h.later(err); r.ctx.Err() != nil {
-			return nil, err
-		}
-	}
-}
-
-// previousTries last some seconds: a watcher that asked for previous versions waits for a
-// range that is split, or moves.
-const previousTries = 60
-
-// batchKeyBytes ends a batch of previous versions that has long keys.
-const batchKeyBytes = 64 << 10
-
-// PreviousBatch is a watch.BatchReader: it reads in one message the first keys that lie in one
-// range without a replica here. What it fails to read is left to Previous, which tries again.
-func (h *History) PreviousBatch(keys iter.Seq[[]byte], rev int64) map[string]*mvccpb.KeyValue {
-	r := h.Feeds.r
-	if r.elsewhere.Load() == 0 {
-		return nil
-	}
-	d, ops := h.firstPoints(keys)
-	if len(ops) == 0 {
-		return nil
-	}
-	piece := rangepb.Piece{RangeID: d.RangeId, Epoch: d.Epoch, Start: d.Start, End: d.Span().End, Resolve: rev}
-	out, err := r.read(r.ctx, &piece, rev, ops)
-	versions := make(map[string]*mvccpb.KeyValue, len(ops))
-	switch {
-	case errors.Is(err, mvcc.ErrCompacted):
-		for _, op := range ops {
-			versions[string(op.Span.Start)] = nil
-		}
-	case err == nil:
-		for i, res := range out.Results { // fewer than ops, if the values are large
-			point := ops[i].Span
-			rows, err := rowsOf(res, rangepb.Span{Start: point.Start, End: point.End})
-			if err != nil {
-				break
-			}
-			versions[string(point.Start)] = append(rows, nil)[0]
-		}
-	}
-	return versions
-}
-
-// firstPoints returns the range of the first key, and the reads of a batch in it: none if the
-// range is here, or not known.
-func (h *History) firstPoints(keys iter.Seq[[]byte]) (d *rangepb.RangeDescriptor, ops []*rangepb.ReadOp) {
-	r, size := h.Feeds.r, 0
-	for key := range keys {
-		if d == nil {
-			if d = r.cfg.Lookup(key); d == nil || r.IsHere(d.RangeId) {
-				break
-			}
-		}
-		if len(ops) == pointsAtOnce || size >= batchKeyBytes || !d.Span().Contains(key) {
-			break
-		}
-		ops, size = append(ops, &rangepb.ReadOp{Span: pointOf(key)}), size+len(key)
-	}
-	return d, ops
 }

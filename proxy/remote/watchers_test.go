@@ -184,6 +184,8 @@ func TestPreviousVersionsAreReadInBatches(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			n := &node{t: t, store: store}
 			s, feeds := watchOver(t, n, last)
+			(&slowLink{older: true}).install(feeds.r) // events come without their previous versions
+			feeds.r.cfg.Sequential = true
 			stream := s.Open()
 			stream.Create(watch.CreateRequest{Start: []byte("a"), End: []byte("y"), StartRevision: 2, Current: last, PrevKV: true, NoPut: true})
 			catchUp(s)

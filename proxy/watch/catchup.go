@@ -70,7 +70,7 @@ func (r *ride) take(e *event) {
 		r.revisions++
 	}
 	r.events = append(r.events, e)
-	r.bytes += e.size
+	r.bytes += e.size - carriedBytes(e.carried) // as many events per read as without prev_kv
 }
 
 // TaskResult is what a Task found.
@@ -99,15 +99,22 @@ func (t *Task) Run(history History) TaskResult {
 	at, bytes, enough := int64(0), 0, false
 	var wanting []*watcher
 	var pack packer
+	stop := func(revision int64) bool {
+		if revision == at || !enough && res.rows < t.limits.ReadRows {
+			return false
+		}
+		res.done = at
+		return true
+	}
+	// The rest of a large revision is held without its previous versions.
+	prevKV := slices.ContainsFunc(t.riders, func(w *watcher) bool { return w.prevKV })
+	previous := func() bool { return prevKV && bytes < t.limits.ReadBytes }
 	pick := func(row mvcc.EventRow) (want, more bool) {
 		wanting = wanting[:0]
-		if row.Revision != at {
-			if enough || res.rows >= t.limits.ReadRows {
-				res.done = at
-				return false, false
-			}
-			at = row.Revision
+		if stop(row.Revision) {
+			return false, false
 		}
+		at = row.Revision
 		res.rows++
 		match.each(row.Key, func(r *riding) {
 			for _, w := range r.watchers {
@@ -121,6 +128,9 @@ func (t *Task) Run(history History) TaskResult {
 	take := func(e mvcc.Event) error {
 		var ev *event
 		var place run
+		if !previous() {
+			e.PrevKv = nil
+		}
 		for _, w := range wanting {
 			// Events that come from here on belong to the last revision of the task.
 			if enough && !w.prevKV {
@@ -145,9 +155,15 @@ func (t *Task) Run(history History) TaskResult {
 		wanting = wanting[:0]
 		return nil
 	}
-	if some, ok := history.(SpanHistory); ok {
-		res.err = some.PickEventsOf(t.spans(), t.After, t.UpTo, t.needs, pick, take)
-	} else {
+	switch history := history.(type) {
+	case ScanHistory:
+		res.err = history.Scan(&Scan{
+			Spans: t.spans(), After: t.After, UpTo: t.UpTo, Needs: t.needs, Pick: pick, Take: take,
+			Revisions: t.limits.CatchUpRevisions, Previous: previous, Stop: stop,
+		})
+	case SpanHistory:
+		res.err = history.PickEventsOf(t.spans(), t.After, t.UpTo, t.needs, pick, take)
+	default:
 		res.err = history.PickEvents(t.After, t.UpTo, pick, take)
 	}
 	if res.err != nil {

@@ -18,7 +18,9 @@ type event struct {
 	// has the events (mvcc.Event.Span). It comes before all others of its revision.
 	span    bool
 	spanEnd []byte
-	// size is about what the event costs in memory, in bytes.
+	// carried is the previous version, if it came with the event from another node.
+	carried *mvccpb.KeyValue
+	// size is about what the event costs in memory, in bytes, with carried.
 	size int
 	// counted is the number of the hub's emission in which a stream's queue
 	// counted it last.
@@ -38,19 +40,28 @@ type event struct {
 const eventOverhead = 160
 
 func newEvent(e mvcc.Event) *event {
-	ev := &event{
+	return &event{
 		kv:       e.Kv,
 		delete:   e.Delete,
 		revision: e.Revision,
 		sub:      e.Sub,
 		span:     e.Span,
 		spanEnd:  e.SpanEnd,
-		size:     len(e.Kv.Key) + len(e.Kv.Value) + eventOverhead,
+		carried:  e.PrevKv,
+		size:     sizeOf(&e),
 	}
-	if e.PrevKv != nil {
-		ev.previous.read, ev.previous.kv = true, e.PrevKv
+}
+
+func sizeOf(e *mvcc.Event) int {
+	return len(e.Kv.Key) + len(e.Kv.Value) + eventOverhead + carriedBytes(e.PrevKv)
+}
+
+// carriedBytes is the memory of a previous version, which shares the key of its event.
+func carriedBytes(kv *mvccpb.KeyValue) int {
+	if kv == nil {
+		return 0
 	}
-	return ev
+	return len(kv.Value) + versionOverhead
 }
 
 // isCreate says whether the event made a key that was not there (etcd/W11).
@@ -68,6 +79,9 @@ func eventType(isDelete bool) mvccpb.Event_EventType {
 // previousKV returns the version before the event, nil if it has none any
 // more. A failed read is tried again by the next watcher.
 func (e *event) previousKV(read PreviousReader) (*mvccpb.KeyValue, error) {
+	if e.carried != nil {
+		return e.carried, nil
+	}
 	e.previous.Lock()
 	defer e.previous.Unlock()
 	if !e.previous.read {

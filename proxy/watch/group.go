@@ -76,12 +76,14 @@ func (g *group) concerns(e *event) bool {
 
 // join puts a watcher, which is behind, into the group of its span.
 func (h *Hub) join(w *watcher) {
+	h.previous.count(w, 1) // before a new group asks for its feeds
 	w.group = h.groupOf(w.start, w.end)
 	w.group.members++
 }
 
 // leave takes a watcher out of its group, and the group away with its last.
 func (h *Hub) leave(w *watcher) {
+	h.previous.count(w, -1)
 	g := w.group
 	switch {
 	case w.synced:

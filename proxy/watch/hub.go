@@ -72,6 +72,7 @@ type Hub struct {
 	eventsComplete func(start, end []byte, after int64) int64
 	// demandChanged is Config.DemandChanged.
 	demandChanged func(rangeIDs []uint64)
+	previous      PreviousDemand
 }
 
 // Limits bound what the hub holds in memory. Zero means the default.
@@ -164,8 +165,7 @@ func (h *Hub) applied(events []mvcc.Event) {
 	in.Lock()
 	defer in.Unlock()
 	for i := range events {
-		e := &events[i]
-		in.bytes += len(e.Kv.Key) + len(e.Kv.Value) + eventOverhead
+		in.bytes += sizeOf(&events[i])
 	}
 	in.events = append(in.events, events...)
 	if in.bytes <= h.limits.BufferBytes {

@@ -112,11 +112,11 @@ func (r *Response) NumEvents() int { return len(r.events) + r.packed.n }
 func (r *Response) Encoded(previous PreviousReader, batch BatchReader) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		p := packer{next: firstChunkBytes}
-		ahead := readAhead{one: previous, batch: batch}
+		ahead := ReadAhead{One: previous, Many: batch.Versions()}
+		read := ahead.For(r, nil)
 		for events := r.events; len(events) > 0; events = events[1:] {
 			m := new(mvccpb.Event)
-			ahead.rest = events
-			err := r.message(m, events[0], ahead.read)
+			err := r.message(m, events[0], read)
 			if !r.prevKV {
 				r.events = events[1:]
 			}

@@ -1,49 +1,126 @@
 package watch
 
 import (
+	"bytes"
+	"cmp"
 	"iter"
+	"slices"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// BatchReader reads the versions that the first of some keys have at a revision, where that is
-// cheaper than one by one. It chooses how many, and may read none. A key that has no version
-// there, or only a compacted one, is in the map with nil.
+// KeyAt names the version that a key has at a revision.
+type KeyAt struct {
+	Key      string
+	Revision int64
+}
+
+// VersionsReader reads the first of some versions at once, where that is cheaper than one by one.
+// It chooses how many, and may read none. A key that has no version at its revision, or only a
+// compacted one, is in the map with nil.
+type VersionsReader func(wanted iter.Seq2[[]byte, int64]) map[KeyAt]*mvccpb.KeyValue
+
+// BatchReader is a VersionsReader for the keys of one revision.
 type BatchReader func(keys iter.Seq[[]byte], revision int64) map[string]*mvccpb.KeyValue
 
-// readAhead reads the previous versions of a response's events, in batches where events share a
-// revision. It holds one batch at a time.
-type readAhead struct {
-	one   PreviousReader
-	batch BatchReader // may be nil
-	// rest are the events from the one whose previous version is asked for.
-	rest []*event
-	// versions is the last batch, read at revision.
-	versions map[string]*mvccpb.KeyValue
-	revision int64
-}
-
-// read is a PreviousReader for the first of rest.
-func (a *readAhead) read(key []byte, revision int64) (*mvccpb.KeyValue, error) {
-	if revision != a.revision {
-		a.versions, a.revision = nil, revision
+// Versions adapts the reader, which may be nil. It is given the first revision only.
+func (batch BatchReader) Versions() VersionsReader {
+	if batch == nil {
+		return nil
 	}
-	kv, ok := a.versions[string(key)]
-	if !ok && a.batch != nil && len(a.rest) > 1 && a.rest[1].revision == a.rest[0].revision {
-		a.versions = a.batch(a.keys, revision)
-		kv, ok = a.versions[string(key)]
-	}
-	if !ok {
-		return a.one(key, revision)
-	}
-	return kv, nil
-}
-
-// keys yields those of the first revision in rest.
-func (a *readAhead) keys(yield func([]byte) bool) {
-	for _, e := range a.rest {
-		if e.revision != a.rest[0].revision || !yield(e.kv.Key) {
-			return
+	return func(wanted iter.Seq2[[]byte, int64]) map[KeyAt]*mvccpb.KeyValue {
+		var keys [][]byte
+		var first int64
+		for key, revision := range wanted {
+			if len(keys) > 0 && revision != first {
+				break
+			}
+			keys, first = append(keys, key), revision
 		}
+		versions := make(map[KeyAt]*mvccpb.KeyValue)
+		for key, kv := range batch(slices.Values(keys), first) {
+			versions[KeyAt{key, first}] = kv
+		}
+		return versions
 	}
+}
+
+// A window of previous versions aims at windowBytes. Their sizes are not known beforehand, so each
+// window is sized by the one before it.
+const (
+	windowBytes = 4 << 20
+	firstWindow = 256
+	// versionOverhead is the memory of a version in a window beside its key and value.
+	versionOverhead = 128
+)
+
+// ReadAhead reads the previous versions that did not come with their events, for the responses of
+// one stream. It reads a window of them at a time, across revisions and responses, and holds only
+// that window. It is for one goroutine.
+type ReadAhead struct {
+	// One reads a single version, and Many a window. Many may be nil.
+	One  PreviousReader
+	Many VersionsReader
+
+	window map[KeyAt]*mvccpb.KeyValue
+	// size is the number of versions in the next window, or 0 for firstWindow.
+	size int
+}
+
+// For returns the reader for the events of a response. later are the responses that will be sent
+// after it.
+func (a *ReadAhead) For(r *Response, later []*Response) PreviousReader {
+	if a.Many == nil || !r.prevKV {
+		return a.One
+	}
+	rest := r.events
+	return func(key []byte, revision int64) (*mvccpb.KeyValue, error) {
+		if kv, ok := a.window[KeyAt{string(key), revision}]; ok {
+			return kv, nil
+		}
+		asked := func(e *event) bool { return e.revision == revision+1 && bytes.Equal(e.kv.Key, key) }
+		i := slices.IndexFunc(rest, asked)
+		if i < 0 { // the response is being encoded again
+			rest, i = r.events, max(slices.IndexFunc(r.events, asked), 0)
+		}
+		rest = rest[i:]
+		a.fill(r, rest, later)
+		if kv, ok := a.window[KeyAt{string(key), revision}]; ok {
+			return kv, nil
+		}
+		return a.One(key, revision)
+	}
+}
+
+// Release drops the window.
+func (a *ReadAhead) Release() { a.window = nil }
+
+// fill reads the window that begins at rest, which are events of r.
+func (a *ReadAhead) fill(r *Response, rest []*event, later []*Response) {
+	window := a.Many(func(yield func([]byte, int64) bool) {
+		left := cmp.Or(a.size, firstWindow)
+		offer := func(r *Response, events []*event) bool {
+			for _, e := range events {
+				if !r.wantsPrevious(e) || e.carried != nil {
+					continue
+				}
+				if left--; left < 0 || !yield(e.kv.Key, e.revision-1) {
+					return false
+				}
+			}
+			return true
+		}
+		more := offer(r, rest)
+		for i := 0; more && i < len(later); i++ {
+			more = !later[i].prevKV || offer(later[i], later[i].events)
+		}
+	})
+	if len(window) == 0 {
+		return // the version is local, and the old window may still serve later events
+	}
+	total := 0
+	for at, kv := range window { // in any order: summed
+		total += len(at.Key) + len(kv.GetValue()) + versionOverhead
+	}
+	a.window, a.size = window, max(windowBytes/(total/len(window)), 1)
 }

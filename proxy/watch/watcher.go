@@ -104,10 +104,14 @@ func (r *Response) Events(previous PreviousReader) ([]*mvccpb.Event, error) {
 // message makes m the message of an event for this response.
 func (r *Response) message(m *mvccpb.Event, e *event, previous PreviousReader) (err error) {
 	m.Kv, m.Type = e.kv, eventType(e.delete)
-	if r.prevKV && !e.isCreate() && e.revision > r.compacted {
+	if r.wantsPrevious(e) {
 		m.PrevKv, err = e.previousKV(previous)
 	}
 	return err
+}
+
+func (r *Response) wantsPrevious(e *event) bool {
+	return r.prevKV && !e.isCreate() && e.revision > r.compacted
 }
 
 // WatchResponse makes etcd's message, without what only the server knows of

@@ -24,7 +24,7 @@ func (s *Server) Events(ctx context.Context, m *rangepb.EventsRequest) (*rangepb
 		return nil, err
 	}
 	defer s.endReading()
-	limit := mvcc.EventsLimit{Bytes: maxChunkBytes, Rows: maxWalkedRows}
+	limit := mvcc.EventsLimit{Bytes: maxChunkBytes, Rows: maxWalkedRows, Revisions: int(min(m.GetMaxRevisions(), maxWalkedRows))}
 	if n := int(m.GetMaxBytes()); n > 0 {
 		limit.Bytes = min(limit.Bytes, n)
 	}
@@ -36,7 +36,13 @@ func (s *Server) Events(ctx context.Context, m *rangepb.EventsRequest) (*rangepb
 	case err != nil:
 		return &rangepb.EventsResponse{Failure: rangewire.FailureOf(pieces[0].RangeID, err)}, nil
 	}
-	out := &rangepb.EventsResponse{Events: packed(part.Events), NextRevision: part.Next.Revision, NextSub: part.Next.Sub, Complete: m.GetUpTo()}
+	out := &rangepb.EventsResponse{NextRevision: part.Next.Revision, NextSub: part.Next.Sub, Complete: m.GetUpTo()}
+	var rest []mvcc.Event
+	if !m.GetPrevious() {
+		out.Events = packed(part.Events)
+	} else if out.Events, rest = s.packWithPrevious(pieces, part.Events); len(rest) > 0 {
+		out.NextRevision, out.NextSub = rest[0].Revision, rest[0].Sub
+	}
 	if len(part.Pending) > 0 {
 		out.Complete, out.Pending = part.Pending[0].Revision-1, rangewire.PendingOf(part.Pending)
 	}

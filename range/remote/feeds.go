@@ -67,6 +67,8 @@ type feedStream struct {
 // feed is that of one range.
 type feed struct {
 	rangeID uint64
+	// previous: the client wants previous versions with the events.
+	previous bool
 	// sent is up to which revision chunks were sent, -1 before the first; of the sender.
 	sent int64
 
@@ -192,7 +194,7 @@ func (s *Server) subscribe(st *feedStream, m *rangepb.FeedsRequest) error {
 		return status.Errorf(codes.ResourceExhausted, "more than %d feeds", maxFeeds)
 	}
 	// What the client knows of pending deletions may come from another replica.
-	f := &feed{rangeID: m.GetRangeId(), sent: m.GetAfter(), behind: true, pending: true, news: true}
+	f := &feed{rangeID: m.GetRangeId(), previous: m.GetPrevious(), sent: m.GetAfter(), behind: true, pending: true, news: true}
 	st.mu.feeds[f.rangeID] = f
 	st.readyLocked(f)
 	return nil
@@ -247,7 +249,7 @@ func (s *Server) feed(st *feedStream, f *feed, send func(*rangepb.FeedsResponse)
 			st.mu.Unlock()
 			return nil
 		}
-		if err := f.sendChunk(c.chunk, c.events, false, send); err != nil {
+		if err := s.sendChunk(f, c.chunk, c.events, false, send); err != nil {
 			return err
 		}
 	}
@@ -305,7 +307,7 @@ func (s *Server) catchUp(st *feedStream, f *feed, send func(*rangepb.FeedsRespon
 		}
 	}
 	if chunk.UpTo > f.sent {
-		if err := f.sendChunk(chunk, events, skipped, send); err != nil {
+		if err := s.sendChunk(f, chunk, events, skipped, send); err != nil {
 			return err
 		}
 	}
@@ -328,8 +330,8 @@ func (s *Server) catchUp(st *feedStream, f *feed, send func(*rangepb.FeedsRespon
 	return nil
 }
 
-func (f *feed) sendChunk(c rangepb.FeedChunk, events []mvcc.Event, skipped bool, send func(*rangepb.FeedsResponse) error) error {
-	m := &rangepb.Chunk{Span: &rangepb.KeySpan{Start: c.Span.Start, End: c.Span.End}, After: c.After, UpTo: c.UpTo, Events: packed(events), Skipped: skipped}
+func (s *Server) sendChunk(f *feed, c rangepb.FeedChunk, events []mvcc.Event, skipped bool, send func(*rangepb.FeedsResponse) error) error {
+	m := &rangepb.Chunk{Span: &rangepb.KeySpan{Start: c.Span.Start, End: c.Span.End}, After: c.After, UpTo: c.UpTo, Events: s.packChunk(f, c, events), Skipped: skipped}
 	if err := send(&rangepb.FeedsResponse{RangeId: f.rangeID, Body: &rangepb.FeedsResponse_Chunk{Chunk: m}}); err != nil {
 		return err
 	}

@@ -368,14 +368,16 @@ func (wt *simWatch) take() {
 		w.fail = fmt.Errorf("watch %s: %w", wt.Name, err)
 		return
 	}
-	for _, r := range out {
-		resp, err := r.WatchResponse(func(key []byte, rev int64) (*mvccpb.KeyValue, error) {
-			kv, err := watch.ReadPrevious(wt.node.core.Cluster.History.Previous)(key, rev)
-			if re := new(rangepb.Error); errors.As(err, &re) && (re.Kind == rangepb.Unresolved || re.Kind == rangepb.Stale) {
-				return nil, nil // a server would wait for a snapshot, a cut or another node
-			}
-			return kv, err
-		})
+	h := wt.node.core.Cluster.History
+	ahead := watch.ReadAhead{Many: h.PreviousVersions, One: func(key []byte, rev int64) (*mvccpb.KeyValue, error) {
+		kv, err := watch.ReadPrevious(h.Previous)(key, rev)
+		if re := new(rangepb.Error); errors.As(err, &re) && (re.Kind == rangepb.Unresolved || re.Kind == rangepb.Stale) {
+			return nil, nil // a server would wait for a snapshot, a cut or another node
+		}
+		return kv, err
+	}}
+	for i, r := range out {
+		resp, err := r.WatchResponse(ahead.For(r, out[i+1:]))
 		if err != nil {
 			w.fail = fmt.Errorf("watch %s: %w", wt.Name, err)
 			return

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proto/rangewire"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
 )
@@ -200,6 +201,9 @@ func (p *peer) Invoke(_ context.Context, method string, in, out proto.Message) e
 	if err == nil {
 		proto.Merge(out, result)
 		p.from.n.readErasedHistory(in, out)
+		if page, ok := out.(*rangepb.EventsResponse); ok {
+			p.to.w.stats.HistoryPrevious += countPrevious(page.Events)
+		}
 	}
 	return err
 }
@@ -258,12 +262,24 @@ func (x *exchange) flush(session rangeremote.FeedSession, h remote.FeedHandler) 
 	w.failedIf(session.Flush(func(m *rangepb.FeedsResponse) error {
 		x.respond(func() {
 			w.stats.Fed++
+			w.stats.FedPrevious += countPrevious(m.GetChunk().GetEvents())
 			if m.GetChunk() == nil || !w.merger.withholds(x.p.from.n, m.RangeId) {
 				h.Receive(m)
 			}
 		})
 		return nil
 	}))
+}
+
+// countPrevious returns how many packed events carry their previous version.
+func countPrevious(packed []byte) (n int) {
+	events, _ := rangewire.DecodeEvents(packed) // the receiver reports an error
+	for i := range events {
+		if events[i].PrevKv != nil {
+			n++
+		}
+	}
+	return n
 }
 
 // soon returns a function that has f run as a step of its own, once for all calls until then.

@@ -129,6 +129,8 @@ func TestSimulatedCluster(t *testing.T) {
 		"remote read":                  s.RemoteReads,
 		"remote read of history":       s.RemoteHistory,
 		"message of a remote feed":     s.Fed,
+		"previous version in a feed":   s.FedPrevious,
+		"previous version in history":  s.HistoryPrevious,
 		"split":                        s.Splits,
 	} {
 		if count == 0 {

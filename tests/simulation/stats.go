@@ -37,6 +37,8 @@ type Stats struct {
 	Balanced, Left int
 	// RemoteReads and RemoteHistory are reads served for other nodes, Fed the messages of their feeds.
 	RemoteReads, RemoteHistory, Fed int
+	// FedPrevious and HistoryPrevious are the previous versions that feeds and remote history carried.
+	FedPrevious, HistoryPrevious int
 	// Departures of the sequencer were asked for; Departed is how often it then left.
 	Departures, Departed int
 	// SequencerCrashes hit the node of the sequencer, LeaderCrashes one that led a range.
@@ -148,6 +150,7 @@ func (s *Stats) add(o Stats) {
 		{&s.Blackouts, o.Blackouts}, {&s.SlowDisks, o.SlowDisks}, {&s.Chunks, o.Chunks}, {&s.CutOff, o.CutOff},
 		{&s.FramesLate, o.FramesLate}, {&s.Skewed, o.Skewed}, {&s.Wiped, o.Wiped}, {&s.TurnedAway, o.TurnedAway},
 		{&s.Balanced, o.Balanced}, {&s.Left, o.Left}, {&s.RemoteReads, o.RemoteReads}, {&s.RemoteHistory, o.RemoteHistory}, {&s.Fed, o.Fed},
+		{&s.FedPrevious, o.FedPrevious}, {&s.HistoryPrevious, o.HistoryPrevious},
 		{&s.Added, o.Added}, {&s.Promoted, o.Promoted}, {&s.Removed, o.Removed}, {&s.Lost, o.Lost},
 		{&s.AutomaticSplits, o.AutomaticSplits}, {&s.AutomaticSplitsUnderFaults, o.AutomaticSplitsUnderFaults},
 		{&s.AutomaticMerges, o.AutomaticMerges}, {&s.ManualBoundaries, o.ManualBoundaries},

@@ -60,6 +60,8 @@ type DatalessOptions struct {
 	SpanKeys int64
 	// TuneServer may change the server's configuration. May be nil.
 	TuneServer func(*proxy.Config)
+	// NodeOptions are added to the gRPC server that the proxy calls, to intercept its calls.
+	NodeOptions []grpc.ServerOption
 }
 
 // StartDataless starts a proxy without data beside a node. It ends with the test, before
@@ -67,7 +69,7 @@ type DatalessOptions struct {
 func StartDataless(tb testing.TB, n *Node, opt DatalessOptions) *Dataless {
 	tb.Helper()
 	p := &Dataless{tb: tb, core: n.Inside().Core(), pipe: bufconn.Listen(1 << 20)}
-	p.grpc = grpc.NewServer(grpc.MaxRecvMsgSize(rangewire.MaxMessageBytes), grpc.MaxSendMsgSize(math.MaxInt32))
+	p.grpc = grpc.NewServer(append(opt.NodeOptions, grpc.MaxRecvMsgSize(rangewire.MaxMessageBytes), grpc.MaxSendMsgSize(math.MaxInt32))...)
 	p.core.Remote.Register(p.grpc)
 	p.running.Go(func() { _ = p.grpc.Serve(p.pipe) }) // until it is stopped
 	conn, err := grpc.NewClient("passthrough:///node", grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -123,7 +125,7 @@ func (p *Dataless) wire(conn grpc.ClientConnInterface, opt DatalessOptions) {
 		Version: "test",
 		Router:  p.Router,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
-			Service: p.Watch, Current: p.current, Previous: p.History.Previous, PreviousBatch: p.History.PreviousBatch,
+			Service: p.Watch, Current: p.current, Previous: p.History.Previous, PreviousVersions: p.History.PreviousVersions,
 			FillHeader:    proxy.FillHeader(p.core.ClusterID, p.core.NodeID, &p.core.Meta),
 			FragmentBytes: 2 << 20, Responses: p.Router.Responses(),
 		}),

@@ -1,0 +1,182 @@
+package remote
+
+import (
+	"errors"
+	"iter"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proto/rangewire"
+	"github.com/hawser-kv/hawser/proxy/watch"
+)
+
+// followPreviousLocked subscribes again to the feeds whose demand for previous versions has changed.
+func (f *Feeds) followPreviousLocked() {
+	if f.Previous == nil {
+		return
+	}
+	version := f.Previous.Version()
+	if version == f.mu.previousVersion {
+		return
+	}
+	f.mu.previousVersion = version
+	for _, id := range f.feedsLocked(func(_ uint64, x *feed) bool { return x.previous != f.Previous.Overlaps(x.desc.Span()) }) {
+		// Without a stream the feed waits for its next attempt, which asks for what is wanted then.
+		if node := f.mu.feeds[id].node; f.mu.streams[node] != nil {
+			f.wantLocked(node, id)
+		}
+	}
+}
+
+// Previous reads the version of a key at a revision, for prev_kv. What is forgotten is
+// mvcc.ErrCompacted.
+func (h *History) Previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
+	r := h.Feeds.r
+	point := pointOf(key)
+	for try := 0; ; try++ {
+		d := r.cfg.Lookup(key)
+		var kv *mvccpb.KeyValue
+		var err error
+		switch {
+		case r.elsewhere.Load() == 0 || h.HerePrevious != nil && d != nil && r.IsHere(d.RangeId):
+			kv, err = h.HerePrevious(key, rev)
+		case d == nil:
+			err = &rangepb.Error{Kind: rangepb.Stale}
+		default:
+			piece := rangepb.Piece{RangeID: d.RangeId, Epoch: d.Epoch, Start: point.Start, End: point.End, Resolve: rev}
+			var v mvcc.OpenView
+			if v, err = r.View(rev, []rangepb.Piece{piece}); err == nil {
+				kv, err = v.Get(key)
+				err = errors.Join(err, v.Close())
+			}
+		}
+		var re *rangepb.Error
+		if !errors.As(err, &re) || re.Kind != rangepb.Stale && !isUnresolved(err) || try == previousTries {
+			return kv, err
+		}
+		if d != nil {
+			r.suspect(d.RangeId)
+		}
+		if err := h.later(err); r.ctx.Err() != nil {
+			return nil, err
+		}
+	}
+}
+
+// previousTries last some seconds: a watcher that asked for previous versions waits for a
+// range that is split, or moves.
+const previousTries = 60
+
+// Bounds of one call of PreviousVersions.
+const (
+	// previousReads are in flight at once. Each answer has at most a chunk and one value.
+	previousReads = 32
+	// previousShares is the number of reads that a window is spread over, so that each part fits
+	// in an answer.
+	previousShares = 8
+	// batchKeyBytes ends a batch that has long keys.
+	batchKeyBytes = 256 << 10
+)
+
+// PreviousVersions is a watch.VersionsReader for ranges without a replica here. It sends one read per
+// revision and range, all at the same time. What it fails to read is left to Previous, which retries.
+func (h *History) PreviousVersions(wanted iter.Seq2[[]byte, int64]) map[watch.KeyAt]*mvccpb.KeyValue {
+	r := h.Feeds.r
+	if r.elsewhere.Load() == 0 {
+		return nil
+	}
+	batches := h.batchesOf(wanted)
+	if len(batches) == 0 {
+		return nil
+	}
+	_ = r.parallel(len(batches), previousReads, func(i int) error { return batches[i].read(r) })
+	versions := make(map[watch.KeyAt]*mvccpb.KeyValue)
+	for _, b := range batches {
+		for i, kv := range b.versions {
+			versions[watch.KeyAt{Key: string(b.keys[i]), Revision: b.revision}] = kv
+		}
+	}
+	return versions
+}
+
+// PreviousBatch is PreviousVersions as a watch.BatchReader.
+func (h *History) PreviousBatch(keys iter.Seq[[]byte], rev int64) map[string]*mvccpb.KeyValue {
+	versions := make(map[string]*mvccpb.KeyValue)
+	for at, kv := range h.PreviousVersions(func(yield func([]byte, int64) bool) {
+		keys(func(key []byte) bool { return yield(key, rev) })
+	}) { // in any order
+		versions[at.Key] = kv
+	}
+	return versions
+}
+
+// pointBatch is keys of one range that are read at one revision, in one message.
+type pointBatch struct {
+	desc     *rangepb.RangeDescriptor
+	revision int64
+	keys     [][]byte
+	keyBytes int
+	// versions are those of the first keys: fewer, if the values are large.
+	versions []*mvccpb.KeyValue
+}
+
+// batchesOf returns the reads for the first versions of remote ranges, or none if the very first
+// is local.
+func (h *History) batchesOf(wanted iter.Seq2[[]byte, int64]) (batches []*pointBatch) {
+	r, total := h.Feeds.r, 0
+	for key, rev := range wanted {
+		d := r.cfg.Lookup(key)
+		if d == nil || r.IsHere(d.RangeId) {
+			if total == 0 {
+				return nil
+			}
+			continue
+		}
+		i := slices.IndexFunc(batches, func(b *pointBatch) bool {
+			return b.revision == rev && b.desc.RangeId == d.RangeId && b.desc.Epoch == d.Epoch && b.keyBytes < batchKeyBytes
+		})
+		if i < 0 {
+			if i = len(batches); i == previousReads {
+				break
+			}
+			batches = append(batches, &pointBatch{desc: d, revision: rev})
+		}
+		b := batches[i]
+		b.keys, b.keyBytes, total = append(b.keys, key), b.keyBytes+len(key), total+1
+	}
+	var parts []*pointBatch
+	share := min(max((total+previousShares-1)/previousShares, 1), rangewire.MaxReadOps)
+	for _, b := range batches {
+		for keys := range slices.Chunk(b.keys, share) {
+			parts = append(parts, &pointBatch{desc: b.desc, revision: b.revision, keys: keys})
+		}
+	}
+	return parts[:min(len(parts), previousReads)]
+}
+
+func (b *pointBatch) read(r *Ranges) error {
+	ops := make([]*rangepb.ReadOp, len(b.keys))
+	for i, key := range b.keys {
+		ops[i] = &rangepb.ReadOp{Span: pointOf(key)}
+	}
+	span := b.desc.Span()
+	piece := rangepb.Piece{RangeID: b.desc.RangeId, Epoch: b.desc.Epoch, Start: span.Start, End: span.End, Resolve: b.revision}
+	out, err := r.read(r.ctx, &piece, b.revision, ops)
+	if errors.Is(err, mvcc.ErrCompacted) {
+		b.versions = make([]*mvccpb.KeyValue, len(ops))
+	}
+	if err != nil {
+		return err
+	}
+	for i, res := range out.Results {
+		rows, err := rowsOf(res, rangepb.Span{Start: ops[i].Span.Start, End: ops[i].Span.End})
+		if err != nil {
+			return err
+		}
+		b.versions = append(b.versions, append(rows, nil)[0])
+	}
+	return nil
+}
