@@ -293,7 +293,7 @@ func (l *leader) notLeader(leader uint64) error {
 
 // enter takes a request in: the range must have a registered leader for it.
 func (l *leader) enter(q *request) {
-	l.need()
+	l.needForWrite()
 	l.sleep.wanted = true
 	l.sleep.idleTicks = 0
 	l.requests.enter(q, l.tick)

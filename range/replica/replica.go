@@ -119,7 +119,7 @@ func (r *Replica) Handle(ev any) {
 	case Nudge:
 		r.leader.handleNudge()
 	case Wake:
-		r.leader.need()
+		r.leader.needForWrite()
 		r.leader.sleep.wanted = true
 	case Unreachable:
 		if err := r.group.ReportUnreachable(ev.ReplicaID); err != nil {
@@ -149,6 +149,9 @@ func (r *Replica) Handle(ev any) {
 	case Unblock:
 		r.group.Unblock()
 	case *raftpb.Message, raftgroup.Received, raftgroup.Sent:
+		if m, ok := ev.(*raftpb.Message); ok && r.leader.sleep.asleep {
+			r.leader.election.replaceStaleCandidate(m, r.leader.tick)
+		}
 		if m, ok := ev.(*raftpb.Message); !ok || raftgroup.Wakes(m) {
 			r.leader.wake() // another replica has woken the group
 		}
