@@ -1,6 +1,7 @@
 // Command catchup measures what clients notice of a member of three that was away while much was
 // written, and catches up: latencies of puts at a steady rate before, beside its start until it
-// has everything, and after. It starts etcd or Hawser by itself.
+// has everything, and after. It starts etcd or Hawser by itself. With -rolling it restarts every
+// member in turn, and prints the longest write pause.
 //
 //	go run ./tests/bench/catchup -server etcd
 //	go run ./tests/bench/catchup
@@ -27,6 +28,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/tests/etcdtools"
 	"github.com/hawser-kv/hawser/tests/processes"
@@ -37,6 +39,7 @@ type options struct {
 	away, keys, rate    int
 	valueBytes          int
 	span                time.Duration
+	rolling             bool
 }
 
 func main() {
@@ -49,6 +52,7 @@ func main() {
 	flag.IntVar(&o.valueBytes, "value-bytes", 256, "size of a value, half of which is random")
 	flag.IntVar(&o.rate, "rate", 500, "puts a second that are measured")
 	flag.DurationVar(&o.span, "span", 20*time.Second, "how long is measured before and after")
+	flag.BoolVar(&o.rolling, "rolling", false, "restart every member in turn, as the manual says")
 	flag.Parse()
 	if flag.NArg() > 0 || o.server != "hawser" && o.server != "etcd" {
 		flag.Usage()
@@ -84,6 +88,9 @@ func run(ctx context.Context, o *options) (err error) {
 		return err
 	}
 	defer c.Close()
+	if o.rolling {
+		return rollingRestart(ctx, c, o)
+	}
 	away := c.Members[2]
 	stay, err := client(c.Members[:2])
 	if err != nil {
@@ -165,7 +172,7 @@ func client(members []*processes.Member) (*clientv3.Client, error) {
 	for _, m := range members {
 		endpoints = append(endpoints, m.Client)
 	}
-	return clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 10 * time.Second})
+	return clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 10 * time.Second, Logger: zap.NewNop()})
 }
 
 func after(d time.Duration) <-chan struct{} {
