@@ -26,6 +26,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
 	"github.com/hawser-kv/hawser/tests/testcluster"
@@ -211,6 +212,14 @@ func ask(t *testing.T, endpoint string, after int64) (a answers) {
 	return a
 }
 
+func liveKeys(t *testing.T, endpoint, user string) (facts []string) {
+	t.Helper()
+	for _, kv := range must(must(login(t, endpoint, user))(t).Get(t.Context(), "", clientv3.WithFromKey()))(t).Kvs {
+		facts = append(facts, fmt.Sprint(brief(kv.Key), "=", brief(kv.Value), " ", kv.Lease))
+	}
+	return facts
+}
+
 // accessOf lists the reads and writes that a user may make. They are in a branch that does not run.
 func accessOf(ctx context.Context, t *testing.T, c *clientv3.Client) (allowed []string) {
 	t.Helper()
@@ -340,6 +349,13 @@ func TestWhatHawserAcceptsSurvivesEveryRoute(t *testing.T) {
 		backUp(full, "root")
 		path := save(t, must(login(t, address(n), "root"))(t))
 		c.want = ask(t, address(n), c.compacted)
+
+		// A restore of a prefix keeps only keys, values and leases.
+		other := testcluster.Start(t, testcluster.Options{})
+		opts := online.PrefixOptions{Existing: online.Overwrite, Space: scratch.Space{Dir: t.TempDir()}}
+		must(online.RestorePrefix(t.Context(), connect(t, other), find(t, increments, archive.Selector{}), opts))(t)
+		wantSame(t, "a prefix", liveKeys(t, address(other), ""), liveKeys(t, address(n), "root"))
+		other.Close()
 		n.Close()
 
 		c.snapshot(path)
