@@ -126,8 +126,8 @@ func peerURLs(texts []string) ([]string, error) {
 
 // change repeats a request until its change is complete, and returns the members after it.
 func (s *clusterServer) change(ctx context.Context, r *placementpb.MemberRequest) ([]*pb.Member, error) {
-	began := time.Now()
-	for pending := false; ; pending = true {
+	began, patience := time.Now(), s.learnerPatience(ctx)
+	for pending := false; ; {
 		result, err := s.ask(ctx, r, pending)
 		if err != nil {
 			return nil, err
@@ -136,6 +136,7 @@ func (s *clusterServer) change(ctx context.Context, r *placementpb.MemberRequest
 		complete := pending && (r.Action == placementpb.MemberRequest_ACTION_REMOVE && result.Reason == placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE ||
 			r.Action == placementpb.MemberRequest_ACTION_PROMOTE && result.Reason == placementpb.RefusalReason_REFUSAL_REASON_NOT_LEARNER)
 		switch {
+		case isCatchingUp(result, r.NodeId) && time.Since(began) < patience:
 		case result.Refused && !complete:
 			return nil, memberError(result)
 		case !result.Pending:
@@ -143,12 +144,29 @@ func (s *clusterServer) change(ctx context.Context, r *placementpb.MemberRequest
 		case r.Action == placementpb.MemberRequest_ACTION_PROMOTE && time.Since(began) > s.requestTimeout:
 			return nil, rpctypes.ErrGRPCLearnerNotReady
 		}
+		pending = result.Pending
 		select {
 		case <-time.After(memberPoll):
 		case <-ctx.Done():
 			return nil, toGRPC(ctx.Err())
 		}
 	}
+}
+
+// isCatchingUp reports whether a promotion was refused for a learner that has started.
+func isCatchingUp(result *placementpb.MemberResult, learner uint64) bool {
+	return result.Reason == placementpb.RefusalReason_REFUSAL_REASON_LEARNER_NOT_READY && result.Nodes.Get(learner).Started()
+}
+
+// learnerPatience is how long a promotion waits for a learner to catch up. etcd's learner can be
+// promoted as soon as it serves, but ours gets its replicas only after it has started. The wait
+// ends well before the caller's deadline, because tools retry on etcd's refusal.
+func (s *clusterServer) learnerPatience(ctx context.Context) time.Duration {
+	patience := s.requestTimeout / 3
+	if deadline, ok := ctx.Deadline(); ok {
+		patience = min(patience, time.Until(deadline)/2)
+	}
+	return patience
 }
 
 // ask sends a request once. A pending removal is only being awaited, so the caller is not

@@ -244,7 +244,7 @@ func (c *Core) Close() error {
 			c.detach()
 		}
 		c.Cluster.Ranges.Close()
-		c.closeErr = c.closeEngine(c.Err() == nil)
+		c.closeErr = c.closeEngine(c.Err() == nil && !c.Members.wasRemoved())
 	})
 	return c.closeErr
 }

@@ -23,6 +23,9 @@ func (c *Core) wireEraser() {
 			c.Cluster.Ranges.HasData(node, d.RangeId, done)
 		},
 		Nudge: c.Cluster.Ranges.Nudge, Withdraw: c.Cluster.Feeds.Withdraw, Erased: c.replicaErased,
+		Leaving: func() bool {
+			return c.Members.wasRemoved() || c.Members.List().Get(c.NodeID).GetRole().Leaving()
+		},
 	})
 }
 

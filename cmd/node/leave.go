@@ -13,7 +13,7 @@ import (
 // too few nodes are left for a sequencer nothing is served, and none can lead.
 func (n *Node) leave(ctx context.Context) {
 	c := n.core
-	if n.alone() || n.peering.others.few() || c.Err() != nil {
+	if n.alone() || n.peering.others.few() || c.Err() != nil || c.Members.wasRemoved() {
 		return
 	}
 	few := n.peering.others.becomeFew()

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -38,7 +37,7 @@ func (m *members) Change(ctx context.Context, r *placementpb.MemberRequest) (*pl
 	defer cancel()
 	defer context.AfterFunc(m.excluded, cancel)()
 	result, err := ask(ctx, func(done func(*placementpb.MemberResult, error)) func() { return m.client.Member(r, done) })
-	if err != nil && r.NodeId == m.nodeID && errors.As(m.Excluded(), new(RemovedError)) {
+	if err != nil && r.NodeId == m.nodeID && m.wasRemoved() {
 		others := slices.DeleteFunc(slices.Clone(m.Known()), func(n *placementpb.Node) bool { return n.NodeId == m.nodeID })
 		return &placementpb.MemberResult{
 			Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE, Nodes: &placementpb.NodeList{Nodes: others},

@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -66,6 +67,9 @@ func (m *members) ifChanged() *placementpb.NodeList {
 
 // Excluded returns why this node may no longer take part in the cluster, or nil.
 func (m *members) Excluded() error { return context.Cause(m.excluded) }
+
+// wasRemoved reports whether this node knows that it was removed from the cluster.
+func (m *members) wasRemoved() bool { return errors.As(m.Excluded(), new(RemovedError)) }
 
 // IsLearner implements proxy.Members.
 func (m *members) IsLearner() bool { return m.List().Get(m.nodeID).GetRole().IsLearner() }

@@ -34,6 +34,11 @@ func (n *Node) Close(ctx context.Context) error {
 // timeout, such as a watch whose client does not read, is cut off, and that is no error.
 func (n *Node) drain(ctx context.Context) error {
 	defer n.server.Stop()
+	if n.core.Members.Excluded() != nil {
+		// The cluster no longer answers this node, so no request that waits for it can finish.
+		n.core.Router.Stop()
+		n.core.Client.Stop()
+	}
 	limited, cancel := context.WithTimeout(ctx, n.server.RequestTimeout())
 	defer cancel()
 	err := n.server.Drain(limited)
@@ -47,13 +52,20 @@ func (n *Node) drain(ctx context.Context) error {
 // end returns, with the errors of stop, why the node ends: what is known already
 // and the node's fault. Once the engine has given up with locks held, stop may wait
 // for ever for who writes to it, and nothing is left to be done in order: end does
-// not wait for it then.
+// not wait for it then. Nor does it wait long for a removed node, whose engine may
+// wait for a flush into a directory that is gone.
 func (n *Node) end(why error, stop func() error) error {
 	stopped := make(chan error, 1)
 	go func() { stopped <- stop() }()
+	var abandon <-chan time.Time
+	if n.core.Members.wasRemoved() {
+		abandon = time.After(giveUpTimeout)
+	}
 	var err error
 	select {
 	case err = <-stopped:
+	case <-abandon:
+		err = engine.ErrNotClosed
 	case <-n.core.engine.Fault.Locked():
 		err = engine.ErrNotClosed
 		defer n.closeListeners()
@@ -83,6 +95,7 @@ func (n *Node) Kill() error {
 
 func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	c := n.core
+	handOver = handOver && !c.Members.wasRemoved()
 	if handOver && c.Err() == nil {
 		n.leave(ctx) // something may have come back meanwhile
 	}
@@ -109,7 +122,9 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	n.peering.stop()
 	c.Watch.Stop()
 	n.running.Wait()
-	if handOver && c.Err() == nil {
+	if c.Members.wasRemoved() {
+		c.engine.Abandon() // its directory may be deleted at this moment
+	} else if handOver && c.Err() == nil {
 		n.flush(ctx)
 	}
 	return c.Close()

@@ -96,6 +96,8 @@ type Engine struct {
 	scans      scans
 	// failedAt is the time of the last failed flush or LSM compaction, in Unix nanoseconds.
 	failedAt atomic.Int64
+	// abandoned is set by Abandon.
+	abandoned atomic.Bool
 }
 
 // Open locks a data directory, or makes a new one, checks it and opens its

@@ -21,7 +21,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	e.spare = newSpareFS(fs, e.dir.path, c.Logger)
 	e.pace = newPacer()
 	l := newLogger(c.Logger)
-	blobs := &blobFS{FS: pacedFS{markerFS{e.spare}, e.pace}, log: l}
+	blobs := &blobFS{FS: abandonableFS{pacedFS{markerFS{e.spare}, e.pace}, &e.abandoned}, log: l}
 	fs = blobs
 	// A log holds less than the memtable, but a large write is not in that.
 	var err error

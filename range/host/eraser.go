@@ -20,8 +20,8 @@ type Directory interface {
 	Lookup(key []byte) *rangepb.RangeDescriptor
 }
 
-// EraserConfig connects the Eraser to the rest of the node. All fields are required, and none may
-// block or call the Eraser.
+// EraserConfig connects the Eraser to the rest of the node. All fields but Leaving are required,
+// and none may block or call the Eraser.
 type EraserConfig struct {
 	// Directory returns nil before the first cut.
 	Directory func() Directory
@@ -35,6 +35,8 @@ type EraserConfig struct {
 	Withdraw func(d *rangepb.RangeDescriptor)
 	// Erased is called after a replica was erased, on any goroutine.
 	Erased func(rangeID uint64, wasCorrupt bool)
+	// Leaving reports whether this node is being removed from the cluster.
+	Leaving func() bool
 }
 
 const (
@@ -42,6 +44,9 @@ const (
 	eraseRetryTicks = 5
 	// eraseWarnAttempts failed attempts are worth a warning.
 	eraseWarnAttempts = 20
+	// leavingPauseTicks is how long a leaving node erases nothing after it has lost a replica. Its
+	// directory may be deleted as soon as the last one is gone, and an erasure creates files.
+	leavingPauseTicks = 100
 )
 
 // Eraser erases the local replicas that their ranges have removed. It begins at most one erasure
@@ -65,6 +70,8 @@ type Eraser struct {
 	mu struct {
 		sync.Mutex
 		ticks int
+		// pausedUntil is the first tick at which an erasure may begin.
+		pausedUntil int
 		// queue has the ranges whose replica is to go, or may have to.
 		queue map[uint64]*erasure
 		// running is the range that is being erased, or 0.
@@ -202,6 +209,9 @@ func (e *Eraser) updateLocked(dir Directory, id uint64) verdict {
 	}
 	if v.erase && v.initialized && !x.retired {
 		x.retired = true
+		if e.cfg.Leaving != nil && e.cfg.Leaving() {
+			e.mu.pausedUntil = e.mu.ticks + leavingPauseTicks
+		}
 		e.h.Readers.Retire(id)
 		e.withdraw(dir, id)
 		for _, d := range v.heirs {
@@ -231,7 +241,7 @@ func (e *Eraser) eraseNext() {
 func (e *Eraser) pick() (uint64, verdict) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if e.mu.running != 0 || len(e.mu.queue) == 0 {
+	if e.mu.running != 0 || len(e.mu.queue) == 0 || e.mu.ticks < e.mu.pausedUntil {
 		return 0, verdict{}
 	}
 	dir := e.cfg.Directory()
