@@ -34,6 +34,10 @@ const Prefix = "/ui/"
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'"
 
+// pageHeader marks the page's calls. A browser lets another origin send it only after a CORS
+// preflight that allows it, which this server never does.
+const pageHeader = "Hawser-Console"
+
 const (
 	maxRequestBytes = 16 << 10
 	// callTimeout bounds a call. Those that ask every node give up on one after half of it.
@@ -114,6 +118,12 @@ func New(cfg Config) http.Handler {
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "same-origin")
 		h.Set("Cache-Control", "no-store")
+		// Over plain HTTP a browser sends no Sec-Fetch-Site, and the fallback of comparing Origin with
+		// Host fails behind a reverse proxy that rewrites Host.
+		if r.Header.Get("Sec-Fetch-Site") == "" && r.Header.Get(pageHeader) != "" {
+			mux.ServeHTTP(w, r)
+			return
+		}
 		sameOrigin.ServeHTTP(w, r)
 	})
 }

@@ -15,16 +15,24 @@ export class CallError extends Error {
 }
 
 export async function call(method, request = {}) {
-  const headers = { 'Content-Type': 'application/json' };
+  const headers = { 'Content-Type': 'application/json', 'Hawser-Console': '1' };
   if (signedIn()) headers.Authorization = sessionStorage.getItem('token');
-  let response, body;
+  let response, text;
   try {
     response = await fetch(`api/${method}`, {
       method: 'POST', headers, body: JSON.stringify(request), signal: AbortSignal.timeout(timeoutMs),
     });
-    body = await response.json();
+    text = await response.text();
   } catch {
     throw new CallError('This server does not answer. Try the console of another node.', 0);
+  }
+  let body;
+  try {
+    body = JSON.parse(text);
+  } catch {
+    // The refusal of a reverse proxy or of an access check, which signing in does not cure.
+    const reason = response.headers.get('Content-Type')?.startsWith('text/plain') ? text.slice(0, 200).trim() : response.statusText;
+    throw new CallError(`The call was answered with HTTP ${response.status} (${reason}). Check any reverse proxy in front of this server.`, 0);
   }
   if (!response.ok) throw new CallError(body.error, response.status);
   return body;
