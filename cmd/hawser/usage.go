@@ -53,6 +53,9 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 		hint = fmt.Sprintf("did you mean %q?", near[0])
 	}
+	if !cmd.HasParent() && (args[0] == "gateway" || args[0] == "grpc-proxy") {
+		hint = `"hawser proxy" replaces etcd's gateway and gRPC proxy, and takes the members' peer URLs in --join; see "hawser proxy --help"`
+	}
 	if _, err := strconv.ParseBool(args[0]); err == nil {
 		hint = "write a boolean flag as --flag=" + args[0]
 	}

@@ -12,6 +12,8 @@ func TestMistypedCommandLinesNameTheMistake(t *testing.T) {
 		"snapshots save --endpoints x":   `unknown command "snapshots"`,
 		"range lst -o json":              `unknown command "lst" for "hawser range"; did you mean "list"?`,
 		"node --endpoints x lst -o json": `unknown command "lst"`,
+		"gateway start --endpoints=x":    `"hawser proxy" replaces`,
+		"grpc-proxy start":               `"hawser proxy" replaces`,
 		"--enable-pprof true":            "--flag=true",
 		"--data-dri=x":                   "the nearest known flag is --data-dir",
 		"range describe 1 --nope":        "unknown flag: --nope",
