@@ -108,10 +108,10 @@ crash: build ## bin/hawser killed CRASH_KILLS times under load, and CRASH_FAULTS
 		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/crash/...
 
 # The commits that count as released.
-RELEASES := 904331f 23f513a
+RELEASES := 904331f 23f513a 740263f
 
 .PHONY: upgrade
-upgrade: build $(RELEASES:%=bin/releases/%/hawser) ## rolling upgrade from the previous release, and rollback, under load
+upgrade: build $(RELEASES:%=bin/releases/%/hawser) ## rolling upgrade from earlier releases, and rollback, under load
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
 		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/upgrade/...
 

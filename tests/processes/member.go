@@ -17,6 +17,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
@@ -263,7 +264,8 @@ func (m *Member) awaitServing(ctx context.Context) error {
 	p := m.current()
 	for {
 		_, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte("\x00")})
-		if err == nil {
+		// With authentication on, the refusal shows that it serves.
+		if err == nil || errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
 			return nil
 		}
 		select {

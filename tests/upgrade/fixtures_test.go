@@ -20,6 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/ports"
@@ -33,9 +34,24 @@ type fixture struct {
 	nodes  int
 	// leasesAndAuth: the release had them.
 	leasesAndAuth bool
+	// version is the cluster version. From 2 on, the data has head rows, a blob file and a merged
+	// range, and the archive also has a backup of it.
+	version placementpb.Version
 }
 
-var fixtures = []fixture{{"904331f", 1, false}, {"23f513a", 1, true}, {"23f513a", 3, true}}
+var fixtures = []fixture{
+	{"904331f", 1, false, 1}, {"23f513a", 1, true, 1}, {"23f513a", 3, true, 1}, {"740263f", 1, true, 2}, {"740263f", 3, true, 2},
+}
+
+// unpack returns a directory with the contents of the archive.
+func (f fixture) unpack(t *testing.T) string {
+	archive, err := zip.OpenReader(f.file(".zip"))
+	check(t, err)
+	defer archive.Close()
+	dir := testcluster.Dir(t)
+	check(t, os.CopyFS(dir, archive))
+	return dir
+}
 
 func (f fixture) name() string { return fmt.Sprintf("%s-%d", f.commit, f.nodes) }
 
@@ -54,11 +70,7 @@ func TestDataOfEarlierReleasesOpens(t *testing.T) {
 		t.Run(f.name(), func(t *testing.T) {
 			want, err := os.ReadFile(f.file(".txt"))
 			check(t, err)
-			archive, err := zip.OpenReader(f.file(".zip"))
-			check(t, err)
-			defer archive.Close()
-			dir := testcluster.Dir(t)
-			check(t, os.CopyFS(dir, archive))
+			dir := f.unpack(t)
 			verify := func(s *servers) {
 				t.Helper()
 				for _, endpoint := range s.endpoints {
@@ -72,9 +84,9 @@ func TestDataOfEarlierReleasesOpens(t *testing.T) {
 			verify(s)
 			testcluster.Wait(t, func() string { return "all members to answer" }, func() bool {
 				out, _ := hawser(t, s.endpoints[0], "upgrade", "status")
-				return strings.Contains(out, "version is 1. Run")
+				return strings.Contains(out, fmt.Sprintf("version is %d. Run", f.version))
 			})
-			if out, code := hawser(t, s.endpoints[0], "upgrade", "finish"); code != 0 || !strings.Contains(out, "from 1 to 2") {
+			if out, code := hawser(t, s.endpoints[0], "upgrade", "finish"); code != 0 || !strings.Contains(out, raisedFrom(f.version)) {
 				t.Fatalf("upgrade finish: exit code %d: %s", code, out)
 			}
 			s.stop(syscall.SIGTERM)
@@ -107,12 +119,15 @@ func TestWriteFixtures(t *testing.T) {
 		}
 		binary, dir := releasedBinary(t, f.commit), testcluster.Dir(t)
 		s := f.start(t, binary, dir)
+		f.writeVersion2(t, connect(t, "", "", s.endpoints[0]))
 		f.writeFirstHalf(t, connect(t, "", "", s.endpoints[0]))
+		f.backUp(t, binary, dir, s.endpoints[0])
 		s.stop(syscall.SIGTERM)
 		// The restart moves the first half into tables, and the kill leaves the second in logs.
 		s = f.start(t, binary, dir)
 		f.writeSecondHalf(t, connect(t, "", "", s.endpoints[0]))
 		answers := f.describe(t, s.endpoints[0])
+		f.backUp(t, binary, dir, s.endpoints[0])
 		s.stop(syscall.SIGKILL)
 
 		sockets, err := filepath.Glob(filepath.Join(dir, "peer*"))
@@ -125,6 +140,26 @@ func TestWriteFixtures(t *testing.T) {
 		archive := zip.NewWriter(file)
 		check(t, errors.Join(archive.AddFS(os.DirFS(dir)), archive.Close(), file.Close(), os.WriteFile(f.file(".txt"), []byte(answers), 0o644)))
 	}
+}
+
+// writeVersion2 writes what needs cluster version 2.
+func (f fixture) writeVersion2(t *testing.T, c *clientv3.Client) {
+	if f.version < placementpb.Version2 {
+		return
+	}
+	ctx, admin := t.Context(), adminpb.NewAdminClient(c.ActiveConnection())
+	testcluster.Wait(t, func() string { return "the cluster version" }, func() bool {
+		st, _ := admin.UpgradeStatus(ctx, &adminpb.UpgradeStatusRequest{}) // fails while the version is unknown
+		return placementpb.Version(st.GetClusterVersion()) == f.version
+	})
+	split, err := admin.SplitRange(ctx, &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: []byte("/q")}})
+	check(t, err)
+	must(t)(c.Put(ctx, "/q/large", strings.Repeat("large ", 200)))
+	merge := &adminpb.MergeRangeRequest{RangeId: split.Left.RangeId, RightRangeId: split.Right.RangeId}
+	testcluster.Wait(t, func() string { return "the merge" }, func() bool {
+		progress, _ := admin.MergeRange(ctx, merge) // fails while a range is busy
+		return progress.GetState() == adminpb.JobProgress_STATE_DONE
+	})
 }
 
 func (f fixture) writeFirstHalf(t *testing.T, c *clientv3.Client) {

@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -50,8 +51,19 @@ func must(t *testing.T) func(any, error) {
 // hawser runs a command of this release as root, and returns its output and exit code.
 func hawser(t *testing.T, endpoint string, args ...string) (string, int) {
 	t.Helper()
-	args = append(args, "--endpoints", endpoint, "--user", "root:"+rootPassword, "--dial-timeout", "1m", "--command-timeout", "1m")
-	cmd := exec.CommandContext(t.Context(), compat.HawserBinary(t), args...)
+	return command(t, compat.HawserBinary(t), append(args, asRoot(endpoint)...)...)
+}
+
+func asRoot(endpoint string) []string {
+	return []string{"--endpoints", endpoint, "--user", "root:" + rootPassword, "--dial-timeout", "1m", "--command-timeout", "1m"}
+}
+
+// command runs a binary, and returns its output and exit code.
+func command(t *testing.T, binary string, args ...string) (string, int) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, binary, args...)
 	out, err := cmd.CombinedOutput()
 	if cmd.ProcessState == nil {
 		t.Fatal(err)

@@ -3,11 +3,11 @@ package upgrade
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -16,14 +16,30 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/processes"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
-// previousRelease is the one from which clusters upgrade node by node.
-const previousRelease = "23f513a"
+// release is one from which clusters upgrade node by node.
+type release struct {
+	commit string
+	// version is the highest cluster version that it supports.
+	version placementpb.Version
+}
+
+var (
+	version1Release = release{"23f513a", placementpb.Version1}
+	version2Release = release{"740263f", placementpb.Version2}
+	releases        = []release{version1Release, version2Release}
+)
+
+// raisedFrom is what `hawser upgrade finish` prints.
+func raisedFrom(v placementpb.Version) string {
+	return fmt.Sprintf("from %d to %d", v, placementpb.MaxVersion)
+}
 
 // rolling is a cluster under load whose members start whichever binary is installed.
 type rolling struct {
@@ -98,9 +114,15 @@ func (r *rolling) expect(code int, text string, args ...string) {
 }
 
 func TestRollingUpgrade(t *testing.T) {
-	for _, members := range []int{3, 5} { // of five, two hold no ranges
-		t.Run(strconv.Itoa(members), func(t *testing.T) {
-			old, current := releasedBinary(t, previousRelease), compat.HawserBinary(t)
+	for _, from := range releases {
+		rollingUpgrade(t, from)
+	}
+}
+
+func rollingUpgrade(t *testing.T, from release) {
+	for _, members := range []int{3, 5} { // of five members of 23f513a, two hold no ranges
+		t.Run(fmt.Sprint(from.commit, "-", members), func(t *testing.T) {
+			old, current := releasedBinary(t, from.commit), compat.HawserBinary(t)
 			r := startRolling(t, old, members)
 			first, last := r.Members[0], r.Members[members-1]
 			r.replace(first, current)
@@ -111,8 +133,8 @@ func TestRollingUpgrade(t *testing.T) {
 			for _, m := range r.Members[1:] {
 				r.replace(m, current)
 			}
-			r.expect(0, "The cluster version is 1. Run", "upgrade", "status")
-			r.expect(0, "from 1 to 2", "upgrade", "finish")
+			r.expect(0, fmt.Sprintf("The cluster version is %d. Run", from.version), "upgrade", "status")
+			r.expect(0, raisedFrom(from.version), "upgrade", "finish")
 			r.load.progress()
 
 			check(t, last.Terminate(t.Context()))
@@ -130,7 +152,13 @@ func TestRollingUpgrade(t *testing.T) {
 
 // Every member runs this release and leads for a while, so each has written what it writes.
 func TestRollbackBeforeTheVersionIsRaised(t *testing.T) {
-	old, current := releasedBinary(t, previousRelease), compat.HawserBinary(t)
+	for _, to := range releases {
+		t.Run(to.commit, func(t *testing.T) { rollBack(t, to) })
+	}
+}
+
+func rollBack(t *testing.T, to release) {
+	old, current := releasedBinary(t, to.commit), compat.HawserBinary(t)
 	r := startRolling(t, old, 3)
 	for _, m := range r.Members {
 		r.replace(m, current)
@@ -147,12 +175,19 @@ func TestRollbackBeforeTheVersionIsRaised(t *testing.T) {
 		r.replace(m, old)
 	}
 	connect(t, "added", "while upgraded", r.endpoints...)
+
+	// The cluster can still be upgraded afterwards.
+	for _, m := range r.Members {
+		r.replace(m, current)
+	}
+	r.expect(0, raisedFrom(to.version), "upgrade", "finish")
+	r.load.progress()
 	r.load.verify(r.endpoints)
 }
 
 // A member that is lost before its upgrade must not block the version that its removal needs.
 func TestRemovingALostMemberRaisesTheVersion(t *testing.T) {
-	old, current := releasedBinary(t, previousRelease), compat.HawserBinary(t)
+	old, current := releasedBinary(t, version1Release.commit), compat.HawserBinary(t)
 	r := startRolling(t, old, 3)
 	r.replace(r.Members[0], current)
 	r.replace(r.Members[1], current)
