@@ -43,6 +43,11 @@ func (n *Node) reclaim() {
 
 // reclaimStep does what is due.
 func (c *Core) reclaimStep(ctx context.Context, r *engine.Reclaimer) error {
+	if r.WantsRaftLogCompaction(c.Ranges.LogBytes()) {
+		if err := c.engine.CompactRaftLogs(ctx); err != nil {
+			return err
+		}
+	}
 	low := c.wantsRoom()
 	if removed := c.Compactor.Removed(); r.WantsFlush(c.engine.Size(), removed, low) {
 		if err := c.engine.Flush(ctx); err != nil {

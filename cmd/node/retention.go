@@ -7,9 +7,9 @@ const minFreeForLogs = 1 << 30
 
 // logLimit returns how much Raft log a range may retain for an absent replica. Replaying an entry
 // writes about twice as much as installing its data from a snapshot. Retention must never be what
-// fills the disk or the quota.
+// fills the disk.
 func (c *Core) logLimit(rangeID uint64) uint64 {
-	if q := c.quota; c.Store.FreeBytes() < minFreeForLogs || q.bytes > 0 && q.base.Load()+q.admitted.Load() > q.bytes/4*3 {
+	if c.Store.FreeBytes() < minFreeForLogs {
 		return 0
 	}
 	size, measured := c.Statistics.Bytes(rangeID)

@@ -14,6 +14,8 @@ const (
 	// logsPart of the least garbage is how much the logs hold at least, when room is
 	// short, for a flush for their own sake.
 	logsPart = 4
+	// minTruncatedBytes is more than logs vary by while all replicas keep up.
+	minTruncatedBytes = 32 << 20
 )
 
 // Reclaimer decides when the tables are merged so that what compactions of the
@@ -40,6 +42,8 @@ type Reclaimer struct {
 	rest   int
 	// trimmed is the size after the last Trim.
 	trimmed Size
+	// longestRaftLogs is the peak size of the Raft logs since they were last compacted.
+	longestRaftLogs int64
 }
 
 // NewReclaimer returns a Reclaimer for an engine that was just opened. quotaBytes
@@ -67,6 +71,17 @@ func (r *Reclaimer) WantsFlush(s Size, removed int64, low bool) bool {
 
 // Flushed notes a flush, before which all was removed up to a compaction.
 func (r *Reclaimer) Flushed(removed int64) { r.flushed, r.looks = removed, 0 }
+
+// WantsRaftLogCompaction takes the size of the entries that all Raft logs retain, and reports
+// once when it has fallen far enough from its peak for CompactRaftLogs to be worth its work.
+func (r *Reclaimer) WantsRaftLogCompaction(retained int64) bool {
+	r.longestRaftLogs = max(r.longestRaftLogs, retained)
+	if r.longestRaftLogs-retained < max(minTruncatedBytes, retained) {
+		return false
+	}
+	r.longestRaftLogs = retained
+	return true
+}
 
 // WantsTrim reports whether a replica may have been excised since the last Trim, or a corrupt blob
 // file is in the way, and there is enough garbage to look into it.

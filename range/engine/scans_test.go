@@ -24,7 +24,7 @@ func TestScanDoesNotFillTheBlockCache(t *testing.T) {
 	defer func() { tender.release() }()
 	cachedAfterScan := func() int64 {
 		tender.step(time.Now())
-		_, err := e.dataBytes()
+		_, err := e.rowBytes([]byte{'k'}, nil)
 		s.must(err)
 		return e.cache.Size()
 	}

@@ -7,8 +7,8 @@ type Size struct {
 	// Total is what its files take: tables, logs with the open one and those kept
 	// for the next, and what a merge is writing.
 	Total int64
-	// InUse is what of it is needed: tables without Garbage, and of the logs what is
-	// not in tables yet.
+	// InUse is what of it is needed: tables without Garbage and without Raft logs, and of the
+	// logs what is not in tables yet.
 	InUse int64
 	// Garbage is what merging the tables would free, as the engine estimates it: of
 	// single deletions often half.
@@ -26,6 +26,7 @@ type Size struct {
 // a start by seconds; until then it is too low.
 func (e *Engine) Size() Size {
 	s := sizeOf(e.DB.Metrics(), e.logs.bytes())
+	s.InUse = max(s.InUse-e.raftLogBytes(), s.Logs)
 	s.corruptBlob = e.separation.corruptFile()
 	return s
 }

@@ -1,12 +1,11 @@
 package engine
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // maxPropertyReads bounds the tables whose properties one call reads from disk. Pebble loads
@@ -14,50 +13,44 @@ import (
 // all tables after a start.
 const maxPropertyReads = 8
 
-// smallStoreBytes is the size up to which the data is measured by reading it. In such a store
-// an estimate would be mostly Raft logs and the engine's own files, which no client can delete.
+// smallStoreBytes is the size up to which the versions are measured by reading them, because an
+// estimate would be mostly WAL and deleted rows.
 const smallStoreBytes = 1 << 20
 
-// dataStart is the first key after the rows of the node and of its Raft groups.
-var dataStart = []byte{keys.GroupPrefix + 1}
-
-// Uncompressed returns Size with the keys and values in InUse counted as if they were not
-// compressed.
-// Like Garbage, it is too low for some seconds after a start.
+// Uncompressed returns Size with InUse as a quota counts it: the versions of all keys before
+// compression, and the WAL that is not flushed yet. Like etcd's database, that has each key once
+// per version and no Raft log, so it leaves out the revision and lease indexes. For some seconds
+// after a start it counts compressed bytes in part.
 func (e *Engine) Uncompressed() Size {
 	// In this order, a flush in between is counted twice and not missed.
-	s := e.Size()
-	levels, err := e.DB.SSTables()
+	s := sizeOf(e.DB.Metrics(), e.logs.bytes())
+	lower, upper := mvcc.VersionSpan(nil, nil)
+	versions, err := e.measure(lower, upper)
 	if err != nil {
 		return s
 	}
-	var stored, expanded, deleted uint64
-	if m := e.DB.Metrics(); m.BlobFiles.LiveCount > 0 {
-		stored = m.BlobFiles.LiveSize - blobGarbage(m)
-	}
+	var expanded, all, unread float64
 	reads := 0
-	for _, level := range levels {
-		for _, t := range level {
-			if bytes.Compare(t.Largest.UserKey, dataStart) < 0 {
-				continue
-			}
-			raw := t.TableStats.RawKeySize + t.TableStats.RawValueSize
-			if raw == 0 && reads < maxPropertyReads {
-				reads++
-				raw = e.rawSize(t)
-			}
-			stored += t.Size
-			if bytes.Compare(t.Smallest.UserKey, dataStart) >= 0 { // others also delete Raft log entries
-				deleted += t.TableStats.PointDeletionsBytesEstimate
-			}
-			expanded += raw
+	for _, t := range versions.tables {
+		raw := t.TableStats.RawKeySize + t.TableStats.RawValueSize
+		if raw == 0 && reads < maxPropertyReads {
+			reads++
+			raw = e.rawSize(t.SSTableInfo)
+		}
+		size := t.share * float64(t.Size)
+		if expanded, all = expanded+t.share*float64(raw), all+size; raw == 0 {
+			unread += size
 		}
 	}
-	if stored > deleted {
-		s.InUse = max(s.InUse, s.Logs+int64(float64(expanded)*(1-float64(deleted)/float64(stored))))
+	if unread > 0 {
+		expanded += versions.stored * unread / all
 	}
-	if s.InUse+s.Garbage <= smallStoreBytes {
-		if exact, err := e.dataBytes(); err == nil {
+	s.InUse = s.Logs
+	if versions.stored > versions.deleted {
+		s.InUse += int64(expanded * (1 - versions.deleted/versions.stored))
+	}
+	if s.Logs+int64(expanded) <= smallStoreBytes {
+		if exact, err := e.rowBytes(lower, upper); err == nil {
 			s.InUse = exact
 		}
 	}
@@ -65,9 +58,9 @@ func (e *Engine) Uncompressed() Size {
 	return s
 }
 
-// dataBytes sums the sizes of all rows from dataStart on.
-func (e *Engine) dataBytes() (sum int64, err error) {
-	it, err := e.DB.NewIter(&pebble.IterOptions{LowerBound: dataStart})
+// rowBytes sums the sizes of the rows of a span.
+func (e *Engine) rowBytes(lower, upper []byte) (sum int64, err error) {
+	it, err := e.DB.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
 		return 0, err
 	}

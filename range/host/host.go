@@ -132,6 +132,12 @@ func New(cfg Config) *Host {
 	return h
 }
 
+// LogBytes returns the size of the Raft logs of the loaded ranges. Safe for concurrent use.
+func (h *Host) LogBytes() int64 {
+	_, rows := h.logBudget.Used()
+	return int64(rows)
+}
+
 // EnsureBoundaries tells the counts where ranges begin, before anything is
 // applied: a crash may have come between a split's batch and that note.
 func (h *Host) EnsureBoundaries(ids []uint64) error {
