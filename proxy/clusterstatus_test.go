@@ -78,6 +78,7 @@ func TestClusterStatusCountsFailuresAndNamesProblems(t *testing.T) {
 		"no space": {three(), func(v *clusterView) {
 			v.planner.Stores[0].Full, v.alarms = true, []*pb.AlarmMember{{MemberID: 1, Alarm: pb.AlarmType_NOSPACE}}
 		}, "unavailable survives=1 alarm-nospace disk-full"},
+		"another node rejects puts": {three(), func(v *clusterView) { v.loads[4].DiskFree = 255 << 20 }, "degraded survives=1 disk-low"},
 		"cut off": {three(), func(v *clusterView) { down(2, 3, 4, 5)(v); v.quorum, v.planner, v.memberJobs = false, nil, nil },
 			"unavailable survives=0 no-quorum ranges-unavailable[1 2] node-down node-down node-down node-down"},
 	} {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/space"
 )
 
 const (
@@ -119,7 +120,9 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 	default:
 		add("node-down", remove, "does not answer. Start it, or remove it if it is lost.")
 	}
-	if store.GetFull() {
+	if (space.Usage{Free: n.GetDiskFree()}).RejectsPuts() {
+		add("disk-low", "hawser node list", "has less than %d MiB of free disk space and rejects the puts of its clients. Free space; see docs/disk-space.md.", space.Reserve>>20)
+	} else if store.GetFull() {
 		add("disk-full", "hawser rebalance --dry-run", "has too little space to receive replicas. Enlarge its disk or quota, or add a node.")
 	}
 	if corrupt := store.GetCorrupt(); len(corrupt) > 0 {

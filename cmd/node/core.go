@@ -148,6 +148,8 @@ type Core struct {
 	quota *quota
 	// pulse is the disk's; a Node looks at it.
 	pulse pulse
+	// takers are the nodes that can lead in place of this one.
+	takers takers
 
 	// saving is full while a snapshot is being built.
 	saving chan struct{}

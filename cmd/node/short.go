@@ -1,6 +1,7 @@
 package node
 
 import (
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -69,6 +70,18 @@ func (c *Core) giveTo(loads map[uint64]*placementpb.NodeLoad, look uint64) {
 			return
 		}
 	}
+}
+
+// takers knows which nodes can lead while this one is unfit to. Safe for concurrent use.
+type takers struct {
+	// loads is nil until the nodes have been asked, which takes about a second.
+	loads atomic.Pointer[nodeLoads]
+}
+
+// has reports whether another of a range's voters can lead it, or may.
+func (t *takers) has(voters []*rangepb.Replica) bool {
+	loads := t.loads.Load()
+	return len(voters) > 1 && (loads == nil || takerOf(voters, *loads, 0) != 0)
 }
 
 // takerOf returns a node with a replica that answers and is not short itself, 0 if there is none. Each

@@ -134,10 +134,12 @@ func (b *balancer) move(m planner.Move) {
 func (b *balancer) shed() {
 	b.looks++
 	if !unfitToLead(b.c) {
+		b.c.takers.loads.Store(nil)
 		b.after(roomInterval, b.shed)
 		return
 	}
 	b.withLoads(func(loads nodeLoads) {
+		b.c.takers.loads.Store(&loads)
 		b.c.giveTo(loads, b.looks)
 		b.after(roomInterval, b.shed)
 	})

@@ -97,7 +97,7 @@ func (b *balancer) run() {
 		from := slices.MaxFunc(sources, func(x, y *Member) int {
 			return cmp.Or(count(x.Excess > 0)-count(y.Excess > 0), cmp.Compare(b.fullness(x), b.fullness(y)))
 		})
-		if !b.makeRoom(from) && !b.relieve(from) {
+		if !b.makeRoom(from) && (b.repairing || !b.relieve(from)) {
 			sources = slices.DeleteFunc(sources, func(m *Member) bool { return m == from })
 		}
 	}

@@ -57,7 +57,7 @@ func (s *step) advanceMerge(i int, reason rangepb.MoveReason) bool {
 	for _, way := range ways {
 		mover, host := &s.Ranges[way[0]], &s.Ranges[way[1]]
 		if s.layout.CanJoin(&mover.Group, host.Desc) {
-			if to := s.layout.lacking(mover.Desc, host.Desc)[0]; s.canReceive(to) {
+			if to := s.layout.lacking(mover.Desc, host.Desc)[0]; !s.repairing && s.canReceive(to) {
 				s.move(way[0], s.layout.lacking(host.Desc, mover.Desc)[0], to, rangepb.MoveReason_MOVE_REASON_MERGE)
 			}
 			return true

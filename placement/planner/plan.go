@@ -72,7 +72,7 @@ type Range struct {
 	MergeDeferred bool
 }
 
-// Action is a split, a move, or a merge with the next range.
+// Action is a split, a move, a merge with the next range, or KindAbandon.
 type Action struct {
 	Kind placementpb.PlacementJob_Kind
 	// Range is an index into Cluster.Ranges.
@@ -98,7 +98,9 @@ type step struct {
 	moves    int
 	incoming map[uint64]traffic
 	unsized  int
-	actions  []Action
+	// repairing is set while some range is being repaired, or could be. No optional move begins.
+	repairing bool
+	actions   []Action
 }
 
 type traffic struct {
@@ -122,6 +124,9 @@ func newStep(c *Cluster, paced bool) *step {
 			s.free[i] = !r.Merging && s.layout.Steady(&r.Group) && (allHeard || s.layout.AllHeard(r.Desc))
 		}
 	}
+	for i := 0; paced && !s.repairing && i < len(c.Ranges); i++ {
+		s.repairing = !s.free[i] && s.repairable(&c.Ranges[i].Group)
+	}
 	return s
 }
 
@@ -134,6 +139,7 @@ func (l Layout) AllHeard(d *rangepb.RangeDescriptor) bool {
 }
 
 func (s *step) plan() []Action {
+	s.abandonMoves()
 	if !s.Paused {
 		s.split()
 	}
@@ -141,7 +147,9 @@ func (s *step) plan() []Action {
 	s.merge()
 	// A new sequencer waits for the sizes of nearly all ranges.
 	if !s.Paused && s.unsized <= len(s.Ranges)/100 {
-		s.spreadOverZones()
+		if !s.repairing {
+			s.spreadOverZones()
+		}
 		newBalancer(s).run()
 	}
 	return s.actions
@@ -231,7 +239,7 @@ func (s *step) saturated() bool {
 
 func (s *step) canReceive(m *Member) bool {
 	t := s.incoming[m.NodeID]
-	return !s.saturated() && (!s.paced || t.ranges < 2 || t.ranges < maxIncoming && t.bytes < smallBytes)
+	return !s.saturated() && (!s.paced || !m.Unreported && (t.ranges < 2 || t.ranges < maxIncoming && t.bytes < smallBytes))
 }
 
 func (s *step) noteMove(r *Range, to uint64) {

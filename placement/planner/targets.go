@@ -17,6 +17,18 @@ type Usage struct {
 	// Room is how many more bytes it may receive. Excess, if positive, is how many it should
 	// give away because its disk or its quota is nearly exhausted.
 	Room, Excess int64
+	// Margin is how many bytes beyond Room it can hold, for a range that no other member can take.
+	Margin int64
+	// Unreported is set while its space is unknown. Room then sets no limit.
+	Unreported bool
+}
+
+// unreportedBytes is the size of a range that is added to a member before its space is known.
+const unreportedBytes = 1 << 20
+
+// canHold reports whether a replica fits without making the member reject puts.
+func (u *Usage) canHold(g *Group) bool {
+	return u.Room+u.Margin >= g.Bytes && (!u.Unreported || g.Bytes <= unreportedBytes)
 }
 
 // replicaOverhead is added to the size of every replica, so that empty ranges are spread too.
@@ -62,6 +74,9 @@ func (l Layout) Count(g *Group, load float64) {
 	for _, r := range g.Desc.GetReplicas() {
 		if m := l.member(r.NodeId); m != nil && r.NodeId != to {
 			m.add(g, load, 1)
+			if r.Learner && r.NodeId != from && !slices.Contains(g.CaughtUp, r.NodeId) {
+				m.Room -= g.Bytes // its snapshot may be still to come
+			}
 		}
 	}
 	if to != 0 {
@@ -121,12 +136,14 @@ func (l Layout) Destination(g *Group, from uint64) *Member {
 }
 
 // newHolder returns the member for a replica that the group lacks. The replica target matters
-// more than a drain or a margin of space, so such members are the last resort.
+// more than a drain or a margin of space, so such members are the last resort. It does not
+// matter more than the member's ability to write.
 func (l Layout) newHolder(g *Group, role func(*Member) bool) *Member {
-	if m := l.best(g, 0, func(m *Member) bool { return role(m) && m.Heard && !m.Draining && m.Room >= g.Bytes }); m != nil {
+	possible := func(m *Member) bool { return role(m) && m.Heard && m.canHold(g) }
+	if m := l.best(g, 0, func(m *Member) bool { return possible(m) && !m.Draining && m.Room >= g.Bytes }); m != nil {
 		return m
 	}
-	return l.best(g, 0, func(m *Member) bool { return role(m) && m.Heard })
+	return l.best(g, 0, possible)
 }
 
 // leastUseful returns the staying voter that a group with too many misses least.

@@ -88,7 +88,13 @@ func (s *Sequencer) queueRanges() {
 	for i := range r.members {
 		r.members[i].Usage = r.store(r.members[i].NodeID).space()
 	}
-	s.directory.all(func(x *ledger) { r.ranges.Count(new(x.group(false)), x.replicas.figures.load) })
+	s.directory.all(func(x *ledger) {
+		g := x.group(false)
+		r.ranges.Count(&g, x.replicas.figures.load)
+		if c := x.replicas.intent.GetChange(); c.GetKind() == rangepb.ReplicaChange_KIND_ADD_LEARNER {
+			r.ranges.Begin(&g, c) // the descriptor does not show it yet
+		}
+	})
 	r.stranded = false
 	s.directory.all(s.enqueue)
 }

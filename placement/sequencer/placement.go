@@ -448,11 +448,8 @@ func (s *Sequencer) ruleOnCancel(jobID string) ruling {
 			return ruling{outcome: outcomeImpossible, message: why}
 		}
 		return cancel(func() {
-			r := &x.replicas
-			incoming, _ := x.desc.Move()
-			r.abort = incoming != nil || r.intent.GetChange().GetReplaces() != 0
-			r.order, r.cancelled, r.pinnedUntil = nil, true, s.planning.now+pinFor
-			s.enqueue(x)
+			x.replicas.cancelled, x.replicas.pinnedUntil = true, s.planning.now+pinFor
+			s.abandonMove(x)
 		})
 	case placementpb.PlacementJob_KIND_REPAIR:
 		return rejection(outcomeImpossible, "a repair would begin again; to stop it, run `hawser cluster set repair-after=off`")

@@ -150,7 +150,17 @@ func (s *Sequencer) start(x *ledger, a planner.Action) {
 		s.startMerge(x)
 	case placementpb.PlacementJob_KIND_MOVE:
 		s.orderMove(x, a.Order)
+	case planner.KindAbandon:
+		s.abandonMove(x)
 	}
+}
+
+// abandonMove gives up the move of a range, whether it is ordered, intended or in progress.
+func (s *Sequencer) abandonMove(x *ledger) {
+	r := &x.replicas
+	incoming, _ := x.desc.Move()
+	r.order, r.abort = nil, incoming != nil || r.intent.GetChange().GetReplaces() != 0
+	s.enqueue(x)
 }
 
 func (s *Sequencer) orderMove(x *ledger, o planner.Order) {

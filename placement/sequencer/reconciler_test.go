@@ -30,7 +30,9 @@ type elasticModel struct {
 	ranges    map[uint64]*rangepb.RangeDescriptor
 	down      map[uint64]bool
 	// deaf: leaders ignore polls.
-	deaf     bool
+	deaf bool
+	// copying: the learners of ranges do not catch up.
+	copying  bool
 	sessions map[uint64]uint64
 	inbox    []*placementpb.FromSequencer // of node 1
 	last     *placementpb.FromSequencer   // the last answer to node 1
@@ -91,7 +93,8 @@ func (m *elasticModel) subscribe(node uint64) {
 func (m *elasticModel) progress(d *rangepb.RangeDescriptor) (all []*rangepb.ReplicaProgress) {
 	for _, r := range d.Replicas {
 		up := !m.down[r.NodeId]
-		all = append(all, &rangepb.ReplicaProgress{ReplicaId: r.ReplicaId, Learner: r.Learner, Leader: r.NodeId == 1, Heard: up, Down: !up, CaughtUp: up})
+		caughtUp := up && !(m.copying && r.Learner && d != m.metaGroup)
+		all = append(all, &rangepb.ReplicaProgress{ReplicaId: r.ReplicaId, Learner: r.Learner, Leader: r.NodeId == 1, Heard: up, Down: !up, CaughtUp: caughtUp})
 	}
 	return all
 }

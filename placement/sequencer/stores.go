@@ -6,16 +6,13 @@ import (
 
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/space"
 )
 
 // This file keeps what the nodes report about their stores. None of it is durable: a new
 // sequencer gets it again, and starts its timers at zero.
 
 const (
-	// A store receives replicas while this share of its space stays free, and gives them away
-	// below half of it. The margin on the quota is larger, since one alarm stops all puts.
-	diskReserve  = 0.1
-	quotaReserve = 0.2
 	// bytesPerLoad is how many written bytes cost as much as one small write.
 	bytesPerLoad = 4096
 	// loadMemory is the time constant of a range's load, so that a burst moves nothing.
@@ -37,15 +34,10 @@ type store struct {
 func (st *store) space() planner.Usage {
 	r := st.report
 	if r == nil {
-		return planner.Usage{Room: math.MaxInt64 / 2}
+		return planner.Usage{Room: math.MaxInt64 / 2, Unreported: true}
 	}
-	used, free := float64(r.DiskUsed), min(float64(r.DiskFree), math.MaxInt64/4)
-	reserve := diskReserve * (used + free)
-	room, excess := free-reserve, reserve/2-free
-	if quota := float64(r.Quota); quota > 0 {
-		room, excess = min(room, (1-quotaReserve)*quota-used), max(excess, used-(1-quotaReserve/2)*quota)
-	}
-	return planner.Usage{Room: int64(room), Excess: int64(excess)}
+	u := space.Usage{Used: r.DiskUsed, Free: r.DiskFree, Quota: r.Quota}
+	return planner.Usage{Room: u.Room(), Excess: u.Excess(), Margin: u.Capacity() - u.Room()}
 }
 
 // rangeFigures are the size and the load of one range.

@@ -35,6 +35,8 @@ type Config struct {
 	Elsewhere func(rangeID uint64) bool
 	// Silent is that of replica.Config. May be nil.
 	Silent func(nodeID uint64) bool
+	// SpaceElsewhere is that of replica.Config. May be nil.
+	SpaceElsewhere func(rangeID uint64) bool
 	// Pressure is that of the engine, which slows the writers. May be nil.
 	Pressure func() int
 	// Meta is the member of the meta group, which the store drives beside the replicas.

@@ -65,8 +65,11 @@ func (i *IncomingSnapshot) Take(chunk []byte) error {
 	if err := i.in.Take(chunk); err != nil {
 		return err
 	}
-	// The meta group has no span, and raft takes one snapshot at a time.
 	h := i.in.Header()
+	if h != nil && !i.s.h.Store.TakesSnapshot(!h.HasData || i.s.h.Readers.Known(h.Group) != nil) {
+		return store.ErrNoSpace
+	}
+	// The meta group has no span, and raft takes one snapshot at a time.
 	if h == nil || !h.HasData || i.checked {
 		return nil
 	}

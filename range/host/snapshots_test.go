@@ -45,6 +45,8 @@ type receiver struct {
 	applied    []rangepb.FeedChunk
 	sent       []*OutgoingSnapshot
 	said       said
+	// free is the free disk space, in MiB.
+	free uint64
 }
 
 func (r *receiver) Applied(c rangepb.FeedChunk, _ []mvcc.Event) { r.applied = append(r.applied, c) }
@@ -90,7 +92,7 @@ func openReceiver(t *testing.T, fs vfs.FS, ranges ...*rangepb.RangeDescriptor) *
 	t.Helper()
 	disk := &shortFS{FS: fs}
 	e, data := openEngine(t, disk, 2)
-	r := &receiver{t: t, engine: e, disk: disk}
+	r := &receiver{t: t, engine: e, disk: disk, free: 1 << 20}
 	for _, d := range ranges {
 		begin(t, e.DB, 2, d, 1)
 	}
@@ -102,7 +104,8 @@ func openReceiver(t *testing.T, fs vfs.FS, ranges ...*rangepb.RangeDescriptor) *
 		Background: func(f func()) { r.background = append(r.background, f) },
 	}})
 	must(t, r.Snapshots.Recover(ids))
-	must(t, r.Open(store.Config{ManualSync: true, Fault: e.Fault, Transport: &r.said}))
+	must(t, r.Open(store.Config{ManualSync: true, Fault: e.Fault, Transport: &r.said,
+		FreeBytes: func() (uint64, error) { return r.free << 20, nil }}))
 	t.Cleanup(r.Store.Stop)
 	return r
 }

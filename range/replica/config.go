@@ -31,6 +31,9 @@ type Config struct {
 	// Silent reports whether a node does not answer this one, though its connection is open. It
 	// is asked, on the worker, about nodes without a replica, and must not block. May be nil.
 	Silent func(nodeID uint64) bool
+	// SpaceElsewhere reports whether another voter of a range can lead it while this node is low on
+	// space. Puts are then accepted. It must not block. May be nil.
+	SpaceElsewhere func(rangeID uint64) bool
 	// Pressure says how far the engine is behind, from 0 to MaxPressure. It must not block. May be nil.
 	Pressure func() int
 	// Waves are those of the node. nil: a leader never waits for others.

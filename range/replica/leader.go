@@ -24,6 +24,8 @@ type leader struct {
 	// state is that of the applier, latest what the engine shows of it.
 	state  rangeState
 	latest mvcc.View
+	// spaceElsewhere is Config.SpaceElsewhere.
+	spaceElsewhere func(rangeID uint64) bool
 
 	requests *requests
 	election *election
@@ -101,7 +103,7 @@ func newLeader(cfg *Config, log *zap.Logger, group *raftgroup.Group, state range
 		rangeID: cfg.RangeID, limits: cfg.Limits, log: log, group: group,
 		link: cfg.Link, state: state, latest: cfg.MVCC.Latest(), requests: newRequests(cfg.RangeID),
 		election: e, transfer: transfer{election: e}, throttle: throttle{pressure: cfg.Pressure},
-		seat: waveSeat{waves: cfg.Waves, rangeID: cfg.RangeID},
+		seat: waveSeat{waves: cfg.Waves, rangeID: cfg.RangeID}, spaceElsewhere: cfg.SpaceElsewhere,
 	}
 }
 
@@ -116,7 +118,8 @@ func (l *leader) String() string {
 // beforeRaft does, ahead of raft's turn, what items, ticks and durable batches since the
 // last Flush ask for.
 func (l *leader) beforeRaft(round Round) {
-	l.disk = diskState{lowSpace: round.LowSpace()}
+	// This node stores a put whoever leads, so rejecting one that the next leader takes saves nothing.
+	l.disk = diskState{lowSpace: round.LowSpace() && (l.spaceElsewhere == nil || !l.spaceElsewhere(l.rangeID))}
 	l.flushes++
 	l.lookAtLeadership()
 	if l.mayGather() {

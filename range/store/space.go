@@ -5,6 +5,8 @@ import (
 	"math"
 
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/space"
 )
 
 // LowSpace says whether the disk has less room than the reserve. Members then refuse,
@@ -15,6 +17,20 @@ func (s *Store) LowSpace() bool { return s.low.Load() }
 
 // FreeBytes returns the free disk space as of the last PollSpace. Safe for concurrent use.
 func (s *Store) FreeBytes() uint64 { return s.free.Load() }
+
+// TakesSnapshot reports whether more of a snapshot may be written. A new replica must leave the
+// disk clear of the reserve. A snapshot that replaces a replica frees about what it takes, so it
+// may borrow half of the reserve. Safe for concurrent use.
+func (s *Store) TakesSnapshot(replaces bool) bool {
+	free := s.FreeBytes()
+	if free == 0 && !s.LowSpace() {
+		return true // the free space could never be read
+	}
+	if replaces {
+		return free >= s.cfg.ReserveBytes/2
+	}
+	return free >= space.Clear(s.cfg.ReserveBytes)
+}
 
 // PollSpace looks how much room there is. Start does it every tick.
 func (s *Store) PollSpace() error {
@@ -29,7 +45,7 @@ func (s *Store) PollSpace() error {
 	s.free.Store(free)
 	enough, was := s.cfg.ReserveBytes, s.low.Load()
 	if was {
-		enough += enough / 4
+		enough = space.Clear(enough)
 	}
 	if low := free < enough; low != was {
 		s.low.Store(low)

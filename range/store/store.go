@@ -19,6 +19,7 @@ import (
 
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/space"
 )
 
 // metaGroup is the slot that always goes first.
@@ -119,7 +120,7 @@ func (c *Config) ensureDefaults() {
 	c.MaxBatchBytes = cmp.Or(c.MaxBatchBytes, 4<<20)
 	c.MaxPasses = cmp.Or(c.MaxPasses, 16)
 	c.MaxItems = cmp.Or(c.MaxItems, 1024)
-	c.ReserveBytes = cmp.Or(c.ReserveBytes, 256<<20)
+	c.ReserveBytes = cmp.Or(c.ReserveBytes, space.Reserve)
 }
 
 func (c *Config) validate() error {

@@ -30,6 +30,9 @@ const picture = `
 # what all durable formats share
 durable                                                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 
+# when a node has enough storage space
+space                                                                      !time !net !os
+
 # messages, keys of the engine
 proto/adminpb          proto/rangepb
 proto/placementpb      proto/rangepb
@@ -52,7 +55,7 @@ range/raftlog          durable range/keys range/shortage                   !time
 range/raftgroup        range/raftlog range/shortage proto/rangepb          !time !net !google.golang.org/grpc
 range/replica          durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
 range/engine           durable range/raftlog range/keys range/shortage range/cgroup mvcc  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
-range/store            range/engine range/keys range/shortage              !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
+range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/host             durable range/store range/engine range/replica range/raftgroup range/snapshot range/keys range/shortage mvcc proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
 range/remote           mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 range/peernet/route                                                        !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -68,7 +71,7 @@ placement/auth         proto/placementpb                                   !time
 placement/auth/authtext placement/auth proto/placementpb                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/lease        -                                                       !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/meta         durable placement/auth range/keys proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
-placement/sequencer    placement/auth placement/lease placement/meta placement/planner proto/rangepb proto/placementpb      !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/sequencer    space placement/auth placement/lease placement/meta placement/planner proto/rangepb proto/placementpb      !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/autocompact                                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/planner      proto/rangepb proto/placementpb                     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/client       proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -86,7 +89,7 @@ proxy/check            proto/adminpb proto/placementpb proto/rangepb       !net 
 proxy/console          proto/adminpb                                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/gateway          proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy                  proxy/... mvcc proto/...                            !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy                  proxy/... mvcc proto/... space                      !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # backups: etcd's files, and their conversion to and from an engine
 backup/scratch                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -99,11 +102,11 @@ backup                 backup/... mvcc placement/auth placement/meta proto/place
 # cmd knows everybody; its flags and commands know no data
 cmd/version
 cmd/config                                                                 !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-cmd/node               backup/... durable cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
+cmd/node               backup/... durable space cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
 cmd/hawser             backup/... cmd/config cmd/version cmd/node proto/adminpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # tests may import everything
-tests/...              backup/... durable cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
+tests/...              backup/... durable space cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
 `
 
 // rule is one line of the picture.

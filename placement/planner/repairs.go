@@ -1,0 +1,84 @@
+package planner
+
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// This file keeps moves out of the way of repairs. Both use the same few snapshot streams of each
+// node, and a range has one move at a time.
+
+// KindAbandon is the kind of an Action that gives up the move of a range. No job has it.
+const KindAbandon placementpb.PlacementJob_Kind = -1
+
+// optional reports whether a move only improves the placement of a range that is safe.
+func optional(reason rangepb.MoveReason) bool {
+	switch reason {
+	case rangepb.MoveReason_MOVE_REASON_ZONE, rangepb.MoveReason_MOVE_REASON_BYTES, rangepb.MoveReason_MOVE_REASON_LOAD,
+		rangepb.MoveReason_MOVE_REASON_MERGE:
+		return true
+	}
+	return false
+}
+
+// full reports whether a member, as it last reported, should be giving replicas away.
+func (s *step) full(nodeID uint64) bool {
+	i, ok := s.layout.index[nodeID]
+	return ok && s.Members[i].Excess > 0
+}
+
+// repairable reports whether a range lacks working voters and can get one now. A range without a
+// quorum or a destination does not count, or it would stop balancing for good.
+func (s *step) repairable(g *Group) bool {
+	var voters, live, working int
+	copying := false
+	for _, r := range g.Desc.Replicas {
+		switch m := s.layout.member(r.NodeId); {
+		case m == nil:
+		case r.Learner:
+			copying = copying || m.Role.Votes() && m.Heard && !s.full(m.NodeID)
+		default:
+			voters, live = voters+1, live+count(m.Heard)
+			working += count(!m.Lost && !slices.Contains(g.Corrupt, r.ReplicaId))
+		}
+	}
+	if working >= s.layout.voters || live <= voters/2 {
+		return false
+	}
+	if copying {
+		return true
+	}
+	change, _ := s.layout.Next(*g)
+	return change != nil
+}
+
+// abandonMoves gives up the moves that are still copying if their destination is full, or if they
+// are optional and a repair is due. A move off a lost or corrupt replica is itself a repair.
+func (s *step) abandonMoves() {
+	if !s.paced { // a forecast finishes every move
+		return
+	}
+	for i := range s.Ranges {
+		r := &s.Ranges[i]
+		from, to := r.PendingMove()
+		if to == 0 || r.Abort || slices.Contains(r.CaughtUp, to) {
+			continue
+		}
+		var reason rangepb.MoveReason
+		switch incoming, _ := r.Desc.Move(); {
+		case incoming == nil:
+			reason = r.Order.Reason
+		case incoming.Learner:
+			reason = incoming.Reason
+		default:
+			continue
+		}
+		source := s.layout.member(from)
+		repairs := source == nil || source.Lost || slices.Contains(r.Corrupt, r.Desc.ReplicaOn(from).ReplicaId)
+		if s.full(to) || s.repairing && optional(reason) && !repairs {
+			s.actions = append(s.actions, Action{Kind: KindAbandon, Range: i})
+		}
+	}
+}
