@@ -235,7 +235,7 @@ func TestUnfinishedFileIsIgnoredAndRemoved(t *testing.T) {
 	d := lock(t, dir)
 	w := d.NewWriter()
 	defer w.Discard()
-	check(t, errors.Join(w.Add(versionAt(2)), w.flush(), d.Close()))
+	check(t, errors.Join(w.Add(versionAt(2)), w.flush(), w.file.Close(), d.Close()))
 	if _, err := List(dir); !errors.Is(err, ErrNotCovered) {
 		t.Error(err)
 	}

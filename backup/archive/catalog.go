@@ -19,6 +19,8 @@ type Backup struct {
 	Files []*File
 	// Problem describes that file. It is nil if there is none.
 	Problem error
+
+	extent extent
 }
 
 // Last returns the last of Files, which must not be empty.
@@ -52,7 +54,8 @@ func (b *Backup) Verify(progress func(bytes int) error, checkAuth func([]byte) e
 
 // Catalog is the content of a backup directory.
 type Catalog struct {
-	// Backups are ordered from the oldest to the newest. There is at least one.
+	// Backups are ordered from the oldest to the newest, as far as their content shows; see Newest.
+	// There is at least one.
 	Backups []*Backup
 	// Strays are the files that have the suffix of a backup file, but not the name of one.
 	Strays []string
@@ -64,15 +67,33 @@ func List(dir string) (*Catalog, error) {
 	if err != nil {
 		return nil, err
 	}
+	extents, err := extentsOf(dir, chains)
+	if err != nil {
+		return nil, err
+	}
 	c := &Catalog{Strays: strays}
-	for _, chain := range chains {
-		b, err := chain.load(dir)
+	for _, i := range rank(extents).order {
+		b, err := chains[i].load(dir)
 		if err != nil {
 			return nil, err
 		}
-		c.Backups = append(c.Backups, b)
+		b.extent, c.Backups = extents[i], append(c.Backups, b)
 	}
 	return c, nil
+}
+
+// Newest returns the newest backup, or a damaged one that may be the newest. Errors: ErrNotCovered
+// if the content leaves that ambiguous.
+func (c *Catalog) Newest() (*Backup, error) {
+	extents := make([]extent, len(c.Backups))
+	for i, b := range c.Backups {
+		extents[i] = b.extent
+	}
+	i, err := newest(extents)
+	if err != nil {
+		return nil, err
+	}
+	return c.Backups[i], nil
 }
 
 // chain holds the sorted names of the files of one backup.

@@ -1,22 +1,18 @@
 package archive
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
+	"slices"
 )
 
-const (
-	// partialPrefix starts the name of a file that is being written.
-	partialPrefix = ".partial-"
-	// maxBackupNumber fills the digits that an ID has for it.
-	maxBackupNumber = 999_999
-)
+// maxBackupNumber fills the digits that an ID has for it.
+const maxBackupNumber = 999_999
 
 // ErrBusy means that another process writes to the directory.
 var ErrBusy = errors.New("another process is writing a backup to this directory; wait for it, or use another directory")
@@ -25,6 +21,8 @@ var ErrBusy = errors.New("another process is writing a backup to this directory;
 type Dir struct {
 	path   string
 	handle *os.File
+	// partialPrefix starts the names of this writer's unfinished files.
+	partialPrefix string
 }
 
 // Lock creates the directory if needed, locks it and removes the remains of interrupted writers.
@@ -37,8 +35,14 @@ func Lock(path string) (*Dir, error) {
 		return nil, err
 	}
 	d := &Dir{path: path, handle: handle}
-	if err = lockExclusive(handle); err == nil {
-		err = d.removePartial()
+	locked, err := lockExclusive(handle)
+	if err == nil {
+		scope := rand.Text() // Without a lock, no other writer is known to have ended.
+		if locked {
+			scope = cmp.Or(lockScope(handle), scope)
+		}
+		d.partialPrefix = partialPrefixOf(scope)
+		err = d.removeAbandoned(true)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), d.Close())
@@ -46,27 +50,23 @@ func Lock(path string) (*Dir, error) {
 	return d, nil
 }
 
-func (d *Dir) removePartial() error {
-	names, err := d.handle.Readdirnames(0)
-	for _, name := range names {
-		if strings.HasPrefix(name, partialPrefix) {
-			err = errors.Join(err, os.Remove(filepath.Join(d.path, name)))
-		}
-	}
-	return err
-}
-
 // Close unlocks the directory.
 func (d *Dir) Close() error { return d.handle.Close() }
 
-// Head returns the end of the newest backup. It checks the summaries and states of its files, but
-// does not read their versions. Errors: ErrNotCovered if there is no backup, ErrDamaged.
+// Head returns the end of the newest backup. If that is ambiguous it takes the candidate with the
+// highest ID, so that a backup which was started because of the ambiguity is continued. It checks
+// the summaries and states of the files, but does not read their versions. Errors: ErrNotCovered if
+// there is no backup, ErrDamaged.
 func (d *Dir) Head() (*Head, error) {
 	chains, _, err := scan(d.path)
 	if err != nil {
 		return nil, err
 	}
-	b, err := chains[len(chains)-1].load(d.path)
+	extents, err := extentsOf(d.path, chains)
+	if err != nil {
+		return nil, err
+	}
+	b, err := chains[slices.Max(rank(extents).leading)].load(d.path)
 	if err != nil {
 		return nil, err
 	}
@@ -94,8 +94,7 @@ func (d *Dir) newID() (string, error) {
 	}
 	number := 0
 	if len(chains) > 0 {
-		digits, _, _ := strings.Cut(chains[len(chains)-1].id, "-")
-		number, _ = strconv.Atoi(digits) // namePattern has checked them.
+		number = numberOf(chains[len(chains)-1].id)
 	}
 	if number == maxBackupNumber {
 		return "", fmt.Errorf("%s has no backup numbers left; use another directory", d.path)

@@ -6,5 +6,6 @@ import "os"
 
 // These systems can neither lock nor sync a directory. publish keeps writers apart.
 
-func lockExclusive(*os.File) error { return nil }
-func syncDir(*os.File) error       { return nil }
+func lockExclusive(*os.File) (bool, error) { return false, nil }
+func lockScope(*os.File) string            { return "" }
+func syncDir(*os.File) error               { return nil }

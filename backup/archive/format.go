@@ -75,7 +75,7 @@ func fileName(backup string, sequence int) string {
 	return fmt.Sprintf("%s-%09d%s", backup, sequence, suffix)
 }
 
-// The ID of a backup is a number that orders the backups of a directory, and a random part.
+// The ID of a backup is a number above those in the directory at that time, and a random part.
 var namePattern = regexp.MustCompile(`^([0-9]{6}-[0-9a-f]{8})-([0-9]{9})\` + suffix + `$`)
 
 func (s *Summary) valid() bool {

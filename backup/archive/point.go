@@ -13,6 +13,9 @@ type Point struct {
 	Revision int64
 	// Files are those that a restore reads. The last one holds Revision.
 	Files []*File
+
+	// directory has all backups of the catalog in which the point was found.
+	directory []*Backup
 }
 
 // End returns the newest point of the backup. Files must not be empty.
@@ -66,9 +69,17 @@ type Selector struct {
 	Time     time.Time
 }
 
-// Find returns the selected point. It never falls back to an older point because of damage.
-// Errors: ErrNotCovered, ErrDamaged.
+// Find returns the selected point. It never falls back to an older point because of damage, and
+// refuses a choice that is ambiguous. Errors: ErrNotCovered, ErrDamaged.
 func (c *Catalog) Find(s Selector) (*Point, error) {
+	p, err := c.find(s)
+	if err == nil {
+		p.directory = c.Backups
+	}
+	return p, err
+}
+
+func (c *Catalog) find(s Selector) (*Point, error) {
 	backups := slices.Clone(c.Backups)
 	slices.Reverse(backups)
 	if s.Backup != "" {
@@ -81,10 +92,15 @@ func (c *Catalog) Find(s Selector) (*Point, error) {
 		return atRevision(backups, s.Revision)
 	case !s.Time.IsZero():
 		return atTime(backups, s.Time)
-	case backups[0].Problem != nil:
-		return nil, backups[0].problemWithHint()
 	}
-	return backups[0].End(), nil
+	b, err := (&Catalog{Backups: backups}).Newest()
+	switch {
+	case err != nil:
+		return nil, err
+	case b.Problem != nil:
+		return nil, b.problemWithHint()
+	}
+	return b.End(), nil
 }
 
 func notCovered(format string, args ...any) error {
@@ -133,17 +149,29 @@ func atRevision(backups []*Backup, revision int64) (*Point, error) {
 
 // atTime returns the newest file that is not later than t.
 func atTime(backups []*Backup, t time.Time) (*Point, error) {
+	var cut Catalog
 	for _, b := range backups {
-		later := slices.IndexFunc(b.Files, func(f *File) bool { return f.Time.After(t) })
-		switch {
-		case later > 0:
-			return &Point{Revision: b.Files[later-1].Revision, Files: b.Files[:later]}, nil
-		case later == 0:
-		case b.Problem != nil && (len(b.Files) == 0 || b.Last().Time.Before(t)):
-			return nil, b.problemWithHint()
-		default:
-			return b.End(), nil
+		if b = b.upTo(t); b != nil {
+			cut.Backups = append(cut.Backups, b)
 		}
 	}
-	return nil, notCovered("at or before %s", t.Format(time.RFC3339Nano))
+	if len(cut.Backups) == 0 {
+		return nil, notCovered("at or before %s", t.Format(time.RFC3339Nano))
+	}
+	return cut.find(Selector{})
+}
+
+// upTo returns the backup as it was at t, or nil if it had not begun.
+func (b *Backup) upTo(t time.Time) *Backup {
+	cut := *b
+	switch later := slices.IndexFunc(b.Files, func(f *File) bool { return f.Time.After(t) }); {
+	case later == 0:
+		return nil
+	case later > 0:
+		cut.Files, cut.Problem = b.Files[:later], nil
+		cut.extent.last = &cut.Last().Summary
+	case len(b.Files) > 0 && b.Last().Time.Equal(t):
+		cut.Problem, cut.extent.last = nil, &b.Last().Summary
+	}
+	return &cut
 }

@@ -58,7 +58,7 @@ func (w *Writer) Add(v *mvcc.Version) error {
 // flush writes the buffered versions.
 func (w *Writer) flush() (err error) {
 	if w.file == nil {
-		if w.file, err = os.CreateTemp(w.dir.path, partialPrefix); err != nil {
+		if w.file, err = w.dir.createPartial(); err != nil {
 			return writeError(err)
 		}
 		preamble := binary.BigEndian.AppendUint32([]byte(magic), fileFormat)
@@ -117,6 +117,7 @@ func (w *Writer) Commit(parent *Head, s Summary, state State) (_ *Head, err erro
 		if s.Backup, err = w.dir.newID(); err != nil {
 			return nil, err
 		}
+		_ = w.dir.removeAbandoned(false) // A follower locks only once. The next Lock reports a failure.
 		if s.Lineage == "" {
 			s.Lineage = s.Backup
 		}

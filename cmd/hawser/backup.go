@@ -53,6 +53,8 @@ type (
 	backupsJSON struct {
 		Backups []backupJSON `json:"backups"`
 		Strays  []string     `json:"stray_files"`
+		// Newest is the ID of the backup that a restore takes. It is absent if that is ambiguous.
+		Newest string `json:"newest,omitempty"`
 	}
 	// backupJSON describes the files before the problem, if there is one.
 	backupJSON struct {
@@ -110,6 +112,11 @@ func (a *app) verifyBackups(ctx context.Context, dir string, format outputFormat
 // writeBackups prints a catalog, and returns its problems.
 func (a *app) writeBackups(catalog *archive.Catalog, format outputFormat) error {
 	list := backupsJSON{Strays: append([]string{}, catalog.Strays...)}
+	if newest, err := catalog.Newest(); err != nil {
+		fmt.Fprintf(a.stderr, "Warning: %v.\n", err)
+	} else {
+		list.Newest = newest.ID
+	}
 	var rows [][]string
 	var problems []error
 	for _, b := range catalog.Backups {
