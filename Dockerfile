@@ -5,9 +5,11 @@ COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -o /out/hawser ./cmd/hawser \
- && mkdir /out/data
+ && mkdir /out/data /out/root && mkdir -m 1777 /out/root/tmp
 
 FROM scratch
+# COPY keeps the mode of a directory only if it is inside the source.
+COPY --from=build /out/root/ /
 COPY --from=build /out/hawser /usr/bin/hawser
 COPY --from=build --chown=65532:65532 /out/data /var/lib/hawser
 USER 65532:65532

@@ -109,6 +109,10 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/hawser}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        # Scratch space for commands such as `hawser snapshot status`.
+        - {name: tmp, emptyDir: {}}
   volumeClaimTemplates:
     - metadata:
         name: data

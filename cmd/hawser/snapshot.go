@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -83,7 +84,7 @@ func (a *app) snapshotStatus(ctx context.Context, path string) (status etcdfile.
 		err = nil
 	}
 	if err == nil {
-		status, err = snapshot.Status(scratch.Space{Dir: os.TempDir()}, interrupted)
+		status, err = snapshot.Status(scratch.Temporary(".", filepath.Dir(path)), interrupted)
 	}
 	if err != nil {
 		return status, fmt.Errorf("%s: %w", path, err)
