@@ -37,9 +37,6 @@ func (r *Restore) Load(ctx context.Context, target *Target) (err error) {
 	if err != nil {
 		return err
 	}
-	for _, lease := range l.ended {
-		r.Meta.Leases = append(r.Meta.Leases, *lease)
-	}
 	if err := errors.Join(l.checkFollows(nil), l.endRange(nil), r.versions.Close()); err != nil || target == nil {
 		return err
 	}
@@ -54,8 +51,6 @@ type loader struct {
 	*Restore
 	retention mvcc.Retention
 	leases    map[int64]*meta.RestoredLease
-	// ended are the leases that endedTTL has added.
-	ended []*meta.RestoredLease
 
 	// current is the row being added, and newer the row before it.
 	current, newer mvcc.Version
@@ -136,10 +131,6 @@ func (l *loader) beginKey(v *mvcc.Version) error {
 	}
 	if !v.Tombstone {
 		l.Keys++
-	}
-	if v.Lease != 0 && l.leases[v.Lease] == nil && l.endedTTL != nil {
-		lease := &meta.RestoredLease{ID: v.Lease, TTL: l.endedTTL(v.Lease)}
-		l.leases[v.Lease], l.ended = lease, append(l.ended, lease)
 	}
 	switch lease, position := l.leases[v.Lease], len(l.Boundaries); {
 	case v.Lease == 0:

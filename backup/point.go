@@ -20,16 +20,27 @@ import (
 
 // NewPointRestore verifies and sorts one revision of a backup. The caller closes the result.
 func NewPointRestore(ctx context.Context, p *archive.Point, space scratch.Space, opts RestoreOptions) (*Restore, error) {
+	return newPointRestore(ctx, p, nil, decodeAuth, space, opts)
+}
+
+// NewPrefixRestore is NewPointRestore for the keys that have a prefix, without users and roles.
+func NewPrefixRestore(ctx context.Context, p *archive.Point, prefix []byte, space scratch.Space, opts RestoreOptions) (*Restore, error) {
+	return newPointRestore(ctx, p, prefix, func([]byte) (*auth.State, error) { return auth.New(), nil }, space, opts)
+}
+
+type authDecoder func(encoded []byte) (*auth.State, error)
+
+func newPointRestore(ctx context.Context, p *archive.Point, prefix []byte, decode authDecoder, space scratch.Space, opts RestoreOptions) (*Restore, error) {
 	r := newRestore(space, opts)
-	if err := r.readPoint(ctx, p); err != nil {
+	if err := r.readPoint(ctx, p, prefix, decode); err != nil {
 		_ = r.Close() // Only scratch space is at stake.
 		return nil, err
 	}
 	return r, nil
 }
 
-func (r *Restore) readPoint(ctx context.Context, p *archive.Point) error {
-	state, ended, err := p.State()
+func (r *Restore) readPoint(ctx context.Context, p *archive.Point, prefix []byte, decode authDecoder) error {
+	state, _, err := p.State()
 	if err != nil {
 		return err
 	}
@@ -40,12 +51,41 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point) error {
 	if err := r.adopt(p.Revision, min(p.File().Compacted, p.Revision), leases); err != nil {
 		return err
 	}
-	if r.Meta.Auth, err = decodeAuth(state.Auth); err != nil {
+	if r.Meta.Auth, err = decode(state.Auth); err != nil {
 		return err
 	}
-	r.endedTTL = func(id int64) int64 { return min(max(ended[id], endedLeaseTTL), maxLeaseTTL) }
-	step := r.stage(ctx, Reading, p.Size())
-	return r.sortVersions(func(visit func(*mvcc.Version) error) error { return p.Versions(step, visit) })
+	return r.sortPoint(ctx, p, prefix, state.Leases)
+}
+
+// sortPoint sorts the versions that have a prefix, and completes the leases of the point's state.
+func (r *Restore) sortPoint(ctx context.Context, p *archive.Point, prefix []byte, leases map[int64]int64) error {
+	step, namesEndedLease := r.stage(ctx, Reading, p.Size()), false
+	err := r.sortVersions(func(visit func(*mvcc.Version) error) error {
+		return p.Versions(step, func(v *mvcc.Version) error {
+			if !bytes.HasPrefix(v.Key, prefix) {
+				return nil
+			}
+			namesEndedLease = namesEndedLease || v.Lease != 0 && leases[v.Lease] == 0
+			return visit(v)
+		})
+	})
+	if err != nil || !namesEndedLease {
+		return err
+	}
+	return r.addEndedLeases(ctx, p, leases)
+}
+
+// eachLive visits the sorted keys that exist at a revision. step is told the size of every row.
+func (r *Restore) eachLive(revision int64, step func(bytes int) error, visit func(*mvcc.Version) error) error {
+	var v mvcc.Version
+	newest := mvcc.Retention{Revision: revision, Compacted: revision}
+	return r.versions.Each(func(key, row []byte) error {
+		keep, err := newest.Keeps(key, row)
+		if err = cmp.Or(err, step(len(key)+len(row)), v.DecodeRow(key, row)); err != nil || !keep || v.Tombstone {
+			return err
+		}
+		return visit(&v)
+	})
 }
 
 func decodeAuth(encoded []byte) (state *auth.State, err error) {
@@ -76,31 +116,20 @@ func Verify(ctx context.Context, b *archive.Backup, progress func(Stage, float64
 // files before the first visit. ttl is that of the key's lease, if it has one.
 func LiveKeys(ctx context.Context, p *archive.Point, prefix []byte, space scratch.Space, progress func(Stage, float64),
 	visit func(v *mvcc.Version, ttl int64) error) error {
-	state, ended, err := p.State()
+	r, err := NewPrefixRestore(ctx, p, prefix, space, RestoreOptions{Progress: progress})
 	if err != nil {
 		return err
 	}
-	r := newRestore(space, RestoreOptions{Progress: progress})
 	defer r.Close()
-	var key, row []byte
-	err = p.Versions(r.stage(ctx, Reading, p.Size()), func(v *mvcc.Version) error {
-		if !bytes.HasPrefix(v.Key, prefix) {
-			return nil
-		}
-		key, row = v.AppendRow(key[:0], row[:0])
-		r.versionBytes += int64(len(key) + len(row))
-		return r.versions.Add(key, row)
-	})
-	if err != nil {
-		return err
+	return r.LiveKeys(ctx, visit)
+}
+
+// LiveKeys visits the keys that exist at the restored revision, in order, instead of loading them.
+// ttl is that of the key's lease, if it has one.
+func (r *Restore) LiveKeys(ctx context.Context, visit func(v *mvcc.Version, ttl int64) error) error {
+	ttls := make(map[int64]int64, len(r.Meta.Leases))
+	for _, l := range r.Meta.Leases {
+		ttls[l.ID] = l.TTL
 	}
-	var v mvcc.Version
-	newest, step := mvcc.Retention{Revision: p.Revision, Compacted: p.Revision}, r.stage(ctx, Loading, r.versionBytes)
-	return r.versions.Each(func(key, row []byte) error {
-		keep, err := newest.Keeps(key, row)
-		if err = cmp.Or(err, step(len(key)+len(row)), v.DecodeRow(key, row)); err != nil || !keep || v.Tombstone {
-			return err
-		}
-		return visit(&v, cmp.Or(state.Leases[v.Lease], ended[v.Lease], endedLeaseTTL))
-	})
+	return r.eachLive(r.Meta.Revision, r.stage(ctx, Loading, r.versionBytes), func(v *mvcc.Version) error { return visit(v, ttls[v.Lease]) })
 }

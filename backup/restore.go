@@ -46,6 +46,9 @@ type RestoreOptions struct {
 	BumpRevision uint64
 	// RangeBytes defaults to DefaultRangeBytes.
 	RangeBytes int64
+	// UnknownLeaseTTL, in seconds, is for a lease that has keys in a backup and a TTL in no file. It
+	// defaults to DefaultUnknownLeaseTTL.
+	UnknownLeaseTTL int64
 	// Progress, unless nil, is called often with the finished fraction of a stage.
 	Progress func(stage Stage, fraction float64)
 }
@@ -63,14 +66,14 @@ type Restore struct {
 	Keys, Unleased int64
 	// Warnings tell the operator where the restored cluster differs from its source.
 	Warnings []string
+	// UnknownLeases are the leases that got RestoreOptions.UnknownLeaseTTL, in ascending order.
+	UnknownLeases []int64
 
 	opts     RestoreOptions
 	space    scratch.Space
 	versions *scratch.Sorter
 	// versionBytes is the size of the rows in versions.
 	versionBytes int64
-	// endedTTL, unless nil, gives a TTL to a lease that has keys and is not in Meta.
-	endedTTL func(id int64) int64
 }
 
 // NewRestore verifies and sorts a snapshot. The caller closes the result.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -50,6 +51,10 @@ type PrefixOptions struct {
 	// Space holds the sorted versions of the prefix.
 	Space    scratch.Space
 	Progress func(backup.Stage, float64)
+	// UnknownLeaseTTL is as in backup.RestoreOptions.
+	UnknownLeaseTTL int64
+	// GrantedUnknown, unless nil, is told each lease that was granted with UnknownLeaseTTL.
+	GrantedUnknown func(id int64)
 }
 
 // PrefixResult counts what RestorePrefix has done, also after an error.
@@ -72,7 +77,17 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 			return PrefixResult{}, ErrPrefixNotEmpty
 		}
 	}
-	err := backup.LiveKeys(ctx, p, opts.Prefix, opts.Space, opts.Progress, func(v *mvcc.Version, ttl int64) error {
+	sorted, err := backup.NewPrefixRestore(ctx, p, opts.Prefix, opts.Space, backup.RestoreOptions{Progress: opts.Progress, UnknownLeaseTTL: opts.UnknownLeaseTTL})
+	if err != nil {
+		return PrefixResult{}, err
+	}
+	defer sorted.Close()
+	w.granted = func(id int64) {
+		if _, unknown := slices.BinarySearch(sorted.UnknownLeases, id); unknown && opts.GrantedUnknown != nil {
+			opts.GrantedUnknown(id)
+		}
+	}
+	err = sorted.LiveKeys(ctx, func(v *mvcc.Version, ttl int64) error {
 		if err := w.deleteUpTo(ctx, v.Key); err != nil {
 			return err
 		}
@@ -117,6 +132,8 @@ type prefixWriter struct {
 	batchBytes int
 	// leases are known to have existed during the restore.
 	leases map[int64]bool
+	// granted is told each lease that the restore grants.
+	granted func(id int64)
 
 	// page holds listed keys of the cluster. The listing continues at next, unless that is nil.
 	page      []*mvccpb.KeyValue
@@ -236,6 +253,7 @@ func (w *prefixWriter) ensureLease(ctx context.Context, id, ttl int64) error {
 	_, err := call(ctx, w.cluster, pb.NewLeaseClient(w.cluster.Conn).LeaseGrant, &pb.LeaseGrantRequest{ID: id, TTL: ttl})
 	if err == nil {
 		w.result.LeasesGranted++
+		w.granted(id)
 	} else if rpctypes.Error(err) != rpctypes.ErrLeaseExist {
 		return err
 	}

@@ -4,13 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/scratch"
@@ -21,9 +22,12 @@ import (
 // backupRestore holds the flags of `backup restore`.
 type backupRestore struct {
 	*app
+	dir      string
 	selector archive.Selector
 	time     string
 	format   outputFormat
+	// unknownTTL is for leases whose TTL no file has.
+	unknownTTL time.Duration
 
 	member      restoreFlags
 	memberFlags *pflag.FlagSet
@@ -48,6 +52,7 @@ With --prefix, the keys are written to the cluster at --endpoints as new writes.
 	flags.Int64Var(&r.selector.Revision, "revision", 0, "revision to restore (default: the newest)")
 	flags.StringVar(&r.time, "time", "", "restore the newest file written at or before this RFC 3339 time")
 	flags.StringVar(&r.selector.Backup, "backup", "", "consider only the backup with this ID")
+	flags.DurationVar(&r.unknownTTL, "unknown-lease-ttl", backup.DefaultUnknownLeaseTTL*time.Second, "TTL of a lease that has keys at the revision and is in no file")
 	r.format.addFlag(cmd)
 	r.member.addMemberFlags(r.memberFlags)
 	flags.AddFlagSet(r.memberFlags)
@@ -58,12 +63,13 @@ With --prefix, the keys are written to the cluster at --endpoints as new writes.
 		if err := r.parse(flags); err != nil {
 			return failf(exitUsage, "%w", err)
 		}
+		r.dir = args[0]
 		restore := r.restoreMember
 		if flags.Changed("prefix") {
 			restore = r.restorePrefix
 		}
 		return withBackupExitCode(a.untilSignal(cmd.Context(), func(ctx context.Context) error {
-			catalog, err := archive.List(args[0])
+			catalog, err := archive.List(r.dir)
 			if err != nil {
 				return err
 			}
@@ -94,6 +100,8 @@ func (r *backupRestore) parse(flags *pflag.FlagSet) (err error) {
 		return errors.New("give --revision or --time, not both")
 	case flags.Changed("revision") && r.selector.Revision < 1:
 		return errors.New("--revision must be above zero")
+	case r.unknownTTL < time.Second:
+		return errors.New("--unknown-lease-ttl must be at least 1s")
 	case !slices.Contains([]online.Existing{online.Fail, online.Keep, online.Overwrite, online.Replace}, online.Existing(r.existing)):
 		return errors.New("--existing must be fail, keep, overwrite or replace")
 	case flags.Changed("time"):
@@ -121,6 +129,8 @@ type (
 		Keys      int64  `json:"keys"`
 		Leases    int    `json:"leases"`
 		Ranges    int    `json:"ranges"`
+		// UnknownLeases counts those that got --unknown-lease-ttl.
+		UnknownLeases int `json:"unknown_leases"`
 	}
 	restoredPrefixJSON struct {
 		pointJSON
@@ -128,6 +138,7 @@ type (
 		Kept          int64 `json:"kept"`
 		Deleted       int64 `json:"deleted"`
 		LeasesGranted int64 `json:"leases_granted"`
+		UnknownLeases int   `json:"unknown_leases"`
 	}
 )
 
@@ -139,17 +150,34 @@ func (p pointJSON) text() string {
 	return fmt.Sprintf("revision %d of backup %s (saved at %s)", p.BackupRevision, p.Backup, p.Time)
 }
 
+func (r *backupRestore) warnOfUnknownLeases(ids []int64) {
+	const listed = 10
+	if len(ids) == 0 {
+		return
+	}
+	var names []string
+	for _, id := range ids[:min(len(ids), listed)] {
+		names = append(names, fmt.Sprintf("%016x", id))
+	}
+	if len(ids) > listed {
+		names = append(names, fmt.Sprintf("and %d more", len(ids)-listed))
+	}
+	fmt.Fprintf(r.stderr, "Warning: no backup file has the TTL of these leases: %s. They got %v (--unknown-lease-ttl); "+
+		"their keys are deleted after that time unless a client renews them.\n", strings.Join(names, ", "), r.unknownTTL.Truncate(time.Second))
+}
+
 func (r *backupRestore) restoreMember(ctx context.Context, point *archive.Point) error {
 	bar, cfg := newProgressBar(r.stderr), r.member.RestoreConfig
-	cfg.Progress = bar.update
+	cfg.Progress, cfg.UnknownLeaseTTL = bar.update, int64(r.unknownTTL/time.Second)
 	done, err := node.RestoreBackup(ctx, point, cfg)
 	if bar.end(err == nil); err != nil {
 		return err
 	}
+	r.warnOfUnknownLeases(done.UnknownLeases)
 	if r.format == outputJSON {
 		return writeJSON(r.stdout, restoredMemberJSON{
 			pointJSON: pointOf(point), Revision: done.Revision, DataDir: cfg.DataDir, ClusterID: done.ClusterID, MemberID: done.NodeID,
-			Keys: done.Keys, Leases: done.Leases, Ranges: done.Ranges,
+			Keys: done.Keys, Leases: done.Leases, Ranges: done.Ranges, UnknownLeases: len(done.UnknownLeases),
 		})
 	}
 	_, err = fmt.Fprintf(r.stdout, "Restored %s into %s (revision: %d, keys: %d, leases: %d, ranges: %d, cluster: %x, member: %x)\n",
@@ -165,11 +193,14 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 		return err
 	}
 	bar := newProgressBar(r.stderr)
+	var unknown []int64
 	done, err := online.RestorePrefix(ctx, cluster, point, online.PrefixOptions{
-		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Space{Dir: os.TempDir()}, Progress: bar.update,
+		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Temporary(".", r.dir), Progress: bar.update,
+		UnknownLeaseTTL: int64(r.unknownTTL / time.Second), GrantedUnknown: func(id int64) { unknown = append(unknown, id) },
 	})
 	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)
-	if bar.end(err == nil); err != nil {
+	bar.end(err == nil)
+	if r.warnOfUnknownLeases(unknown); err != nil {
 		if err = dialer.explain(err); ctx.Err() != nil {
 			err = errors.New("interrupted")
 		}
@@ -179,7 +210,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 		return err
 	}
 	if r.format == outputJSON {
-		return writeJSON(r.stdout, restoredPrefixJSON{pointOf(point), done.Written, done.Kept, done.Deleted, done.LeasesGranted})
+		return writeJSON(r.stdout, restoredPrefixJSON{pointOf(point), done.Written, done.Kept, done.Deleted, done.LeasesGranted, len(unknown)})
 	}
 	_, err = fmt.Fprintf(r.stdout, "Restored prefix %q from %s (%s)\n", r.prefix, pointOf(point).text(), counts)
 	return err

@@ -50,6 +50,8 @@ type Restored struct {
 	Keys, UnleasedKeys int64
 	// Warnings are sentences for the operator.
 	Warnings []string
+	// UnknownLeases is as in backup.Restore.
+	UnknownLeases []int64
 }
 
 // Restore creates the data directory of a founder of a new cluster from an etcd snapshot. After an
@@ -155,7 +157,7 @@ func (j *restoreJob) build(ctx context.Context, dir string) (Restored, error) {
 	return Restored{
 		ClusterID: clusterID, NodeID: j.nodeID, Revision: r.Meta.Revision,
 		Ranges: len(r.Boundaries) + 1, Leases: len(r.Meta.Leases), Keys: r.Keys, UnleasedKeys: r.Unleased,
-		Warnings: r.Warnings,
+		Warnings: r.Warnings, UnknownLeases: r.UnknownLeases,
 	}, nil
 }
 

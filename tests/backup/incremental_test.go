@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
@@ -336,7 +337,7 @@ func TestLeasesThatEndedAreRestoredWithTheirKeys(t *testing.T) {
 	if lease := must(restored.TimeToLive(t.Context(), known, clientv3.WithAttachedKeys()))(t); lease.GrantedTTL != leaseTTL || len(lease.Keys) != 1 {
 		t.Errorf("the lease that an earlier file has: %+v", lease)
 	}
-	if lease := must(restored.TimeToLive(t.Context(), unknown))(t); lease.GrantedTTL > 1 {
+	if lease := must(restored.TimeToLive(t.Context(), unknown))(t); lease.GrantedTTL != backup.DefaultUnknownLeaseTTL {
 		t.Errorf("the lease that no file has: %+v", lease)
 	}
 }

@@ -1,0 +1,49 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"maps"
+	"slices"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/meta"
+)
+
+// DefaultUnknownLeaseTTL is the default of RestoreOptions.UnknownLeaseTTL. It leaves time to start
+// the cluster and its clients, and does not keep the lock of a dead client for long.
+const DefaultUnknownLeaseTTL = 600
+
+// addEndedLeases adds the leases that have keys at the point, but had ended when its last file was
+// written. Their TTLs depend on other files than the point's, so they enter the fingerprint.
+func (r *Restore) addEndedLeases(ctx context.Context, p *archive.Point, known map[int64]int64) error {
+	ended := make(map[int64]bool)
+	err := r.eachLive(p.Revision, func(int) error { return ctx.Err() }, func(v *mvcc.Version) error {
+		if v.Lease != 0 && known[v.Lease] == 0 {
+			ended[v.Lease] = true
+		}
+		return nil
+	})
+	if err != nil || len(ended) == 0 {
+		return err
+	}
+	ids := slices.Sorted(maps.Keys(ended))
+	ttls, err := p.FindTTLs(ctx, ids)
+	if err != nil {
+		return err
+	}
+	content := slices.Clone(r.Fingerprint[:])
+	for _, id := range ids {
+		if ttls[id] == 0 {
+			r.UnknownLeases = append(r.UnknownLeases, id)
+		}
+		ttl := min(cmp.Or(ttls[id], r.opts.UnknownLeaseTTL, DefaultUnknownLeaseTTL), maxLeaseTTL)
+		r.Meta.Leases = append(r.Meta.Leases, meta.RestoredLease{ID: id, TTL: ttl})
+		content = binary.AppendVarint(binary.AppendVarint(content, id), ttl)
+	}
+	r.Fingerprint = sha256.Sum256(content)
+	return nil
+}
