@@ -34,6 +34,8 @@ type Options struct {
 	KeepNewest bool
 	// AllowEmptySpans accepts spans of which no survivor has a replica.
 	AllowEmptySpans bool
+	// CheckFirst has NewPlan return the error of Plan.Check before it reads the keys.
+	CheckFirst bool
 }
 
 // Plan says what a recovery keeps and loses.
@@ -115,6 +117,9 @@ func NewPlan(ctx context.Context, from []Survivor, opts Options) (*Plan, error) 
 		}
 		p := &Plan{ClusterID: from[0].ClusterID, options: opts, evidence: e}
 		if err := p.chooseRevision(); err != nil {
+			return nil, err
+		}
+		if err := p.Check(); err != nil && opts.CheckFirst {
 			return nil, err
 		}
 		failed, err := p.measure(ctx)

@@ -16,7 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
-// Survivor is the engine of a stopped node.
+// Survivor is the engine of a stopped node, or a frozen view of a running node's.
 type Survivor struct {
 	// Dir names it in the plan.
 	Dir               string

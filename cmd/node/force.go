@@ -125,6 +125,7 @@ func (n *Node) leaveOthers(ctx context.Context, stopped *engine.Stopped) error {
 	if err != nil {
 		return err
 	}
+	n.forced = true
 	n.log.Warn("forced a new cluster; remove --force-new-cluster, and delete the old data once you no longer need it",
 		zap.Stringer("cluster-id", placementpb.NodeID(restored.ClusterID)), zap.Int64("revision", restored.Revision), zap.String("old-data", kept))
 	return nil

@@ -45,6 +45,14 @@ func (l *linkedNodes) set(node uint64, up bool) {
 	l.countLocked()
 }
 
+// has reports whether Raft messages reach a node.
+func (l *linkedNodes) has(node uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	_, ok := l.ids[node]
+	return ok
+}
+
 func (l *linkedNodes) countLocked() {
 	linked := 0
 	for _, id := range l.voters {

@@ -60,6 +60,8 @@ type Node struct {
 	peerTLS transport.TLSInfo
 	// peering is the way to the other nodes.
 	peering *peering
+	// forced is true if this start has built a new cluster for --force-new-cluster.
+	forced bool
 	// openFiles is how many file descriptors the engine may use for its tables.
 	openFiles int
 	running   sync.WaitGroup

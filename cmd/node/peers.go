@@ -31,6 +31,8 @@ type Peers struct {
 	// Conn returns the connection to another node, on which rangepb.Ranges is served; it
 	// does not block. nil: there is none to any.
 	Conn func(nodeID uint64) (grpc.ClientConnInterface, error)
+	// Linked reports whether Raft messages reach another node. May be nil.
+	Linked func(nodeID uint64) bool
 	// Forget is told of a range whose local replica was erased. May be nil.
 	Forget func(rangeID uint64)
 	// TuneKeyspace may change how the proxy reaches the other nodes, as the simulation does in

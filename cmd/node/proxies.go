@@ -53,9 +53,9 @@ const proxySnapshotChunkBytes = 1 << 20
 // Snapshot implements placementpb.ProxiesServer.
 func (s proxiesServer) Snapshot(r *placementpb.ProxySnapshotRequest, stream grpc.ServerStreamingServer[placementpb.ProxySnapshotChunk]) error {
 	if r.ClusterId != s.core.ClusterID {
-		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", s.core.ClusterID, r.ClusterId)
+		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x; if the cluster was restored or forced anew, restart the proxy", s.core.ClusterID, r.ClusterId)
 	}
-	file, err := s.core.SaveSnapshot(stream.Context(), runtime.Gosched)
+	file, err := saveSource{core: s.core, local: r.AllowLocal}.save(stream.Context(), runtime.Gosched)
 	if err != nil {
 		return err
 	}

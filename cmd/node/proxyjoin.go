@@ -114,6 +114,7 @@ func (p *Proxy) watchCluster() {
 	})
 	t := time.NewTicker(n.cfg.ElectionTimeout)
 	defer t.Stop()
+	report := searchReport{log: n.log}
 	for {
 		select {
 		case <-ctx.Done():
@@ -121,11 +122,12 @@ func (p *Proxy) watchCluster() {
 		case <-t.C:
 		}
 		if leader := c.Meta.Leader(); leader != 0 {
+			report = searchReport{log: n.log}
 			p.replacement = replacement{}
 			if d := p.describeMember(ctx, leader); d != nil && p.isOwnCluster(d) {
 				p.member.Store(d)
 			}
-		} else if err := p.searchCluster(ctx); err != nil {
+		} else if err := p.searchCluster(ctx, &report); err != nil {
 			n.fail(err)
 			return
 		}
@@ -144,7 +146,7 @@ func (p *Proxy) describeMember(ctx context.Context, node uint64) *placementpb.Me
 
 // searchCluster asks the known members and the seeds for a newer member list. It fails if members
 // of this proxy's cluster have been replaced by another cluster, and none of them answers.
-func (p *Proxy) searchCluster(ctx context.Context) error {
+func (p *Proxy) searchCluster(ctx context.Context, report *searchReport) error {
 	c := p.n.core
 	known := c.Members.Known()
 	found := make([]*placementpb.MemberDescription, len(known))
@@ -165,11 +167,14 @@ func (p *Proxy) searchCluster(ctx context.Context) error {
 			other = d
 		}
 	}
+	if ctx.Err() == nil {
+		report.found(own, other)
+	}
 	if own != nil {
 		other = nil
 	}
 	if p.replacement.confirmed(known, other, time.Now()) {
-		return fmt.Errorf("cluster %x was restored or replaced, and cluster %x answers at its addresses: restart the proxy to serve that one",
+		return fmt.Errorf("cluster %x was restored or replaced, or forced anew, and cluster %x answers at its addresses: restart the proxy to serve that one",
 			c.ClusterID, other.ClusterId)
 	}
 	return nil

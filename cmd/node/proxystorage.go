@@ -88,23 +88,35 @@ func (s proxyStorage) SaveSnapshot(ctx context.Context, _ func()) (_ proxy.Snaps
 	}
 	nodes = slices.DeleteFunc(append(nodes, c.Meta.Leader()), func(id uint64) bool { return id == 0 || c.Cluster.Ranges.Silent(id) })
 	err = status.Error(codes.Unavailable, "hawser: no member answers this proxy")
-	for _, node := range nodes {
-		var file *forwardedSnapshot
-		if file, err = s.snapshotOn(ctx, node); err == nil {
-			return file, nil
+	// A member that is cut off must not answer from its own data while another has a quorum.
+	for _, allowLocal := range []bool{false, true} {
+		for _, node := range nodes {
+			file, failed := s.snapshotOn(ctx, node, allowLocal)
+			if failed == nil {
+				return file, nil
+			}
+			if status.Code(err) == codes.Unavailable { // Any other code says more.
+				err = failed
+			}
 		}
+		if code := status.Code(err); code != codes.Unavailable && code != codes.FailedPrecondition {
+			return nil, err
+		}
+	}
+	if status.Code(err) == codes.Unavailable && c.Meta.contact.whenLost().Err() != nil {
+		err = needsRecovery(fmt.Sprintf("no member gives this proxy a snapshot: %s (%s)", status.Convert(err).Message(), forcedAdvice))
 	}
 	return nil, err
 }
 
-func (s proxyStorage) snapshotOn(ctx context.Context, node uint64) (*forwardedSnapshot, error) {
+func (s proxyStorage) snapshotOn(ctx context.Context, node uint64, allowLocal bool) (*forwardedSnapshot, error) {
 	conn, err := s.p.conns.Conn(node)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var first *placementpb.ProxySnapshotChunk
-	stream, err := placementpb.NewProxiesClient(conn).Snapshot(ctx, &placementpb.ProxySnapshotRequest{ClusterId: s.p.n.core.ClusterID})
+	stream, err := placementpb.NewProxiesClient(conn).Snapshot(ctx, &placementpb.ProxySnapshotRequest{ClusterId: s.p.n.core.ClusterID, AllowLocal: allowLocal})
 	if err == nil {
 		first, err = stream.Recv()
 	}

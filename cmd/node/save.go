@@ -33,6 +33,13 @@ var _ proxy.Snapshotter = (*Core)(nil)
 
 // SaveSnapshot builds an etcd snapshot of the cluster. Saves take turns, so that memory stays bounded.
 func (c *Core) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFile, error) {
+	return saveSource{core: c, local: true}.save(ctx, pause)
+}
+
+func (s saveSource) save(ctx context.Context, pause func()) (proxy.SnapshotFile, error) {
+	c := s.core
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
 	select {
 	case c.saving <- struct{}{}:
 		defer func() { <-c.saving }()
@@ -44,7 +51,7 @@ func (c *Core) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFi
 		space.Dir = os.TempDir() // bbolt needs a real file.
 	}
 	for attempt := 1; ; attempt++ {
-		source, err := c.openSource(ctx)
+		source, err := s.open(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -60,12 +67,14 @@ func (c *Core) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFi
 	}
 }
 
-// openSource pins the keyspace at the current revision and then reads leases and authentication.
-func (c *Core) openSource(ctx context.Context) (*backup.Source, error) {
+// openSource pins the keyspace at the current revision, calls onPin, and then reads leases and
+// authentication.
+func (c *Core) openSource(ctx context.Context, onPin func()) (*backup.Source, error) {
 	at, pinned, err := c.Cluster.Pin(ctx, c.pinForScan)
 	if err != nil {
 		return nil, err
 	}
+	onPin()
 	source := &backup.Source{Revision: at.Revision, Compacted: at.Compacted, Versions: pinned}
 	if source.Auth, err = c.currentAuth(ctx); err == nil {
 		source.Leases, err = c.leaseTTLs(ctx)

@@ -163,8 +163,10 @@ func (x *MemberDescription) GetApplied() uint64 {
 }
 
 type ProxySnapshotRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// allow_local lets a member without a quorum answer from its own data.
+	AllowLocal    bool `protobuf:"varint,2,opt,name=allow_local,json=allowLocal,proto3" json:"allow_local,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -204,6 +206,13 @@ func (x *ProxySnapshotRequest) GetClusterId() uint64 {
 		return x.ClusterId
 	}
 	return 0
+}
+
+func (x *ProxySnapshotRequest) GetAllowLocal() bool {
+	if x != nil {
+		return x.AllowLocal
+	}
+	return false
 }
 
 // ProxySnapshotChunk is the next part of the file. The first has only the size.
@@ -275,10 +284,12 @@ const file_proto_placementpb_proxies_proto_rawDesc = "" +
 	"\vquota_bytes\x18\x06 \x01(\x03R\n" +
 	"quotaBytes\x12\x1c\n" +
 	"\tcommitted\x18\a \x01(\x04R\tcommitted\x12\x18\n" +
-	"\aapplied\x18\b \x01(\x04R\aapplied\"5\n" +
+	"\aapplied\x18\b \x01(\x04R\aapplied\"V\n" +
 	"\x14ProxySnapshotRequest\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"<\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
+	"\vallow_local\x18\x02 \x01(\bR\n" +
+	"allowLocal\"<\n" +
 	"\x12ProxySnapshotChunk\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x03R\x04size\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data2\xc7\x01\n" +

@@ -1,0 +1,30 @@
+package backup
+
+import "github.com/hawser-kv/hawser/mvcc"
+
+// Source returns the state as the source of a snapshot. Its revision is marked as compacted.
+// Closing the source's versions calls release.
+func (s *State) Source(release func() error) *Source {
+	leases := make(map[int64]int64, len(s.Leases))
+	for _, l := range s.Leases {
+		leases[l.ID] = l.TTL
+	}
+	return &Source{Revision: s.Revision, Compacted: s.Revision, Versions: stateVersions{s, release}, Leases: leases, Auth: s.Auth}
+}
+
+// stateVersions implements mvcc.PinnedVersions.
+type stateVersions struct {
+	state   *State
+	release func() error
+}
+
+func (s stateVersions) DiskBytes() int64 { return s.state.Bytes }
+func (s stateVersions) Close() error     { return s.release() }
+
+func (s stateVersions) Each(visit func(key, row []byte) error) error {
+	var key, row []byte
+	return s.state.Each(func(v *mvcc.Version) error {
+		key, row = v.AppendRow(key[:0], row[:0])
+		return visit(key, row)
+	})
+}
