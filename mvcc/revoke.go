@@ -25,15 +25,14 @@ func EvaluateRevoke(v View, lease int64, keys [][]byte, spanKeys int64) ([]Effec
 		}
 		r.minSpanBytes = max(minRevokedSpanBytes, size/maxLongKeySpans)
 	}
-	for _, key := range keys {
-		h, err := readHead(v, key)
-		if err != nil {
-			return nil, err
-		}
+	err := readHeads(v, keys, func(key []byte, h head) {
 		if h.version > 0 && h.lease == lease {
 			r.keys = append(r.keys, key)
 			r.heads = append(r.heads, h)
 		}
+	})
+	if err != nil {
+		return nil, err
 	}
 	if err := r.deleteAll(); err != nil {
 		return nil, err

@@ -176,16 +176,9 @@ func (f routerFrontier) Revision() (rev, compacted int64) {
 
 // Confirm implements router.Confirmer.
 func (f routerFrontier) Confirm(rev int64, pieces []rangepb.Piece) (int64, error) {
-	for i := range pieces {
-		p := &pieces[i]
-		if f.ranges.IsHere(p.RangeID) {
-			continue
-		}
-		resolved, err := f.ranges.Resolved(*p)
-		if err != nil {
-			return 0, err
-		}
-		rev, p.Resolve = min(rev, f.CompleteAt(p.RangeID, resolved)), resolved
+	err := f.ranges.ResolvedAll(pieces, func(rangeID uint64, resolved int64) { rev = min(rev, f.CompleteAt(rangeID, resolved)) })
+	if err != nil {
+		return 0, err
 	}
 	return rev, nil
 }

@@ -28,6 +28,28 @@ func (r *Ranges) Resolved(p rangepb.Piece) (int64, error) {
 	return out.GetResolved(), nil
 }
 
+// ResolvedAll is Resolved for the pieces that are not here, all at once. It sets their Resolve,
+// and then calls each for them.
+func (r *Ranges) ResolvedAll(pieces []rangepb.Piece, each func(rangeID uint64, resolved int64)) error {
+	var there []*rangepb.Piece
+	for i := range pieces {
+		if !r.IsHere(pieces[i].RangeID) {
+			there = append(there, &pieces[i])
+		}
+	}
+	err := r.parallel(len(there), aheadCounts, func(i int) (err error) {
+		there[i].Resolve, err = r.Resolved(*there[i])
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, p := range there {
+		each(p.RangeID, p.Resolve)
+	}
+	return nil
+}
+
 // DemandChanged starts or ends the feeds of ranges for which Wanted has changed.
 func (f *Feeds) DemandChanged(rangeIDs []uint64) {
 	f.mu.Lock()

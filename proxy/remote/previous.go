@@ -77,8 +77,6 @@ const (
 	// previousShares is the number of reads that a window is spread over, so that each part fits
 	// in an answer.
 	previousShares = 8
-	// batchKeyBytes ends a batch that has long keys.
-	batchKeyBytes = 256 << 10
 )
 
 // PreviousVersions is a watch.VersionsReader for ranges without a replica here. It sends one read per
@@ -92,7 +90,13 @@ func (h *History) PreviousVersions(wanted iter.Seq2[[]byte, int64]) map[watch.Ke
 	if len(batches) == 0 {
 		return nil
 	}
-	_ = r.parallel(len(batches), previousReads, func(i int) error { return batches[i].read(r) })
+	_ = r.parallel(len(batches), previousReads, func(i int) error {
+		b := batches[i]
+		if _, err := b.read(r.ctx, r); errors.Is(err, mvcc.ErrCompacted) {
+			b.versions = make([]*mvccpb.KeyValue, len(b.keys))
+		}
+		return nil
+	})
 	versions := make(map[watch.KeyAt]*mvccpb.KeyValue)
 	for _, b := range batches {
 		for i, kv := range b.versions {
@@ -113,16 +117,6 @@ func (h *History) PreviousBatch(keys iter.Seq[[]byte], rev int64) map[string]*mv
 	return versions
 }
 
-// pointBatch is keys of one range that are read at one revision, in one message.
-type pointBatch struct {
-	desc     *rangepb.RangeDescriptor
-	revision int64
-	keys     [][]byte
-	keyBytes int
-	// versions are those of the first keys: fewer, if the values are large.
-	versions []*mvccpb.KeyValue
-}
-
 // batchesOf returns the reads for the first versions of remote ranges, or none if the very first
 // is local.
 func (h *History) batchesOf(wanted iter.Seq2[[]byte, int64]) (batches []*pointBatch) {
@@ -136,47 +130,24 @@ func (h *History) batchesOf(wanted iter.Seq2[[]byte, int64]) (batches []*pointBa
 			continue
 		}
 		i := slices.IndexFunc(batches, func(b *pointBatch) bool {
-			return b.revision == rev && b.desc.RangeId == d.RangeId && b.desc.Epoch == d.Epoch && b.keyBytes < batchKeyBytes
+			return b.revision == rev && b.piece.RangeID == d.RangeId && b.piece.Epoch == d.Epoch && b.keyBytes < batchKeyBytes
 		})
 		if i < 0 {
 			if i = len(batches); i == previousReads {
 				break
 			}
-			batches = append(batches, &pointBatch{desc: d, revision: rev})
+			piece := rangepb.Piece{RangeID: d.RangeId, Epoch: d.Epoch, Start: d.Start, End: d.Span().End, Resolve: rev}
+			batches = append(batches, &pointBatch{piece: piece, revision: rev})
 		}
-		b := batches[i]
-		b.keys, b.keyBytes, total = append(b.keys, key), b.keyBytes+len(key), total+1
+		batches[i].add(key)
+		total++
 	}
 	var parts []*pointBatch
 	share := min(max((total+previousShares-1)/previousShares, 1), rangewire.MaxReadOps)
 	for _, b := range batches {
 		for keys := range slices.Chunk(b.keys, share) {
-			parts = append(parts, &pointBatch{desc: b.desc, revision: b.revision, keys: keys})
+			parts = append(parts, &pointBatch{piece: b.piece, revision: b.revision, keys: keys})
 		}
 	}
 	return parts[:min(len(parts), previousReads)]
-}
-
-func (b *pointBatch) read(r *Ranges) error {
-	ops := make([]*rangepb.ReadOp, len(b.keys))
-	for i, key := range b.keys {
-		ops[i] = &rangepb.ReadOp{Span: pointOf(key)}
-	}
-	span := b.desc.Span()
-	piece := rangepb.Piece{RangeID: b.desc.RangeId, Epoch: b.desc.Epoch, Start: span.Start, End: span.End, Resolve: b.revision}
-	out, err := r.read(r.ctx, &piece, b.revision, ops)
-	if errors.Is(err, mvcc.ErrCompacted) {
-		b.versions = make([]*mvccpb.KeyValue, len(ops))
-	}
-	if err != nil {
-		return err
-	}
-	for i, res := range out.Results {
-		rows, err := rowsOf(res, rangepb.Span{Start: ops[i].Span.Start, End: ops[i].Span.End})
-		if err != nil {
-			return err
-		}
-		b.versions = append(b.versions, append(rows, nil)[0])
-	}
-	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -62,7 +63,12 @@ func isStatus(err error) bool {
 
 // read asks for a piece once.
 func (r *Ranges) read(ctx context.Context, piece *rangepb.Piece, rev int64, ops []*rangepb.ReadOp) (*rangepb.ReadResponse, error) {
-	m := &rangepb.ReadRequest{ClusterId: r.cfg.ClusterID, Piece: rangewire.PieceRefOf(piece), Ops: ops, MaxBytes: r.cfg.ChunkBytes}
+	return r.readAtMost(ctx, piece, rev, ops, r.cfg.ChunkBytes)
+}
+
+// readAtMost is read with another bound than Config.ChunkBytes.
+func (r *Ranges) readAtMost(ctx context.Context, piece *rangepb.Piece, rev int64, ops []*rangepb.ReadOp, maxBytes uint32) (*rangepb.ReadResponse, error) {
+	m := &rangepb.ReadRequest{ClusterId: r.cfg.ClusterID, Piece: rangewire.PieceRefOf(piece), Ops: ops, MaxBytes: maxBytes}
 	if rev != newest {
 		m.Revision = rev
 	}
@@ -94,7 +100,7 @@ func (r *Ranges) HashVersions(rev, compacted int64, pieces []rangepb.Piece, h *m
 	if r.elsewhere.Load() == 0 {
 		return r.cfg.Local.HashVersions(rev, compacted, pieces, h)
 	}
-	var here []rangepb.Piece
+	var here, there []rangepb.Piece
 	for _, p := range pieces {
 		if r.IsHere(p.RangeID) {
 			here = append(here, p)
@@ -103,28 +109,54 @@ func (r *Ranges) HashVersions(rev, compacted int64, pieces []rangepb.Piece, h *m
 		if p.Resolve == 0 && r.watch != nil { // a serializable read: see View
 			p.Resolve = min(rev, r.watch.Taken(p.Span()))
 		}
-		if err := r.hashPiece(rev, compacted, p, h); err != nil {
-			return err
-		}
+		there = append(there, p)
 	}
-	if len(here) == 0 {
-		return nil
+	shared := &sharedHasher{h: h}
+	err := r.parallel(len(there), hashReads, func(i int) error { return r.hashPiece(rev, compacted, there[i], shared) })
+	if err != nil || len(here) == 0 {
+		return err
 	}
 	return r.cfg.Local.HashVersions(rev, compacted, here, h)
 }
 
-func (r *Ranges) hashPiece(rev, compacted int64, p rangepb.Piece, h *mvcc.Hasher) error {
+// hashReads are in flight at once. Each holds up to a few megabytes of entries.
+const hashReads = 16
+
+// sharedHasher lets several pieces add to a hasher. Its window only narrows during a walk, so an
+// answer to an older window has all that is needed.
+type sharedHasher struct {
+	mu sync.Mutex
+	h  *mvcc.Hasher
+}
+
+func (s *sharedHasher) window() (w mvcc.HashWindow, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.h.Pause != nil {
+		err = s.h.Pause()
+	}
+	return s.h.Window(), err
+}
+
+func (s *sharedHasher) add(entries []mvcc.HashEntry) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, e := range entries {
+		s.h.Add(e)
+	}
+}
+
+func (r *Ranges) hashPiece(rev, compacted int64, p rangepb.Piece, h *sharedHasher) error {
 	for {
-		if h.Pause != nil {
-			if err := h.Pause(); err != nil {
-				return err
-			}
+		window, err := h.window()
+		if err != nil {
+			return err
 		}
 		m := &rangepb.HashRequest{ClusterId: r.cfg.ClusterID, Piece: rangewire.PieceRefOf(&p), Revision: rev, Compacted: compacted}
-		rangewire.SetWindow(m, h.Window())
+		rangewire.SetWindow(m, window)
 		var out *rangepb.HashResponse
 		var entries []mvcc.HashEntry
-		err := r.atReplicas(p.RangeID, 10*r.cfg.ReadTimeout, func(ctx context.Context, _ uint64, c rangepb.RangesClient) (err error) {
+		err = r.atReplicas(p.RangeID, 10*r.cfg.ReadTimeout, func(ctx context.Context, _ uint64, c rangepb.RangesClient) (err error) {
 			if out, err = c.Hash(ctx, m); err != nil {
 				return err
 			}
@@ -143,9 +175,7 @@ func (r *Ranges) hashPiece(rev, compacted int64, p rangepb.Piece, h *mvcc.Hasher
 		if err != nil {
 			return err
 		}
-		for _, e := range entries {
-			h.Add(e)
-		}
+		h.add(entries)
 		if len(out.GetNext()) == 0 {
 			return nil
 		}

@@ -24,6 +24,9 @@ func (v *view) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.Key
 	s := &scan{v: v, ctx: ctx, span: span, keysOnly: opt.KeysOnly, left: opt.Limit, bounded: opt.Limit > 0}
 	defer s.fetches.Wait()
 	defer cancel()
+	if s.width = aheadParts; s.bounded {
+		s.width = 1 // most often the first part has enough
+	}
 	s.parts = v.over(span)
 	s.first = make([]*fetch, len(s.parts))
 	for i := range s.parts {
@@ -45,6 +48,8 @@ type scan struct {
 	left    int64
 	bounded bool
 	parts   []part
+	// width is how many parts, from the current one, have their first chunk asked for.
+	width int
 	// first are the first chunks of parts that are under way.
 	first []*fetch
 	// fetches are all that are under way. None outlives the scan.
@@ -55,12 +60,13 @@ type scan struct {
 type fetch struct {
 	done chan struct{}
 	rows []*mvccpb.KeyValue
+	size int
 	more bool
 	err  error
 }
 
 // begin asks for the rows of a part from a key on.
-func (s *scan) begin(p *part, from []byte, end []byte) *fetch {
+func (s *scan) begin(p *part, from []byte, end []byte, maxBytes uint32) *fetch {
 	f := &fetch{done: make(chan struct{})}
 	op := &rangepb.ReadOp{Span: &rangepb.KeySpan{Start: from, End: end}, KeysOnly: s.keysOnly}
 	if s.bounded {
@@ -70,12 +76,12 @@ func (s *scan) begin(p *part, from []byte, end []byte) *fetch {
 	s.v.r.readAside(func() {
 		defer s.fetches.Done()
 		defer close(f.done)
-		out, err := s.v.r.read(s.ctx, &p.piece, s.v.rev, []*rangepb.ReadOp{op})
+		out, err := s.v.r.readAtMost(s.ctx, &p.piece, s.v.rev, []*rangepb.ReadOp{op}, maxBytes)
 		if err != nil {
 			f.err = err
 			return
 		}
-		f.more = out.Results[0].GetMore()
+		f.more, f.size = out.Results[0].GetMore(), len(out.Results[0].GetRows())
 		f.rows, err = rowsOf(out.Results[0], rangepb.Span{Start: from, End: end})
 		if err != nil {
 			f.err = failed(rangepb.Unresolved, p.piece.RangeID, err)
@@ -86,15 +92,22 @@ func (s *scan) begin(p *part, from []byte, end []byte) *fetch {
 
 // ahead asks for the first chunks of part i and of those after it that the scan may come to.
 func (s *scan) ahead(i int) {
-	upTo := min(i+aheadParts, len(s.parts))
-	if s.bounded {
-		upTo = i + 1 // most often this part has enough
-	}
-	for ; i < upTo; i++ {
-		if p := &s.parts[i]; !p.local && s.first[i] == nil {
-			clip := p.piece.Span().Clip(s.span)
-			s.first[i] = s.begin(p, clip.Start, clip.End)
+	maxBytes := s.v.r.cfg.ChunkBytes
+	for j := i; j < min(i+s.width, len(s.parts)); j++ {
+		if j == i+aheadParts && (maxBytes == 0 || maxBytes > smallBytes) {
+			maxBytes = smallBytes
 		}
+		if p := &s.parts[j]; !p.local && s.first[j] == nil {
+			clip := p.piece.Span().Clip(s.span)
+			s.first[j] = s.begin(p, clip.Start, clip.End, maxBytes)
+		}
+	}
+}
+
+// widen doubles the width after a remote part that had so many bytes and did not end the scan.
+func (s *scan) widen(size int) {
+	if s.width = min(2*s.width, aheadSmallParts); size > smallBytes {
+		s.width = min(s.width, aheadParts)
 	}
 }
 
@@ -118,6 +131,7 @@ func (s *scan) visit(i int, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (boo
 	}
 	next := s.first[i]
 	s.first[i] = nil
+	size := 0
 	for next != nil {
 		f := next
 		next = nil
@@ -126,12 +140,13 @@ func (s *scan) visit(i int, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (boo
 			return false, f.err
 		}
 		n := len(f.rows)
+		size += f.size
 		if f.more && n == 0 { // there is no place to go on from
 			return false, failed(rangepb.Unresolved, p.piece.RangeID, rangewire.ErrMalformed)
 		}
 		if f.more && (!s.bounded || s.left > int64(n)) {
 			s.left -= int64(n)
-			next = s.begin(p, append(bytes.Clone(f.rows[n-1].Key), 0), clip.End)
+			next = s.begin(p, append(bytes.Clone(f.rows[n-1].Key), 0), clip.End, s.v.r.cfg.ChunkBytes)
 		} else {
 			s.left -= int64(n)
 		}
@@ -143,8 +158,9 @@ func (s *scan) visit(i int, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (boo
 		if s.bounded && s.left <= 0 && f.more {
 			// The caller has taken all that it said, and wants more.
 			s.bounded = false
-			next = s.begin(p, append(bytes.Clone(f.rows[n-1].Key), 0), clip.End)
+			next = s.begin(p, append(bytes.Clone(f.rows[n-1].Key), 0), clip.End, s.v.r.cfg.ChunkBytes)
 		}
 	}
+	s.widen(size)
 	return true, nil
 }

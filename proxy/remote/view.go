@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -85,8 +86,12 @@ type part struct {
 const (
 	// aheadParts are the pieces whose first rows are asked for before they are needed.
 	aheadParts = 4
+	// aheadSmallParts is aheadParts after pieces of at most smallBytes. Only so much is asked of
+	// the additional ones.
+	aheadSmallParts = 64
+	smallBytes      = 64 << 10
 	// aheadCounts are the pieces that are counted at once.
-	aheadCounts = 16
+	aheadCounts = 128
 	// pointsAtOnce of a piece in one message.
 	pointsAtOnce = 256
 )
@@ -130,66 +135,6 @@ func (v *view) over(span rangepb.Span) []part {
 		to++
 	}
 	return v.parts[from:to]
-}
-
-// Prefetch asks for the keys among the spans, all at once: one by one each would cost a
-// message and its answer.
-func (v *view) Prefetch(spans []mvcc.Access) {
-	byPart := make(map[int][][]byte)
-	n := 0
-	for _, s := range spans {
-		if !isPoint(s.Start, s.End) {
-			continue
-		}
-		// The part of a key is found as Get finds it.
-		for i := range v.parts {
-			if p := &v.parts[i]; !p.local && p.piece.Span().Contains(s.Start) {
-				byPart[i] = append(byPart[i], s.Start)
-				n++
-			}
-		}
-	}
-	if n < 2 {
-		return
-	}
-	type batch struct {
-		piece *rangepb.Piece
-		keys  [][]byte
-		rows  []*mvccpb.KeyValue
-	}
-	var batches []*batch
-	for i := range v.parts {
-		keys := byPart[i]
-		slices.SortFunc(keys, bytes.Compare)
-		for some := range slices.Chunk(slices.CompactFunc(keys, bytes.Equal), pointsAtOnce) {
-			batches = append(batches, &batch{piece: &v.parts[i].piece, keys: some})
-		}
-	}
-	v.r.parallel(len(batches), aheadCounts, func(i int) error {
-		b := batches[i]
-		ops := make([]*rangepb.ReadOp, len(b.keys))
-		for j, key := range b.keys {
-			ops[j] = &rangepb.ReadOp{Span: pointOf(key)}
-		}
-		out, err := v.r.read(v.ctx, b.piece, v.rev, ops)
-		if err != nil {
-			return nil // who needs them asks again, and hears it
-		}
-		for j, res := range out.Results {
-			rows, err := rowsOf(res, rangepb.Span{Start: b.keys[j], End: ops[j].Span.End})
-			if err != nil || len(rows) > 1 {
-				break
-			}
-			b.rows = append(b.rows, append(rows, nil)[0])
-		}
-		return nil
-	})
-	v.points = make(map[string]*mvccpb.KeyValue, n)
-	for _, b := range batches {
-		for j, kv := range b.rows {
-			v.points[string(b.keys[j])] = kv
-		}
-	}
 }
 
 // Get implements mvcc.View.
@@ -302,17 +247,21 @@ func isPoint(start, end []byte) bool {
 	return len(end) == n+1 && end[n] == 0 && bytes.Equal(end[:n], start)
 }
 
-// parallel calls do for each of n, at most some at once, and returns the errors.
+// parallel calls do for each of n, at most some at once, and returns the errors. After an error
+// it starts no further call.
 func (r *Ranges) parallel(n, some int, do func(i int) error) error {
 	if n == 1 {
 		return do(0)
 	}
 	errs := make([]error, n)
 	free := make(chan struct{}, some)
-	for i := range n {
+	var failed atomic.Bool
+	for i := 0; i < n && !failed.Load(); i++ {
 		free <- struct{}{}
 		r.readAside(func() {
-			errs[i] = do(i)
+			if errs[i] = do(i); errs[i] != nil {
+				failed.Store(true)
+			}
 			<-free
 		})
 	}

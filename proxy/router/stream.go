@@ -177,7 +177,9 @@ func (s *stream) read(ctx context.Context, keys int64) (chunk, error) {
 				s.rev = p.At
 				c = chunk{kvs: kvs}
 				size = had
-				return forgotten(v.Scan(segment.Start, segment.End, mvcc.ScanOptions{KeysOnly: s.req.GetKeysOnly()},
+				// One more key than the chunk takes tells whether there are more.
+				opt := mvcc.ScanOptions{KeysOnly: s.req.GetKeysOnly(), Limit: keys - int64(len(kvs)) + 1}
+				return forgotten(v.Scan(segment.Start, segment.End, opt,
 					func(kv *mvccpb.KeyValue) (bool, error) {
 						full := int64(len(c.kvs)) == keys || size >= 2*s.chunkBytes
 						if full && len(c.kvs) > 0 {

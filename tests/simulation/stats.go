@@ -125,6 +125,7 @@ func (s Stats) String() string {
 	}
 	if s.Fed > 0 {
 		text += fmt.Sprintf("; %d remote reads, %d of history, %d feed messages", s.RemoteReads, s.RemoteHistory, s.Fed)
+		text += fmt.Sprintf(", %d previous versions in feeds, %d in history", s.FedPrevious, s.HistoryPrevious)
 	}
 	if s.Departures > 0 {
 		text += fmt.Sprintf("; the sequencer handed over %d of %d times", s.Departed, s.Departures)

@@ -1,0 +1,150 @@
+package remote
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+const (
+	// batchKeyBytes ends a batch that has long keys.
+	batchKeyBytes = 256 << 10
+	// prefetchBytes is how much Prefetch holds before it stops asking for what did not fit in an
+	// answer. Keys that are left then have large values, and are read when they are needed.
+	prefetchBytes = 16 << 20
+	// headReads are in flight at once for Heads.
+	headReads = 32
+)
+
+// pointBatch is keys of one piece that are read at one revision, in one message.
+type pointBatch struct {
+	piece    rangepb.Piece
+	revision int64
+	keysOnly bool
+	keys     [][]byte
+	keyBytes int
+	// versions are those of the first keys, nil for a key that has none.
+	versions []*mvccpb.KeyValue
+}
+
+func (b *pointBatch) add(key []byte) {
+	b.keys, b.keyBytes = append(b.keys, key), b.keyBytes+len(key)
+}
+
+// read asks for the keys that have no answer yet, and returns the bytes that came. If the values
+// are large, only the first keys are answered.
+func (b *pointBatch) read(ctx context.Context, r *Ranges) (size int, err error) {
+	ops := make([]*rangepb.ReadOp, 0, len(b.keys))
+	for _, key := range b.keys[len(b.versions):] {
+		ops = append(ops, &rangepb.ReadOp{Span: pointOf(key), KeysOnly: b.keysOnly})
+	}
+	out, err := r.read(ctx, &b.piece, b.revision, ops)
+	if err != nil {
+		return 0, err
+	}
+	for i, res := range out.Results {
+		rows, err := rowsOf(res, rangepb.Span{Start: ops[i].Span.Start, End: ops[i].Span.End})
+		if err != nil {
+			return size, failed(rangepb.Unresolved, b.piece.RangeID, err)
+		}
+		b.versions, size = append(b.versions, append(rows, nil)[0]), size+len(res.GetRows())
+	}
+	return size, nil
+}
+
+// remotePart returns the part that has a key, or nil if that is local or there is none.
+func (v *view) remotePart(key []byte) *part {
+	point := pointOf(key)
+	if parts := v.over(rangepb.Span{Start: point.Start, End: point.End}); len(parts) > 0 && !parts[0].local {
+		return &parts[0]
+	}
+	return nil
+}
+
+// batchesOf returns at most so many batches for the first keys, which ascend. It stops at a key
+// that is not remote.
+func (v *view) batchesOf(keys [][]byte, most int) (batches []*pointBatch) {
+	var b *pointBatch
+	for _, key := range keys {
+		if b == nil || len(b.keys) == pointsAtOnce || b.keyBytes >= batchKeyBytes || !b.piece.Span().Contains(key) {
+			p := v.remotePart(key)
+			if p == nil || len(batches) == most {
+				break
+			}
+			b = &pointBatch{piece: p.piece, revision: v.rev}
+			batches = append(batches, b)
+		}
+		b.add(key)
+	}
+	return batches
+}
+
+// Prefetch asks for the keys among the spans, all at once: one by one each would cost a
+// message and its answer.
+func (v *view) Prefetch(spans []mvcc.Access) {
+	if len(spans) < 2 {
+		return
+	}
+	var keys [][]byte
+	for _, s := range spans {
+		if isPoint(s.Start, s.End) && v.remotePart(s.Start) != nil {
+			keys = append(keys, s.Start)
+		}
+	}
+	if len(keys) < 2 {
+		return
+	}
+	slices.SortFunc(keys, bytes.Compare)
+	keys = slices.CompactFunc(keys, bytes.Equal)
+	batches := v.batchesOf(keys, len(keys))
+	var held atomic.Int64
+	// Whoever needs a key that was not read asks again, and gets the error.
+	_ = v.r.parallel(len(batches), aheadCounts, func(i int) error {
+		for b := batches[i]; ; {
+			size, err := b.read(v.ctx, v.r)
+			if held.Add(int64(size)) >= prefetchBytes || err != nil || len(b.versions) == len(b.keys) {
+				return err
+			}
+		}
+	})
+	v.points = make(map[string]*mvccpb.KeyValue, len(keys))
+	for _, b := range batches {
+		for j, kv := range b.versions {
+			v.points[string(b.keys[j])] = kv
+		}
+	}
+}
+
+var _ mvcc.HeadsReader = (*view)(nil)
+
+// Heads implements mvcc.HeadsReader.
+func (v *view) Heads(keys [][]byte) (heads []*mvccpb.KeyValue, err error) {
+	var batches []*pointBatch
+	if _, prefetched := v.points[string(keys[0])]; !prefetched {
+		batches = v.batchesOf(keys, headReads)
+	}
+	if len(batches) == 0 {
+		kv, err := v.Get(keys[0])
+		return []*mvccpb.KeyValue{kv}, err
+	}
+	err = v.r.parallel(len(batches), headReads, func(i int) (err error) {
+		b := batches[i]
+		for b.keysOnly = true; err == nil && len(b.versions) < len(b.keys); {
+			_, err = b.read(v.ctx, v.r)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range batches {
+		heads = append(heads, b.versions...)
+	}
+	return heads, nil
+}
