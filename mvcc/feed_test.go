@@ -37,7 +37,7 @@ func TestReadEventsInParts(t *testing.T) {
 		}
 	}
 	spans := []Access{{Start: []byte("k03"), End: []byte("k11")}, {Start: []byte("k20"), End: []byte("k20\x00")}, {Start: []byte("k31")}}
-	for _, limit := range []EventsLimit{{1, 1000}, {30, 1000}, {1 << 20, 3}, {1 << 20, 1 << 20}} {
+	for _, limit := range []EventsLimit{{Bytes: 1, Rows: 1000}, {Bytes: 30, Rows: 1000}, {Bytes: 1 << 20, Rows: 3}, {Bytes: 1 << 20, Rows: 1 << 20}} {
 		for _, after := range []int64{0, 20, h.rev} {
 			upTo := h.rev - 10
 			var want, got []Event
@@ -92,7 +92,7 @@ func TestReadEventsInParts(t *testing.T) {
 		}
 	}
 	stop := errors.New("stop")
-	if _, err := h.s.ReadEvents(spans, Place{Revision: 1}, h.rev, EventsLimit{1 << 20, 1 << 20}, func() error { return stop }); !errors.Is(err, stop) {
+	if _, err := h.s.ReadEvents(spans, Place{Revision: 1}, h.rev, EventsLimit{Bytes: 1 << 20, Rows: 1 << 20}, func() error { return stop }); !errors.Is(err, stop) {
 		t.Errorf("pause: %v", err)
 	}
 }
@@ -107,7 +107,7 @@ func TestFeedOfADeletionThatIsWrittenOut(t *testing.T) {
 	before := h.rev
 	h.deleteSpan("k", "l")
 	h.put("k05", "again")
-	all := EventsLimit{1 << 20, 1 << 20}
+	all := EventsLimit{Bytes: 1 << 20, Rows: 1 << 20}
 	for step := 0; ; step++ {
 		part, err := h.s.FeedEvents([]byte("k03"), []byte("k20"), before, h.rev, all)
 		if err != nil {
