@@ -27,6 +27,9 @@ type client struct {
 	errors  map[string]int
 }
 
+// maxRetryWait bounds the wait after a failed put, which counts as part of the pause.
+const maxRetryWait = 100 * time.Millisecond
+
 // newClient starts a client, whose first put waits for offset.
 func newClient(ctx context.Context, conn *grpc.ClientConn, key, member int, offset, every time.Duration) *client {
 	c := &client{key: key, member: member, done: make(chan struct{}), well: time.Now(), errors: make(map[string]int)}
@@ -44,8 +47,12 @@ func newClient(ctx context.Context, conn *grpc.ClientConn, key, member int, offs
 				return
 			}
 			c.answered(err)
+			wait := every
+			if err != nil {
+				wait = min(every, maxRetryWait)
+			}
 			select {
-			case <-time.After(every):
+			case <-time.After(wait):
 			case <-ctx.Done():
 			}
 		}
