@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/placement/sequencer"
@@ -27,6 +28,9 @@ type Config struct {
 	// goroutine, without the service's lock, at most once until Drive ran, and
 	// must not block. Required.
 	Wake func()
+	// ExpectEntry is told the size of each transaction that is about to be proposed, before the
+	// worker gets it. It must not block. May be nil.
+	ExpectEntry func(bytes int)
 	// ElectionTicks is the election timeout of the meta group. 0: 10.
 	ElectionTicks int
 	// Logger gets transitions. Default: none.
@@ -137,6 +141,9 @@ func (s *Service) nodesLocked() {
 // node does not lead the meta group the message is dropped: the node hears from
 // the new S when it leads.
 func (s *Service) Receive(m *placementpb.ToSequencer) {
+	if commit := m.GetTxnCommit(); commit != nil && s.cfg.ExpectEntry != nil {
+		s.cfg.ExpectEntry(proto.Size(commit))
+	}
 	s.mu.Lock()
 	s.mu.seq.Receive(m)
 	if s.mu.departure.phase == dismissing {

@@ -64,6 +64,7 @@ func (c *Core) metaConfig(log *raftlog.Log) raftgroup.Config {
 		ID: keys.MetaGroupID, ReplicaID: c.founding.metaReplica(c.NodeID), Log: log, Machine: c.Placement, Logger: c.log,
 		ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Snapshots: c.peers != nil,
 		KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes,
+		SlackTicks: func() int { return c.Store.SlackTicks() }, // the store opens later
 	}
 }
 

@@ -23,8 +23,12 @@ const (
 // can serve, or keep them waiting.
 func unfitToLead(c *Core) bool { return c.LowSpace() || c.engine.IsShort() || diskStands(c) }
 
-// diskStands reports whether the disk has not answered for an election timeout.
-func diskStands(c *Core) bool { return c.pulse.stands(c.cfg.electionTimeout()) }
+// diskStands reports whether the disk has not answered for an election timeout, or for longer
+// while it writes a large entry.
+func diskStands(c *Core) bool {
+	timeout := c.cfg.electionTimeout()
+	return c.pulse.stands(timeout) && c.pulse.stands(timeout+time.Duration(c.Store.SlackTicks())*c.cfg.Store.TickInterval)
+}
 
 // giveLeaders checks that the disk answers. While it does not, the balancer gives the leaders away.
 func (n *Node) giveLeaders() {

@@ -70,7 +70,8 @@ func (c *Core) wirePlacement() (err error) {
 	}
 	c.Placement, err = placement.Open(c.DB, placement.Config{
 		Sequencer: sc, ElectionTicks: c.cfg.ElectionTicks, Logger: c.log,
-		Wake: func() { c.Store.Load(keys.MetaGroupID) },
+		Wake:        func() { c.Store.Load(keys.MetaGroupID) },
+		ExpectEntry: func(bytes int) { c.Store.ExpectEntry(bytes) },
 	})
 	if err != nil {
 		return c.explain(metaPart, err)

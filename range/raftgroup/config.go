@@ -77,6 +77,9 @@ type Config struct {
 	// a snapshot, or 0 if space is short. Otherwise only Budget bounds the log while a snapshot is
 	// under way. It must not block. May be nil.
 	LogLimit func() uint64
+	// SlackTicks returns how many ticks beyond ElectionTicks another replica may be silent now, or
+	// the disk may take. It must not block. May be nil.
+	SlackTicks func() int
 	// Budget is the node's, for all its groups. nil: no bound.
 	Budget *raftlog.Budget
 	// Snapshots: the host sends and installs them (Work.Snapshots, Work.Install). Machine

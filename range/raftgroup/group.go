@@ -94,6 +94,7 @@ type Group struct {
 	idleTicks    int
 	// heldBack: the leader waits for syncs of other groups (Driver.SetHeldBack).
 	heldBack bool
+	slack    slack
 	// durableCommit is the highest commit index in a HardState row that is known to
 	// be durable, committing the same of rows whose sync is in flight.
 	durableCommit, committing uint64
@@ -125,7 +126,7 @@ func New(cfg Config) (g *Group, err error) {
 		election:  newElectionTimer(cfg.ElectionTicks, cfg.Seed, cfg.ID, cfg.ReplicaID),
 		maxBatch:  MaxBatchBytes,
 	}
-	g.Sleep.g = g
+	g.Sleep.g, g.slack = g, cfg.SlackTicks
 	g.settler, _ = cfg.Machine.(Settler)
 	if cfg.Budget != nil {
 		cfg.Log.UseBudget(cfg.Budget)
@@ -310,7 +311,7 @@ func (g *Group) Tick() (err error) {
 		return nil
 	}
 	defer g.guard(&err)
-	g.rn.Tick()
+	g.tickLeader()
 	g.leaderTicked()
 	g.dirty = g.dirty || g.rn.HasReady()
 	return nil
@@ -320,6 +321,9 @@ func (g *Group) Tick() (err error) {
 func (g *Group) tickElection() error {
 	if g.stalledTicks++; g.unsynced == 0 {
 		g.stalledTicks = 0
+	}
+	if g.waitsForLeader() {
+		return nil
 	}
 	forget, campaign := g.election.tick()
 	if forget && g.lead != 0 {

@@ -158,7 +158,7 @@ func (g *Group) leaderTicked() {
 	// A leader needs no answer of its own disk to commit, but applies only what the
 	// disk has: with a disk that stalls it would answer nobody, while its heartbeats
 	// keep others from leading.
-	if g.stalledTicks++; g.stalledTicks < g.election.ticks {
+	if g.stalledTicks++; g.stalledTicks < g.election.ticks || g.slack.excuses(g.stalledTicks, g.election.ticks) {
 		return
 	}
 	if to, _, _ := g.Heir(0); to != 0 {

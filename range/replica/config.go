@@ -49,6 +49,8 @@ type Config struct {
 	LogBudget *LogBudget
 	// LogLimit is that of raftgroup.Config for a range. May be nil.
 	LogLimit func(rangeID uint64) uint64
+	// SlackTicks is that of raftgroup.Config. May be nil.
+	SlackTicks func() int
 	// ElectionTicks, HeartbeatTicks, KeepEntries, MaxLogBytes and Seed are the Raft
 	// group's; zero: its defaults.
 	ElectionTicks, HeartbeatTicks  int

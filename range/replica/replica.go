@@ -82,7 +82,7 @@ func New(cfg Config) (*Replica, error) {
 	r.group, err = raftgroup.New(raftgroup.Config{
 		ID: cfg.RangeID, ReplicaID: id, Log: raftLog, Machine: r.applier, Logger: cfg.Logger,
 		ElectionTicks: cfg.ElectionTicks, HeartbeatTicks: cfg.HeartbeatTicks, Seed: cfg.Seed,
-		Budget: cfg.LogBudget, Snapshots: cfg.Carrier != nil,
+		Budget: cfg.LogBudget, Snapshots: cfg.Carrier != nil, SlackTicks: cfg.SlackTicks,
 		KeepEntries: cfg.KeepEntries, MaxLogBytes: cfg.MaxLogBytes, LogLimit: logLimit,
 	})
 	if err != nil {

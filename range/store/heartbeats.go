@@ -69,16 +69,27 @@ func (h *heartbeats) repeat(t Transport) {
 	t.Flush()
 }
 
-// noteLargeEntries extends the time in which heartbeats are repeated if m, sent or received,
-// carries a large entry.
+// noteLargeEntries allows time for the entries of a message that is sent or received.
 func (s *Store) noteLargeEntries(m *raftpb.Message) {
 	for _, e := range m.GetEntries() {
-		if size := len(e.GetData()); size >= largeEntryBytes {
-			allowed := min(time.Duration(size)*time.Second/largeEntryRate, maxLargeEntryTime)
-			until := s.ticks.Load() + int64(allowed/s.cfg.TickInterval)
-			for old := s.repeatUntil.Load(); old < until && !s.repeatUntil.CompareAndSwap(old, until); {
-				old = s.repeatUntil.Load()
-			}
-		}
+		s.ExpectEntry(len(e.GetData()))
 	}
 }
+
+// ExpectEntry announces a Raft entry of so many bytes. If it is large, heartbeats are repeated for
+// a while. A proposer calls it before its worker encodes the entry, which can itself take an
+// election timeout. Safe for concurrent use.
+func (s *Store) ExpectEntry(size int) {
+	if size < largeEntryBytes {
+		return
+	}
+	allowed := min(time.Duration(size)*time.Second/largeEntryRate, maxLargeEntryTime)
+	until := s.ticks.Load() + int64(allowed/s.cfg.TickInterval)
+	for old := s.repeatUntil.Load(); old < until && !s.repeatUntil.CompareAndSwap(old, until); {
+		old = s.repeatUntil.Load()
+	}
+}
+
+// SlackTicks returns what is left of the time allowed for large entries. The disk and other nodes
+// may be that much later than usual before they count as failed. Safe for concurrent use.
+func (s *Store) SlackTicks() int { return int(max(s.repeatUntil.Load()-s.ticks.Load(), 0)) }

@@ -96,3 +96,22 @@ func TestHeartbeatsContinueWhileALargeEntryOccupiesTheWorkers(t *testing.T) {
 		})
 	}
 }
+
+func TestAnnouncedEntryGivesSlackThatRunsOut(t *testing.T) {
+	db := openDB(t, vfs.NewMem())
+	defer func() { must(t, db.Close()) }()
+	s, err := Open(Config{DB: db, Shards: 1, Loader: func(uint64) (Member, error) { return &beating{}, nil }})
+	must(t, err)
+	if s.ExpectEntry(largeEntryBytes - 1); s.SlackTicks() != 0 {
+		t.Errorf("a small entry gives %d ticks", s.SlackTicks())
+	}
+	s.ExpectEntry(100 << 20)
+	for _, want := range []int{250, 150, 50, 0} {
+		if got := s.SlackTicks(); got != want {
+			t.Errorf("%d ticks are left, want %d", got, want)
+		}
+		for range 100 {
+			s.Tick()
+		}
+	}
+}

@@ -128,7 +128,7 @@ func appendMessage(dst []byte, group uint64, m *raftpb.Message) []byte {
 			dst = append(dst, byte(e.GetType()))
 			dst = binary.AppendUvarint(dst, e.GetTerm())
 			dst = binary.AppendUvarint(dst, uint64(len(e.GetData())))
-			dst = append(dst, e.GetData()...)
+			dst = appendYielding(dst, e.GetData())
 		}
 	}
 	return dst
@@ -207,7 +207,7 @@ func (d *decoder) bytes() []byte {
 	if n == 0 {
 		return nil
 	}
-	out := append([]byte(nil), d.rest[:n]...)
+	out := appendYielding(nil, d.rest[:n])
 	d.rest = d.rest[n:]
 	return out
 }
