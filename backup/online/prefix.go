@@ -122,6 +122,10 @@ type change struct {
 	delete     bool
 }
 
+func (c change) put() *pb.PutRequest {
+	return &pb.PutRequest{Key: c.key, Value: c.value, Lease: c.lease}
+}
+
 type prefixWriter struct {
 	cluster  Cluster
 	kv       pb.KVClient
@@ -179,15 +183,14 @@ func (w *prefixWriter) add(ctx context.Context, c change) error {
 	return nil
 }
 
-// commit writes changes in one transaction, or in several if the server's limits are lower.
+// commit writes changes in one transaction, or in several requests if the server's limits are lower.
 func (w *prefixWriter) commit(ctx context.Context, changes []change) error {
 	if len(changes) == 0 {
 		return nil
 	}
-	err := w.tryCommit(ctx, changes)
-	for try := 1; try < attempts && rpctypes.Error(err) == rpctypes.ErrLeaseNotFound; try++ {
-		clear(w.leases) // One has expired since it was granted.
-		err = w.tryCommit(ctx, changes)
+	err := w.withLeases(ctx, changes, func() error { return w.sendTxn(ctx, changes) })
+	if isTooLarge(err) && len(changes) == 1 {
+		err = w.withLeases(ctx, changes, func() error { return w.sendAlone(ctx, changes[0]) })
 	}
 	switch {
 	case !isTooLarge(err):
@@ -210,13 +213,48 @@ func isTooLarge(err error) bool {
 	}
 }
 
-func (w *prefixWriter) tryCommit(ctx context.Context, changes []change) error {
+// withLeases grants the leases of changes and calls send, again if a lease has expired in between.
+func (w *prefixWriter) withLeases(ctx context.Context, changes []change, send func() error) error {
 	w.result.Begun = true
-	txn := &pb.TxnRequest{}
-	for _, c := range changes {
-		if err := w.ensureLease(ctx, c.lease, c.ttl); err != nil {
+	for try := 1; ; try++ {
+		for _, c := range changes {
+			if err := w.ensureLease(ctx, c.lease, c.ttl); err != nil {
+				return err
+			}
+		}
+		if err := send(); try == attempts || rpctypes.Error(err) != rpctypes.ErrLeaseNotFound {
 			return err
 		}
+		clear(w.leases)
+	}
+}
+
+// sendAlone writes a change that fits in no transaction: that is larger than the put which the
+// server once accepted, and its comparison repeats the key. The test for absence is not atomic here.
+func (w *prefixWriter) sendAlone(ctx context.Context, c change) error {
+	if c.delete {
+		done, err := call(ctx, w.cluster, w.kv.DeleteRange, &pb.DeleteRangeRequest{Key: c.key})
+		w.result.Deleted += done.GetDeleted()
+		return err
+	}
+	if !w.overwrites() {
+		found, err := call(ctx, w.cluster, w.kv.Range, &pb.RangeRequest{Key: c.key, CountOnly: true})
+		if w.result.Kept += found.GetCount(); err != nil || found.Count > 0 {
+			return err
+		}
+	}
+	_, err := call(ctx, w.cluster, w.kv.Put, c.put())
+	if err == nil {
+		w.result.Written++
+	}
+	return err
+}
+
+func (w *prefixWriter) overwrites() bool { return w.existing == Overwrite || w.existing == Replace }
+
+func (w *prefixWriter) sendTxn(ctx context.Context, changes []change) error {
+	txn := &pb.TxnRequest{}
+	for _, c := range changes {
 		txn.Success = append(txn.Success, w.operation(c))
 	}
 	done, err := call(ctx, w.cluster, w.kv.Txn, txn)
@@ -237,8 +275,8 @@ func (w *prefixWriter) operation(c change) *pb.RequestOp {
 	if c.delete {
 		return &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: c.key}}}
 	}
-	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: c.key, Value: c.value, Lease: c.lease}}}
-	if w.existing == Overwrite || w.existing == Replace {
+	put := &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: c.put()}}
+	if w.overwrites() {
 		return put
 	}
 	absent := &pb.Compare{Key: c.key, Target: pb.Compare_VERSION, TargetUnion: &pb.Compare_Version{}}

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/backup/archive"
@@ -91,4 +92,46 @@ func TestReplaceManyKeys(t *testing.T) {
 	if count := must(c.Get(t.Context(), "", clientv3.WithFromKey(), clientv3.WithCountOnly()))(t).Count; count != 1200 || result.Written != 1200 || result.Deleted != 800 {
 		t.Errorf("%d keys after %+v", count, result)
 	}
+}
+
+// A transaction is larger than the put that it holds, and a comparison repeats the key.
+func TestRestorePrefixOfTheLargestPuts(t *testing.T) {
+	t.Parallel()
+	const limit = 4096
+	n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.MaxRequestBytes = limit }})
+	c, ctx, dir := n.Client(), t.Context(), t.TempDir()
+	putLargest := func(put func(padding string) clientv3.Op) (key string) {
+		for size := limit; ; size-- {
+			op := put(strings.Repeat("x", size))
+			if _, err := c.Do(ctx, op); !errors.Is(err, rpctypes.ErrRequestTooLarge) {
+				check(t, err)
+				return string(op.KeyBytes())
+			}
+		}
+	}
+	lease := must(c.Grant(ctx, leaseTTL))(t).ID
+	long := putLargest(func(padding string) clientv3.Op { return clientv3.OpPut("a"+padding, "old") })
+	must(c.Put(ctx, "b", "old"))(t)
+	putLargest(func(padding string) clientv3.Op { return clientv3.OpPut("c", padding, clientv3.WithLease(lease)) })
+	create(t, dir, n, online.First)
+	want := liveKeys(t, address(n), "")
+	restore := func(existing online.Existing, want online.PrefixResult) []string {
+		t.Helper()
+		want.Begun = true
+		opts := online.PrefixOptions{Existing: existing, Space: scratch.Space{Dir: t.TempDir()}}
+		if got, err := online.RestorePrefix(ctx, connect(t, n), find(t, dir, archive.Selector{}), opts); got != want || err != nil {
+			t.Errorf("%s: %+v, %v, want %+v", existing, got, err, want)
+		}
+		return liveKeys(t, address(n), "")
+	}
+	for _, existing := range []online.Existing{online.Fail, online.Keep, online.Overwrite} {
+		must(c.Revoke(ctx, lease))(t)
+		must(c.Delete(ctx, "", clientv3.WithFromKey()))(t)
+		wantSame(t, string(existing), restore(existing, online.PrefixResult{Written: 3, LeasesGranted: 1}), want)
+	}
+	must(c.Put(ctx, long, "new"))(t)
+	putLargest(func(padding string) clientv3.Op { return clientv3.OpPut("d"+padding, "") })
+	changed := liveKeys(t, address(n), "")
+	wantSame(t, "keep", restore(online.Keep, online.PrefixResult{Kept: 3}), changed)
+	wantSame(t, "replace", restore(online.Replace, online.PrefixResult{Written: 3, Deleted: 1}), want)
 }
