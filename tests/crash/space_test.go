@@ -162,6 +162,7 @@ func fillUntilFull(t *testing.T, address string) {
 			if isFull(t, address) {
 				return
 			}
+			value = value[:len(value)/4] // a smaller one still fits
 		case err != nil:
 			t.Fatalf("put %d: %v", i, err)
 		case i > 2000:
