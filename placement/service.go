@@ -33,6 +33,10 @@ type Config struct {
 	ExpectEntry func(bytes int)
 	// ElectionTicks is the election timeout of the meta group. 0: 10.
 	ElectionTicks int
+	// Follows returns the epoch that this node vouches for as a voter, or 0: client.Client.Follows.
+	// NodeID names the node in those answers. With nil the node answers no probes.
+	Follows func() (epoch uint64)
+	NodeID  uint64
 	// Logger gets transitions. Default: none.
 	Logger *zap.Logger
 }
@@ -141,6 +145,10 @@ func (s *Service) nodesLocked() {
 // node does not lead the meta group the message is dropped: the node hears from
 // the new S when it leads.
 func (s *Service) Receive(m *placementpb.ToSequencer) {
+	if m.GetWitness() != nil {
+		s.witness(m)
+		return
+	}
 	if commit := m.GetTxnCommit(); commit != nil && s.cfg.ExpectEntry != nil {
 		s.cfg.ExpectEntry(proto.Size(commit))
 	}

@@ -72,6 +72,7 @@ func (c *Core) wirePlacement() (err error) {
 		Sequencer: sc, ElectionTicks: c.cfg.ElectionTicks, Logger: c.log,
 		Wake:        func() { c.Store.Load(keys.MetaGroupID) },
 		ExpectEntry: func(bytes int) { c.Store.ExpectEntry(bytes) },
+		NodeID:      c.NodeID, Follows: func() uint64 { return c.Client.Follows() },
 	})
 	if err != nil {
 		return c.explain(metaPart, err)

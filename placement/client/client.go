@@ -122,6 +122,8 @@ type Client struct {
 		stopped     bool
 		lastID      uint64
 		lastOwner   uint64
+		lastProbe   uint64
+		quorum      quorum
 		// dismissed is the last session that S ended for a hand-over, 0 for none.
 		dismissed uint64
 		// calls that wait: by number, in the order made.
@@ -204,9 +206,10 @@ func (c *Client) Send(m *placementpb.ToSequencer) {
 	if m.Session == 0 {
 		m.Session = c.mu.session
 	}
-	ok := c.mu.established && m.Session == c.mu.session
+	ok := (c.mu.established || m.GetFenceReport() != nil) && m.Session == c.mu.session
 	c.mu.Unlock()
 	if ok {
+		c.probe(m)
 		c.cfg.Link.Receive(m)
 	}
 }
@@ -288,7 +291,7 @@ func (c *Client) unlockAndSubscribe() {
 		return
 	}
 	c.mu.session++
-	c.mu.established = false
+	c.mu.established, c.mu.quorum = false, quorum{}
 	failed := c.takeCallsLocked(func(k *call) bool { return k.withdrawn || k.sent && !k.again })
 	for _, k := range c.mu.calls {
 		k.sent = false
@@ -296,7 +299,7 @@ func (c *Client) unlockAndSubscribe() {
 	m := &placementpb.ToSequencer{
 		ClusterId: c.cfg.ClusterID, NodeId: c.cfg.NodeID, Session: c.mu.session,
 		Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{
-			MaxVersion: uint32(c.cfg.MaxVersion), StoredVersion: c.cfg.storedVersion(),
+			MaxVersion: uint32(c.cfg.MaxVersion), StoredVersion: c.cfg.storedVersion(), Epoch: c.mu.epoch,
 			RevokesLeases: c.cfg.LeasesExpired != nil, Incarnation: c.cfg.Incarnation, MetaReplica: c.cfg.MetaReplica}},
 	}
 	c.mu.Unlock()
@@ -324,12 +327,9 @@ func (c *Client) takeCallsLocked(match func(*call) bool) []*call {
 	return taken
 }
 
-// Deliver takes a message of S. Called in the order in which S sent them.
-func (c *Client) Deliver(m *placementpb.FromSequencer) {
-	if m.ClusterId != c.cfg.ClusterID {
-		return
-	}
-	if m.CheckTerm && (c.cfg.MetaReplica == 0 || c.cfg.MetaTerm() > m.Epoch) {
+// handle takes a message of S that needs no more witnesses, in the order in which S sent them.
+func (c *Client) handle(m *placementpb.FromSequencer) {
+	if m.CheckTerm && !c.votesFor(m.Epoch) {
 		// This node has no vote, or may have voted for another S before this one judged. The next session
 		// begins with that one; what waits for an answer is asked again there, or dropped.
 		return
@@ -372,7 +372,7 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 		// Another S, or this one does not know the session.
 		c.unlockAndSubscribe()
 		return
-	case !current || !c.mu.established:
+	case !current || !c.mu.established && m.GetFencePoll() == nil:
 		c.mu.Unlock()
 		return
 	}
@@ -426,6 +426,8 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 		c.cfg.Range(b.ReplicaPoll.RangeId, m)
 	case *placementpb.FromSequencer_MergePoll:
 		c.cfg.Range(b.MergePoll.RangeId, m)
+	case *placementpb.FromSequencer_FencePoll:
+		c.cfg.Range(b.FencePoll.RangeId, m)
 	case *placementpb.FromSequencer_Wake:
 		c.cfg.Range(b.Wake.RangeId, m)
 	case *placementpb.FromSequencer_LeaseExpired:

@@ -28,6 +28,9 @@ func EncodeCommand(cmd *placementpb.MetaCommand) []byte {
 	if needsVersion2(cmd) {
 		cmd.Format = gatedFormat
 	}
+	if needsVersion3(cmd) {
+		cmd.Format = thirdVersionFormat
+	}
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(cmd)
 	if err != nil {
 		// Only a string that is not UTF-8 or a missing required field can
@@ -44,8 +47,8 @@ func DecodeCommand(data []byte) (*placementpb.MetaCommand, error) {
 	if err := proto.Unmarshal(data, cmd); err != nil {
 		return nil, &CorruptError{What: "meta log entry", Reason: err.Error()}
 	}
-	if cmd.Format > gatedFormat {
-		return nil, &durable.NewerFormatError{What: "meta log entry", Format: cmd.Format, Known: gatedFormat}
+	if cmd.Format > thirdVersionFormat {
+		return nil, &durable.NewerFormatError{What: "meta log entry", Format: cmd.Format, Known: thirdVersionFormat}
 	}
 	if cmd.Format == 0 || cmd.Command == nil {
 		return nil, &CorruptError{What: "meta log entry", Reason: "no format or no command"}

@@ -33,6 +33,7 @@ type State struct {
 	alarms         alarms
 	nodes          nodes
 	members        members
+	fast           fast
 
 	parts []part
 	kinds map[byte]rowKind
@@ -69,6 +70,7 @@ func New() *State {
 	s.add(&s.nodes)
 	s.members.nodes = &s.nodes
 	s.add(&s.members)
+	s.add(&s.fast)
 	return s
 }
 

@@ -9,6 +9,9 @@ import (
 // does not know them reports a newer format, not damage.
 const gatedFormat = 3
 
+// thirdVersionFormat is the same for the commands of cluster version 3.
+const thirdVersionFormat = 4
+
 // versionRow holds a ClusterVersion. A cluster at version 1 has no such row.
 const versionRow byte = 'v'
 
@@ -22,10 +25,14 @@ func needsVersion2(cmd *placementpb.MetaCommand) bool {
 	return false
 }
 
+// needsVersion3 reports whether a command is valid only from cluster version 3 on.
+func needsVersion3(cmd *placementpb.MetaCommand) bool { return cmd.GetFastRanges() != nil }
+
 // checkGate rejects a command that the cluster version does not allow yet. The command that
 // raises the version is the one exception.
 func (s *State) checkGate(e *entry, cmd *placementpb.MetaCommand) error {
-	if needsVersion2(cmd) && cmd.GetClusterVersion() == nil && s.Version() < placementpb.Version2 {
+	if needsVersion2(cmd) && cmd.GetClusterVersion() == nil && s.Version() < placementpb.Version2 ||
+		needsVersion3(cmd) && s.Version() < placementpb.Version3 {
 		return e.invalid("%T at cluster version %d", cmd.Command, s.Version())
 	}
 	return nil

@@ -174,6 +174,16 @@ func (l *Link) ReceiveRecallable(m *placementpb.ToSequencer) (recall func() bool
 	return nil
 }
 
+// Probe implements client.Prober.
+func (l *Link) Probe(nodeID uint64, m *placementpb.ToSequencer) {
+	l.mu.RLock()
+	to := l.mu.streams[nodeID]
+	l.mu.RUnlock()
+	if to != nil {
+		to.addProbe(m)
+	}
+}
+
 // Query implements client.Link: it is answered at once if the sequencer is on this node.
 func (l *Link) Query(nodeID, session, permit uint64, ranges []*placementpb.RangeEpoch, marks []int64) (revision, compacted int64, ok bool) {
 	l.mu.RLock()

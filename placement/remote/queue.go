@@ -40,6 +40,12 @@ type queue struct {
 		// takes counts how often waiting was taken away.
 		takes uint64
 	}
+	// probing has the highest probe that was queued, and its position. Its lock comes before mu.
+	probing struct {
+		sync.Mutex
+		highest uint64
+		at      position
+	}
 }
 
 // queued is an encoded message and what it counts against the limit.
@@ -106,6 +112,39 @@ func (q *queue) add(m proto.Message) (at position, ok bool) {
 		}
 	}
 	return at, true
+}
+
+// addProbe queues a probe. A later probe answers for all earlier ones, so only the highest of those
+// that wait is kept, however slow the receiver is.
+func (q *queue) addProbe(m *placementpb.ToSequencer) {
+	p := &q.probing
+	p.Lock()
+	defer p.Unlock()
+	if m.Probe <= p.highest {
+		return
+	}
+	if p.highest == 0 || !q.replace(p.at, m) {
+		at, ok := q.add(m)
+		if !ok {
+			return
+		}
+		p.at = at
+	}
+	p.highest = m.Probe
+}
+
+// replace puts a probe in the place of the previous one, if that still waits.
+func (q *queue) replace(at position, m proto.Message) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if at.takes != q.mu.takes || at.index >= len(q.mu.waiting) {
+		return false
+	}
+	data, err := proto.Marshal(m)
+	if err == nil {
+		q.mu.waiting[at.index].data = data
+	}
+	return err == nil
 }
 
 // recall removes a message that still waits, and reports whether it did. The empty entry

@@ -28,7 +28,7 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 		s.bound.commit(c.RaiseBound.Bound)
 		switch s.phase {
 		case starting:
-			s.serve()
+			s.maybeServe()
 		case serving:
 			s.release()
 		}
@@ -106,6 +106,9 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 	case *placementpb.MetaCommand_RegisterNode:
 		s.membership.applied(&p, c.RegisterNode, &s.changes, &s.speech)
 		s.reconciler.due = true
+
+	case *placementpb.MetaCommand_FastRanges:
+		s.reconciler.due = s.reconciler.due || s.fast.suspended
 
 	case *placementpb.MetaCommand_ChangeMembers:
 		s.membersApplied(c.ChangeMembers)

@@ -178,6 +178,7 @@ func (s *Sequencer) plan(x *ledger) bool {
 	}
 	// An intent waits for a leader, so that it does not block splits of an unavailable range.
 	if change != nil && x.open && !x.splitPending() {
+		s.fast.unmark(x) // in an earlier entry than the intent
 		r.ranges.Begin(&g, change)
 		x.replicas.intent = &placementpb.ReplicaIntent{RangeId: x.id, Version: x.desc.ReplicaSetVersion, Change: change}
 		c := s.replicaChanges()

@@ -30,11 +30,18 @@ func (s *Sequencer) Receive(m *placementpb.ToSequencer) {
 		s.paceCuts(n, pace.Relaxed)
 		return
 	}
+	if report := m.GetFenceReport(); report != nil {
+		s.fence.reported(report)
+		s.maybeServe()
+		return
+	}
 	s.judge(n, m)
 }
 
 // judge judges a message, or keeps or refuses it because S does not serve.
 func (s *Sequencer) judge(n *node, m *placementpb.ToSequencer) {
+	n.probe = m.Probe
+	defer func() { n.probe = 0 }()
 	switch s.phase {
 	case starting:
 		s.hold(n, m)
@@ -189,9 +196,14 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 	s.closeRanges(n)
 	if s.phase == serving {
 		s.firstCut(n)
-	} else {
-		s.changes.sent = 0 // when S serves
+		return
 	}
+	s.changes.sent = 0 // when S serves
+	if m.GetSubscribe().GetEpoch() >= s.epoch {
+		s.fence.subscribed(n.id)
+	}
+	s.fence.poll(n, &s.directory, &s.speech)
+	s.maybeServe()
 }
 
 // endSession makes the node subscribe anew: messages of the session are not

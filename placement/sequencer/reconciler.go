@@ -87,7 +87,18 @@ func (s *Sequencer) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) Me
 			s.proposeRemoval(m.NodeId)
 		}
 	}
-	return r.nextMetaStep(list, progress)
+	step := r.nextMetaStep(list, progress)
+	if s.version.committed.Number() < placementpb.Version3 {
+		return step
+	}
+	s.speech.voters = metaVotersOf(list, progress)
+	changesVotes := step.Change != nil && step.Change.Kind != rangepb.ReplicaChange_KIND_ADD_LEARNER
+	s.fast.suspended = busy || changesVotes
+	s.fast.review(&s.directory)
+	if changesVotes && !s.fast.none() {
+		return MetaStep{} // fast ranges must have the meta group's voters (R13)
+	}
+	return step
 }
 
 // scanPause is the least time between two scans of all ranges: 50 ms for each full thousand.

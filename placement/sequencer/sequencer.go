@@ -45,6 +45,8 @@ type Sequencer struct {
 	speech         speech
 	changes        changes
 	leasing        leasing
+	fast           fastRanges
+	fence          fence
 
 	// owners of transactions that are proposed and not applied.
 	owners map[ownerID]struct{}
@@ -66,7 +68,7 @@ const (
 	// idle: not leader, or gave up in this term.
 	idle phase = iota
 	// starting: leads; bootstrap or the first raise of the bound is not
-	// applied yet (R2).
+	// applied yet (R2), or the fence stands (R13).
 	starting
 	// serving.
 	serving
@@ -105,6 +107,7 @@ func (s *Sequencer) reset() {
 	s.directory.init()
 	s.changes.init()
 	s.leasing.init(s)
+	s.fast = fastRanges{proposals: &s.proposals, speech: &s.speech, marks: map[uint64]fastMark{}}
 }
 
 // SetVoters says who can lead the meta group. sole: only this node; then every round is
@@ -168,11 +171,15 @@ func (s *Sequencer) load(st *meta.State) {
 		s.changes.touch(x)
 	}
 	s.leasing.load(st)
+	s.fence, s.fast.inherited = fenceOf(st), st.FastRanges() != nil
 }
 
-// serve begins to grant and answer: the first entry of this term and the first
-// raise of the bound are applied (R2).
-func (s *Sequencer) serve() {
+// maybeServe begins to grant and answer once the first raise of the bound is applied (R2) and
+// the fence is lifted (R13).
+func (s *Sequencer) maybeServe() {
+	if s.phase != starting || !s.bound.covers(1) || !s.fence.lifted() {
+		return
+	}
 	s.phase = serving
 	// First cuts go before answers.
 	s.flushCuts()
@@ -217,6 +224,9 @@ func (s *Sequencer) HandOver() {
 			s.phase = handedOver
 			return
 		}
+		if s.fence.lifted() {
+			s.fast.clear() // nothing is granted any more, so the successor needs no fence
+		}
 		s.phase = handingOver
 		// What waits is refused first: answers about a range keep the order of
 		// its requests (R4).
@@ -257,7 +267,11 @@ func (s *Sequencer) Tick() {
 	}
 	s.bound.tick()
 	s.speech.rounds.tick()
+	s.speech.confirmProbes(s.sessions.order)
 	if s.phase != serving {
+		for _, n := range s.sessions.order {
+			s.fence.poll(n, &s.directory, &s.speech)
+		}
 		return
 	}
 	s.tickCuts()

@@ -38,6 +38,9 @@ type node struct {
 	// partner: with S it is a majority of the group.
 	replica uint64
 	partner bool
+	// probe is that of the message being judged, or 0. unconfirmed is the highest one that an
+	// answer has relied on since the last tick (R1).
+	probe, unconfirmed uint64
 	// cut is the number of the newest change that its newest cut had.
 	cut  uint64
 	pace cutPace
@@ -128,7 +131,7 @@ func (t *sessions) begin(id, session uint64) (n *node, newer bool) {
 		return n, false
 	}
 	n.session, n.ended, n.began, n.cut = session, false, false, 0
-	n.pace = cutPace{}
+	n.pace, n.unconfirmed = cutPace{}, 0
 	n.forgetPast()
 	return n, true
 }

@@ -17,6 +17,7 @@ type speech struct {
 	clusterID, epoch uint64
 
 	rounds rounds
+	voters metaVoters
 	// applied is the number of the newest proposal that is applied.
 	applied uint64
 
@@ -75,6 +76,9 @@ func (p *speech) holdsBack() bool {
 func (p *speech) confirmation(n *node, m *placementpb.FromSequencer) uint64 {
 	if n.partner && !p.rounds.sole {
 		m.CheckTerm = true
+		return 0
+	}
+	if p.voters.leaveToRequester(n, m) {
 		return 0
 	}
 	return p.rounds.needed()

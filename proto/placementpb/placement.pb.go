@@ -606,6 +606,9 @@ type ToSequencer struct {
 	NodeId    uint64 `protobuf:"varint,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	// session of the node with S, newest wins; given by the node, growing.
 	Session uint64 `protobuf:"varint,3,opt,name=session,proto3" json:"session,omitempty"`
+	// probe, if not 0, numbers the probe that the node sent to the other voters after the request
+	// arrived (R1).
+	Probe uint64 `protobuf:"varint,14,opt,name=probe,proto3" json:"probe,omitempty"`
 	// Types that are valid to be assigned to Body:
 	//
 	//	*ToSequencer_Subscribe
@@ -635,6 +638,8 @@ type ToSequencer struct {
 	//	*ToSequencer_StoreReport
 	//	*ToSequencer_CutPace
 	//	*ToSequencer_MergeReport
+	//	*ToSequencer_Witness
+	//	*ToSequencer_FenceReport
 	Body          isToSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -687,6 +692,13 @@ func (x *ToSequencer) GetNodeId() uint64 {
 func (x *ToSequencer) GetSession() uint64 {
 	if x != nil {
 		return x.Session
+	}
+	return 0
+}
+
+func (x *ToSequencer) GetProbe() uint64 {
+	if x != nil {
+		return x.Probe
 	}
 	return 0
 }
@@ -941,6 +953,24 @@ func (x *ToSequencer) GetMergeReport() *ReplicaPosition {
 	return nil
 }
 
+func (x *ToSequencer) GetWitness() *Probe {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_Witness); ok {
+			return x.Witness
+		}
+	}
+	return nil
+}
+
+func (x *ToSequencer) GetFenceReport() *RangeTerm {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_FenceReport); ok {
+			return x.FenceReport
+		}
+	}
+	return nil
+}
+
 type isToSequencer_Body interface {
 	isToSequencer_Body()
 }
@@ -1053,6 +1083,16 @@ type ToSequencer_MergeReport struct {
 	MergeReport *ReplicaPosition `protobuf:"bytes,90,opt,name=merge_report,json=mergeReport,proto3,oneof"`
 }
 
+type ToSequencer_Witness struct {
+	// witness goes to a voter, not to the sequencer.
+	Witness *Probe `protobuf:"bytes,15,opt,name=witness,proto3,oneof"`
+}
+
+type ToSequencer_FenceReport struct {
+	// fence_report names the term of a committed entry (R13).
+	FenceReport *RangeTerm `protobuf:"bytes,120,opt,name=fence_report,json=fenceReport,proto3,oneof"`
+}
+
 func (*ToSequencer_Subscribe) isToSequencer_Body() {}
 
 func (*ToSequencer_Register) isToSequencer_Body() {}
@@ -1107,6 +1147,10 @@ func (*ToSequencer_CutPace) isToSequencer_Body() {}
 
 func (*ToSequencer_MergeReport) isToSequencer_Body() {}
 
+func (*ToSequencer_Witness) isToSequencer_Body() {}
+
+func (*ToSequencer_FenceReport) isToSequencer_Body() {}
+
 // FromSequencer is one message of S to a node. Without a body it says that S of
 // this epoch does not know the node's session: the node subscribes with a new
 // one.
@@ -1125,6 +1169,10 @@ type FromSequencer struct {
 	// dismissed, in a message without a body: S ends the session before it goes to another node.
 	// What it has not answered has no effect, and may be asked again in the next session (R2).
 	Dismissed bool `protobuf:"varint,61,opt,name=dismissed,proto3" json:"dismissed,omitempty"`
+	// probe, if not 0: the sequencer has not confirmed that it still leads. The node takes the
+	// message once quorum has witnessed that probe (R1). quorum alone invites the node to probe.
+	Probe  uint64  `protobuf:"varint,62,opt,name=probe,proto3" json:"probe,omitempty"`
+	Quorum *Quorum `protobuf:"bytes,63,opt,name=quorum,proto3" json:"quorum,omitempty"`
 	// Types that are valid to be assigned to Body:
 	//
 	//	*FromSequencer_Cut
@@ -1150,6 +1198,9 @@ type FromSequencer struct {
 	//	*FromSequencer_Placement
 	//	*FromSequencer_SplitOrder
 	//	*FromSequencer_MergePoll
+	//	*FromSequencer_Witness
+	//	*FromSequencer_Confirmed
+	//	*FromSequencer_FencePoll
 	Body          isFromSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1218,6 +1269,20 @@ func (x *FromSequencer) GetDismissed() bool {
 		return x.Dismissed
 	}
 	return false
+}
+
+func (x *FromSequencer) GetProbe() uint64 {
+	if x != nil {
+		return x.Probe
+	}
+	return 0
+}
+
+func (x *FromSequencer) GetQuorum() *Quorum {
+	if x != nil {
+		return x.Quorum
+	}
+	return nil
 }
 
 func (x *FromSequencer) GetBody() isFromSequencer_Body {
@@ -1434,6 +1499,33 @@ func (x *FromSequencer) GetMergePoll() *ReplicaPosition {
 	return nil
 }
 
+func (x *FromSequencer) GetWitness() *Witness {
+	if x != nil {
+		if x, ok := x.Body.(*FromSequencer_Witness); ok {
+			return x.Witness
+		}
+	}
+	return nil
+}
+
+func (x *FromSequencer) GetConfirmed() *Confirmed {
+	if x != nil {
+		if x, ok := x.Body.(*FromSequencer_Confirmed); ok {
+			return x.Confirmed
+		}
+	}
+	return nil
+}
+
+func (x *FromSequencer) GetFencePoll() *RangeTerm {
+	if x != nil {
+		if x, ok := x.Body.(*FromSequencer_FencePoll); ok {
+			return x.FencePoll
+		}
+	}
+	return nil
+}
+
 type isFromSequencer_Body interface {
 	isFromSequencer_Body()
 }
@@ -1530,6 +1622,20 @@ type FromSequencer_MergePoll struct {
 	MergePoll *ReplicaPosition `protobuf:"bytes,90,opt,name=merge_poll,json=mergePoll,proto3,oneof"`
 }
 
+type FromSequencer_Witness struct {
+	// witness comes from a voter, not from the sequencer.
+	Witness *Witness `protobuf:"bytes,15,opt,name=witness,proto3,oneof"`
+}
+
+type FromSequencer_Confirmed struct {
+	Confirmed *Confirmed `protobuf:"bytes,121,opt,name=confirmed,proto3,oneof"`
+}
+
+type FromSequencer_FencePoll struct {
+	// fence_poll asks for a fence_report of a later term. It comes before the first cut (R13).
+	FencePoll *RangeTerm `protobuf:"bytes,120,opt,name=fence_poll,json=fencePoll,proto3,oneof"`
+}
+
 func (*FromSequencer_Cut) isFromSequencer_Body() {}
 
 func (*FromSequencer_Registered) isFromSequencer_Body() {}
@@ -1575,6 +1681,12 @@ func (*FromSequencer_Placement) isFromSequencer_Body() {}
 func (*FromSequencer_SplitOrder) isFromSequencer_Body() {}
 
 func (*FromSequencer_MergePoll) isFromSequencer_Body() {}
+
+func (*FromSequencer_Witness) isFromSequencer_Body() {}
+
+func (*FromSequencer_Confirmed) isFromSequencer_Body() {}
+
+func (*FromSequencer_FencePoll) isFromSequencer_Body() {}
 
 // CutPace says how soon the node needs the cuts of this session (cluster version 2). A session
 // begins with prompt cuts.
@@ -1639,6 +1751,8 @@ type Subscribe struct {
 	// the one to which its data directory is raised. Absent means 1.
 	MaxVersion    uint32 `protobuf:"varint,20,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
 	StoredVersion uint32 `protobuf:"varint,21,opt,name=stored_version,json=storedVersion,proto3" json:"stored_version,omitempty"`
+	// epoch is the highest that the node has seen.
+	Epoch         uint64 `protobuf:"varint,22,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1704,6 +1818,13 @@ func (x *Subscribe) GetMaxVersion() uint32 {
 func (x *Subscribe) GetStoredVersion() uint32 {
 	if x != nil {
 		return x.StoredVersion
+	}
+	return 0
+}
+
+func (x *Subscribe) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
 	}
 	return 0
 }
@@ -2747,10 +2868,13 @@ func (x *Step) GetEffects() []byte {
 
 // TxnID names the owner of latches: node, session of its proxy, number.
 type TxnID struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
-	Number        uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	NodeId  uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	Session uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
+	Number  uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
+	// no_wait is set only in latch requests, and is not part of the owner's identity. The owner
+	// latches out of key order, so a conflict must reject its request (R7).
+	NoWait        bool `protobuf:"varint,4,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2804,6 +2928,13 @@ func (x *TxnID) GetNumber() uint64 {
 		return x.Number
 	}
 	return 0
+}
+
+func (x *TxnID) GetNoWait() bool {
+	if x != nil {
+		return x.NoWait
+	}
+	return false
 }
 
 // TxnCommit asks S to assign a revision and decide the transaction.
@@ -7239,6 +7370,7 @@ type MetaCommand struct {
 	//	*MetaCommand_ChangeReplicas
 	//	*MetaCommand_Merge
 	//	*MetaCommand_PinBoundary
+	//	*MetaCommand_FastRanges
 	Command       isMetaCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7475,6 +7607,15 @@ func (x *MetaCommand) GetPinBoundary() *PinBoundary {
 	return nil
 }
 
+func (x *MetaCommand) GetFastRanges() *FastRanges {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_FastRanges); ok {
+			return x.FastRanges
+		}
+	}
+	return nil
+}
+
 type isMetaCommand_Command interface {
 	isMetaCommand_Command()
 }
@@ -7560,6 +7701,10 @@ type MetaCommand_PinBoundary struct {
 	PinBoundary *PinBoundary `protobuf:"bytes,91,opt,name=pin_boundary,json=pinBoundary,proto3,oneof"`
 }
 
+type MetaCommand_FastRanges struct {
+	FastRanges *FastRanges `protobuf:"bytes,120,opt,name=fast_ranges,json=fastRanges,proto3,oneof"`
+}
+
 func (*MetaCommand_Bootstrap) isMetaCommand_Command() {}
 
 func (*MetaCommand_RaiseBound) isMetaCommand_Command() {}
@@ -7599,6 +7744,8 @@ func (*MetaCommand_ChangeReplicas) isMetaCommand_Command() {}
 func (*MetaCommand_Merge) isMetaCommand_Command() {}
 
 func (*MetaCommand_PinBoundary) isMetaCommand_Command() {}
+
+func (*MetaCommand_FastRanges) isMetaCommand_Command() {}
 
 // Bootstrap makes the first state of a cluster.
 type Bootstrap struct {
@@ -8744,12 +8891,13 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xa5\x0e\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/confirmation.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xb6\x0f\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12\x18\n" +
-	"\asession\x18\x03 \x01(\x04R\asession\x12=\n" +
+	"\asession\x18\x03 \x01(\x04R\asession\x12\x14\n" +
+	"\x05probe\x18\x0e \x01(\x04R\x05probe\x12=\n" +
 	"\tsubscribe\x18\x04 \x01(\v2\x1d.hawser.placementpb.SubscribeH\x00R\tsubscribe\x12:\n" +
 	"\bregister\x18\x05 \x01(\v2\x1c.hawser.placementpb.RegisterH\x00R\bregister\x128\n" +
 	"\x05grant\x18\x06 \x01(\v2 .hawser.placementpb.GrantRequestH\x00R\x05grant\x121\n" +
@@ -8785,8 +8933,10 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\tplacement\x18P \x01(\v2$.hawser.placementpb.PlacementRequestH\x00R\tplacement\x12D\n" +
 	"\fstore_report\x18Q \x01(\v2\x1f.hawser.placementpb.StoreReportH\x00R\vstoreReport\x128\n" +
 	"\bcut_pace\x18n \x01(\v2\x1b.hawser.placementpb.CutPaceH\x00R\acutPace\x12H\n" +
-	"\fmerge_report\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\vmergeReportB\x06\n" +
-	"\x04body\"\x81\f\n" +
+	"\fmerge_report\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\vmergeReport\x125\n" +
+	"\awitness\x18\x0f \x01(\v2\x19.hawser.placementpb.ProbeH\x00R\awitness\x12B\n" +
+	"\ffence_report\x18x \x01(\v2\x1d.hawser.placementpb.RangeTermH\x00R\vfenceReportB\x06\n" +
+	"\x04body\"\x83\x0e\n" +
 	"\rFromSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -8794,7 +8944,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\asession\x18\x03 \x01(\x04R\asession\x12\x1d\n" +
 	"\n" +
 	"check_term\x18< \x01(\bR\tcheckTerm\x12\x1c\n" +
-	"\tdismissed\x18= \x01(\bR\tdismissed\x12+\n" +
+	"\tdismissed\x18= \x01(\bR\tdismissed\x12\x14\n" +
+	"\x05probe\x18> \x01(\x04R\x05probe\x122\n" +
+	"\x06quorum\x18? \x01(\v2\x1a.hawser.placementpb.QuorumR\x06quorum\x12+\n" +
 	"\x03cut\x18\x04 \x01(\v2\x17.hawser.placementpb.CutH\x00R\x03cut\x12@\n" +
 	"\n" +
 	"registered\x18\x05 \x01(\v2\x1e.hawser.placementpb.RegisteredH\x00R\n" +
@@ -8822,17 +8974,22 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vsplit_order\x18Q \x01(\v2\x1e.hawser.placementpb.SplitOrderH\x00R\n" +
 	"splitOrder\x12D\n" +
 	"\n" +
-	"merge_poll\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\tmergePollB\x06\n" +
+	"merge_poll\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\tmergePoll\x127\n" +
+	"\awitness\x18\x0f \x01(\v2\x1b.hawser.placementpb.WitnessH\x00R\awitness\x12=\n" +
+	"\tconfirmed\x18y \x01(\v2\x1d.hawser.placementpb.ConfirmedH\x00R\tconfirmed\x12>\n" +
+	"\n" +
+	"fence_poll\x18x \x01(\v2\x1d.hawser.placementpb.RangeTermH\x00R\tfencePollB\x06\n" +
 	"\x04body\"#\n" +
 	"\aCutPace\x12\x18\n" +
-	"\arelaxed\x18\x01 \x01(\bR\arelaxed\"\xbf\x01\n" +
+	"\arelaxed\x18\x01 \x01(\bR\arelaxed\"\xd5\x01\n" +
 	"\tSubscribe\x12%\n" +
 	"\x0erevokes_leases\x18\x01 \x01(\bR\rrevokesLeases\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\fR\vincarnation\x12!\n" +
 	"\fmeta_replica\x18\x03 \x01(\x04R\vmetaReplica\x12\x1f\n" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
-	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\"\xce\x04\n" +
+	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12\x14\n" +
+	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xce\x04\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12.\n" +
 	"\x05marks\x18\x02 \x03(\v2\x18.hawser.placementpb.MarkR\x05marks\x12A\n" +
@@ -8915,11 +9072,12 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05steps\x18\a \x03(\v2\x18.hawser.placementpb.StepR\x05steps\"<\n" +
 	"\x04Step\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x18\n" +
-	"\aeffects\x18\x02 \x01(\fR\aeffects\"R\n" +
+	"\aeffects\x18\x02 \x01(\fR\aeffects\"k\n" +
 	"\x05TxnID\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x16\n" +
-	"\x06number\x18\x03 \x01(\x04R\x06number\"\xd3\x01\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\x12\x17\n" +
+	"\ano_wait\x18\x04 \x01(\bR\x06noWait\"\xd3\x01\n" +
 	"\tTxnCommit\x12/\n" +
 	"\x05owner\x18\x01 \x01(\v2\x19.hawser.placementpb.TxnIDR\x05owner\x12C\n" +
 	"\fparticipants\x18\x02 \x03(\v2\x1f.hawser.placementpb.ParticipantR\fparticipants\x12\x1c\n" +
@@ -9240,8 +9398,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\arefused\x18\x03 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x04 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\"*\n" +
 	"\fLeaseExpired\x12\x1a\n" +
-	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xe7\n" +
-	"\n" +
+	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xaa\v\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -9268,7 +9425,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x0echange_members\x18F \x01(\v2\x1c.hawser.placementpb.NodeListH\x00R\rchangeMembers\x12M\n" +
 	"\x0fchange_replicas\x18G \x01(\v2\".hawser.placementpb.ChangeReplicasH\x00R\x0echangeReplicas\x121\n" +
 	"\x05merge\x18Z \x01(\v2\x19.hawser.placementpb.MergeH\x00R\x05merge\x12D\n" +
-	"\fpin_boundary\x18[ \x01(\v2\x1f.hawser.placementpb.PinBoundaryH\x00R\vpinBoundaryB\t\n" +
+	"\fpin_boundary\x18[ \x01(\v2\x1f.hawser.placementpb.PinBoundaryH\x00R\vpinBoundary\x12A\n" +
+	"\vfast_ranges\x18x \x01(\v2\x1e.hawser.placementpb.FastRangesH\x00R\n" +
+	"fastRangesB\t\n" +
 	"\acommand\"\x93\x01\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -9545,19 +9704,25 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*PlacementRequest)(nil),        // 113: hawser.placementpb.PlacementRequest
 	(*StoreReport)(nil),             // 114: hawser.placementpb.StoreReport
 	(*ReplicaPosition)(nil),         // 115: hawser.placementpb.ReplicaPosition
-	(*SplitOrder)(nil),              // 116: hawser.placementpb.SplitOrder
-	(*rangepb.RangeDescriptor)(nil), // 117: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 118: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 119: hawser.placementpb.UpgradeStep
-	(*Merge)(nil),                   // 120: hawser.placementpb.Merge
-	(*UpgradeBlocker)(nil),          // 121: hawser.placementpb.UpgradeBlocker
-	(*Settings)(nil),                // 122: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 123: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 124: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 125: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 126: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 127: hawser.rangepb.ReplicaProgress
-	(*PinBoundary)(nil),             // 128: hawser.placementpb.PinBoundary
+	(*Probe)(nil),                   // 116: hawser.placementpb.Probe
+	(*RangeTerm)(nil),               // 117: hawser.placementpb.RangeTerm
+	(*Quorum)(nil),                  // 118: hawser.placementpb.Quorum
+	(*SplitOrder)(nil),              // 119: hawser.placementpb.SplitOrder
+	(*Witness)(nil),                 // 120: hawser.placementpb.Witness
+	(*Confirmed)(nil),               // 121: hawser.placementpb.Confirmed
+	(*rangepb.RangeDescriptor)(nil), // 122: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 123: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 124: hawser.placementpb.UpgradeStep
+	(*Merge)(nil),                   // 125: hawser.placementpb.Merge
+	(*UpgradeBlocker)(nil),          // 126: hawser.placementpb.UpgradeBlocker
+	(*Settings)(nil),                // 127: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 128: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 129: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 130: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 131: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 132: hawser.rangepb.ReplicaProgress
+	(*PinBoundary)(nil),             // 133: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 134: hawser.placementpb.FastRanges
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	11,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -9587,162 +9752,169 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	114, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
 	10,  // 25: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
 	115, // 26: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
-	12,  // 27: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	16,  // 28: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	18,  // 29: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	21,  // 30: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	27,  // 31: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	28,  // 32: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	31,  // 33: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	34,  // 34: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	35,  // 35: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	37,  // 36: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	39,  // 37: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	43,  // 38: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	41,  // 39: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	66,  // 40: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	87,  // 41: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	89,  // 42: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	90,  // 43: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	80,  // 44: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	73,  // 45: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	76,  // 46: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	71,  // 47: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	116, // 48: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	115, // 49: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	13,  // 50: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	117, // 51: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	57,  // 52: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	44,  // 53: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	118, // 54: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	119, // 55: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	64,  // 56: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	69,  // 57: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	28,  // 58: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 59: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	19,  // 60: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 61: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	14,  // 62: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 63: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	117, // 64: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	23,  // 65: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	24,  // 66: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 67: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	24,  // 68: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 69: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 70: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	29,  // 71: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	30,  // 72: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	120, // 73: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	24,  // 74: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 75: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	117, // 76: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	117, // 77: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	24,  // 78: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 79: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	117, // 80: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	117, // 81: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	0,   // 82: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 83: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	121, // 84: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	44,  // 85: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 86: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 87: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	45,  // 88: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	46,  // 89: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	47,  // 90: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	48,  // 91: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	49,  // 92: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	50,  // 93: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	51,  // 94: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	52,  // 95: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	53,  // 96: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	54,  // 97: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	55,  // 98: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	56,  // 99: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 100: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	56,  // 101: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	58,  // 102: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	61,  // 103: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	62,  // 104: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	59,  // 105: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	60,  // 106: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	56,  // 107: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 108: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	63,  // 109: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 110: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	63,  // 111: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 112: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	64,  // 113: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	63,  // 114: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 115: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	68,  // 116: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	70,  // 117: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	122, // 118: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	0,   // 119: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	121, // 120: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	123, // 121: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	124, // 122: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	124, // 123: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	125, // 124: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 125: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 126: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 127: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	74,  // 128: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	121, // 129: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 130: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	126, // 131: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	75,  // 132: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	117, // 133: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	127, // 134: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	117, // 135: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	75,  // 136: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	68,  // 137: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 138: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 139: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	24,  // 140: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 141: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 142: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	88,  // 143: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 144: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	92,  // 145: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	93,  // 146: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	94,  // 147: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	95,  // 148: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	96,  // 149: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	97,  // 150: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	98,  // 151: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	99,  // 152: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	100, // 153: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	44,  // 154: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	118, // 155: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	67,  // 156: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	101, // 157: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	102, // 158: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	103, // 159: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	68,  // 160: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	69,  // 161: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	78,  // 162: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	120, // 163: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	128, // 164: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	117, // 165: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	68,  // 166: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	24,  // 167: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 168: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	117, // 169: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	117, // 170: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	105, // 171: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	106, // 172: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	104, // 173: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	117, // 174: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	75,  // 175: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	111, // 176: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	69,  // 177: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	178, // [178:178] is the sub-list for method output_type
-	178, // [178:178] is the sub-list for method input_type
-	178, // [178:178] is the sub-list for extension type_name
-	178, // [178:178] is the sub-list for extension extendee
-	0,   // [0:178] is the sub-list for field type_name
+	116, // 27: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
+	117, // 28: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
+	118, // 29: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
+	12,  // 30: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	16,  // 31: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	18,  // 32: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	21,  // 33: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	27,  // 34: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	28,  // 35: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	31,  // 36: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	34,  // 37: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	35,  // 38: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	37,  // 39: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	39,  // 40: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	43,  // 41: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	41,  // 42: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	66,  // 43: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	87,  // 44: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	89,  // 45: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	90,  // 46: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	80,  // 47: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	73,  // 48: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	76,  // 49: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	71,  // 50: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	119, // 51: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	115, // 52: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	120, // 53: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
+	121, // 54: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
+	117, // 55: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
+	13,  // 56: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	122, // 57: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	57,  // 58: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	44,  // 59: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	123, // 60: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	124, // 61: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	64,  // 62: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	69,  // 63: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	28,  // 64: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 65: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	19,  // 66: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 67: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	14,  // 68: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 69: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	122, // 70: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	23,  // 71: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	24,  // 72: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 73: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	24,  // 74: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 75: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 76: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	29,  // 77: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	30,  // 78: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	125, // 79: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	24,  // 80: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 81: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	122, // 82: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	122, // 83: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	24,  // 84: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 85: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	122, // 86: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	122, // 87: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	0,   // 88: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 89: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	126, // 90: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	44,  // 91: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 92: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 93: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	45,  // 94: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	46,  // 95: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	47,  // 96: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	48,  // 97: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	49,  // 98: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	50,  // 99: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	51,  // 100: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	52,  // 101: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	53,  // 102: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	54,  // 103: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	55,  // 104: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	56,  // 105: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 106: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	56,  // 107: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	58,  // 108: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	61,  // 109: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	62,  // 110: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	59,  // 111: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	60,  // 112: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	56,  // 113: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 114: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	63,  // 115: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 116: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	63,  // 117: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 118: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	64,  // 119: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	63,  // 120: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 121: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	68,  // 122: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	70,  // 123: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	127, // 124: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	0,   // 125: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	126, // 126: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	128, // 127: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	129, // 128: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	129, // 129: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	130, // 130: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 131: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 132: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 133: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	74,  // 134: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	126, // 135: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 136: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	131, // 137: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	75,  // 138: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	122, // 139: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	132, // 140: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	122, // 141: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	75,  // 142: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	68,  // 143: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 144: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 145: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	24,  // 146: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 147: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 148: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	88,  // 149: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 150: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	92,  // 151: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	93,  // 152: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	94,  // 153: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	95,  // 154: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	96,  // 155: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	97,  // 156: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	98,  // 157: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	99,  // 158: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	100, // 159: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	44,  // 160: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	123, // 161: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	67,  // 162: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	101, // 163: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	102, // 164: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	103, // 165: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	68,  // 166: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	69,  // 167: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	78,  // 168: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	125, // 169: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	133, // 170: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	134, // 171: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	122, // 172: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	68,  // 173: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	24,  // 174: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 175: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	122, // 176: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	122, // 177: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	105, // 178: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	106, // 179: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	104, // 180: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	122, // 181: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	75,  // 182: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	111, // 183: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	69,  // 184: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	185, // [185:185] is the sub-list for method output_type
+	185, // [185:185] is the sub-list for method input_type
+	185, // [185:185] is the sub-list for extension type_name
+	185, // [185:185] is the sub-list for extension extendee
+	0,   // [0:185] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -9750,6 +9922,7 @@ func file_proto_placementpb_placement_proto_init() {
 	if File_proto_placementpb_placement_proto != nil {
 		return
 	}
+	file_proto_placementpb_confirmation_proto_init()
 	file_proto_placementpb_merge_proto_init()
 	file_proto_placementpb_planning_proto_init()
 	file_proto_placementpb_version_proto_init()
@@ -9781,6 +9954,8 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_StoreReport)(nil),
 		(*ToSequencer_CutPace)(nil),
 		(*ToSequencer_MergeReport)(nil),
+		(*ToSequencer_Witness)(nil),
+		(*ToSequencer_FenceReport)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[1].OneofWrappers = []any{
 		(*FromSequencer_Cut)(nil),
@@ -9806,6 +9981,9 @@ func file_proto_placementpb_placement_proto_init() {
 		(*FromSequencer_Placement)(nil),
 		(*FromSequencer_SplitOrder)(nil),
 		(*FromSequencer_MergePoll)(nil),
+		(*FromSequencer_Witness)(nil),
+		(*FromSequencer_Confirmed)(nil),
+		(*FromSequencer_FencePoll)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[20].OneofWrappers = []any{
 		(*Decided_Txn)(nil),
@@ -9846,6 +10024,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_ChangeReplicas)(nil),
 		(*MetaCommand_Merge)(nil),
 		(*MetaCommand_PinBoundary)(nil),
+		(*MetaCommand_FastRanges)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -36,6 +36,8 @@ type Replica struct {
 	reload bool
 	// poll is the sequencer's newest unanswered merge poll.
 	poll *placementpb.FromSequencer
+	// fencePoll is its newest unanswered fence poll.
+	fencePoll *placementpb.FromSequencer
 }
 
 // New starts the replica of a range from its rows. Errors: ErrNoReplica;
@@ -141,9 +143,12 @@ func (r *Replica) Handle(ev any) {
 	case *AskStatus:
 		ev.Done(r.Status(), nil)
 	case *placementpb.FromSequencer:
-		if ev.GetMergePoll() != nil {
+		switch {
+		case ev.GetMergePoll() != nil:
 			r.takeMergePoll(ev)
-		} else {
+		case ev.GetFencePoll() != nil:
+			r.takeFencePoll(ev)
+		default:
 			r.leader.handleSequencer(ev)
 		}
 	case Unblock:
@@ -207,6 +212,7 @@ func (r *Replica) Flush(b *pebble.Batch, round Round) {
 	if r.failed == nil {
 		r.leader.afterRaft()
 		r.answerMergePoll(b, round)
+		r.answerFencePoll()
 		r.lookAtFault()
 	}
 	if r.failed != nil {
@@ -351,7 +357,6 @@ func (r *Replica) Close(err error) {
 	r.read.noLeader()
 	r.leader.requests.close(err)
 	r.leader.transfer.end(err)
-	r.leader.seat.leave(true)
 	r.raft.Close(err)
 }
 

@@ -87,7 +87,7 @@ func TestCitedRulesExist(t *testing.T) {
 			cited++
 			if !defined[m[1]] {
 				t.Errorf("%s: %s stands in no document: cite etcd's behaviour as etcd/%s (docs/contract.md), what a history must show as history/%s, "+
-					"the protocol as R0 to R12 and I1 to I8 (docs/revisions.md), a difference as in docs/differences.md", where, m[1], m[1], m[1])
+					"the protocol as R0 to R13 and I1 to I8 (docs/revisions.md), a difference as in docs/differences.md", where, m[1], m[1], m[1])
 			}
 		}
 	})

@@ -1,0 +1,22 @@
+package replica
+
+import "github.com/hawser-kv/hawser/proto/placementpb"
+
+// takeFencePoll keeps a new sequencer's question whether a term has ended (R13). The range needs
+// a leader for that.
+func (r *Replica) takeFencePoll(m *placementpb.FromSequencer) {
+	r.fencePoll = m
+	r.leader.need()
+}
+
+// answerFencePoll reports once an entry of a later term is applied. That entry is committed, so
+// nothing that the polled term's leader appends from now on can be.
+func (r *Replica) answerFencePoll() {
+	term := r.applier.visibleState().term
+	if r.fencePoll == nil || term <= r.fencePoll.GetFencePoll().Term {
+		return
+	}
+	r.cfg.Link.Send(&placementpb.ToSequencer{Session: r.fencePoll.Session, Body: &placementpb.ToSequencer_FenceReport{
+		FenceReport: &placementpb.RangeTerm{RangeId: r.cfg.RangeID, Term: term}}})
+	r.fencePoll = nil
+}
