@@ -114,6 +114,17 @@ func (o *Overlay) Reset() { *o = *NewOverlay() }
 // Len returns the number of revisions that are not applied.
 func (o *Overlay) Len() int { return len(o.queue) }
 
+// Touches reports whether any effect is on a key of [start, end). An empty end is the end of the
+// keyspace.
+func (o *Overlay) Touches(start, end []byte) (touches bool) {
+	before := func(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
+	o.items.AscendGreaterOrEqual(overlayItem{key: start, rev: math.MaxInt64, sub: math.MaxUint32}, func(it overlayItem) bool {
+		touches = before(it.key, end)
+		return false
+	})
+	return touches || slices.ContainsFunc(o.spans, func(s overlaySpan) bool { return before(s.eff.Key, end) && before(start, s.eff.End) })
+}
+
 // Over returns base with the overlay on top. What of the overlay is applied in
 // base already does no harm.
 func (o *Overlay) Over(base View) View { return &overlayView{o: o, base: base, rev: base.Revision()} }

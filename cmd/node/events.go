@@ -46,7 +46,6 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Cluster.woke.Store(false)
 	c.Ranges.Readers.Tick(awaitTicks)
 	c.Ranges.Eraser.Tick()
-	c.Ranges.Waves.Tick()
 	c.quota.poll()
 	c.Members.Learn(c.Placement.Members())
 	// Feeds of other nodes move the frontier, too, and do not tell the compactor.

@@ -131,6 +131,7 @@ func (c *Core) hostConfig() host.Config {
 			}
 		}
 		hc.Elsewhere = func(id uint64) bool { return c.Cluster != nil && c.Cluster.hasOthers(id) }
+		hc.Home = c.Meta.Leader
 		hc.Silent = func(node uint64) bool { return c.Cluster.Ranges.Silent(node) }
 		hc.SpaceElsewhere = func(id uint64) bool { return c.Cluster != nil && c.takers.has(c.replicasOf(id)) }
 		hc.Snapshots = &host.SnapshotConfig{

@@ -11,9 +11,9 @@ import (
 // leaders return to it. Leading everything at most doubles its load.
 const quietTime = 5 * time.Minute
 
-// gathering decides whether all leaders belong on the sequencer's node. There they get revisions
-// without a message, and their entries share frames and fsyncs. This pays only while every node
-// stores every range, and that node has CPU to spare.
+// gathering decides whether leaders belong on the sequencer's node, for the ranges that have a
+// voter there. They then get revisions without a message, and their entries share frames and
+// fsyncs. This pays while that node has CPU to spare.
 type gathering struct {
 	// home is the sequencer's node, or 0 if it is not known.
 	home uint64
@@ -33,27 +33,36 @@ func (l *Leaders) ObserveSequencer(now time.Time, node uint64, percent int) {
 	l.busy = percent >= l.cfg.BusyPercent || l.busy && now.Sub(l.loadedAt) < quietTime
 }
 
-func (l *Leaders) gathers(led []share, nodes int, replicas func(uint64) []*rangepb.Replica) bool {
-	count, everywhere := 0, true
+func (l *Leaders) gathers(led []share) bool {
+	count := 0
 	for _, s := range led {
 		count += len(s.ranges)
-		for _, id := range s.ranges {
-			voters := replicas(id)
-			everywhere = everywhere && len(voters) >= nodes &&
-				slices.ContainsFunc(voters, func(r *rangepb.Replica) bool { return r.GetNodeId() == l.home })
-		}
 	}
 	l.many = count >= l.cfg.GatherRanges || l.many && 2*count >= l.cfg.GatherRanges
-	return l.many && everywhere && !l.busy && slices.Contains(l.nodes, l.home)
+	return l.many && !l.busy && slices.Contains(l.nodes, l.home)
 }
 
-func (l *Leaders) nextToHome(led []share) (Move, bool) {
+func (l *Leaders) votesAtHome(voters []*rangepb.Replica) bool {
+	return slices.ContainsFunc(voters, func(r *rangepb.Replica) bool { return r.GetNodeId() == l.home })
+}
+
+func (l *Leaders) nextToHome(led []share, replicas func(uint64) []*rangepb.Replica) (Move, bool) {
 	for _, s := range led {
 		for _, id := range s.ranges {
-			if _, kept := l.kept[id]; !kept && s.node != l.home {
+			if _, kept := l.kept[id]; !kept && s.node != l.home && l.votesAtHome(replicas(id)) {
 				return Move{RangeID: id, From: s.node, To: l.home}, true
 			}
 		}
 	}
 	return Move{}, false
+}
+
+// withoutHome returns what is left to spread: the other nodes, with the ranges that cannot gather.
+func (l *Leaders) withoutHome(led []share, replicas func(uint64) []*rangepb.Replica) (others []share) {
+	for _, s := range led {
+		if s.node != l.home {
+			others = append(others, share{s.node, slices.DeleteFunc(s.ranges, func(id uint64) bool { return l.votesAtHome(replicas(id)) })})
+		}
+	}
+	return others
 }

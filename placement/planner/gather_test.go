@@ -40,13 +40,13 @@ func TestLeadersGatherUntilTheSequencersNodeIsBusy(t *testing.T) {
 	}
 }
 
-func TestLeadersDoNotGather(t *testing.T) {
-	few, larger, leaving := newCluster(6, 0, 0), newCluster(12, 0, 0, 0), newCluster(12, 0, 0)
-	for id := range uint64(12) {
-		larger.replicas[id+1] = []uint64{1, 2, 3 + id%2}
+func TestLeadersGatherWhereTheyCan(t *testing.T) {
+	few, larger, leaving := newCluster(2, 0, 0), newCluster(12, 0, 0, 0), newCluster(12, 0, 0)
+	for id := range uint64(12) { // half of the ranges have no replica on the sequencer's node
+		larger.replicas[id+1] = []uint64{1, 2 + id%2, 4}
 	}
 	leaving.loads[2].Leaving = true
-	for want, c := range map[string]*cluster{"[2 2 2]": few, "[3 3 3 3]": larger, "[6 0 6]": leaving} {
+	for want, c := range map[string]*cluster{"[0 2 0]": few, "[2 6 2 2]": larger, "[6 0 6]": leaving} {
 		c.look(0)
 		if got := c.rest(t, time.Minute, 0); got != want {
 			t.Errorf("%s, want %s", got, want)

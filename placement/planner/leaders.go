@@ -24,7 +24,7 @@ type Config struct {
 	// moves nothing, and a node that comes back catches up first. 0: 30 s.
 	Calm time.Duration
 	// GatherRanges is the number of leaders from which they are gathered on the sequencer's node,
-	// until fewer than half as many are left. 0: 8.
+	// until fewer than half as many are left. 0: 1.
 	GatherRanges int
 	// BusyPercent is the utilization of that node at which they are spread again. 0: 60.
 	BusyPercent int
@@ -35,7 +35,7 @@ func (c *Config) EnsureDefaults() {
 	c.Interval = cmp.Or(c.Interval, 10*time.Second)
 	c.Pause = cmp.Or(c.Pause, 250*time.Millisecond)
 	c.Calm = cmp.Or(c.Calm, 30*time.Second)
-	c.GatherRanges = cmp.Or(c.GatherRanges, 8)
+	c.GatherRanges = cmp.Or(c.GatherRanges, 1)
 	c.BusyPercent = cmp.Or(c.BusyPercent, 60)
 }
 
@@ -95,9 +95,11 @@ func (l *Leaders) Observe(now time.Time, loads map[uint64]*placementpb.NodeLoad,
 		return Move{}, false
 	}
 	led := ledBy(nodes, loads)
-	if l.gathers(led, len(loads), replicas) {
-		l.uneven = false
-		return l.nextToHome(led)
+	if l.gathers(led) {
+		if m, ok = l.nextToHome(led, replicas); ok {
+			return m, true
+		}
+		led = l.withoutHome(led, replicas)
 	}
 	if l.uneven || differ(led) {
 		m, l.uneven = l.next(led, replicas)

@@ -24,3 +24,16 @@ func TestRangesHaveTheirTurnsAtDifferentReplicas(t *testing.T) {
 		t.Errorf("first are %s", got)
 	}
 }
+
+func TestTurnAfterPutsOneVoterFirst(t *testing.T) {
+	d := &RangeDescriptor{RangeId: 1, Replicas: []*Replica{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}, {NodeId: 4, Learner: true}}}
+	for first, want := range map[uint64][4]int{0: {2, 0, 1, 3}, 1: {0, 1, 2, 3}, 2: {2, 0, 1, 3}, 3: {2, 1, 0, 3}, 4: {2, 0, 1, 3}} {
+		var got [4]int
+		for place := range got {
+			got[place] = d.TurnAfter(first, place)
+		}
+		if got != want {
+			t.Errorf("node %d first: %v, want %v", first, got, want)
+		}
+	}
+}

@@ -60,6 +60,8 @@ type Config struct {
 	// Descriptor returns the newest descriptor of a range that is known here, nil if it
 	// is none.
 	Descriptor func(rangeID uint64) *rangepb.RangeDescriptor
+	// Home returns the sequencer's node, or 0. Leaders are elected there first. May be nil.
+	Home func() uint64
 	// Lookup returns the descriptor of the range that holds a key.
 	Lookup func(key []byte) *rangepb.RangeDescriptor
 	// Conn returns the gRPC connection to a node. It does not block; the error says why there
@@ -291,15 +293,22 @@ func (r *Ranges) inTurns(d *rangepb.RangeDescriptor) []uint64 {
 		}
 		r.mu.Unlock()
 	}
-	out := make([]uint64, len(d.Replicas))
+	out, home := make([]uint64, len(d.Replicas)), r.home()
 	for i, x := range d.Replicas {
-		out[d.Turn(i)] = x.GetNodeId()
+		out[d.TurnAfter(home, i)] = x.GetNodeId()
 	}
 	if i := slices.Index(out, first); i > 0 {
 		copy(out[1:i+1], out[:i])
 		out[0] = first
 	}
 	return out
+}
+
+func (r *Ranges) home() uint64 {
+	if r.cfg.Home == nil {
+		return 0
+	}
+	return r.cfg.Home()
 }
 
 // followed returns the node of the leader that the replica here knows of, 0 if it knows

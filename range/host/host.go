@@ -37,6 +37,8 @@ type Config struct {
 	Silent func(nodeID uint64) bool
 	// SpaceElsewhere is that of replica.Config. May be nil.
 	SpaceElsewhere func(rangeID uint64) bool
+	// Home is that of replica.Config. May be nil.
+	Home func() uint64
 	// Pressure is that of the engine, which slows the writers. May be nil.
 	Pressure func() int
 	// Meta is the member of the meta group, which the store drives beside the replicas.
@@ -90,8 +92,6 @@ type Host struct {
 	Eraser *Eraser
 	// Leaders hands over the ranges that this node leads.
 	Leaders Leaders
-	// Waves batches the writes of those ranges. The node ticks it.
-	Waves *replica.Waves
 
 	cfg Config
 	log *zap.Logger
@@ -125,7 +125,6 @@ func New(cfg Config) *Host {
 	}
 	h.History = History{h}
 	h.Leaders = Leaders{h}
-	h.Waves = replica.NewWaves(func(id uint64) { h.Store.Load(id) })
 	h.merges = &merges{h: h, stopping: map[uint64]bool{}}
 	h.Readers.Failed = h.failed
 	h.mu.gone = slices.Clone(cfg.Others)

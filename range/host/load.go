@@ -94,7 +94,7 @@ func (h *Host) replicaConfig(id uint64) replica.Config {
 		Link: h.cfg.Link, Events: h.cfg.Events, Logger: h.log, Limits: h.cfg.Limits,
 		ElectionTicks: h.cfg.ElectionTicks, Seed: h.cfg.Seed, LogBudget: h.logBudget, Began: h.began, Merges: h.merges, Silent: h.cfg.Silent, Pressure: h.cfg.Pressure,
 		SpaceElsewhere: h.cfg.SpaceElsewhere, SlackTicks: h.Store.SlackTicks,
-		Carrier: h.Snapshots.Carrier(), KeepEntries: h.cfg.KeepEntries, MaxLogBytes: h.cfg.MaxLogBytes, LogLimit: h.cfg.LogLimit, Waves: h.Waves,
+		Carrier: h.Snapshots.Carrier(), KeepEntries: h.cfg.KeepEntries, MaxLogBytes: h.cfg.MaxLogBytes, LogLimit: h.cfg.LogLimit, Home: h.cfg.Home,
 	}
 }
 

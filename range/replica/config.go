@@ -36,8 +36,9 @@ type Config struct {
 	SpaceElsewhere func(rangeID uint64) bool
 	// Pressure says how far the engine is behind, from 0 to MaxPressure. It must not block. May be nil.
 	Pressure func() int
-	// Waves are those of the node. nil: a leader never waits for others.
-	Waves *Waves
+	// Home returns the sequencer's node, or 0. Its replica is the first to campaign. It must not
+	// block. May be nil.
+	Home func() uint64
 	// Carrier sends and installs snapshots. nil: there are none, and a replica that lacks
 	// what is cut off the logs of others stays behind.
 	Carrier raftgroup.Carrier

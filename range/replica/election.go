@@ -19,6 +19,7 @@ type election struct {
 	group                     *raftgroup.Group
 	state                     rangeState
 	silent                    func(nodeID uint64) bool // Config.Silent
+	home                      func() uint64            // Config.Home
 
 	// needed: something waits for the range to have a leader that is registered.
 	needed     bool
@@ -107,11 +108,20 @@ func (e *election) turn() (turn int) {
 		return 0
 	}
 	for i, rep := range desc.Replicas {
-		if desc.Turn(i) < desc.Turn(at) && !slices.Contains(e.gone, rep.NodeId) {
+		if e.before(desc, i, at) && !slices.Contains(e.gone, rep.NodeId) {
 			turn++
 		}
 	}
 	return turn
+}
+
+// before reports whether the replica at one place campaigns before that at another.
+func (e *election) before(desc *rangepb.RangeDescriptor, place, other int) bool {
+	var home uint64
+	if e.home != nil {
+		home = e.home()
+	}
+	return desc.TurnAfter(home, place) < desc.TurnAfter(home, other)
 }
 
 // hears says whether this leader has reason to believe that a node is there. Raft tells

@@ -14,7 +14,7 @@ import (
 // evaluate evaluates free writes on the log plus the queue and asks the sequencer for
 // revisions (R4).
 //
-// A write whose keys have an ungranted version is not free (conflicts), so every
+// A write whose keys have an ungranted version is not evaluated (conflicts, pipeline.go), so every
 // version it can read has a revision, and refusing one write takes no
 // other along.
 func (l *leader) evaluate(round Round) {
@@ -26,17 +26,12 @@ func (l *leader) evaluate(round Round) {
 		l.disk.heldBack = l.throttle.stuckAlone()
 		return
 	}
-	// Latches and writes that have waited for a grant on their keys come one at a time. A wave for
-	// each would slow them down.
-	if len(l.requests.latches) == 0 && !l.chained && !l.seat.admits() {
-		return
-	}
-	l.chained = false
 	view := l.proposals.overlay.Over(l.latest)
 	for l.requests.free.len() > 0 && l.inflightBytes() < l.limits.MaxInflightBytes && l.fault == nil && l.throttle.admits() {
 		q := l.requests.free.pop()
 		switch {
 		case q.stage != stageWaiting:
+		case q.blocker != nil && !q.pipelines(): // the put ahead of it has left; it is freed again later
 		case q.epoch() > l.proposals.desc.Epoch:
 			l.requests.early = append(l.requests.early, q)
 		case !q.within(l.proposals.desc.Span()):
@@ -45,38 +40,42 @@ func (l *leader) evaluate(round Round) {
 			l.settle(q)
 		case q.write.Req.Abandoned != nil && q.write.Req.Abandoned.Load():
 			l.requests.refuse(q, fmt.Errorf("%w: its client has left", ErrDropped))
-		default:
-			l.evaluateWrite(view, q)
+		case q.blocker != nil:
+			l.requestGrant(q, int64(q.bytes), 1)
+		case l.evaluateWrite(view, q):
+			l.requestGrant(q, mvcc.EffectsWeight(q.result.Effects), len(q.result.Effects))
 		}
 	}
-	l.grants.ask(l.flushes, func(r *placementpb.GrantRequest) { l.reg.ask(l.proposals.desc.Epoch, r) })
+	l.grants.ask(func(r *placementpb.GrantRequest) { l.reg.ask(l.proposals.desc.Epoch, r) })
 }
 
-func (l *leader) evaluateWrite(view mvcc.View, q *request) {
+// requestGrant queues a write for its revision. Its effects, so many, weigh so much.
+func (l *leader) requestGrant(q *request, weight int64, effects int) {
+	l.throttle.charge(weight, effects)
+	l.grants.push(q, int(weight))
+	l.requests.freeFollowers(q)
+}
+
+// evaluateWrite gives a write its effects, or else answers it and returns false.
+func (l *leader) evaluateWrite(view mvcc.View, q *request) bool {
 	l.budget = mvcc.Budget{Rows: int64(l.limits.MaxEvaluationRows), Bytes: int64(l.limits.MaxEvaluationBytes), Deletes: int64(l.limits.MaxDeletedKeys)}
 	res, err := mvcc.Evaluate(view, q.write.Req, mvcc.Env{Budget: &l.budget})
 	switch {
 	case errors.Is(err, mvcc.ErrTooWide):
 		l.requests.refuse(q, ErrTooWide)
-		return
 	case shortage.Is(err):
 		l.requests.refuse(q, err)
-		return
 	case err != nil && !mvccRefusal(err):
 		l.requests.refuse(q, ErrFailed)
 		l.fail(fmt.Errorf("evaluate: %w", err))
-		return
 	case err != nil:
 		l.requests.finish(q, nil, rangepb.WriteAnswer{NoEffect: true, Err: err})
-		return
 	case len(res.Effects) == 0:
 		l.requests.finish(q, nil, rangepb.WriteAnswer{NoEffect: true})
-		return
+	default:
+		q.result = res
 	}
-	q.result = res
-	weight := mvcc.EffectsWeight(res.Effects)
-	l.throttle.charge(weight, len(res.Effects))
-	l.grants.push(q, int(weight))
+	return q.result != nil
 }
 
 // mvccRefusals are the errors with which an evaluation answers a request, as

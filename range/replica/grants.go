@@ -10,7 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// grantQueue holds the evaluated writes of a leadership that wait for a revision, in the
+// grantQueue holds the writes of a leadership that wait for a revision, in the
 // order of their seqs; all but the last unasked of them are asked for.
 type grantQueue struct {
 	queue   fifo[*request]
@@ -18,10 +18,6 @@ type grantQueue struct {
 	nextSeq uint64
 	// charged is the size of what the writes do, of all of them.
 	charged int
-	// instant: the sequencer answered the last question for grants before the next
-	// Flush. askedIn is the Flush of that question.
-	instant bool
-	askedIn uint64
 }
 
 // push adds a write whose effects weigh so much.
@@ -61,11 +57,10 @@ func (g *grantQueue) take(seq uint64) (q *request, ok bool) {
 // with one permit share a message, in which each names the leases that it attaches keys to
 // (R8), or that it puts nothing. Nearly always that is all of them; a permit that is stale
 // refuses its message as a whole (R9). send fills in what is the range's.
-func (g *grantQueue) ask(flush uint64, send func(*placementpb.GrantRequest)) {
+func (g *grantQueue) ask(send func(*placementpb.GrantRequest)) {
 	if g.unasked == 0 {
 		return
 	}
-	g.askedIn = flush
 	all := g.queue.all()
 	for batch := all[len(all)-g.unasked:]; len(batch) > 0; {
 		n, permit := 1, batch[0].write.Req.Permit
@@ -79,7 +74,7 @@ func (g *grantQueue) ask(flush uint64, send func(*placementpb.GrantRequest)) {
 			for range r.Leases[before:] {
 				r.LeaseWrites = append(r.LeaseWrites, uint32(i))
 			}
-			if mvcc.OnlyDelete(q.result.Effects) {
+			if q.result != nil && mvcc.OnlyDelete(q.result.Effects) {
 				r.Frees = append(r.Frees, uint32(i))
 			}
 		}
@@ -91,6 +86,12 @@ func (g *grantQueue) ask(flush uint64, send func(*placementpb.GrantRequest)) {
 
 // appendLeases appends the leases that a write attaches keys to, each once.
 func appendLeases(ids []int64, q *request) []int64 {
+	if q.result == nil { // a pipelined put
+		if id := q.write.Req.Put.Lease; id != 0 {
+			ids = append(ids, id)
+		}
+		return ids
+	}
 	before := len(ids)
 	for i := range q.result.Effects {
 		if id := q.result.Effects[i].Lease; id != 0 && !slices.Contains(ids[before:], id) {
@@ -111,7 +112,6 @@ func (l *leader) handleGrant(g *placementpb.Grant) {
 		l.handleLateGrant(g)
 		return
 	}
-	l.grants.instant = l.grants.askedIn == l.flushes
 	next, refusals := g.First, g.Refusals
 	for i := range g.Count {
 		seq := g.Seq + uint64(i)
@@ -141,6 +141,9 @@ func (l *leader) handleGrant(g *placementpb.Grant) {
 			l.distrust("a granted revision does not grow (I1)", zap.Int64("granted", rev))
 			return
 		}
+		if q != nil && q.stage == stageAsked && q.result == nil {
+			l.evaluateWrite(l.proposals.overlay.Over(l.latest), q) // a pipelined put; a failure answers it
+		}
 		if q == nil || q.stage != stageAsked {
 			// Nobody wants the revision any more: a Resolve takes its place in the log
 			// (R4).
@@ -149,9 +152,7 @@ func (l *leader) handleGrant(g *placementpb.Grant) {
 		}
 		q.stage = stageGranted
 		l.proposals.stage(command{kind: commandWrite, revision: rev}, proposed{request: q})
-		free := l.requests.free.len()
 		l.requests.conflicts.leave(&q.ticket)
-		l.chained = l.chained || l.requests.free.len() > free
 	}
 	if g.Refused && g.Reason == placementpb.RefusalReason_REFUSAL_REASON_NOT_REGISTERED {
 		l.log.Warn("range leader lost its registration with the sequencer", zap.Stringer("state", l))

@@ -31,8 +31,8 @@ func TestWritesShareAQuestion(t *testing.T) {
 		leaseWrites []uint32
 	}
 	g := grantQueue{nextSeq: 1}
-	ask := func(flush uint64) (got []question) {
-		g.ask(flush, func(r *placementpb.GrantRequest) {
+	ask := func() (got []question) {
+		g.ask(func(r *placementpb.GrantRequest) {
 			got = append(got, question{r.Seq, int(r.Count), r.Permit, r.Leases, r.LeaseWrites})
 		})
 		return got
@@ -41,22 +41,22 @@ func TestWritesShareAQuestion(t *testing.T) {
 		g.push(q, 10)
 	}
 	want := []question{{1, 5, 0, []int64{7, 8, 7}, []uint32{2, 2, 3}}}
-	if got := ask(1); !reflect.DeepEqual(got, want) {
+	if got := ask(); !reflect.DeepEqual(got, want) {
 		t.Errorf("asked %v, want %v", got, want)
 	}
-	if got := ask(2); got != nil || g.askedIn != 1 {
-		t.Errorf("asked again: %v in flush %d", got, g.askedIn)
+	if got := ask(); got != nil {
+		t.Errorf("asked again: %v", got)
 	}
 	g.push(evaluatedWrite(0), 10)
-	if got, want := ask(3), []question{{6, 1, 0, nil, nil}}; !reflect.DeepEqual(got, want) || g.askedIn != 3 {
-		t.Errorf("asked %v in flush %d, want %v", got, g.askedIn, want)
+	if got, want := ask(), []question{{6, 1, 0, nil, nil}}; !reflect.DeepEqual(got, want) {
+		t.Errorf("asked %v, want %v", got, want)
 	}
 	for i, permit := range []uint64{4, 4, 5, 5, 4} {
 		q := evaluatedWrite(int64(i))
 		q.write.Req.Permit = permit
 		g.push(q, 10)
 	}
-	if got, want := ask(4), []question{
+	if got, want := ask(), []question{
 		{7, 2, 4, []int64{1}, []uint32{1}}, {9, 2, 5, []int64{2, 3}, []uint32{0, 1}}, {11, 1, 4, []int64{4}, []uint32{0}},
 	}; !reflect.DeepEqual(got, want) {
 		t.Errorf("asked %v, want %v", got, want)
@@ -75,7 +75,7 @@ func TestWritesThatPutNothingAreNamed(t *testing.T) {
 		g.push(q, 10)
 	}
 	var got []uint32
-	g.ask(1, func(r *placementpb.GrantRequest) { got = append(got, r.Frees...) })
+	g.ask(func(r *placementpb.GrantRequest) { got = append(got, r.Frees...) })
 	if want := []uint32{0, 3}; !slices.Equal(got, want) {
 		t.Errorf("named are %d, want %d", got, want)
 	}

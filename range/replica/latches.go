@@ -23,10 +23,13 @@ func (l *leader) handleLatch(latch *Latch) {
 		return
 	}
 	l.enter(q)
+	if latch.Owner.GetNoWait() && q.blocker != nil {
+		l.requests.refuse(q, fmt.Errorf("%w: range %d: the latch would have to wait", ErrDropped, l.rangeID))
+	}
 }
 
 // settle is a latch's turn: nothing in the queue touches its spans any more, and
-// nothing will while it is here. What the log holds must be applied, so that the
+// nothing will while it is here. What the log holds of them must be applied, so that the
 // values which its owner reads are committed.
 func (l *leader) settle(q *request) {
 	if q.latch.Epoch != l.proposals.desc.Epoch {
@@ -35,8 +38,11 @@ func (l *leader) settle(q *request) {
 		return
 	}
 	q.stage = stageSettling
-	q.after = l.proposals.revision
-	l.settling.push(q)
+	q.after = 0
+	if slices.ContainsFunc(q.accesses, func(a access) bool { return l.proposals.overlay.Touches(a.start, a.end) }) {
+		q.after = l.proposals.revision
+	}
+	l.settling = append(l.settling, q)
 }
 
 // giveLatches gives the latches whose time has come.
@@ -44,21 +50,20 @@ func (l *leader) giveLatches() {
 	if l.transfer.under() {
 		return // they would keep the range here
 	}
-	// Both what they wait for grows from one to the next.
-	for l.settling.len() > 0 && l.reg.latchesOpen(l.proposals.visibleSeq) {
-		q := *l.settling.front()
-		if q.stage == stageSettling {
-			if l.state.visibleState().resolved < q.after || l.state.visibleState().desc.Epoch < q.latch.Epoch {
-				// A split may raise the epoch without raising the revision.
-				return
-			}
+	if len(l.settling) == 0 || !l.reg.latchesOpen(l.proposals.visibleSeq) {
+		return
+	}
+	visible := l.state.visibleState()
+	l.settling = slices.DeleteFunc(l.settling, func(q *request) bool {
+		// A split may raise the epoch without raising the revision.
+		if q.stage == stageSettling && visible.resolved >= q.after && visible.desc.Epoch >= q.latch.Epoch {
 			q.stage = stageLatched
 			q.e = l.reg.e
 			q.arrived = l.tick
 			q.latch.Done(rangepb.LatchAnswer{Term: l.term, Session: l.reg.session, Epoch: l.proposals.desc.Epoch})
 		}
-		l.settling.pop()
-	}
+		return q.stage != stageSettling
+	})
 }
 
 // handleUnlatch is the owner's own word: it has sent no commit and never will.

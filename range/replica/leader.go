@@ -32,14 +32,10 @@ type leader struct {
 	sleep    sleep
 	transfer transfer
 	throttle throttle
-	seat     waveSeat
-	// chained: a grant has freed a write that waited for its keys.
-	chained bool
 	leadership
 
-	tick    uint64
-	flushes uint64 // so far
-	disk    diskState
+	tick uint64
+	disk diskState
 	// budget is that of the evaluation under way, kept for its memory.
 	budget mvcc.Budget
 	// fault is what must stop the replica. It sticks; the Replica looks at it.
@@ -82,10 +78,8 @@ type leadership struct {
 	reg       registration
 	grants    grantQueue
 	proposals proposals
-	// gathered counts the passes that what is staged has waited: mayGather.
-	gathered int
 	// settling latches wait for what is in the log to be applied.
-	settling fifo[*request]
+	settling []*request
 	// held are answers of S that came before the leader was serving.
 	held []*placementpb.FromSequencer
 
@@ -97,13 +91,13 @@ type leadership struct {
 func newLeader(cfg *Config, log *zap.Logger, group *raftgroup.Group, state rangeState) *leader {
 	e := &election{
 		nodeID: cfg.NodeID, retryTicks: cfg.Limits.RetryTicks, abdicateTicks: cfg.Limits.AbdicateTicks,
-		log: log, group: group, state: state, silent: cfg.Silent, term: group.Term(),
+		log: log, group: group, state: state, silent: cfg.Silent, home: cfg.Home, term: group.Term(),
 	}
 	return &leader{
 		rangeID: cfg.RangeID, limits: cfg.Limits, log: log, group: group,
 		link: cfg.Link, state: state, latest: cfg.MVCC.Latest(), requests: newRequests(cfg.RangeID),
 		election: e, transfer: transfer{election: e}, throttle: throttle{pressure: cfg.Pressure},
-		seat: waveSeat{waves: cfg.Waves, rangeID: cfg.RangeID}, spaceElsewhere: cfg.SpaceElsewhere,
+		spaceElsewhere: cfg.SpaceElsewhere,
 	}
 }
 
@@ -120,27 +114,11 @@ func (l *leader) String() string {
 func (l *leader) beforeRaft(round Round) {
 	// This node stores a put whoever leads, so rejecting one that the next leader takes saves nothing.
 	l.disk = diskState{lowSpace: round.LowSpace() && (l.spaceElsewhere == nil || !l.spaceElsewhere(l.rangeID))}
-	l.flushes++
 	l.lookAtLeadership()
-	if l.mayGather() {
-		round.Again()
-	} else {
-		l.propose(round)
-	}
+	l.propose(round)
 	l.lookAtSession()
-	l.leaveWave()
 	l.evaluate(round)
-	if l.inflightBytes() == 0 && !l.disk.heldBack {
-		l.seat.leave(false) // it had nothing to write
-	}
 	l.lookAtTransfer()
-}
-
-// leaveWave ends the leader's part in a wave once its writes are answered.
-func (l *leader) leaveWave() {
-	if l.term == 0 || l.seat.last != 0 && l.proposals.visibleSeq >= l.seat.last {
-		l.seat.leave(l.term == 0)
-	}
 }
 
 // afterRaft does what raft's turn has made possible.
@@ -313,37 +291,11 @@ func (l *leader) logDescriptor() *rangepb.RangeDescriptor {
 // inflightBytes is the size of all that is evaluated and not visible.
 func (l *leader) inflightBytes() int { return l.grants.charged + l.proposals.bytes }
 
-// Staged commands wait for more for at most so many passes, of some microseconds
-// each, or until there are so many commands.
-const (
-	maxGatheredPasses   = 32
-	maxGatheredCommands = 128
-)
-
-// mayGather reports that what is staged should wait for the next pass. A
-// sequencer on the same node answers within the round, so writes that wait for
-// each other, as those of one hot key do, are granted one a pass; gathered, they
-// share an entry, and Raft's work for it.
-func (l *leader) mayGather() bool {
-	p := &l.proposals
-	if p.building == nil || len(p.full) > 0 || l.transfer.under() || !l.grants.instant || l.requests.free.len() == 0 ||
-		l.gathered == maxGatheredPasses || len(p.building.items) >= maxGatheredCommands ||
-		l.reg.phase != regOpen || l.sleep.deactivating || l.inflightBytes() >= l.limits.MaxInflightBytes || l.widening() {
-		return false
-	}
-	if !l.reg.current() {
-		return false
-	}
-	l.gathered++
-	return true
-}
-
 // propose offers what is staged to raft.
 func (l *leader) propose(round Round) {
 	if !l.proposals.staged() || !l.disk.canPropose(round) || l.transfer.phase == transferOffered {
 		return
 	}
-	l.gathered = 0
 	all, err := l.proposals.propose(l.group.Propose, raftgroup.MaxBatchBytes)
 	if err != nil {
 		l.log.Warn("proposal dropped", zap.Error(err), zap.Stringer("state", l))
@@ -352,7 +304,6 @@ func (l *leader) propose(round Round) {
 		l.reg.notBefore = l.tick + 1
 		return
 	}
-	l.seat.proposed(l.proposals.nextSeq - 1)
 	if !all {
 		round.Again() // raft gives all of it to one batch
 	}

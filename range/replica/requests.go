@@ -37,7 +37,7 @@ func (r *requests) enter(q *request, tick uint64) {
 	if q.latch != nil {
 		r.latches[q.owner] = q
 	}
-	if r.conflicts.enter(&q.ticket) {
+	if r.conflicts.enter(&q.ticket) || q.pipelines() {
 		r.free.push(q)
 	}
 }

@@ -81,7 +81,9 @@ func (c *step) asClient() bool {
 	case "latch":
 		name := c.arg("name", "l")
 		a, _ := c.Arg("spans")
-		c.post(&replica.Latch{Epoch: c.num("epoch", 1), Owner: c.owner(), Spans: spans(a.Vals), Done: func(r rangepb.LatchAnswer) {
+		owner := c.owner()
+		owner.NoWait = c.HasArg("no-wait")
+		c.post(&replica.Latch{Epoch: c.num("epoch", 1), Owner: owner, Spans: spans(a.Vals), Done: func(r rangepb.LatchAnswer) {
 			if r.Err != nil {
 				c.say("%s: %v", name, r.Err)
 				return

@@ -49,7 +49,7 @@ type scenario struct {
 //	session e= session= [node=]      a session begins (end: session end)
 //	put name= key= value= [epoch=] [range=] [node=] [lease=]
 //	del name= key= [end=]   cas name= key= old= new=
-//	latch name= owner= spans=a-c:w,d:r [of=]    unlatch owner=    of: the owner's node
+//	latch name= owner= spans=a-c:w,d:r [of=] [no-wait]    unlatch owner=    of: the owner's node
 //	registered r0= [epoch=] [inactive]   the body has decided entries, one a line, as below
 //	grant seq= count= first= | refuse seq= count= reason=
 //	decided                          the body: txn owner= rev= meta= a=1 b=-   or

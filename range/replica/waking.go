@@ -23,7 +23,7 @@ func (e *election) replaceStaleCandidate(m *raftpb.Message, tick uint64) {
 	if mine < 0 || theirs < 0 {
 		return
 	}
-	if desc.Turn(theirs) < desc.Turn(mine) && !slices.Contains(e.gone, desc.Replicas[theirs].NodeId) {
+	if e.before(desc, theirs, mine) && !slices.Contains(e.gone, desc.Replicas[theirs].NodeId) {
 		turn--
 	}
 	e.needed, e.campaignAt = true, max(e.campaignAt, tick+uint64(turn*e.retryTicks))
