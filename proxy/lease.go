@@ -3,7 +3,6 @@ package proxy
 import (
 	"context"
 	"errors"
-	"io"
 	"math/rand/v2"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -24,6 +23,7 @@ var errLeaseTTLTooLarge = errors.New("proxy: too large lease TTL")
 type leaseServer struct {
 	pb.UnsafeLeaseServer
 	leases   router.Leasing
+	renewals renewals
 	guard    *Guard
 	fallback Fallback
 	hdr      *header
@@ -78,7 +78,11 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 		if err != nil {
 			return nil, toGRPC(err)
 		}
-		err = s.leases.Revoke(ctx, c.view.Permit(), r.ID, func(keys [][]byte) error { return s.guard.count(c.mayAll(keys, true)) })
+		var check func(keys [][]byte) error // without one, another node can run the revoke
+		if c.view.Enabled() && c.view.Admin(c.User) != nil {
+			check = func(keys [][]byte) error { return s.guard.count(c.mayAll(keys, true)) }
+		}
+		err = s.leases.Revoke(ctx, c.view.Permit(), r.ID, check)
 		if s.guard.again(ctx, &c, err) {
 			continue
 		}
@@ -170,7 +174,7 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 	return resp, nil
 }
 
-// LeaseKeepAlive renews the leases that the client names, one after the other
+// LeaseKeepAlive renews the leases that the client names, and answers in their order
 // (etcd/L4).
 func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	ctx, cancel := context.WithCancel(s.guard.beginStream(stream.Context()))
@@ -188,27 +192,24 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 }
 
 func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer) error {
-	for {
+	return s.renewals.serve(ctx, func() (renewal, error) {
 		req, err := stream.Recv()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 		// The header is of before the renewal: a client that sees the lease revoked at
 		// a revision does not see it kept alive at a later one.
 		resp := &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{}, ID: req.ID}
 		s.hdr.fill(resp.Header)
 		if err := s.mayKeepAlive(ctx, req.ID); err != nil {
-			return toResumable(ctx, err)
+			return nil, toResumable(ctx, err)
 		}
-		resp.TTL, err = s.leases.KeepAlive(ctx, req.ID)
-		if err != nil && !errors.Is(err, mvcc.ErrLeaseNotFound) {
-			return toResumable(ctx, err)
-		}
-		if err := stream.Send(resp); err != nil {
-			return err
-		}
-	}
+		return func() (_ *pb.LeaseKeepAliveResponse, err error) {
+			resp.TTL, err = s.leases.KeepAlive(ctx, req.ID)
+			if err != nil && !errors.Is(err, mvcc.ErrLeaseNotFound) {
+				return nil, toResumable(ctx, err)
+			}
+			return resp, nil
+		}, nil
+	}, stream.Send)
 }

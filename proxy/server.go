@@ -160,7 +160,7 @@ func (s *Server) register() (*etcdServices, error) {
 		limits: mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
 		logID: c.MemberID<<48 | 1, sampler: c.sampler(), readiness: c.Readiness,
 	}
-	lease := &leaseServer{fallback: c.Fallback, leases: c.Router.Leasing(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
+	lease := &leaseServer{fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
 	s.admin = &adminServer{
 		router: c.Router, guard: c.Guard, replicas: c.Replicas, members: c.Members, nodeLoads: c.NodeLoads, transferLeader: c.TransferLeader,
 		placement: c.Placement, inspector: c.Inspector, meta: c.Meta, warnings: c.warnings(),
