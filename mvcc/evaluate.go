@@ -7,6 +7,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
 )
 
 // Env is what an evaluation must know beside the data.
@@ -72,6 +73,25 @@ type Result struct {
 // elsewhere, with its response. It has no effects.
 func AppliedResult(revision int64, put *pb.PutResponse, del *pb.DeleteRangeResponse, txn *pb.TxnResponse) *Result {
 	return &Result{Put: put, DeleteRange: del, Txn: txn, applied: revision}
+}
+
+// Response is what etcd's responses have in common.
+type Response interface {
+	proto.Message
+	GetHeader() *pb.ResponseHeader
+}
+
+// Response returns the one response that the result has.
+func (r *Result) Response() Response {
+	switch {
+	case r.Put != nil:
+		return r.Put
+	case r.DeleteRange != nil:
+		return r.DeleteRange
+	case r.Range != nil:
+		return r.Range
+	}
+	return r.Txn
 }
 
 // Changes reports whether the request changes something: it takes a revision.

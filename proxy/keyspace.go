@@ -14,7 +14,7 @@ import (
 type KeyspaceConfig struct {
 	// Ranges says how nodes are reached. Descriptor, Lookup and After are filled in.
 	Ranges remote.Config
-	// Router has the way to the sequencer, and the clock. Ranges, Frontier, PendingSpans and
+	// Router has the way to the sequencer, and the clock. Ranges, Peers, Frontier, PendingSpans and
 	// DeletingSpan are filled in.
 	Router router.Config
 	// Watch has the limits of watchers. History, EventsComplete, DemandChanged and Opened are filled in.
@@ -91,6 +91,7 @@ func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 	if cfg.WrapRanges != nil {
 		cfg.Router.Ranges = cfg.WrapRanges(k.Ranges)
 	}
+	cfg.Router.Peers = remote.Delegator{Ranges: k.Ranges}
 	cfg.Router.DeletingSpan = k.Watch.Follow
 	cfg.Router.PendingSpans = func() int {
 		n := k.Feeds.PendingSpans()

@@ -51,6 +51,7 @@ func newCluster(c *Core) (_ *Cluster, err error) {
 	}
 	kc.PaceCuts = c.paceCuts
 	kc.Router.Sequencer, kc.Router.Leases = c.Client, c.Client
+	kc.Router.Version, kc.Ranges.Home = c.Version.Current, c.Meta.Leader
 	if c.peers != nil && c.peers.TuneKeyspace != nil {
 		c.peers.TuneKeyspace(&kc)
 	}

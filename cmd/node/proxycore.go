@@ -57,6 +57,7 @@ func OpenProxyCore(cfg CoreConfig, id ProxyIdentity, peers *Peers) (_ *Core, err
 		Router: cfg.Router, Watch: cfg.Watch, History: &x.history, PaceCuts: c.paceCuts, Logger: c.log,
 	}
 	kc.Router.Sequencer, kc.Router.Leases = c.Client, c.Client
+	kc.Router.Version, kc.Ranges.Home = c.Version.Current, c.Meta.Leader
 	if peers.TuneKeyspace != nil {
 		peers.TuneKeyspace(&kc)
 	}

@@ -41,7 +41,13 @@ func (n *Node) drain(ctx context.Context) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, n.server.RequestTimeout())
 	defer cancel()
+	delegated := make(chan struct{})
+	n.core.Router.Delegated().Drain(func() { close(delegated) })
 	err := n.server.Drain(limited)
+	select {
+	case <-delegated:
+	case <-limited.Done():
+	}
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		n.log.Warn("closing client connections that are still busy", zap.Duration("waited", n.server.RequestTimeout()))
 		return nil

@@ -46,6 +46,7 @@ func (c *Core) wire() error {
 	if err := c.wireKeyspace(ids); err != nil {
 		return err
 	}
+	c.Remote.AcceptDelegation(c.Router.Delegated())
 	c.wireCompaction()
 	if err := c.wireStore(); err != nil {
 		return err

@@ -285,6 +285,7 @@ type Owner struct {
 	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
 	Number        uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
+	NoWait        bool                   `protobuf:"varint,4,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -338,6 +339,13 @@ func (x *Owner) GetNumber() uint64 {
 		return x.Number
 	}
 	return 0
+}
+
+func (x *Owner) GetNoWait() bool {
+	if x != nil {
+		return x.NoWait
+	}
+	return false
 }
 
 // PieceRef names a piece of a range: see Piece.
@@ -421,9 +429,17 @@ type WriteRequest struct {
 	//	*WriteRequest_Put
 	//	*WriteRequest_DeleteRange
 	//	*WriteRequest_Txn
+	//	*WriteRequest_Range
+	//	*WriteRequest_RevokeLease
 	Request isWriteRequest_Request `protobuf_oneof:"request"`
 	// permit under which the write was allowed (R9).
-	Permit        uint64 `protobuf:"varint,7,opt,name=permit,proto3" json:"permit,omitempty"`
+	Permit uint64 `protobuf:"varint,7,opt,name=permit,proto3" json:"permit,omitempty"`
+	// answer_no_effect asks the leader's node to answer a write that changes nothing as a read
+	// (R4), instead of returning no_effect. Older releases ignore it.
+	AnswerNoEffect bool `protobuf:"varint,8,opt,name=answer_no_effect,json=answerNoEffect,proto3" json:"answer_no_effect,omitempty"`
+	// delegated asks the node to run the whole request as if its own client had sent it (cluster
+	// version 3). range_id is the first of its ranges, if it has any.
+	Delegated     bool `protobuf:"varint,9,opt,name=delegated,proto3" json:"delegated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -513,11 +529,43 @@ func (x *WriteRequest) GetTxn() []byte {
 	return nil
 }
 
+func (x *WriteRequest) GetRange() []byte {
+	if x != nil {
+		if x, ok := x.Request.(*WriteRequest_Range); ok {
+			return x.Range
+		}
+	}
+	return nil
+}
+
+func (x *WriteRequest) GetRevokeLease() int64 {
+	if x != nil {
+		if x, ok := x.Request.(*WriteRequest_RevokeLease); ok {
+			return x.RevokeLease
+		}
+	}
+	return 0
+}
+
 func (x *WriteRequest) GetPermit() uint64 {
 	if x != nil {
 		return x.Permit
 	}
 	return 0
+}
+
+func (x *WriteRequest) GetAnswerNoEffect() bool {
+	if x != nil {
+		return x.AnswerNoEffect
+	}
+	return false
+}
+
+func (x *WriteRequest) GetDelegated() bool {
+	if x != nil {
+		return x.Delegated
+	}
+	return false
 }
 
 type isWriteRequest_Request interface {
@@ -536,11 +584,24 @@ type WriteRequest_Txn struct {
 	Txn []byte `protobuf:"bytes,6,opt,name=txn,proto3,oneof"`
 }
 
+type WriteRequest_Range struct {
+	// range and revoke_lease come only with delegated.
+	Range []byte `protobuf:"bytes,10,opt,name=range,proto3,oneof"`
+}
+
+type WriteRequest_RevokeLease struct {
+	RevokeLease int64 `protobuf:"varint,11,opt,name=revoke_lease,json=revokeLease,proto3,oneof"`
+}
+
 func (*WriteRequest_Put) isWriteRequest_Request() {}
 
 func (*WriteRequest_DeleteRange) isWriteRequest_Request() {}
 
 func (*WriteRequest_Txn) isWriteRequest_Request() {}
+
+func (*WriteRequest_Range) isWriteRequest_Request() {}
+
+func (*WriteRequest_RevokeLease) isWriteRequest_Request() {}
 
 type WriteResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -2919,16 +2980,17 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x05cause\x18\x05 \x01(\tR\x05cause\"n\n" +
 	"\aFailure\x120\n" +
 	"\x05error\x18\x01 \x01(\v2\x1a.hawser.rangepb.RangeErrorR\x05error\x121\n" +
-	"\arefusal\x18\x02 \x01(\x0e2\x17.hawser.rangepb.RefusalR\arefusal\"R\n" +
+	"\arefusal\x18\x02 \x01(\x0e2\x17.hawser.rangepb.RefusalR\arefusal\"k\n" +
 	"\x05Owner\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x16\n" +
-	"\x06number\x18\x03 \x01(\x04R\x06number\"\x82\x01\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\x12\x17\n" +
+	"\ano_wait\x18\x04 \x01(\bR\x06noWait\"\x82\x01\n" +
 	"\bPieceRef\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12+\n" +
 	"\x04span\x18\x03 \x01(\v2\x17.hawser.rangepb.KeySpanR\x04span\x12\x18\n" +
-	"\aresolve\x18\x04 \x01(\x03R\aresolve\"\xce\x01\n" +
+	"\aresolve\x18\x04 \x01(\x03R\aresolve\"\xd3\x02\n" +
 	"\fWriteRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +
@@ -2937,7 +2999,12 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x03put\x18\x04 \x01(\fH\x00R\x03put\x12#\n" +
 	"\fdelete_range\x18\x05 \x01(\fH\x00R\vdeleteRange\x12\x12\n" +
 	"\x03txn\x18\x06 \x01(\fH\x00R\x03txn\x12\x16\n" +
-	"\x06permit\x18\a \x01(\x04R\x06permitB\t\n" +
+	"\x05range\x18\n" +
+	" \x01(\fH\x00R\x05range\x12#\n" +
+	"\frevoke_lease\x18\v \x01(\x03H\x00R\vrevokeLease\x12\x16\n" +
+	"\x06permit\x18\a \x01(\x04R\x06permit\x12(\n" +
+	"\x10answer_no_effect\x18\b \x01(\bR\x0eanswerNoEffect\x12\x1c\n" +
+	"\tdelegated\x18\t \x01(\bR\tdelegatedB\t\n" +
 	"\arequest\"\x93\x01\n" +
 	"\rWriteResponse\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\x12\x1b\n" +
@@ -3282,6 +3349,8 @@ func file_proto_rangepb_ranges_proto_init() {
 		(*WriteRequest_Put)(nil),
 		(*WriteRequest_DeleteRange)(nil),
 		(*WriteRequest_Txn)(nil),
+		(*WriteRequest_Range)(nil),
+		(*WriteRequest_RevokeLease)(nil),
 	}
 	file_proto_rangepb_ranges_proto_msgTypes[35].OneofWrappers = []any{
 		(*FeedsResponse_Chunk)(nil),

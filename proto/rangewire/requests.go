@@ -44,6 +44,10 @@ func AppendWrite(m *rangepb.WriteRequest, r *mvcc.Request) error {
 		b, err := put(r.Txn)
 		m.Request = &rangepb.WriteRequest_Txn{Txn: b}
 		return err
+	case r.Range != nil && m.Delegated:
+		b, err := put(r.Range)
+		m.Request = &rangepb.WriteRequest_Range{Range: b}
+		return err
 	}
 	return fmt.Errorf("%w: write without content", ErrMalformed)
 }
@@ -78,6 +82,19 @@ func WriteOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
 	return r, nil
 }
 
+// GetOf returns the delegated read in m. It passes mvcc.CheckRequest.
+func GetOf(m *rangepb.WriteRequest) (*mvcc.Request, error) {
+	r := &mvcc.Request{Permit: m.GetPermit(), Range: &pb.RangeRequest{}}
+	err := proto.Unmarshal(m.GetRange(), r.Range)
+	if err == nil {
+		err = mvcc.CheckRequest(r, mvcc.Limits{})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: get: %w", ErrMalformed, err)
+	}
+	return r, nil
+}
+
 // AppendAnswer puts the answer of a range's leader into m. The result is finished by it,
 // and is not the caller's any more.
 func AppendAnswer(m *rangepb.WriteResponse, res *mvcc.Result, a rangepb.WriteAnswer, rangeID uint64) error {
@@ -86,70 +103,64 @@ func AppendAnswer(m *rangepb.WriteResponse, res *mvcc.Result, a rangepb.WriteAns
 	case a.NoEffect && a.Err != nil:
 		m.Failure = RefusalOf(a.Err)
 		return nil
-	case a.NoEffect:
-		return nil
 	case a.Err != nil:
 		m.Failure = FailureOf(rangeID, a.Err)
 		return nil
 	}
-	res.Finish(a.Revision)
 	m.Revision = a.Revision
-	var err error
-	switch {
-	case res.Put != nil:
-		m.Result, err = proto.Marshal(res.Put)
-	case res.DeleteRange != nil:
-		m.Result, err = proto.Marshal(res.DeleteRange)
-	default:
-		m.Result, err = proto.Marshal(res.Txn)
+	if res == nil {
+		return nil
 	}
+	if !a.NoEffect { // otherwise it was read, and is finished
+		res.Finish(a.Revision)
+	}
+	var err error
+	m.Result, err = proto.Marshal(res.Response())
 	return err
 }
 
 // AnswerOf returns the answer of a range's leader to a request. An answer that does not
 // fit the request is an error: then the fate of the write is not known.
 func AnswerOf(m *rangepb.WriteResponse, r *mvcc.Request) (*mvcc.Result, rangepb.WriteAnswer, error) {
-	if m.GetNoEffect() || m.GetFailure() != nil {
+	rev := m.GetRevision()
+	if m.GetNoEffect() && rev == 0 || m.GetFailure() != nil {
 		return nil, rangepb.WriteAnswer{NoEffect: m.GetNoEffect(), Err: ErrorOf(m.GetFailure())}, nil
 	}
-	rev := m.GetRevision()
 	if rev <= 0 {
 		return nil, rangepb.WriteAnswer{}, fmt.Errorf("%w: write answered with revision %d", ErrMalformed, rev)
 	}
-	var res *mvcc.Result
-	var header *pb.ResponseHeader
-	var err error
+	res := &mvcc.Result{}
+	if !m.GetNoEffect() {
+		res = mvcc.AppliedResult(rev, nil, nil, nil)
+	}
 	switch {
 	case r.Put != nil:
-		p := &pb.PutResponse{}
-		err = proto.Unmarshal(m.GetResult(), p)
-		res, header = mvcc.AppliedResult(rev, p, nil, nil), p.Header
+		res.Put = &pb.PutResponse{}
 	case r.DeleteRange != nil:
-		d := &pb.DeleteRangeResponse{}
-		err = proto.Unmarshal(m.GetResult(), d)
-		res, header = mvcc.AppliedResult(rev, nil, d, nil), d.Header
+		res.DeleteRange = &pb.DeleteRangeResponse{}
+	case r.Range != nil:
+		res.Range = &pb.RangeResponse{}
 	default:
-		t := &pb.TxnResponse{}
-		err = proto.Unmarshal(m.GetResult(), t)
-		res, header = mvcc.AppliedResult(rev, nil, nil, t), t.Header
+		res.Txn = &pb.TxnResponse{}
 	}
-	if err == nil && header.GetRevision() != rev {
+	err := proto.Unmarshal(m.GetResult(), res.Response())
+	if header := res.Response().GetHeader(); err == nil && header.GetRevision() != rev {
 		err = fmt.Errorf("header of revision %d, answer of %d", header.GetRevision(), rev)
 	}
 	if err != nil {
 		return nil, rangepb.WriteAnswer{}, fmt.Errorf("%w: answer of a write: %w", ErrMalformed, err)
 	}
-	return res, rangepb.WriteAnswer{Revision: rev}, nil
+	return res, rangepb.WriteAnswer{Revision: rev, NoEffect: m.GetNoEffect()}, nil
 }
 
 // OwnerOf and TxnIDOf turn the owner of a latch into what travels and back.
 func OwnerOf(t *placementpb.TxnID) *rangepb.Owner {
-	return &rangepb.Owner{NodeId: t.GetNodeId(), Session: t.GetSession(), Number: t.GetNumber()}
+	return &rangepb.Owner{NodeId: t.GetNodeId(), Session: t.GetSession(), Number: t.GetNumber(), NoWait: t.GetNoWait()}
 }
 
 // TxnIDOf is the inverse of OwnerOf.
 func TxnIDOf(o *rangepb.Owner) *placementpb.TxnID {
-	return &placementpb.TxnID{NodeId: o.GetNodeId(), Session: o.GetSession(), Number: o.GetNumber()}
+	return &placementpb.TxnID{NodeId: o.GetNodeId(), Session: o.GetSession(), Number: o.GetNumber(), NoWait: o.GetNoWait()}
 }
 
 // LatchSpansOf returns what a latch protects as it travels.

@@ -74,20 +74,23 @@ func (l localEndpoint) prod(m *rangepb.ProdRequest, _ time.Duration, done func(e
 }
 
 func (c *contact) write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) func() {
-	m := &rangepb.WriteRequest{ClusterId: c.r.cfg.ClusterID, RangeId: rangeID, Epoch: epoch}
+	m := &rangepb.WriteRequest{ClusterId: c.r.cfg.ClusterID, RangeId: rangeID, Epoch: epoch, AnswerNoEffect: req.Put == nil}
 	if err := rangewire.AppendWrite(m, req); err != nil {
 		done(answerOf(rangeID, req, nil, err))
 		return nothing
 	}
+	return c.send(m, func(out *rangepb.WriteResponse, err error) { done(answerOf(rangeID, req, out, err)) })
+}
+
+// send sends a message on the node's stream of writes.
+func (c *contact) send(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, error)) (withdraw func()) {
 	peer, err := c.peer()
 	if err != nil {
-		done(answerOf(rangeID, req, nil, err))
+		done(nil, err)
 		return nothing
 	}
-	call := &leaderCall{rangeID: rangeID}
-	pending := peer.Write(m, func(out *rangepb.WriteResponse, err error) {
-		done(answerOf(rangeID, req, out, c.leaderCalls.end(call, err)))
-	})
+	call := &leaderCall{rangeID: m.RangeId}
+	pending := peer.Write(m, func(out *rangepb.WriteResponse, err error) { done(out, c.leaderCalls.end(call, err)) })
 	c.leaderCalls.watch(call, pending.Cancel)
 	return pending.Withdraw
 }

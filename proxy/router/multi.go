@@ -25,19 +25,20 @@ type multi struct {
 	// spans of the result count as under way until S has answered the commit, or none
 	// was sent; of Exec's goroutine.
 	spans int64
-	// latching is the range whose latch is requested and not answered, or 0. cancelled says that
-	// the caller has left. Both are guarded by write.mu.
-	latching  uint64
-	cancelled bool
+	// latching are the ranges whose latch is requested and not answered. over says that the
+	// attempt has ended, or the caller has left. Both are guarded by write.mu.
+	latching map[uint64]struct{}
+	over     bool
 }
 
 // coordinate begins an attempt.
 func (o *write) coordinate() {
 	parts, pieces := o.dir.participants(o.spans)
 	m := &multi{
-		o:      o,
-		coord:  txn.New(o.newOwner(), parts),
-		pieces: pieces,
+		o:        o,
+		coord:    txn.New(o.newOwner(), parts),
+		pieces:   pieces,
+		latching: map[uint64]struct{}{},
 	}
 	o.mu.Lock()
 	if o.mu.ended {
@@ -47,6 +48,14 @@ func (o *write) coordinate() {
 	o.mu.multi, o.mu.read = m, nil
 	o.mu.Unlock()
 	o.r.counters.transactions.Add(1)
+	if peers := o.r.peers(); peers != nil && !o.ordered && len(parts) > 1 {
+		// On this node key order costs no round trip, and a conflict no second attempt.
+		if _, here := peers.CommonLeader(rangeIDs(pieces)); !here {
+			o.ordered = true
+			m.latchAll()
+			return
+		}
+	}
 	o.r.wakeAll(parts)
 	m.step(m.coord.Start)
 }
@@ -94,13 +103,13 @@ func (m *multi) perform(a txn.Action) {
 			m.latched(a.Index, rangepb.LatchAnswer{Err: &rangepb.Error{Kind: rangepb.Busy, RangeID: p.RangeID, Err: errHeld}})
 			return
 		}
-		m.setLatching(p.RangeID)
+		m.setLatching(p.RangeID, true)
 		cfg.Ranges.Latch(p.RangeID, p.Epoch, m.coord.Owner(), p.Spans, func(l rangepb.LatchAnswer) {
-			m.setLatching(0)
+			m.setLatching(p.RangeID, false)
 			m.o.letGo()
 			m.latched(a.Index, l)
 		})
-		m.withdrawLatch() // the caller may have left before the request existed
+		m.withdrawLatches() // the caller may have left before the request existed
 	case txn.ActRecut:
 		m.recut(a.Participant, a.Index, a.Recut)
 	case txn.ActEvaluate:
@@ -126,6 +135,10 @@ func (m *multi) perform(a txn.Action) {
 	case txn.ActAbort:
 		cfg.Sequencer.Abort(m.coord.Owner())
 	case txn.ActEnd:
+		m.o.mu.Lock()
+		m.over = true
+		m.o.mu.Unlock()
+		m.withdrawLatches()
 		m.ended(a.Outcome)
 	}
 }
@@ -133,29 +146,29 @@ func (m *multi) perform(a txn.Action) {
 // cancel ends the attempt for a caller who has left.
 func (m *multi) cancel() {
 	m.step(func() []txn.Action {
-		m.cancelled = true
+		m.over = true
 		return m.coord.Cancel()
 	})
-	m.withdrawLatch()
+	m.withdrawLatches()
 }
 
-func (m *multi) setLatching(rangeID uint64) {
+func (m *multi) setLatching(rangeID uint64, is bool) {
 	m.o.mu.Lock()
 	defer m.o.mu.Unlock()
-	m.latching = rangeID
-}
-
-// withdrawLatch takes back the open latch request of a cancelled attempt.
-func (m *multi) withdrawLatch() {
-	m.o.mu.Lock()
-	id, cancelled := m.latching, m.cancelled
-	m.o.mu.Unlock()
-	if cancelled && id != 0 {
-		m.o.r.cfg.Ranges.Unlatch(id, m.coord.Owner())
+	if is {
+		m.latching[rangeID] = struct{}{}
+	} else {
+		delete(m.latching, rangeID)
 	}
 }
 
 func (m *multi) latched(index int, l rangepb.LatchAnswer) {
+	latch := m.noteLatch(index, l)
+	m.step(func() []txn.Action { return m.coord.Latched(latch) })
+}
+
+// noteLatch learns from a leader's answer, and returns it for the coordinator.
+func (m *multi) noteLatch(index int, l rangepb.LatchAnswer) txn.Latch {
 	var re *rangepb.Error
 	if errors.As(l.Err, &re) {
 		m.o.r.learn(re.Descriptors)
@@ -166,9 +179,7 @@ func (m *multi) latched(index int, l rangepb.LatchAnswer) {
 	if l.Err == nil {
 		m.pieces[index].Resolve = l.Resolved
 	}
-	m.step(func() []txn.Action {
-		return m.coord.Latched(txn.Latch{Term: l.Term, Session: l.Session, Err: l.Err, Refusal: latchRefusal(l.Err)})
-	})
+	return txn.Latch{Term: l.Term, Session: l.Session, Err: l.Err, Refusal: latchRefusal(l.Err)}
 }
 
 // latchRefusal: a latch that was not taken has changed nothing, whatever the
@@ -238,9 +249,9 @@ func (m *multi) evaluateLatched() (steps [][]mvcc.Effect, err error) {
 	case m.o.revoke != nil:
 		steps, err = m.o.revoke.evaluate(v, m.o.r.cfg.SpanKeys)
 	case m.o.point.Revision == 0: // no explicit revisions
-		m.result, err = mvcc.Evaluate(v, m.o.req, m.o.r.env(m.o.share))
+		m.result, err = mvcc.Evaluate(v, m.o.req, m.o.env())
 	default:
-		m.result, err = evaluate(m.o.point, v, m.o.req, m.o.r.env(m.o.share))
+		m.result, err = evaluate(m.o.point, v, m.o.req, m.o.env())
 	}
 	if err != nil {
 		return nil, err

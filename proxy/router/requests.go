@@ -50,6 +50,14 @@ func (r *Router) start(req *mvcc.Request, share *Share, exec Exec, done func(*mv
 		o.start()
 		return o.abandon
 	}
+	if cancel, ok := r.delegateGet(req, done, func() func() { return r.startQuery(req, share, exec, done) }); ok {
+		return cancel
+	}
+	return r.startQuery(req, share, exec, done)
+}
+
+// startQuery begins a request that only reads, on this node.
+func (r *Router) startQuery(req *mvcc.Request, share *Share, exec Exec, done func(*mvcc.Result, error)) (cancel func()) {
 	var res *mvcc.Result
 	plan := r.planTxn(req, share, &res)
 	if req.Range != nil {

@@ -205,7 +205,7 @@ func (o *write) findKeys(spans []*placementpb.LeaseSpan) {
 		o.dir = o.r.dir.Load()
 		o.spans = o.dir.keyAccesses(allKeys(ends), o.r.cfg.SpanKeys)
 		if n := len(o.dir.cut(o.spans)); len(ends) > 1 && n > fewRanges && 4*n > len(ends) {
-			// Ranges are latched one after the other: side by side the leases end sooner.
+			// One slow range would hold up all of them: side by side the leases end sooner.
 			o.openLeases()
 			o.finish(nil, ErrApart)
 			return
@@ -231,23 +231,24 @@ func allKeys(ends []leaseEnd) (keys [][]byte) {
 // and have many.
 func (l Leasing) ends(leases []int64, pieces []rangepb.Piece) (ends []leaseEnd, err error) {
 	number, size := 0, 0
-	for _, id := range leases {
-		keys, err := l.keys(id, pieces)
-		if err != nil {
-			return nil, err
-		}
+	err = l.eachKeys(leases, pieces, func(id int64, keys [][]byte) error {
 		if len(keys) == 0 {
-			continue
+			return nil
 		}
-		ends = append(ends, leaseEnd{id, keys})
+		if len(ends) == 0 || ends[len(ends)-1].lease != id {
+			ends = append(ends, leaseEnd{lease: id})
+		}
+		last := &ends[len(ends)-1]
+		last.keys = append(last.keys, keys...)
 		for _, key := range keys {
 			number, size = number+1, size+len(key)
 		}
 		if len(leases) > 1 && (int64(number) > l.r.cfg.SpanKeys || size > maxTogetherBytes) {
-			return nil, ErrApart
+			return ErrApart
 		}
-	}
-	return ends, nil
+		return nil
+	})
+	return ends, err
 }
 
 // evaluate returns the effects of the end of each lease that has keys.
@@ -259,24 +260,6 @@ func (rv *revoke) evaluate(v mvcc.View, spanKeys int64) (steps [][]mvcc.Effect, 
 		}
 	}
 	return steps, nil
-}
-
-// keys returns the keys of the pieces that are attached to a lease.
-func (l Leasing) keys(lease int64, pieces []rangepb.Piece) (keys [][]byte, err error) {
-	for _, p := range pieces {
-		for {
-			some, next, err := l.r.cfg.Ranges.LeaseKeys(lease, p, leaseKeysAtOnce)
-			if err != nil {
-				return nil, err
-			}
-			keys = append(keys, some...)
-			if len(next) == 0 {
-				break
-			}
-			p.Start = next
-		}
-	}
-	return keys, nil
 }
 
 func leaseAccesses(spans []*placementpb.LeaseSpan) []mvcc.Access {

@@ -36,6 +36,12 @@ type Config struct {
 	Frontier Frontier
 	// Leases is S's word on client leases. nil: there are none.
 	Leases Leases
+	// Peers takes requests that another node can run in fewer round trips, from cluster version 3
+	// on. Version returns that version. With either nil, every request runs here.
+	Peers   Peers
+	Version func() placementpb.Version
+	// Go runs f apart from its caller, for the requests of other nodes. nil: on a goroutine.
+	Go func(f func())
 	// After calls f once, d from now, unless stopped before. nil:
 	// time.AfterFunc.
 	After func(d time.Duration, f func()) (stop func())
@@ -93,6 +99,9 @@ func (c *Config) EnsureDefaults() {
 			t := time.AfterFunc(d, f)
 			return func() { t.Stop() }
 		}
+	}
+	if c.Go == nil {
+		c.Go = func(f func()) { go f() }
 	}
 	if c.RequestTimeout == 0 {
 		c.RequestTimeout = 7 * time.Second
@@ -173,6 +182,8 @@ type Router struct {
 
 	// turns are those of the requests that splits have sent back.
 	turns turns
+	// delegated runs the requests of other nodes.
+	delegated Delegated
 
 	waiters waiterPool
 	// stopped are closed by Stop. Requests wait on one of several: a channel that
@@ -198,6 +209,7 @@ func New(cfg Config) (*Router, error) {
 		return nil, err
 	}
 	r := &Router{cfg: cfg}
+	r.delegated.r = r
 	for i := range r.stopped {
 		r.stopped[i] = make(chan struct{})
 	}

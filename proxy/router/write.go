@@ -50,6 +50,10 @@ type write struct {
 	// wide: a leader found that it reads too much to be evaluated on its worker,
 	// so that is done here, too.
 	wide bool
+	// kept: it is not delegated to another node, or not again. delegated: it came from one.
+	kept, delegated bool
+	// ordered: it has tried to latch all ranges at once, and latches in key order from now on.
+	ordered bool
 	// call is the write to one range, the commit or the closing of leases that is under way.
 	call sequencerCall
 
@@ -158,7 +162,9 @@ func (o *write) begin() {
 		return
 	}
 	if o.revoke != nil {
-		o.closeLeases()
+		if !o.delegateRevoke() {
+			o.closeLeases()
+		}
 		return
 	}
 	if !o.checked {
@@ -180,9 +186,18 @@ func (o *write) begin() {
 		d := parts[0].desc
 		try := o.call.begin()
 		o.call.made(try, o.r.cfg.Ranges.Write(d.RangeId, d.Epoch, o.req, o.written))
-	default:
+	case !o.delegate():
 		o.coordinate()
 	}
+}
+
+// env is what the write is evaluated with on this node.
+func (o *write) env() mvcc.Env {
+	env := o.r.env(o.share)
+	if o.delegated {
+		env.Budget = new(delegatedBudget)
+	}
+	return env
 }
 
 // again starts over: with the newer directory, or after a backoff.
@@ -225,6 +240,9 @@ func (o *write) waitForRoom() {
 func (o *write) written(res *mvcc.Result, w rangepb.WriteAnswer) {
 	o.letGo()
 	switch {
+	case w.NoEffect && res != nil:
+		o.r.sawRevision(w.Revision)
+		o.finish(res, nil)
 	case w.NoEffect || isEvaluationError(w.Err):
 		o.asRead()
 	case w.Err == nil:
@@ -288,7 +306,7 @@ func (o *write) asRead() {
 	rd := &read{
 		r: o.r, spans: o.spans, permit: o.req.Permit, exec: o.exec, share: o.share, leases: namedLeases(o.req),
 		eval: func(p Point, v mvcc.OpenView, _ []rangepb.Piece) error {
-			env := o.r.env(o.share)
+			env := o.env()
 			env.LeaseExists = p.leaseExists
 			var err error
 			res, err = evaluate(p, v, o.req, env)

@@ -11,7 +11,8 @@
 // The rules it keeps:
 //
 //   - Ranges are latched one after the other in key order, all spans of a range
-//     at once, so two transactions never wait for each other.
+//     at once, so two transactions never wait for each other. Or they are latched
+//     all at once, without waiting (StartAll).
 //   - A range that was split before it was latched is replaced, with all that
 //     come after it, by the ranges of a newer directory that cover the same
 //     keys, and latching goes on from there: the latches that are held stay, as
@@ -49,6 +50,8 @@ type Coordinator struct {
 	// next is the participant being latched while latching; the ones before
 	// it hold a latch.
 	next int
+	// held says which latches StartAll has obtained; next counts them. It is nil after Start.
+	held []bool
 	// recuts counts how often the participant at next was refused as stale since
 	// the last latch was given.
 	recuts int
@@ -388,6 +391,9 @@ func (c *Coordinator) Cancel() []Action {
 	c.state = stateEnded
 	switch was {
 	case stateLatching, stateRecutting:
+		if c.held != nil {
+			return c.unlatchHeld()
+		}
 		return c.unlatch(c.next)
 	case stateEvaluating:
 		return c.unlatch(len(c.parts))

@@ -54,14 +54,12 @@ func (w WriteResult) Encode() (*rangepb.WriteResponse, error) {
 // StartWrite gives a write to the leader of a range.
 func (s *Server) StartWrite(m *rangepb.WriteRequest, done func(WriteResult)) error {
 	id := m.GetRangeId()
-	if err := s.check(m.GetClusterId(), id); err != nil {
+	if err := s.checkWrite(m); err != nil {
 		return err
 	}
-	req, err := rangewire.WriteOf(m)
-	if err != nil {
+	if err := s.submit(m, func(res *mvcc.Result, a rangepb.WriteAnswer) { done(WriteResult{id, res, a}) }); err != nil {
 		return malformed(err)
 	}
-	s.cfg.Ranges.Write(id, m.GetEpoch(), req, func(res *mvcc.Result, a rangepb.WriteAnswer) { done(WriteResult{id, res, a}) })
 	return nil
 }
 

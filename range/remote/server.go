@@ -73,6 +73,8 @@ type Server struct {
 	// reading has room for the reads under way.
 	reading chan struct{}
 	feeds   feeds
+	// delegated is nil if the node has no router.
+	delegated Delegated
 }
 
 // NewServer returns a server; Register makes gRPC serve it.

@@ -99,21 +99,18 @@ func (s *Server) Writes(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangep
 		}
 		for _, w := range in.Writes {
 			m := w.GetWrite()
-			if err := s.check(m.GetClusterId(), m.GetRangeId()); err != nil {
+			if err := s.checkWrite(m); err != nil {
 				return err
 			}
 			x := answeredWrite{number: w.GetNumber(), rangeID: m.GetRangeId()}
-			req, err := rangewire.WriteOf(m)
-			if err != nil {
-				x.malformed = err.Error()
-				q.add(x)
-				continue
-			}
-			s.cfg.Ranges.Write(x.rangeID, m.GetEpoch(), req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
+			if err := s.submit(m, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 				x := x
 				x.res, x.a = res, a
 				q.add(x)
-			})
+			}); err != nil {
+				x.malformed = err.Error()
+				q.add(x)
+			}
 		}
 	}
 }

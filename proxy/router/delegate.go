@@ -1,0 +1,168 @@
+package router
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// A request that needs several exchanges with one other node is delegated: that node's router runs
+// it (delegated.go), for one round trip in all. No rule depends on who coordinates a request.
+
+// Peers says where ranges are, and delegates requests to other nodes. The rules for done and
+// withdraw are those of Ranges.Write.
+type Peers interface {
+	// CommonLeader returns the node that is believed to lead all of the ranges, or 0. here says
+	// that it is this node.
+	CommonLeader(rangeIDs []uint64) (node uint64, here bool)
+	// Reader returns a node that can serve a range, or 0 if this one does.
+	Reader(rangeID uint64) (node uint64)
+	// Overlap calls read for each of n at the same time, and returns their errors. It blocks.
+	Overlap(n int, read func(i int) error) error
+	// Delegate has a node run a request whose first range is rangeID.
+	Delegate(node, rangeID uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func())
+	// DelegateRevoke has the sequencer's node revoke a lease. If that is this node, or unknown,
+	// the error is of kind Dropped.
+	DelegateRevoke(permit uint64, lease int64, done func(rangepb.WriteAnswer)) (withdraw func())
+}
+
+// peers returns Config.Peers once every node understands delegation and latches that do not
+// wait, and nil until then.
+func (r *Router) peers() Peers {
+	if r.cfg.Version == nil || r.cfg.Version() < placementpb.Version3 {
+		return nil
+	}
+	return r.cfg.Peers
+}
+
+func rangeIDs(pieces []rangepb.Piece) []uint64 {
+	ids := make([]uint64, len(pieces))
+	for i := range pieces {
+		ids[i] = pieces[i].RangeID
+	}
+	return ids
+}
+
+// singleKeys reports whether each span is one key, which bounds the work and the response.
+func singleKeys(spans []mvcc.Access) bool {
+	return !slices.ContainsFunc(spans, func(s mvcc.Access) bool {
+		n := len(s.Start)
+		return len(s.End) != n+1 || s.End[n] != 0 || string(s.End[:n]) != string(s.Start)
+	})
+}
+
+// delegate sends a transaction to another node if that leads all of its ranges, and reports
+// whether it did. A write is delegated once at most.
+func (o *write) delegate() bool {
+	peers := o.r.peers()
+	if peers == nil || o.kept || o.strict || o.wide || !singleKeys(o.spans) {
+		return false
+	}
+	ids := rangeIDs(o.dir.Pieces(o.spans))
+	node, here := peers.CommonLeader(ids)
+	if node == 0 || here || !o.hold(false) {
+		return false
+	}
+	o.kept = true
+	try := o.call.begin()
+	o.call.made(try, peers.Delegate(node, ids[0], o.req, o.written))
+	return true
+}
+
+// delegateRevoke sends a revoke to the sequencer's node, and reports whether it tried to.
+func (o *write) delegateRevoke() bool {
+	peers, rv := o.r.peers(), o.revoke
+	if peers == nil || o.kept || rv.expired || rv.check != nil {
+		return false
+	}
+	o.kept = true
+	try := o.call.begin()
+	o.call.made(try, peers.DelegateRevoke(o.req.Permit, rv.leases[0], func(a rangepb.WriteAnswer) {
+		switch {
+		case a.Err == nil:
+			o.r.sawRevision(a.Revision)
+			o.finish(nil, nil)
+		case passes(a.Err):
+			o.begin()
+		default:
+			o.finish(nil, clientError(a.Err))
+		}
+	}))
+	return true
+}
+
+// delegatedGet is a linearizable read of one key that another node runs. It falls back to an
+// ordinary read after an error, or if that node is slow.
+type delegatedGet struct {
+	mu sync.Mutex
+	// settled: the node has answered, the fallback has begun, or the client has left.
+	settled bool
+	left    bool
+	// cancel ends the fallback.
+	cancel func()
+}
+
+// delegateGet starts a delegatedGet, unless the request is another kind of read or this node has
+// the range.
+func (r *Router) delegateGet(req *mvcc.Request, done func(*mvcc.Result, error), fallback func() (cancel func())) (cancel func(), ok bool) {
+	peers, dir := r.peers(), r.dir.Load()
+	if peers == nil || dir == nil || req.Range == nil || req.Range.Serializable || len(req.Range.RangeEnd) > 0 {
+		return nil, false
+	}
+	id := dir.Lookup(req.Range.Key).RangeId
+	node := peers.Reader(id)
+	if node == 0 {
+		return nil, false
+	}
+	g := &delegatedGet{}
+	stop := r.cfg.After(nudgeAfter, func() { g.fallBack(fallback) })
+	withdraw := peers.Delegate(node, id, req, func(res *mvcc.Result, a rangepb.WriteAnswer) {
+		stop()
+		if res == nil {
+			g.fallBack(fallback)
+		} else if g.settle() {
+			r.sawRevision(a.Revision)
+			done(res, nil)
+		}
+	})
+	return func() {
+		g.leave()
+		stop()
+		withdraw()
+	}, true
+}
+
+// settle reports whether the caller is the first to settle the read.
+func (g *delegatedGet) settle() (first bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	first, g.settled = !g.settled, true
+	return first
+}
+
+func (g *delegatedGet) fallBack(start func() (cancel func())) {
+	if !g.settle() {
+		return
+	}
+	cancel := start()
+	g.mu.Lock()
+	left := g.left
+	g.cancel = cancel
+	g.mu.Unlock()
+	if left {
+		cancel()
+	}
+}
+
+func (g *delegatedGet) leave() {
+	g.mu.Lock()
+	g.settled, g.left = true, true
+	cancel := g.cancel
+	g.mu.Unlock()
+	if cancel != nil {
+		cancel()
+	}
+}

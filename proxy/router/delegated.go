@@ -1,0 +1,225 @@
+package router
+
+import (
+	"errors"
+	"sync"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// delegatedBudget bounds the evaluation of a delegated write, and so its response, like that of
+// a write on a range's leader. The sender evaluates what needs more.
+var delegatedBudget = mvcc.Budget{Rows: 2000, Bytes: 1 << 20}
+
+// Delegated runs the requests that other nodes have delegated to this one, and answers like a
+// range's leader. A request that changed nothing is answered with NoEffect, its revision and its
+// finished result. A request is never delegated further, and goes on if its sender leaves.
+//
+// No method blocks. Each done is called once, inline or later.
+type Delegated struct {
+	r *Router
+
+	mu       sync.Mutex
+	running  int
+	draining bool
+	drained  []func()
+}
+
+// Delegated returns the router's side for other nodes.
+func (r *Router) Delegated() *Delegated { return &r.delegated }
+
+// Run runs a transaction whose ranges this node leads, or a get of a range that it serves.
+func (d *Delegated) Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
+	r, dir := d.r, d.r.dir.Load()
+	if dir == nil || r.cfg.Peers == nil || !d.fits(dir, req) {
+		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.NotLeader}})
+		return
+	}
+	d.run(done, func(share *Share, exec Exec, end func(*mvcc.Result, error)) func() {
+		if req.Range != nil {
+			return r.startQuery(req, share, exec, end)
+		}
+		o := d.newWrite(req, share, exec, end)
+		o.begin()
+		return o.cancel
+	})
+}
+
+func (d *Delegated) fits(dir *Directory, req *mvcc.Request) bool {
+	spans := req.Spans()
+	if len(spans) == 0 || !singleKeys(spans) {
+		return false
+	}
+	ids := rangeIDs(dir.Pieces(spans))
+	if req.Range != nil {
+		return d.r.cfg.Peers.Reader(ids[0]) == 0
+	}
+	_, here := d.r.cfg.Peers.CommonLeader(ids)
+	return here
+}
+
+// AnswerNoEffect answers a write in which the local leader found nothing to change (R4). If it
+// cannot, the answer is a plain NoEffect, and the sender reads for itself.
+func (d *Delegated) AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) {
+	d.run(func(res *mvcc.Result, a rangepb.WriteAnswer) {
+		if isTooWide(a.Err) || passes(a.Err) {
+			a = rangepb.WriteAnswer{NoEffect: true}
+		}
+		done(res, a)
+	}, func(share *Share, exec Exec, end func(*mvcc.Result, error)) func() {
+		o := d.newWrite(req, share, exec, end)
+		o.asRead()
+		return o.cancel
+	})
+}
+
+// Revoke revokes a lease. The answer's revision is not below that of the revoke.
+func (d *Delegated) Revoke(permit uint64, lease int64, done func(rangepb.WriteAnswer)) {
+	d.run(func(_ *mvcc.Result, a rangepb.WriteAnswer) { done(a) }, func(_ *Share, exec Exec, end func(*mvcc.Result, error)) func() {
+		o, cancel := d.r.Leasing().newRevoke(&revoke{leases: []int64{lease}}, permit, exec, func(err error) { end(nil, err) })
+		o.kept = true
+		o.begin()
+		return cancel
+	})
+}
+
+func (d *Delegated) newWrite(req *mvcc.Request, share *Share, exec Exec, done func(*mvcc.Result, error)) *write {
+	return &write{r: d.r, req: req, share: share, exec: exec, done: done, spans: req.Spans(), size: requestBytes(req), kept: true, delegated: true}
+}
+
+// Drain refuses further requests, so that their senders run them, and calls done when the
+// current ones have ended.
+func (d *Delegated) Drain(done func()) {
+	d.mu.Lock()
+	d.draining = true
+	idle := d.running == 0
+	if !idle {
+		d.drained = append(d.drained, done)
+	}
+	d.mu.Unlock()
+	if idle {
+		done()
+	}
+}
+
+func (d *Delegated) enter() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.draining || int64(d.running) >= d.r.cfg.MaxPending {
+		return false
+	}
+	d.running++
+	return true
+}
+
+func (d *Delegated) leave() {
+	var drained []func()
+	d.mu.Lock()
+	if d.running--; d.running == 0 {
+		drained, d.drained = d.drained, nil
+	}
+	d.mu.Unlock()
+	for _, done := range drained {
+		done()
+	}
+}
+
+// run runs one request, for RequestTimeout at most.
+func (d *Delegated) run(done func(*mvcc.Result, rangepb.WriteAnswer), start func(*Share, Exec, func(*mvcc.Result, error)) (cancel func())) {
+	if !d.enter() {
+		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped}})
+		return
+	}
+	cfg := &d.r.cfg
+	exec, share := (&serial{spawn: cfg.Go}).exec, cfg.Responses.NewShare()
+	exec(func() { // everything below runs on the executor, and needs no lock
+		var cancel, stop func()
+		ended := false
+		end := func(res *mvcc.Result, err error) {
+			if ended {
+				return
+			}
+			ended = true
+			stop()
+			done(d.answer(res, err))
+			share.Release()
+			d.leave()
+		}
+		stop = cfg.After(cfg.RequestTimeout, func() {
+			exec(func() {
+				if !ended {
+					cancel()
+					end(nil, ErrTimeout)
+				}
+			})
+		})
+		cancel = start(share, exec, func(res *mvcc.Result, err error) { exec(func() { end(res, err) }) })
+	})
+}
+
+// delegatedErrors are the router's errors as they cross to the sender, where clientError turns
+// them back.
+var delegatedErrors = []struct {
+	err  error
+	kind rangepb.ErrorKind
+}{
+	{ErrUnknownFate, rangepb.Unknown}, {ErrStalePermit, rangepb.StalePermit}, {ErrNoSpace, rangepb.NoSpace},
+	{ErrTooManyRequests, rangepb.Busy}, {mvcc.ErrTooWide, rangepb.TooWide},
+}
+
+func (d *Delegated) answer(res *mvcc.Result, err error) (*mvcc.Result, rangepb.WriteAnswer) {
+	switch {
+	case err == nil && res == nil:
+		return nil, rangepb.WriteAnswer{Revision: d.r.LocalRevision()}
+	case err == nil && res.Changes():
+		rev := res.Response().GetHeader().Revision
+		return mvcc.AppliedResult(rev, res.Put, res.DeleteRange, res.Txn), rangepb.WriteAnswer{Revision: rev}
+	case err == nil:
+		return res, rangepb.WriteAnswer{NoEffect: true, Revision: res.Response().GetHeader().Revision}
+	case isEvaluationError(err):
+		return nil, rangepb.WriteAnswer{NoEffect: true, Err: err}
+	}
+	for _, e := range delegatedErrors {
+		if errors.Is(err, e.err) {
+			return nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: e.kind, Err: err}}
+		}
+	}
+	return nil, rangepb.WriteAnswer{Err: err}
+}
+
+// serial is an Exec for a request without a goroutine of its own. It runs one function at a
+// time, in order.
+type serial struct {
+	spawn func(func())
+
+	mu      sync.Mutex
+	queue   []func()
+	running bool
+}
+
+func (s *serial) exec(f func()) {
+	s.mu.Lock()
+	s.queue = append(s.queue, f)
+	idle := !s.running
+	s.running = true
+	s.mu.Unlock()
+	if idle {
+		s.spawn(s.drain)
+	}
+}
+
+func (s *serial) drain() {
+	for {
+		s.mu.Lock()
+		queue := s.queue
+		s.queue, s.running = nil, len(queue) > 0
+		s.mu.Unlock()
+		if len(queue) == 0 {
+			return
+		}
+		for _, f := range queue {
+			f()
+		}
+	}
+}
