@@ -136,6 +136,13 @@ func (w *world) split(t *testing.T, keys ...string) {
 	}
 }
 
+// leadElsewhere moves a range's leader away from the sequencer's node, where it is elected first.
+func (w *world) leadElsewhere(t *testing.T, rangeID uint64) {
+	t.Helper()
+	w.placeLeader(t, rangeID, w.nodes[(w.sequencer().index+1)%len(w.nodes)])
+	w.pass(t, 10*time.Millisecond)
+}
+
 // failedOver is within what time a range whose leader's process is killed has another one
 // that is registered, also if the sequencer was there.
 const failedOver = 300 * time.Millisecond
@@ -150,6 +157,9 @@ func failOver(t *testing.T, opt Options) (took time.Duration, sequencerToo bool)
 	opt.Shards = 1
 	w := quiet(t, opt)
 	w.put(t, w.nodes[opt.Seed%uint64(opt.Nodes)], "a")
+	if opt.Seed%4 < 2 {
+		w.leadElsewhere(t, 1)
+	}
 	// Some time after the last tick of each.
 	w.time.now += w.upTo(tickInterval)
 	victim, s := w.leads(1), w.sequencer()
@@ -207,16 +217,12 @@ func TestLeaderThatIsNotForgottenIsNoticed(t *testing.T) {
 // TestRangesGoOnWithoutElectionWhenTheSequencerDies: a leader that lives elsewhere only
 // registers with the next sequencer (R3).
 func TestRangesGoOnWithoutElectionWhenTheSequencerDies(t *testing.T) {
-	seen := 0
 	for seed := uint64(1); seed <= 10; seed++ {
 		w := quiet(t, Options{Seed: seed, Nodes: 3, Shards: 1})
 		w.put(t, w.nodes[seed%3], "a")
+		w.leadElsewhere(t, 1)
 		s := w.sequencer()
 		leader, term := w.leader(1)
-		if leader == s {
-			continue
-		}
-		seen++
 		if err := s.crashFor(maxDown, deathNoticed); err != nil { // too long to win the election itself
 			t.Fatal(err)
 		}
@@ -226,8 +232,5 @@ func TestRangesGoOnWithoutElectionWhenTheSequencerDies(t *testing.T) {
 		if now, nowTerm := w.leader(1); now != leader || nowTerm != term || took > failedOver {
 			t.Errorf("seed %d: node %d led term %d, after %v node %d leads term %d", seed, leader.index, term, took, now.index, nowTerm)
 		}
-	}
-	if seen == 0 {
-		t.Error("the sequencer was always where the leader was")
 	}
 }

@@ -260,11 +260,12 @@ func (n *simNode) config() node.CoreConfig {
 		Watch:  watch.Config{Limits: watch.Limits{StreamBytes: 4 << 10, CatchUpRevisions: 10, BufferBytes: 16 << 10}},
 		Router: router.Config{SpanKeys: 1, After: func(d time.Duration, f func()) func() {
 			return n.afterIn(life, d, f)
-		}},
+		}, Go: func(f func()) { n.afterIn(life, 0, f) }},
 		KeepEntries: w.opt.KeepEntries, MaxLogBytes: w.opt.MaxLogBytes,
 		Leaders:      planner.Config{Interval: time.Second, Pause: 200 * time.Millisecond, Calm: time.Second},
 		Founding:     n.founding(),
 		Replicas:     w.opt.Replicas,
+		MaxVersion:   w.opt.MaxVersion,
 		Boundaries:   w.opt.Boundaries,
 		Connect:      n.connect,
 		Compactor:    compactor.Config{BatchLimit: 7},

@@ -149,6 +149,9 @@ func (x *exchange) refuse(err error) {
 // Write implements remote.Peer.
 func (p *peer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, error)) remote.PendingWrite {
 	p.to.w.stats.Forwarded++
+	if m.Delegated {
+		p.to.w.stats.Delegated++
+	}
 	out := &rangepb.WriteResponse{}
 	return p.start(func(err error) { done(out, err) }, func(x *exchange) {
 		x.refuse(p.to.core.Remote.StartWrite(proto.CloneOf(m), func(r rangeremote.WriteResult) {
@@ -196,6 +199,9 @@ func (p *peer) Invoke(_ context.Context, method string, in, out proto.Message) e
 		p.to.w.stats.RemoteHistory++
 	} else {
 		p.to.w.stats.RemoteReads++
+	}
+	if read, ok := in.(interface{ GetPiece() *rangepb.PieceRef }); ok && p.to.w.blockingReads != nil {
+		p.to.w.blockingReads[read.GetPiece().GetRangeId()]++
 	}
 	result, err := p.to.handle(method, in)
 	if err == nil {

@@ -92,7 +92,8 @@ func (p *peers) hear(from int, m *placementpb.FromSequencer) {
 	}
 	p.n.w.merger.heard(p.n, m)
 	p.n.w.sizer.heard(p.n, m)
-	p.n.core.Client.Deliver(p.n.corruptHeard(m))
+	p.countConfirmation(m)
+	p.n.core.Client.Deliver(p.corruptConfirmation(p.n.corruptHeard(m)))
 }
 
 // Receive implements client.Link.
@@ -108,6 +109,17 @@ func (p *peers) Receive(m *placementpb.ToSequencer) {
 		to := w.nodes[p.sequencer]
 		m = proto.CloneOf(m)
 		w.stream(from, to.index).send(from, func() {
+			if !to.down {
+				to.core.Placement.Receive(m)
+			}
+		})
+	}
+}
+
+// Probe implements client.Prober.
+func (p *peers) Probe(nodeID uint64, m *placementpb.ToSequencer) {
+	if to := p.n.w.member(nodeID); p.alive() {
+		p.n.w.stream(p.n.index, to.index).send(p.n.index, func() {
 			if !to.down {
 				to.core.Placement.Receive(m)
 			}

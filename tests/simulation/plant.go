@@ -111,6 +111,14 @@ const (
 	MergedOnMajority
 	// LeasePairByRangeID: a lease's pair from before a merge counts for the merged range (R8).
 	LeasePairByRangeID
+	// FenceReportedEarly: a fast range counts as closed before a later term has committed (R13).
+	FenceReportedEarly
+	// WitnessIgnoresTerm: a voter that follows a newer sequencer vouches for an older one (R1).
+	WitnessIgnoresTerm
+	// OldProbeCounted: witnesses from before a request arrived confirm its answer (R1).
+	OldProbeCounted
+	// UnorderedLatchWaits: a latch that is requested out of key order waits for its turn (R7).
+	UnorderedLatchWaits
 )
 
 // rare says that the bug takes hundreds of seeds to be found.
@@ -149,7 +157,9 @@ func (p Plant) String() string {
 		"removal answered early", "promotion answered early", "replica change reported on the poll",
 		plants:              "none of them",
 		ConfirmedByOldRound: "confirmed by an old round", TermNotChecked: "term not checked", LeaderNotForgotten: "a leader that is gone not forgotten",
-		ForgottenByFeed: "forgotten by remote feed", NoRelay: "no relay", MergedOnMajority: "merged on a majority", LeasePairByRangeID: "lease pair tested by range id"}[p]
+		ForgottenByFeed: "forgotten by remote feed", NoRelay: "no relay", MergedOnMajority: "merged on a majority", LeasePairByRangeID: "lease pair tested by range id",
+		FenceReportedEarly: "fence reported early", WitnessIgnoresTerm: "witness ignores its term", OldProbeCounted: "old probe counted",
+		UnorderedLatchWaits: "unordered latch waits"}[p]
 }
 
 // dropEffects takes the versions and events out of a batch that carries an

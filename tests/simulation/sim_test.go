@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -87,6 +88,9 @@ func clusterOptions(seed uint64) Options {
 		o.Wipes = draw(5) == 0
 	}
 	o.Balance = draw(2) == 0
+	if draw(8) == 0 {
+		o.MaxVersion = placementpb.Version2 // a cluster that has not finished its upgrade
+	}
 	return o
 }
 
@@ -131,6 +135,10 @@ func TestSimulatedCluster(t *testing.T) {
 		"message of a remote feed":     s.Fed,
 		"previous version in a feed":   s.FedPrevious,
 		"previous version in history":  s.HistoryPrevious,
+		"fence":                        s.Fenced,
+		"witness":                      s.Witnessed,
+		"delegated request":            s.Delegated,
+		"latch out of key order":       s.Unordered,
 		"split":                        s.Splits,
 	} {
 		if count == 0 {

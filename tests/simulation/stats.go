@@ -41,6 +41,9 @@ type Stats struct {
 	FedPrevious, HistoryPrevious int
 	// Departures of the sequencer were asked for; Departed is how often it then left.
 	Departures, Departed int
+	// Fenced counts the polls of new sequencers' fences, and Witnessed the answers to probes.
+	// Delegated requests ran on another node. Unordered latches were requested all at once.
+	Fenced, Witnessed, Delegated, Unordered int
 	// SequencerCrashes hit the node of the sequencer, LeaderCrashes one that led a range.
 	SequencerCrashes, LeaderCrashes int
 	// Wiped nodes lost their disks; TurnedAway of them were refused when they came back.
@@ -127,6 +130,9 @@ func (s Stats) String() string {
 		text += fmt.Sprintf("; %d remote reads, %d of history, %d feed messages", s.RemoteReads, s.RemoteHistory, s.Fed)
 		text += fmt.Sprintf(", %d previous versions in feeds, %d in history", s.FedPrevious, s.HistoryPrevious)
 	}
+	if s.Fenced+s.Witnessed+s.Delegated+s.Unordered > 0 {
+		text += fmt.Sprintf("; %d fence polls, %d witnesses, %d delegated requests, %d unordered latches", s.Fenced, s.Witnessed, s.Delegated, s.Unordered)
+	}
 	if s.Departures > 0 {
 		text += fmt.Sprintf("; the sequencer handed over %d of %d times", s.Departed, s.Departures)
 	}
@@ -155,6 +161,7 @@ func (s *Stats) add(o Stats) {
 		{&s.Added, o.Added}, {&s.Promoted, o.Promoted}, {&s.Removed, o.Removed}, {&s.Lost, o.Lost},
 		{&s.AutomaticSplits, o.AutomaticSplits}, {&s.AutomaticSplitsUnderFaults, o.AutomaticSplitsUnderFaults},
 		{&s.AutomaticMerges, o.AutomaticMerges}, {&s.ManualBoundaries, o.ManualBoundaries},
+		{&s.Fenced, o.Fenced}, {&s.Witnessed, o.Witnessed}, {&s.Delegated, o.Delegated}, {&s.Unordered, o.Unordered},
 		{&s.SequencerCrashes, o.SequencerCrashes}, {&s.LeaderCrashes, o.LeaderCrashes},
 	} {
 		*f.sum += f.n

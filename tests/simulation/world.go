@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/tests/history"
 )
@@ -65,6 +66,8 @@ type Options struct {
 	Leases bool
 	// Auth has some clients be users whose permissions change.
 	Auth bool
+	// MaxVersion is the cluster version; 0: the newest.
+	MaxVersion placementpb.Version
 	// Plant is a bug to be found by the checkers.
 	Plant Plant
 }
@@ -99,6 +102,9 @@ type world struct {
 	merger *merger
 	// sizer has the planner split and merge ranges, nil if it does not.
 	sizer *sizer
+	// blockingReads counts remote reads by range, if it is not nil.
+	blockingReads map[uint64]int
+
 	run   history.Run
 	stats Stats
 	trace uint64
