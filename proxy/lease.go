@@ -192,24 +192,18 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 }
 
 func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer) error {
-	return s.renewals.serve(ctx, func() (renewal, error) {
-		req, err := stream.Recv()
-		if err != nil {
-			return nil, err
-		}
+	return s.renewals.serve(ctx, stream, func(id int64) (_ *pb.LeaseKeepAliveResponse, err error) {
 		// The header is of before the renewal: a client that sees the lease revoked at
 		// a revision does not see it kept alive at a later one.
-		resp := &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{}, ID: req.ID}
+		resp := &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{}, ID: id}
 		s.hdr.fill(resp.Header)
-		if err := s.mayKeepAlive(ctx, req.ID); err != nil {
+		if err := s.mayKeepAlive(ctx, id); err != nil {
 			return nil, toResumable(ctx, err)
 		}
-		return func() (_ *pb.LeaseKeepAliveResponse, err error) {
-			resp.TTL, err = s.leases.KeepAlive(ctx, req.ID)
-			if err != nil && !errors.Is(err, mvcc.ErrLeaseNotFound) {
-				return nil, toResumable(ctx, err)
-			}
-			return resp, nil
-		}, nil
-	}, stream.Send)
+		resp.TTL, err = s.leases.KeepAlive(ctx, id)
+		if err != nil && !errors.Is(err, mvcc.ErrLeaseNotFound) {
+			return nil, toResumable(ctx, err)
+		}
+		return resp, nil
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
@@ -16,56 +17,68 @@ const (
 	overlappingRenewals = 4096
 )
 
-// renewal is one request of a keep-alive stream. An error ends the stream.
-type renewal func() (*pb.LeaseKeepAliveResponse, error)
+// keepAliveStream is the transport of a keep-alive stream.
+type keepAliveStream interface {
+	Recv() (*pb.LeaseKeepAliveRequest, error)
+	Send(*pb.LeaseKeepAliveResponse) error
+}
+
+// renewFunc renews one lease. An error ends the stream.
+type renewFunc func(lease int64) (*pb.LeaseKeepAliveResponse, error)
 
 // renewals overlaps the renewals of keep-alive streams, and keeps their responses in order.
 type renewals struct{ slots chan struct{} }
 
 func newRenewals() renewals { return renewals{make(chan struct{}, overlappingRenewals)} }
 
-type renewalResult struct {
-	resp *pb.LeaseKeepAliveResponse
-	err  error
+// renewal is one request. resp and err are set when done is closed.
+type renewal struct {
+	lease int64
+	done  chan struct{}
+	resp  *pb.LeaseKeepAliveResponse
+	err   error
 }
 
-// serve runs the renewals that next returns until io.EOF, and sends their responses. An error comes
-// after the responses before it. The caller must end ctx afterwards.
-func (r renewals) serve(ctx context.Context, next func() (renewal, error), send func(*pb.LeaseKeepAliveResponse) error) error {
-	results := make(chan chan renewalResult, streamRenewals)
-	go r.start(ctx, next, results)
-	for pending := range results {
-		result := <-pending
-		if result.err == nil {
-			result.err = send(result.resp)
+// serve answers a stream until it ends. An error comes after the responses before it. The caller
+// must end ctx afterwards.
+func (r renewals) serve(ctx context.Context, stream keepAliveStream, renew renewFunc) error {
+	pending := make(chan *renewal, streamRenewals)
+	go r.receive(ctx, stream, renew, pending)
+	for x := range pending {
+		<-x.done
+		err := x.err
+		if err == nil {
+			err = stream.Send(x.resp)
 		}
-		if errors.Is(result.err, io.EOF) {
+		if errors.Is(err, io.EOF) {
 			return nil
 		}
-		if result.err != nil {
-			return result.err
+		if err != nil {
+			return err
 		}
 	}
 	return ctx.Err()
 }
 
-func (r renewals) start(ctx context.Context, next func() (renewal, error), results chan<- chan renewalResult) {
-	defer close(results)
+func (r renewals) receive(ctx context.Context, stream keepAliveStream, renew renewFunc, pending chan<- *renewal) {
+	defer close(pending)
+	var running []*renewal
 	for {
-		renew, err := next()
-		pending := make(chan renewalResult, 1)
+		req, err := stream.Recv()
+		x := &renewal{lease: req.GetID(), done: make(chan struct{}), err: err}
 		select {
-		case results <- pending:
+		case pending <- x:
 		case <-ctx.Done():
 			return
 		}
 		if err != nil {
-			pending <- renewalResult{err: err}
+			close(x.done)
 			return
 		}
+		running = append(slices.DeleteFunc(running, x.outlasts), x)
 		run := func() {
-			resp, err := renew()
-			pending <- renewalResult{resp, err}
+			x.resp, x.err = renew(x.lease)
+			close(x.done)
 		}
 		select {
 		case r.slots <- struct{}{}:
@@ -76,5 +89,19 @@ func (r renewals) start(ctx context.Context, next func() (renewal, error), resul
 		default:
 			run()
 		}
+	}
+}
+
+// outlasts reports whether an earlier renewal is done. It waits for one of the same lease, so that
+// a lease is never reported alive after it was reported gone.
+func (x *renewal) outlasts(earlier *renewal) bool {
+	if earlier.lease == x.lease {
+		<-earlier.done
+	}
+	select {
+	case <-earlier.done:
+		return true
+	default:
+		return false
 	}
 }

@@ -11,42 +11,49 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// TestRenewalsOverlapAndStayInOrder runs on a fake clock, where later renewals finish first.
+type scriptedKeepAlives struct{ requests, responses []int64 }
+
+func (s *scriptedKeepAlives) Recv() (*pb.LeaseKeepAliveRequest, error) {
+	if len(s.requests) == 0 {
+		return nil, io.EOF
+	}
+	req := &pb.LeaseKeepAliveRequest{ID: s.requests[0]}
+	s.requests = s.requests[1:]
+	return req, nil
+}
+
+func (s *scriptedKeepAlives) Send(resp *pb.LeaseKeepAliveResponse) error {
+	s.responses = append(s.responses, resp.ID)
+	return nil
+}
+
+// TestRenewalsOverlapAndStayInOrder runs on a fake clock, where lease n takes n seconds, and lease
+// 4 fails.
 func TestRenewalsOverlapAndStayInOrder(t *testing.T) {
-	errRenewal := errors.New("renewal 4 fails")
+	errRenewal := errors.New("the renewal fails")
 	for _, tc := range []struct {
-		name  string
-		slots int
-		fail  error
-		sent  []int64
-		took  time.Duration
+		name                string
+		slots               int
+		requests, responses []int64
+		err                 error
+		took                time.Duration
 	}{
-		{"together", 10, nil, []int64{1, 2, 3, 4, 5}, 5 * time.Second},
-		{"without free slots", 0, nil, []int64{1, 2, 3, 4, 5}, 15 * time.Second},
-		{"with an error", 10, errRenewal, []int64{1, 2, 3}, 5 * time.Second},
+		{"together", 10, []int64{5, 3, 2, 1}, []int64{5, 3, 2, 1}, nil, 5 * time.Second},
+		{"without free slots", 0, []int64{5, 3, 2, 1}, []int64{5, 3, 2, 1}, nil, 11 * time.Second},
+		{"of one lease", 10, []int64{3, 3, 3}, []int64{3, 3, 3}, nil, 9 * time.Second},
+		{"with an error", 10, []int64{5, 4, 3}, []int64{5}, errRenewal, 5 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var id int64
-			var sent []int64
-			began := time.Now()
-			err := renewals{make(chan struct{}, tc.slots)}.serve(t.Context(), func() (renewal, error) {
-				if id++; id > 5 {
-					return nil, io.EOF
+			stream, began := &scriptedKeepAlives{requests: tc.requests}, time.Now()
+			err := renewals{make(chan struct{}, tc.slots)}.serve(t.Context(), stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
+				<-time.After(time.Duration(id) * time.Second)
+				if id == 4 {
+					return nil, errRenewal
 				}
-				resp := &pb.LeaseKeepAliveResponse{ID: id}
-				return func() (*pb.LeaseKeepAliveResponse, error) {
-					<-time.After(time.Duration(6-resp.ID) * time.Second)
-					if resp.ID == 4 {
-						return resp, tc.fail
-					}
-					return resp, nil
-				}, nil
-			}, func(resp *pb.LeaseKeepAliveResponse) error {
-				sent = append(sent, resp.ID)
-				return nil
+				return &pb.LeaseKeepAliveResponse{ID: id}, nil
 			})
-			if took := time.Since(began); !errors.Is(err, tc.fail) || !slices.Equal(sent, tc.sent) || took != tc.took {
-				t.Errorf("%s: sent %v in %v, then %v", tc.name, sent, took, err)
+			if took := time.Since(began); !errors.Is(err, tc.err) || !slices.Equal(stream.responses, tc.responses) || took != tc.took {
+				t.Errorf("%s: sent %v in %v, then %v", tc.name, stream.responses, took, err)
 			}
 		})
 	}
