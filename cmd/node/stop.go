@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/store"
 )
@@ -41,8 +42,7 @@ func (n *Node) drain(ctx context.Context) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, n.server.RequestTimeout())
 	defer cancel()
-	delegated := make(chan struct{})
-	n.core.Router.Delegated().Drain(func() { close(delegated) })
+	delegated := drainDelegated(n.core.Router)
 	err := n.server.Drain(limited)
 	select {
 	case <-delegated:
@@ -53,6 +53,13 @@ func (n *Node) drain(ctx context.Context) error {
 		return nil
 	}
 	return err
+}
+
+// drainDelegated refuses the requests of other nodes. The channel closes when none is left.
+func drainDelegated(r *router.Router) <-chan struct{} {
+	drained := make(chan struct{})
+	r.Delegated().Drain(func() { close(drained) })
+	return drained
 }
 
 // end returns, with the errors of stop, why the node ends: what is known already
@@ -128,6 +135,7 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	n.peering.stop()
 	c.Watch.Stop()
 	n.running.Wait()
+	<-drainDelegated(c.Router) // they may have views of the engine
 	if c.Members.wasRemoved() {
 		c.engine.Abandon() // its directory may be deleted at this moment
 	} else if handOver && c.Err() == nil {

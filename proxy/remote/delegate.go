@@ -57,7 +57,7 @@ func (d Delegator) Delegate(node, rangeID uint64, req *mvcc.Request, done func(*
 		if errors.Is(a.Err, ErrNotSent) {
 			a.Err = failed(rangepb.Dropped, rangeID, a.Err)
 		}
-		if a.Err != nil && !a.NoEffect {
+		if a.Err != nil && !a.NoEffect && !isKind(a.Err, rangepb.TooWide) {
 			r.learnLeader(rangeID, 0)
 		}
 		done(res, a)

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"container/list"
 	"errors"
 	"sync"
 
@@ -20,8 +21,9 @@ var delegatedBudget = mvcc.Budget{Rows: 2000, Bytes: 1 << 20}
 type Delegated struct {
 	r *Router
 
-	mu       sync.Mutex
-	running  int
+	mu sync.Mutex
+	// running has a *delegation for each request.
+	running  list.List
 	draining bool
 	drained  []func()
 }
@@ -93,7 +95,7 @@ func (d *Delegated) newWrite(req *mvcc.Request, share *Share, exec Exec, done fu
 func (d *Delegated) Drain(done func()) {
 	d.mu.Lock()
 	d.draining = true
-	idle := d.running == 0
+	idle := d.running.Len() == 0
 	if !idle {
 		d.drained = append(d.drained, done)
 	}
@@ -103,59 +105,82 @@ func (d *Delegated) Drain(done func()) {
 	}
 }
 
-func (d *Delegated) enter() bool {
+// stop aborts the current requests and refuses further ones.
+func (d *Delegated) stop() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.draining || int64(d.running) >= d.r.cfg.MaxPending {
-		return false
+	d.draining = true
+	for e := d.running.Front(); e != nil; e = e.Next() {
+		e.Value.(*delegation).abort(ErrStopped)
 	}
-	d.running++
-	return true
 }
 
-func (d *Delegated) leave() {
+// delegation is one request of another node. Only its executor touches it.
+type delegation struct {
+	of     *Delegated
+	place  *list.Element
+	serial serial
+	share  *Share
+	done   func(*mvcc.Result, rangepb.WriteAnswer)
+
+	cancel, stopTimer func()
+	ended             bool
+}
+
+// run runs one request, for RequestTimeout at most.
+func (d *Delegated) run(done func(*mvcc.Result, rangepb.WriteAnswer), start func(*Share, Exec, func(*mvcc.Result, error)) (cancel func())) {
+	cfg := &d.r.cfg
+	x := &delegation{of: d, serial: serial{spawn: cfg.Go}, done: done}
+	d.mu.Lock()
+	if d.draining || int64(d.running.Len()) >= cfg.MaxPending {
+		d.mu.Unlock()
+		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped}})
+		return
+	}
+	defer d.mu.Unlock() // so that an abort is queued behind the start
+	x.place, x.share = d.running.PushBack(x), cfg.Responses.NewShare()
+	x.exec(func() {
+		x.stopTimer = cfg.After(cfg.RequestTimeout, func() { x.abort(ErrTimeout) })
+		x.cancel = start(x.share, x.exec, func(res *mvcc.Result, err error) { x.exec(func() { x.end(res, err) }) })
+	})
+}
+
+// exec is the request's Exec. What comes after the end is dropped.
+func (x *delegation) exec(f func()) {
+	x.serial.exec(func() {
+		if !x.ended {
+			f()
+		}
+	})
+}
+
+func (x *delegation) abort(err error) {
+	x.exec(func() {
+		x.cancel()
+		x.end(nil, err)
+	})
+}
+
+func (x *delegation) end(res *mvcc.Result, err error) {
+	d := x.of
+	x.ended = true
+	x.stopTimer()
+	if res != nil && !res.Changes() && x.share.Large() {
+		// Nothing counts a response on its way to the sender, which can read this one for itself.
+		res, err = nil, mvcc.ErrTooWide
+	}
+	x.done(d.answer(res, err))
+	x.share.Release()
+
 	var drained []func()
 	d.mu.Lock()
-	if d.running--; d.running == 0 {
+	if d.running.Remove(x.place); d.running.Len() == 0 {
 		drained, d.drained = d.drained, nil
 	}
 	d.mu.Unlock()
 	for _, done := range drained {
 		done()
 	}
-}
-
-// run runs one request, for RequestTimeout at most.
-func (d *Delegated) run(done func(*mvcc.Result, rangepb.WriteAnswer), start func(*Share, Exec, func(*mvcc.Result, error)) (cancel func())) {
-	if !d.enter() {
-		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped}})
-		return
-	}
-	cfg := &d.r.cfg
-	exec, share := (&serial{spawn: cfg.Go}).exec, cfg.Responses.NewShare()
-	exec(func() { // everything below runs on the executor, and needs no lock
-		var cancel, stop func()
-		ended := false
-		end := func(res *mvcc.Result, err error) {
-			if ended {
-				return
-			}
-			ended = true
-			stop()
-			done(d.answer(res, err))
-			share.Release()
-			d.leave()
-		}
-		stop = cfg.After(cfg.RequestTimeout, func() {
-			exec(func() {
-				if !ended {
-					cancel()
-					end(nil, ErrTimeout)
-				}
-			})
-		})
-		cancel = start(share, exec, func(res *mvcc.Result, err error) { exec(func() { end(res, err) }) })
-	})
 }
 
 // delegatedErrors are the router's errors as they cross to the sender, where clientError turns

@@ -40,7 +40,7 @@ type Config struct {
 	// on. Version returns that version. With either nil, every request runs here.
 	Peers   Peers
 	Version func() placementpb.Version
-	// Go runs f apart from its caller, for the requests of other nodes. nil: on a goroutine.
+	// Go runs f apart from its caller, never inline, for the requests of other nodes. nil: on a goroutine.
 	Go func(f func())
 	// After calls f once, d from now, unless stopped before. nil:
 	// time.AfterFunc.
@@ -224,6 +224,7 @@ func (r *Router) Stop() {
 		for _, c := range r.stopped {
 			close(c)
 		}
+		r.delegated.stop()
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/router"
 )
 
 // TestDelegationEndsBeforeANodeStops: a draining node finishes the requests that it has taken, and
@@ -81,4 +82,39 @@ func TestGetOutlivesASlowDelegate(t *testing.T) {
 	m.w.nodes[1].pausedUntil = m.w.time.now + time.Minute
 	found := m.w.read(t, m.node, "a")
 	m.w.until(t, 3*time.Second, "an answer", func() bool { return found() == 1 })
+}
+
+// TestLargeValuesAreReadByTheSender: there the response counts against the memory limit.
+func TestLargeValuesAreReadByTheSender(t *testing.T) {
+	m := newMeter(t, layout{nodes: 6, replicas: 3, leaders: []int{0}, client: 5})
+	large := putOf("a", 0)
+	large.Put.Value = bytes.Repeat([]byte{'v'}, 1<<20)
+	m.requests(large)
+	for _, req := range []*mvcc.Request{{Range: &pb.RangeRequest{Key: []byte("a")}}, failingCompare("a")} {
+		var held int64
+		m.time(func(done func(error)) {
+			m.node.core.Router.Start(req, inline, func(_ *mvcc.Result, err error) {
+				held, _ = m.node.core.Router.Responses().Held()
+				done(err)
+			})
+		})
+		if held < 1<<20 {
+			t.Errorf("%v: %d bytes are counted", req, held)
+		}
+	}
+}
+
+// TestStoppedRouterEndsDelegatedRequests: a node does not close its engine under them.
+func TestStoppedRouterEndsDelegatedRequests(t *testing.T) {
+	m := newMeter(t, layout{nodes: 3, replicas: 3, leaders: []int{0}, client: 1})
+	var err error
+	m.node.core.Router.Start(putTxn(2), inline, func(_ *mvcc.Result, e error) { err = e })
+	m.w.pass(t, roundTrip*3/4)
+	stopped, drained := m.w.nodes[0].core.Router, false
+	stopped.Stop()
+	stopped.Delegated().Drain(func() { drained = true })
+	m.w.pass(t, roundTrip*3/4)
+	if !drained || !errors.Is(err, router.ErrUnknownFate) {
+		t.Errorf("drained: %v; the client got %v", drained, err)
+	}
 }
