@@ -43,7 +43,7 @@ func (f *fastRanges) covers(x *ledger) bool {
 	return false
 }
 
-// eligible reports whether the range is led here, and is sure to elect a leader without this node.
+// eligible reports whether the range is led here, and has a quorum without this node.
 func (f *fastRanges) eligible(x *ledger) bool {
 	v := &f.speech.voters
 	return !f.suspended && x.open && x.reg.node == v.self && !x.replicas.busy() && len(x.replicas.corrupt) == 0 && v.holds(x.desc)

@@ -61,7 +61,10 @@ func (s *Sequencer) grant(n *node, raw *placementpb.ToSequencer, g *placementpb.
 	// Refusals need the round, too: a deposed S knows nothing of what its successor
 	// has granted since.
 	var round uint64
-	if len(grant.Refusals) > 0 || !s.fast.covers(x) {
+	if g.FollowersBehind {
+		s.fast.unmark(x)
+	}
+	if g.FollowersBehind || len(grant.Refusals) > 0 || !s.fast.covers(x) {
 		round = s.speech.confirmation(n, m)
 	}
 	s.speech.say(&x.outbox, n, m, round)

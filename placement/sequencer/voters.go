@@ -34,8 +34,8 @@ func metaVotersOf(members *placementpb.NodeList, progress []*rangepb.ReplicaProg
 	return v
 }
 
-// holds reports whether the range's replicas are exactly the meta group's voters. Such a range
-// has a quorum whenever a sequencer can be elected.
+// holds reports whether the range's replicas are exactly the meta group's voters. A majority of
+// them is up whenever a sequencer can be elected.
 func (v *metaVoters) holds(d *rangepb.RangeDescriptor) bool {
 	if v.quorum == nil || len(d.Replicas) != len(v.quorum.Nodes)+1 {
 		return false

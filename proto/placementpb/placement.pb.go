@@ -2281,9 +2281,12 @@ type GrantRequest struct {
 	Permit uint64 `protobuf:"varint,15,opt,name=permit,proto3" json:"permit,omitempty"`
 	// frees are the writes that put nothing, so that the NOSPACE alarm lets them
 	// pass: the write with seq + frees[i]; ascending.
-	Frees         []uint32 `protobuf:"varint,40,rep,packed,name=frees,proto3" json:"frees,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Frees []uint32 `protobuf:"varint,40,rep,packed,name=frees,proto3" json:"frees,omitempty"`
+	// followers_behind: without its leader, the range would have to catch up before it could commit.
+	// It must not be fast (R13).
+	FollowersBehind bool `protobuf:"varint,41,opt,name=followers_behind,json=followersBehind,proto3" json:"followers_behind,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GrantRequest) Reset() {
@@ -2377,6 +2380,13 @@ func (x *GrantRequest) GetFrees() []uint32 {
 		return x.Frees
 	}
 	return nil
+}
+
+func (x *GrantRequest) GetFollowersBehind() bool {
+	if x != nil {
+		return x.FollowersBehind
+	}
+	return false
 }
 
 // Grant answers GrantRequest: the writes that are not refused have the revisions
@@ -9025,7 +9035,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x02r0\x18\x05 \x01(\x03R\x02r0\x125\n" +
 	"\adecided\x18\x06 \x03(\v2\x1b.hawser.placementpb.DecidedR\adecided\x12\x14\n" +
 	"\x05epoch\x18\a \x01(\x04R\x05epoch\x12\x1a\n" +
-	"\binactive\x18\b \x01(\bR\binactive\"\xe4\x01\n" +
+	"\binactive\x18\b \x01(\bR\binactive\"\x8f\x02\n" +
 	"\fGrantRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -9035,7 +9045,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06leases\x18\x06 \x03(\x03R\x06leases\x12!\n" +
 	"\flease_writes\x18\a \x03(\rR\vleaseWrites\x12\x16\n" +
 	"\x06permit\x18\x0f \x01(\x04R\x06permit\x12\x14\n" +
-	"\x05frees\x18( \x03(\rR\x05frees\"\x87\x02\n" +
+	"\x05frees\x18( \x03(\rR\x05frees\x12)\n" +
+	"\x10followers_behind\x18) \x01(\bR\x0ffollowersBehind\"\x87\x02\n" +
 	"\x05Grant\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x10\n" +

@@ -46,7 +46,10 @@ func (l *leader) evaluate(round Round) {
 			l.requestGrant(q, mvcc.EffectsWeight(q.result.Effects), len(q.result.Effects))
 		}
 	}
-	l.grants.ask(func(r *placementpb.GrantRequest) { l.reg.ask(l.proposals.desc.Epoch, r) })
+	l.grants.ask(func(r *placementpb.GrantRequest) {
+		r.FollowersBehind = l.followersBehind()
+		l.reg.ask(l.proposals.desc.Epoch, r)
+	})
 }
 
 // requestGrant queues a write for its revision. Its effects, so many, weigh so much.

@@ -7,6 +7,9 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 func (r *Replica) takeFencePoll(m *placementpb.FromSequencer) {
 	r.fencePoll = m
 	r.leader.need()
+	// The sequencer gives no session yet, but it is there. To abdicate for want of one would restart
+	// the snapshots that the fence may be waiting for.
+	r.leader.election.reachedAt = r.leader.tick
 }
 
 // answerFencePoll reports once an entry of a later term is applied. That entry is committed, so
@@ -19,4 +22,20 @@ func (r *Replica) answerFencePoll() {
 	r.cfg.Link.Send(&placementpb.ToSequencer{Session: r.fencePoll.Session, Body: &placementpb.ToSequencer_FenceReport{
 		FenceReport: &placementpb.RangeTerm{RangeId: r.cfg.RangeID, Term: term}}})
 	r.fencePoll = nil
+}
+
+// followerLag is what a leader last found out about its followers.
+type followerLag struct {
+	behind bool
+	// nextLook is the first tick at which it looks again.
+	nextLook uint64
+}
+
+// followersBehind reports whether a fence would have to wait for a replica to catch up. Followers
+// fall behind only through writes, so it is enough to say so with grant requests.
+func (l *leader) followersBehind() bool {
+	if l.tick >= l.lag.nextLook {
+		l.lag = followerLag{behind: l.group.FollowersBehind(), nextLook: l.tick + 1}
+	}
+	return l.lag.behind
 }

@@ -83,6 +83,9 @@ type leadership struct {
 	// held are answers of S that came before the leader was serving.
 	held []*placementpb.FromSequencer
 
+	// lag caches followersBehind.
+	lag followerLag
+
 	nextNudge uint64 // tick before which no nudge makes it register
 	intent    intentState
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -181,4 +182,55 @@ func TestCrossingTransactionsDoNotDeadlock(t *testing.T) {
 			t.Errorf("%v: the transactions took %v", plant, took)
 		}
 	}
+}
+
+// TestLaggingRangeIsNotFast: a range that cannot commit without the sequencer's node does not make
+// the other ranges wait at a failover.
+func TestLaggingRangeIsNotFast(t *testing.T) {
+	m := newMeter(t, layout{nodes: 3, replicas: 3, leaders: []int{0, 1}})
+	w, lagging := m.w, putOf(keyIn(0, "key"), 0)
+	deliver := w.net.deliver
+	w.net.deliver = func(from, to int, msg any) {
+		if to == 2 { // it gets nothing of the first range
+			msg = &frame{slices.DeleteFunc(slices.Clone(msg.(*frame).messages), func(m groupMessage) bool { return m.group == 1 })}
+		}
+		deliver(from, to, msg)
+	}
+	if m.requests(lagging); m.requests(lagging) != 1 {
+		t.Fatal("the range is not fast at first")
+	}
+	for range 300 {
+		w.ask(t, w.nodes[0], lagging)
+	}
+	must(t, w.nodes[0].crashFor(time.Hour, deathNoticed))
+	w.pass(t, deathNoticed)
+	written := w.start(t, w.nodes[1], putOf(keyIn(1, "key"), 0))
+	w.until(t, time.Second, "a write to another range", func() bool { return written() > 0 })
+}
+
+// TestLeaderOutlastsALongFence: a leader that the fence waits for keeps its place, and so would
+// finish a snapshot that takes longer than an election timeout.
+func TestLeaderOutlastsALongFence(t *testing.T) {
+	w := newMeter(t, layout{nodes: 5, replicas: 5, leaders: []int{0}}).w
+	w.put(t, w.nodes[0], keyIn(0, "marks the range"))
+	w.pass(t, 5*roundTrip)
+	deliver, terms := w.net.deliver, map[uint64]bool{}
+	w.net.deliver = func(from, to int, msg any) {
+		deliver(from, to, &frame{slices.DeleteFunc(slices.Clone(msg.(*frame).messages), func(m groupMessage) bool {
+			slow := m.group == 1 && m.GetType() == raftpb.MsgApp
+			if slow {
+				terms[m.GetTerm()] = true
+			}
+			return slow
+		})})
+	}
+	must(t, w.nodes[0].crashFor(time.Hour, deathNoticed))
+	w.pass(t, 3*time.Second)
+	clear(terms)
+	w.pass(t, 5*time.Second)
+	if w.sequencer() != nil || len(terms) != 1 {
+		t.Errorf("a sequencer serves: %v; the range had the terms %v", w.sequencer() != nil, terms)
+	}
+	w.net.deliver = deliver
+	w.until(t, 5*time.Second, "a sequencer", func() bool { return w.sequencer() != nil })
 }
