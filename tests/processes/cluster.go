@@ -11,7 +11,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/delay"
 	"github.com/hawser-kv/hawser/tests/ports"
 )
@@ -52,6 +54,8 @@ type Cluster struct {
 	opt      Options
 	token    string
 	reserved []*ports.Reservation
+	// guard fails the test of Run if a call hangs. It is nil outside tests.
+	guard []grpc.DialOption
 }
 
 // Start starts a cluster and waits until every member serves.
@@ -84,13 +88,14 @@ func Start(ctx context.Context, opt Options) (*Cluster, error) {
 }
 
 // Run is Start for a test, at whose end the cluster ends. If the test fails, the ends of
-// the members' logs are shown.
+// the members' logs are shown. Its waits and calls have the limits of package deadline.
 func Run(tb testing.TB, opt Options) *Cluster {
 	tb.Helper()
-	c, err := Start(tb.Context(), opt)
+	c, err := Start(deadline.Context(tb), opt)
 	if err != nil {
 		tb.Fatal(err)
 	}
+	c.guard = deadline.DialOptions(tb)
 	tb.Cleanup(func() {
 		err := c.Ended()
 		c.Close()
@@ -119,7 +124,17 @@ func (c *Cluster) each(members []*Member, do func(*Member) error) error {
 
 // Await waits until each of the members answers a linearizable read.
 func (c *Cluster) Await(ctx context.Context, members ...*Member) error {
+	ctx, cancel := c.limit(ctx)
+	defer cancel()
 	return c.each(members, func(m *Member) error { return m.awaitServing(ctx) })
+}
+
+// limit gives a test's wait a deadline if it has none.
+func (c *Cluster) limit(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok || c.guard == nil {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, deadline.Limit)
 }
 
 // Ended returns an error if a process has ended that nobody ended.
@@ -152,7 +167,7 @@ func (c *Cluster) Client(tb testing.TB, members ...*Member) *clientv3.Client {
 	for _, m := range members {
 		cfg.Endpoints = append(cfg.Endpoints, m.ClientURL())
 	}
-	cfg.DialOptions = c.opt.Network.dialOptions()
+	cfg.DialOptions = deadline.DialOptions(tb, c.opt.Network.dialOptions()...)
 	client, err := clientv3.New(cfg)
 	if err != nil {
 		tb.Fatal(err)

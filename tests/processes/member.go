@@ -249,7 +249,7 @@ func (m *Member) DialOptions() []grpc.DialOption {
 
 // Conn returns a connection to the member, which the caller closes.
 func (m *Member) Conn() (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+m.Client, m.DialOptions()...)
+	return grpc.NewClient("passthrough:///"+m.Client, append(m.DialOptions(), m.cluster.guard...)...)
 }
 
 // awaitServing waits until the member answers a linearizable read.

@@ -48,6 +48,8 @@ func (m *Member) Join(members []*pb.Member) error {
 
 // AwaitExit waits for a process that is expected to end by itself, and returns its exit code.
 func (m *Member) AwaitExit(ctx context.Context) (int, error) {
+	ctx, cancel := m.cluster.limit(ctx)
+	defer cancel()
 	p := m.current()
 	p.wanted.Store(true)
 	select {
