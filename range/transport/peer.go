@@ -340,6 +340,7 @@ func (p *peer) away() string { return fmt.Sprintf("away %d", p.node) }
 func (p *peer) arrived() {
 	p.up.Store(true)
 	p.t.episodes.ends(p.away())
+	p.log.Info("connected to peer", p.address())
 	// Start scripts for etcd, such as Bitnami's, wait for these words.
 	p.log.Info("established TCP streaming connection with remote peer", p.address())
 	if p.t.cfg.Link != nil {

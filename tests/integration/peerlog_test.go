@@ -20,6 +20,9 @@ func TestPeerConnectionsShowAsInEtcd(t *testing.T) {
 	testcluster.Wait(t, func() string { return "the line that Bitnami's script waits for, on both nodes" }, func() bool {
 		return log.FilterMessage("established TCP streaming connection with remote peer").Len() >= 2
 	})
+	if n := log.FilterMessage("connected to peer").Len(); n < 2 {
+		t.Errorf("the line of earlier releases was logged %d times", n)
+	}
 	self, peer := idOf(c.Nodes[0]), idOf(c.Nodes[1])
 	awaitMetric := func(format string, args ...any) {
 		t.Helper()
