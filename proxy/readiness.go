@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/codes"
@@ -37,7 +38,23 @@ func (s *kvServer) awaitCaughtUp(ctx context.Context) error {
 	if err != nil {
 		return toGRPC(err)
 	}
-	return s.readiness.Await(ctx, current)
+	return awaitProbe(ctx, s.readiness, current)
+}
+
+// failedProbePause is the least time that a failing health probe takes. etcd's client repeats it
+// at once and logs every attempt, a hundred times.
+const failedProbePause = time.Second
+
+func awaitProbe(ctx context.Context, r Readiness, revision int64) error {
+	began := time.Now()
+	err := r.Await(ctx, revision)
+	if err != nil {
+		select {
+		case <-time.After(failedProbePause - time.Since(began)):
+		case <-ctx.Done():
+		}
+	}
+	return err
 }
 
 // fillIndexes sets the Raft indexes of a response that has its header. They include the revision,
