@@ -217,7 +217,7 @@ func TestLeaderOutlastsALongFence(t *testing.T) {
 	deliver, terms := w.net.deliver, map[uint64]bool{}
 	w.net.deliver = func(from, to int, msg any) {
 		deliver(from, to, &frame{slices.DeleteFunc(slices.Clone(msg.(*frame).messages), func(m groupMessage) bool {
-			slow := m.group == 1 && m.GetType() == raftpb.MsgApp
+			slow := m.group == 1 && m.GetType() == raftpb.MsgApp && to != from%4+1 // one follower keeps up
 			if slow {
 				terms[m.GetTerm()] = true
 			}
