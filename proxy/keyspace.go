@@ -51,6 +51,7 @@ type Keyspace struct {
 	Frontier *watch.Frontier
 	Watch    *watch.Service
 
+	nodeID  uint64
 	damaged func(rangeID uint64) bool
 	// ticks counts the calls of Tick.
 	ticks int
@@ -64,7 +65,7 @@ const releaseTimeouts = 2
 // NewKeyspace returns a keyspace that serves from the first cut on. The caller starts and stops
 // Watch, stops Router and closes Ranges.
 func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
-	k := &Keyspace{History: cfg.History, Frontier: watch.NewFrontier(), damaged: cfg.Damaged}
+	k := &Keyspace{History: cfg.History, Frontier: watch.NewFrontier(), nodeID: cfg.Ranges.NodeID, damaged: cfg.Damaged}
 	if k.History == nil {
 		k.History = &remote.History{}
 	}
@@ -131,6 +132,9 @@ func (k *Keyspace) Cut(c *placementpb.Cut) error {
 	k.Ranges.Cut(c) // before the router sends requests to new ranges
 	if err := k.Router.Cut(c); err != nil {
 		return err
+	}
+	if c.Nodes != nil && c.Nodes.Get(k.nodeID).GetRole().Leaving() {
+		k.Router.Delegated().Drain(func() {}) // others stop listening to it once it is removed
 	}
 	k.Watch.Cut(c)
 	k.Feeds.Cut(c)

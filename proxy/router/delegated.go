@@ -80,7 +80,7 @@ func (d *Delegated) AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, ra
 func (d *Delegated) Revoke(permit uint64, lease int64, done func(rangepb.WriteAnswer)) {
 	d.run(func(_ *mvcc.Result, a rangepb.WriteAnswer) { done(a) }, func(_ *Share, exec Exec, end func(*mvcc.Result, error)) func() {
 		o, cancel := d.r.Leasing().newRevoke(&revoke{leases: []int64{lease}}, permit, exec, func(err error) { end(nil, err) })
-		o.kept = true
+		o.kept, o.delegated = true, true
 		o.begin()
 		return cancel
 	})

@@ -206,6 +206,11 @@ func (o *write) again(err error) {
 	if errors.As(err, &re) {
 		o.r.learn(re.Descriptors)
 	}
+	if o.delegated {
+		// The sender retries. A request that lingered here would share this node's fate.
+		o.finish(nil, &rangepb.Error{Kind: rangepb.Dropped})
+		return
+	}
 	if isSentBack(err) {
 		o.takeTurn()
 	}
