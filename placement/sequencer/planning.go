@@ -205,6 +205,8 @@ func (s *Sequencer) stopBlockedRebalance() {
 func (s *Sequencer) followRebalance(c *planner.Cluster, busy bool) {
 	p := &s.planning
 	layout := planner.RangeLayout(c.Members, c.Replicas)
+	// Nothing moves to a member before it has reported its space.
+	busy = busy || slices.ContainsFunc(c.Members, func(m planner.Member) bool { return m.Heard && m.Role.Votes() && m.Unreported })
 	for i := range c.Ranges {
 		r, x := &c.Ranges[i], p.ledgers[i]
 		splitting := r.SplitOrdered && x.replicas.splitOrders.count <= patientSplitOrders

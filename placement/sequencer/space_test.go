@@ -101,3 +101,22 @@ func TestRepairDoesNotWaitForBalancing(t *testing.T) {
 	m.until("the repairs", func() bool { return m.replicasOn(3) == 0 })
 	m.until("balancing after them", func() bool { return m.replicasOn(1) < 9 && m.replicasOn(2) < 9 })
 }
+
+// Nothing moves to a node before its first report, which must not look like a balanced cluster.
+func TestRebalanceWaitsForEveryLiveNodeToReport(t *testing.T) {
+	m := newElasticModel(t, 1, 4, 3, 4)
+	m.set(0, &placementpb.Settings{PlannerOff: proto.Bool(true)})
+	m.reportStores(100 * mib)
+	m.seq.reconciler.store(4).report = nil
+	rebalance := &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_REBALANCE}
+	m.askPlacement(rebalance)
+	for range 50 {
+		m.tick()
+	}
+	rebalance.Poll = true
+	m.wantOutcome(outcomePending, "", m.askPlacement(rebalance))
+	m.wantOutcome(outcomeDone, "", m.run(rebalance))
+	if n := m.replicasOn(4); n != 3 {
+		t.Errorf("the fourth node has %d replicas, want 3", n)
+	}
+}
