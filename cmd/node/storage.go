@@ -17,7 +17,9 @@ func (c *Core) Size() (total, inUse int64) {
 		size = c.engine.Uncompressed
 	}
 	s := size()
-	return s.Total, s.InUse
+	// etcd never reports zero, and JSON output would omit the field.
+	inUse = max(s.InUse, 1)
+	return max(s.Total, inUse), inUse
 }
 
 // LiveKeys returns the number of live keys on this node.
