@@ -105,8 +105,10 @@ func (c *fastCluster) grantsAtOnce(node, term uint64, leases ...int64) bool {
 // marked returns a cluster whose range is fast in term 5.
 func marked(t *testing.T) *fastCluster {
 	c := newFastCluster(t, placementpb.Version3, 3)
-	if c.grantsAtOnce(1, 5) || c.grantsAtOnce(1, 5) {
-		t.Fatal("a mark is used before it is committed")
+	for range 2 {
+		if c.grantsAtOnce(1, 5) {
+			t.Fatal("a mark is used before it is committed")
+		}
 	}
 	if c.commit(); !c.grantsAtOnce(1, 5) {
 		t.Fatal("a committed mark is not used")

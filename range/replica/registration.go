@@ -40,12 +40,6 @@ func (g *registration) String() string {
 	return fmt.Sprintf("%s e=%d session=%d", [...]string{"unregistered", "registering", "registered", "inactive"}[g.phase], g.e, g.session)
 }
 
-// current reports that the node's session is still that of the registration.
-func (g *registration) current() bool {
-	e, session, ok := g.link.Session()
-	return ok && e == g.e && session == g.session
-}
-
 // latchesOpen reports that the Resolve of the registration is visible, given the last
 // proposal that is: only then are latches given out (R3 c).
 func (g *registration) latchesOpen(visibleSeq uint64) bool {
