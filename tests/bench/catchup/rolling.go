@@ -50,7 +50,7 @@ func rollingRestart(ctx context.Context, c *processes.Cluster, o *options) error
 		return nil
 	}
 	idle := func(context.Context) error { <-after(o.span); return nil }
-	err = step("before", idle)
+	err = step("before", func(ctx context.Context) error { return errors.Join(idle(ctx), awaitHealth(ctx, c)) })
 	for _, m := range c.Members {
 		if err == nil {
 			err = step(m.Name+" stops", m.Terminate)
