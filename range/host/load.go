@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/hawser-kv/hawser/durable"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -22,7 +24,7 @@ func (h *Host) load(id uint64) (store.Member, error) {
 	if h.Snapshots.replaces(id) {
 		return nil, errReplacing
 	}
-	called := h.roster.takeCalled(id)
+	called, request := h.roster.takeCalled(id), h.roster.takeRequest(id)
 	if err := h.checkCorruptMark(id); err != nil {
 		return nil, notLoaded(h.Readers, id, err)
 	}
@@ -47,6 +49,9 @@ func (h *Host) load(id uint64) (store.Member, error) {
 	}
 	h.roster.load(id)
 	h.tellGone(r)
+	if request != nil {
+		r.Handle(request)
+	}
 	return &member{Replica: r, host: h, id: id}, nil
 }
 
@@ -152,6 +157,20 @@ type blankMember struct {
 	*replica.Blank
 	host *Host
 	id   uint64
+	// request is the last request for a vote or to append. The replica that takes the blank's
+	// place answers it again, because an answer may be lost in the change.
+	request *raftpb.Message
+}
+
+// Handle takes one item of the inbox.
+func (m *blankMember) Handle(ev any) {
+	if msg, ok := ev.(*raftpb.Message); ok {
+		switch msg.GetType() {
+		case raftpb.MsgPreVote, raftpb.MsgVote, raftpb.MsgApp:
+			m.request = msg
+		}
+	}
+	m.Blank.Handle(ev)
 }
 
 // Flush stages into the round's batch.
@@ -160,5 +179,8 @@ func (m *blankMember) Flush(r *store.Round) { m.Blank.Flush(r.Batch, r) }
 // Close closes it. What comes next for the range loads the replica, if it has begun.
 func (m *blankMember) Close(err error) {
 	m.Blank.Close(err)
+	if m.request != nil && errors.Is(err, store.ErrReloaded) {
+		m.host.roster.keepRequest(m.id, m.request)
+	}
 	m.host.roster.unload(m.id)
 }

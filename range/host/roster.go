@@ -3,6 +3,8 @@ package host
 import (
 	"slices"
 	"sync"
+
+	"go.etcd.io/raft/v3/raftpb"
 )
 
 // roster is which replicas are in memory, and which will be when they can. Its methods are
@@ -17,6 +19,8 @@ type roster struct {
 		// called are the replicas that others have spoken to, of groups that are not
 		// loaded, by group.
 		called map[uint64]uint64
+		// requests wait, by group, while a replica takes the place of a blank one.
+		requests map[uint64]*raftpb.Message
 	}
 }
 
@@ -24,6 +28,7 @@ func newRoster() *roster {
 	r := &roster{}
 	r.mu.loaded = make(map[uint64]func())
 	r.mu.called = make(map[uint64]uint64)
+	r.mu.requests = make(map[uint64]*raftpb.Message)
 	return r
 }
 
@@ -99,6 +104,22 @@ func (r *roster) takeCalled(group uint64) (replicaID uint64) {
 	replicaID = r.mu.called[group]
 	delete(r.mu.called, group)
 	return replicaID
+}
+
+// keepRequest keeps a Raft message for the next load of a group.
+func (r *roster) keepRequest(group uint64, m *raftpb.Message) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.mu.requests[group] = m
+}
+
+// takeRequest returns the message that was kept for a group, or nil.
+func (r *roster) takeRequest(group uint64) *raftpb.Message {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	m := r.mu.requests[group]
+	delete(r.mu.requests, group)
+	return m
 }
 
 // await notes that somebody waits for a range that has no replica here yet.

@@ -1,0 +1,40 @@
+package host
+
+import (
+	"slices"
+	"testing"
+
+	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/hawser-kv/hawser/range/raftlog"
+)
+
+// With one member down, a new range needs the vote of a follower that may be applying the split
+// at that moment. A lost request would leave the range without a leader for an election timeout.
+func TestRequestThatMeetsTheSplitIsAnswered(t *testing.T) {
+	for request, answer := range map[raftpb.MessageType]raftpb.MessageType{
+		raftpb.MsgPreVote: raftpb.MsgPreVoteResp, raftpb.MsgVote: raftpb.MsgVoteResp, raftpb.MsgApp: raftpb.MsgAppResp,
+	} {
+		for rounds := range 2 {
+			r, right := newReceiver(t, descriptor(1, "", "m")), descriptor(2, "m", "")
+			message := func(typ raftpb.MessageType) *raftpb.Message {
+				return &raftpb.Message{Type: typ.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: new(uint64(2)),
+					Index: new(uint64(raftlog.InitialIndex)), LogTerm: new(uint64(raftlog.InitialTerm))}
+			}
+			r.Receive(2, 2, message(raftpb.MsgPreVote))
+			r.run()
+			r.said = nil
+			r.Receive(2, 2, message(request))
+			for range rounds { // the answer is staged, and not yet durable
+				_, err := r.Store.RunRound(0)
+				must(t, err)
+			}
+			begin(t, r.engine.DB, 2, right, 1)
+			r.began(right)
+			r.run()
+			if !slices.ContainsFunc(r.said, func(m *raftpb.Message) bool { return m.GetType() == answer && !m.GetReject() }) {
+				t.Errorf("%s, %d rounds before the split: the replica sent %v", request, rounds, r.said)
+			}
+		}
+	}
+}
