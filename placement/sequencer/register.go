@@ -114,6 +114,9 @@ func (s *Sequencer) report(r *placementpb.Report) {
 	if x == nil {
 		return
 	}
+	if r.FollowersBehind {
+		s.fast.unmark(x)
+	}
 	for i := range x.decided {
 		d := &x.decided[i]
 		if d.entry.MetaIndex != r.MetaIndex || d.entry.MetaIndex == 0 || d.reporting {

@@ -3460,11 +3460,13 @@ func (x *Unlatch) GetOwner() *TxnID {
 // Report says that the decided entry of (range, revision) is committed in the
 // range's log.
 type Report struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
-	MetaIndex     uint64                 `protobuf:"varint,2,opt,name=meta_index,json=metaIndex,proto3" json:"meta_index,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	RangeId   uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	MetaIndex uint64                 `protobuf:"varint,2,opt,name=meta_index,json=metaIndex,proto3" json:"meta_index,omitempty"`
+	// followers_behind is as in GrantRequest.
+	FollowersBehind bool `protobuf:"varint,3,opt,name=followers_behind,json=followersBehind,proto3" json:"followers_behind,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Report) Reset() {
@@ -3509,6 +3511,13 @@ func (x *Report) GetMetaIndex() uint64 {
 		return x.MetaIndex
 	}
 	return 0
+}
+
+func (x *Report) GetFollowersBehind() bool {
+	if x != nil {
+		return x.FollowersBehind
+	}
+	return false
 }
 
 // Deactivate asks to put a range to sleep (R10).
@@ -9123,11 +9132,12 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05right\x18\x03 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x05right\"U\n" +
 	"\aUnlatch\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12/\n" +
-	"\x05owner\x18\x02 \x01(\v2\x19.hawser.placementpb.TxnIDR\x05owner\"B\n" +
+	"\x05owner\x18\x02 \x01(\v2\x19.hawser.placementpb.TxnIDR\x05owner\"m\n" +
 	"\x06Report\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
-	"meta_index\x18\x02 \x01(\x04R\tmetaIndex\"W\n" +
+	"meta_index\x18\x02 \x01(\x04R\tmetaIndex\x12)\n" +
+	"\x10followers_behind\x18\x03 \x01(\bR\x0ffollowersBehind\"W\n" +
 	"\n" +
 	"Deactivate\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x12\n" +

@@ -83,7 +83,7 @@ func (l *leader) say(a *answers) {
 	if l.term != 0 && l.term == a.term {
 		l.proposals.finish(a.finished, l.state.visibleState().resolved)
 		for _, metaIndex := range a.reports {
-			l.reg.report(metaIndex)
+			l.reg.report(metaIndex, l.followersBehind())
 		}
 		if a.refused {
 			// The leader throws away what it evaluated on top of it and registers anew,

@@ -114,6 +114,6 @@ func (l *leader) reportIfVisible(d *placementpb.Decided) {
 		visible = l.state.visibleState().desc.Epoch >= desc.Epoch
 	}
 	if visible {
-		l.reg.report(d.MetaIndex)
+		l.reg.report(d.MetaIndex, l.followersBehind())
 	}
 }

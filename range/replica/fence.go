@@ -32,7 +32,7 @@ type followerLag struct {
 }
 
 // followersBehind reports whether a fence would have to wait for a replica to catch up. Followers
-// fall behind only through writes, so it is enough to say so with grant requests.
+// fall behind only through writes, so it is enough to say so with grant requests and reports.
 func (l *leader) followersBehind() bool {
 	if l.tick >= l.lag.nextLook {
 		l.lag = followerLag{behind: l.group.FollowersBehind(), nextLook: l.tick + 1}

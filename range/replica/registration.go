@@ -67,9 +67,9 @@ func (g *registration) ask(epoch uint64, r *placementpb.GrantRequest) {
 }
 
 // report says that a decided entry is committed in the log (R7).
-func (g *registration) report(metaIndex uint64) {
+func (g *registration) report(metaIndex uint64, followersBehind bool) {
 	g.send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Report{Report: &placementpb.Report{
-		RangeId: g.rangeID, MetaIndex: metaIndex}}})
+		RangeId: g.rangeID, MetaIndex: metaIndex, FollowersBehind: followersBehind}}})
 }
 
 // abort asks for the end of the owner of a latch, if it has not committed (R7).

@@ -187,6 +187,11 @@ func TestCrossingTransactionsDoNotDeadlock(t *testing.T) {
 // TestLaggingRangeIsNotFast: a range that cannot commit without the sequencer's node does not make
 // the other ranges wait at a failover.
 func TestLaggingRangeIsNotFast(t *testing.T) {
+	t.Run("puts", func(t *testing.T) { failOverWithALaggingRange(t, putOf(keyIn(0, "key"), 0)) })
+	t.Run("transactions", func(t *testing.T) { failOverWithALaggingRange(t, putTxn(2)) })
+}
+
+func failOverWithALaggingRange(t *testing.T, load *mvcc.Request) {
 	m := newMeter(t, layout{nodes: 3, replicas: 3, leaders: []int{0, 1}})
 	w, lagging := m.w, putOf(keyIn(0, "key"), 0)
 	deliver := w.net.deliver
@@ -200,7 +205,7 @@ func TestLaggingRangeIsNotFast(t *testing.T) {
 		t.Fatal("the range is not fast at first")
 	}
 	for range 300 {
-		w.ask(t, w.nodes[0], lagging)
+		w.ask(t, w.nodes[0], load)
 	}
 	must(t, w.nodes[0].crashFor(time.Hour, deathNoticed))
 	w.pass(t, deathNoticed)
