@@ -9,6 +9,10 @@ func (w *world) awaitReadiness(last, compacted int64) error {
 		if err := w.quiesce(func() bool { return !n.core.NodeLoad().CatchingUp }); err != nil {
 			return fmt.Errorf("node %d does not catch up in ranges %v: %w", n.index, n.core.NodeLoad().LaggingRanges, err)
 		}
+		// The node reads a range elsewhere while it waits for its snapshot, so it may be ready without it.
+		if err := w.quiesce(func() bool { return !n.listedEverywhere() || w.checker.whole(n) == nil }); err != nil {
+			return fmt.Errorf("node %d: %w: %w", n.index, w.checker.whole(n), err)
+		}
 		if err := n.finish(last, compacted); err != nil {
 			return fmt.Errorf("node %d: %w", n.index, err)
 		}
