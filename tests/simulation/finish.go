@@ -116,13 +116,14 @@ func (w *world) finish() error {
 // finish waits until the node has all revisions up to last and has removed what the
 // compaction left, and looks whether it has.
 func (n *simNode) finish(last, compacted int64) error {
-	c := n.core
 	if err := n.w.quiesce(func() bool {
-		return c.Frontier.Complete(nil, nil) >= last && c.MVCC.Pending() == 0 &&
+		c := n.core // a planned stop may still restart the node
+		return !n.down && c.Frontier.Complete(nil, nil) >= last && c.MVCC.Pending() == 0 &&
 			c.Compactor.Wanted() >= compacted && !c.Compactor.Waiting()
 	}); err != nil {
 		return fmt.Errorf("the compaction does not end: %w", err)
 	}
+	c := n.core
 	left, err := c.MVCC.Garbage()
 	if err == nil && left != 0 {
 		err = fmt.Errorf("%d versions are left by the compaction at %d", left, c.MVCC.Forgotten())
