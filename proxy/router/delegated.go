@@ -38,13 +38,13 @@ func (d *Delegated) Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.Write
 		done(nil, rangepb.WriteAnswer{Err: &rangepb.Error{Kind: rangepb.NotLeader}})
 		return
 	}
-	d.run(done, func(share *Share, exec Exec, end func(*mvcc.Result, error)) func() {
+	d.run(done, func(x *delegation, end func(*mvcc.Result, error)) func() {
 		if req.Range != nil {
-			return r.startQuery(req, share, exec, end)
+			return r.startQuery(req, x.share, x.exec, end)
 		}
-		o := d.newWrite(req, share, exec, end)
-		o.begin()
-		return o.cancel
+		x.write = d.newWrite(req, x.share, x.exec, end)
+		x.write.begin()
+		return x.write.cancel
 	})
 }
 
@@ -69,8 +69,8 @@ func (d *Delegated) AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, ra
 			a = rangepb.WriteAnswer{NoEffect: true}
 		}
 		done(res, a)
-	}, func(share *Share, exec Exec, end func(*mvcc.Result, error)) func() {
-		o := d.newWrite(req, share, exec, end)
+	}, func(x *delegation, end func(*mvcc.Result, error)) func() {
+		o := d.newWrite(req, x.share, x.exec, end)
 		o.asRead()
 		return o.cancel
 	})
@@ -78,8 +78,8 @@ func (d *Delegated) AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, ra
 
 // Revoke revokes a lease. The answer's revision is not below that of the revoke.
 func (d *Delegated) Revoke(permit uint64, lease int64, done func(rangepb.WriteAnswer)) {
-	d.run(func(_ *mvcc.Result, a rangepb.WriteAnswer) { done(a) }, func(_ *Share, exec Exec, end func(*mvcc.Result, error)) func() {
-		o, cancel := d.r.Leasing().newRevoke(&revoke{leases: []int64{lease}}, permit, exec, func(err error) { end(nil, err) })
+	d.run(func(_ *mvcc.Result, a rangepb.WriteAnswer) { done(a) }, func(x *delegation, end func(*mvcc.Result, error)) func() {
+		o, cancel := d.r.Leasing().newRevoke(&revoke{leases: []int64{lease}}, permit, x.exec, func(err error) { end(nil, err) })
 		o.kept, o.delegated = true, true
 		o.begin()
 		return cancel
@@ -90,11 +90,14 @@ func (d *Delegated) newWrite(req *mvcc.Request, share *Share, exec Exec, done fu
 	return &write{r: d.r, req: req, share: share, exec: exec, done: done, spans: req.Spans(), size: requestBytes(req), kept: true, delegated: true}
 }
 
-// Drain refuses further requests, so that their senders run them, and calls done when the
-// current ones have ended.
+// Drain refuses further requests and hands back the transactions that have not sent their commit,
+// so that their senders run them. It calls done when the current requests have ended.
 func (d *Delegated) Drain(done func()) {
 	d.mu.Lock()
 	d.draining = true
+	for e := d.running.Front(); e != nil; e = e.Next() {
+		e.Value.(*delegation).handBack()
+	}
 	idle := d.running.Len() == 0
 	if !idle {
 		d.drained = append(d.drained, done)
@@ -122,13 +125,15 @@ type delegation struct {
 	serial serial
 	share  *Share
 	done   func(*mvcc.Result, rangepb.WriteAnswer)
+	// write is set if the request is a transaction.
+	write *write
 
 	cancel, stopTimer func()
 	ended             bool
 }
 
 // run runs one request, for RequestTimeout at most.
-func (d *Delegated) run(done func(*mvcc.Result, rangepb.WriteAnswer), start func(*Share, Exec, func(*mvcc.Result, error)) (cancel func())) {
+func (d *Delegated) run(done func(*mvcc.Result, rangepb.WriteAnswer), start func(*delegation, func(*mvcc.Result, error)) (cancel func())) {
 	cfg := &d.r.cfg
 	x := &delegation{of: d, serial: serial{spawn: cfg.Go}, done: done}
 	d.mu.Lock()
@@ -141,7 +146,7 @@ func (d *Delegated) run(done func(*mvcc.Result, rangepb.WriteAnswer), start func
 	x.place, x.share = d.running.PushBack(x), cfg.Responses.NewShare()
 	x.exec(func() {
 		x.stopTimer = cfg.After(cfg.RequestTimeout, func() { x.abort(ErrTimeout) })
-		x.cancel = start(x.share, x.exec, func(res *mvcc.Result, err error) { x.exec(func() { x.end(res, err) }) })
+		x.cancel = start(x, func(res *mvcc.Result, err error) { x.exec(func() { x.end(res, err) }) })
 	})
 }
 
@@ -158,6 +163,15 @@ func (x *delegation) abort(err error) {
 	x.exec(func() {
 		x.cancel()
 		x.end(nil, err)
+	})
+}
+
+func (x *delegation) handBack() {
+	x.exec(func() {
+		if x.write != nil && x.write.cancelBeforeCommit() {
+			x.cancel()
+			x.end(nil, &rangepb.Error{Kind: rangepb.Dropped})
+		}
 	})
 }
 

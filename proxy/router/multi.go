@@ -152,6 +152,25 @@ func (m *multi) cancel() {
 	m.withdrawLatches()
 }
 
+// cancelBeforeCommit cancels a coordinated write unless its commit may have been sent. It
+// reports whether it has, in which case the write has no effect.
+func (o *write) cancelBeforeCommit() (cancelled bool) {
+	o.mu.Lock()
+	m := o.mu.multi
+	o.mu.Unlock()
+	if m == nil {
+		return false
+	}
+	m.step(func() []txn.Action {
+		if cancelled = m.coord.BeforeCommit(); !cancelled {
+			return nil
+		}
+		m.over = true
+		return m.coord.Cancel()
+	})
+	return cancelled
+}
+
 func (m *multi) setLatching(rangeID uint64, is bool) {
 	m.o.mu.Lock()
 	defer m.o.mu.Unlock()

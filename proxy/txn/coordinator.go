@@ -379,6 +379,12 @@ func (c *Coordinator) Decided(res *placementpb.TxnResult, err error) []Action {
 	return c.end(c.unlatch(len(c.parts)), out)
 }
 
+// BeforeCommit reports whether the attempt is under way and has not sent its commit. If it is
+// cancelled now, it has no effect.
+func (c *Coordinator) BeforeCommit() bool {
+	return c.state == stateLatching || c.state == stateRecutting || c.state == stateEvaluating
+}
+
 // Cancel says that the caller has left (deadline, client gone, server
 // stopping). No ActEnd follows. A commit under way goes on: it may be decided
 // already, and only S can tell; S is asked to abort.

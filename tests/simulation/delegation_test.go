@@ -3,6 +3,7 @@ package simulation
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -117,4 +118,26 @@ func TestStoppedRouterEndsDelegatedRequests(t *testing.T) {
 	if !drained || !errors.Is(err, router.ErrUnknownFate) {
 		t.Errorf("drained: %v; the client got %v", drained, err)
 	}
+}
+
+// A removal does not wait for delegated transactions, so one that waits for a latch must return
+// to its sender. Its answer would be cut off otherwise.
+func TestDrainHandsBackATransactionThatWaits(t *testing.T) {
+	m := newMeter(t, layout{nodes: 3, replicas: 3, leaders: []int{0}, client: 1})
+	w, drained := m.w, false
+	m.requests(putTxn(2))
+	deliver := w.net.deliver
+	w.net.deliver = func(from, to int, msg any) {
+		deliver(from, to, &frame{slices.DeleteFunc(slices.Clone(msg.(*frame).messages), func(m groupMessage) bool { return m.group == 1 })})
+	}
+	blocker := w.start(t, w.nodes[0], &mvcc.Request{Put: putTxn(2).Txn.Success[0].GetRequestPut()})
+	waiting := w.start(t, m.node, putTxn(2))
+	w.pass(t, 3*roundTrip)
+	w.nodes[0].core.Router.Delegated().Drain(func() { drained = true })
+	if drained {
+		t.Fatal("the transaction was not delegated")
+	}
+	w.until(t, roundTrip, "the end of the delegation", func() bool { return drained })
+	w.net.deliver = deliver
+	w.until(t, 5*time.Second, "both writes", func() bool { return blocker() > 0 && waiting() > blocker() })
 }
