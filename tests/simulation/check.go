@@ -171,6 +171,9 @@ func (c *checker) sameReads(w *world) error {
 		if n.down || c.whole(n) != nil {
 			continue
 		}
+		if damaged, _ := n.core.Ranges.Damaged.List(); len(damaged) > 0 {
+			continue // it serves no read of these, and their erasure may have begun
+		}
 		nodes = append(nodes, n)
 		forgotten = max(forgotten, n.core.MVCC.Floor(nil, nil))
 		rev = min(rev, n.core.MVCC.PendingFrom()-1)
