@@ -1,6 +1,9 @@
 package simulation
 
-import "fmt"
+import (
+	"fmt"
+	"time"
+)
 
 // awaitReadiness waits until no node reports that it is catching up. One that did so for ever would
 // never pass a readiness probe. A replica that catches up by a snapshot has to compact again.
@@ -13,9 +16,30 @@ func (w *world) awaitReadiness(last, compacted int64) error {
 		if err := w.quiesce(func() bool { return !n.listedEverywhere() || w.checker.whole(n) == nil }); err != nil {
 			return fmt.Errorf("node %d: %w: %w", n.index, w.checker.whole(n), err)
 		}
+		// The same holds for a replica that lags. One that sleeps may stay behind, without missing a write.
+		limit := w.time.now + replayWithin
+		if err := w.quiesce(func() bool { return !n.lagsAnother() || w.time.now >= limit }); err != nil {
+			return err
+		}
 		if err := n.finish(last, compacted); err != nil {
 			return fmt.Errorf("node %d: %w", n.index, err)
 		}
 	}
 	return nil
+}
+
+// replayWithin is how long a replica gets to replay what it has missed.
+const replayWithin = 3 * time.Second
+
+// lagsAnother reports whether another node has resolved more of a range that this one holds.
+func (n *simNode) lagsAnother() bool {
+	for id := range n.core.Ranges.Readers.Spans() {
+		own, _ := n.core.Ranges.Readers.Resolved(id)
+		for _, other := range n.w.remaining() {
+			if resolved, ok := other.core.Ranges.Readers.Resolved(id); ok && resolved > own {
+				return true
+			}
+		}
+	}
+	return false
 }
