@@ -102,6 +102,10 @@ compat: build ## COMPAT_OPS requests for each layout of ranges, beside a real et
 sim: ## SIM_SEEDS seeds of one simulated node, and of clusters, with faults
 	HAWSER_SIM_SEEDS=$(SIM_SEEDS) go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/simulation/...
 
+.PHONY: sim-cover
+sim-cover: ## the simulation's statement coverage of the serving packages
+	@.ci/sim-cover -timeout $(LONG_TIMEOUT) $(TESTFLAGS)
+
 .PHONY: crash
 crash: build ## bin/hawser killed CRASH_KILLS times under load, and CRASH_FAULTS faults of a cluster, on a real disk
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_CRASH_KILLS=$(CRASH_KILLS) HAWSER_CRASH_FAULTS=$(CRASH_FAULTS) HAWSER_CRASH_KEYS=$(CRASH_KEYS) \
