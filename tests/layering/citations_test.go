@@ -25,8 +25,8 @@ func rules(t *testing.T) map[string]bool {
 	t.Helper()
 	defined := make(map[string]bool)
 	for name, definition := range map[string]string{
-		"docs/contract.md":    `(?m)^- \*\*((?:etcd|history)/[A-Z]{1,2}\d{1,2})\*\* `,
-		"docs/revisions.md":   `(?m)^(?:\*\*(R\d{1,2}) \(|(I\d) )`,
+		"docs/internals/contract.md":    `(?m)^- \*\*((?:etcd|history)/[A-Z]{1,2}\d{1,2})\*\* `,
+		"docs/internals/revisions.md":   `(?m)^(?:\*\*(R\d{1,2}) \(|(I\d) )`,
 		"docs/differences.md": `(?m)^### (D\d{1,2}) `,
 	} {
 		text, err := os.ReadFile(filepath.Join(moduleRoot(t), filepath.FromSlash(name)))
@@ -80,14 +80,14 @@ func TestCitedRulesExist(t *testing.T) {
 		for _, id := range named.FindAllString(text, -1) {
 			cited++
 			if !defined[id] {
-				t.Errorf("%s: %s stands in no document: rules of etcd's behaviour are in docs/contract.md", where, id)
+				t.Errorf("%s: %s stands in no document: rules of etcd's behaviour are in docs/internals/contract.md", where, id)
 			}
 		}
 		for _, m := range bare.FindAllStringSubmatch(text, -1) {
 			cited++
 			if !defined[m[1]] {
-				t.Errorf("%s: %s stands in no document: cite etcd's behaviour as etcd/%s (docs/contract.md), what a history must show as history/%s, "+
-					"the protocol as R0 to R13 and I1 to I8 (docs/revisions.md), a difference as in docs/differences.md", where, m[1], m[1], m[1])
+				t.Errorf("%s: %s stands in no document: cite etcd's behaviour as etcd/%s (docs/internals/contract.md), what a history must show as history/%s, "+
+					"the protocol as R0 to R13 and I1 to I8 (docs/internals/revisions.md), a difference as in docs/differences.md", where, m[1], m[1], m[1])
 			}
 		}
 	})
