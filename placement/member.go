@@ -100,8 +100,8 @@ func (m *Member) Drive() {
 			data := meta.EncodeCommand(cmd)
 			bytes += len(data)
 			if err := m.group.Propose(data); err != nil {
-				// Everything S judged since rests on it (pitfalls: a proposal
-				// dropped in the middle).
+				// The sequencer validated every later command as if this one
+				// would commit, so it cannot continue without it.
 				s.log.Warn("meta group proposal dropped", zap.Uint64("epoch", m.led), zap.Error(err))
 				m.stepDownLocked()
 				m.resign()

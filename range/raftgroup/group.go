@@ -21,8 +21,8 @@ import (
 var ErrNotLeader = errors.New("raftgroup: not leader")
 
 // ErrNotServing says that the leader has not yet applied an entry of its own
-// term, so it cannot confirm a read (pitfalls: raft skips this check for a
-// single voter).
+// term, so it cannot confirm a read: its commit index may be behind. raft makes
+// this check itself only in groups of more than one voter.
 var ErrNotServing = errors.New("raftgroup: leader has not applied its own term")
 
 // ErrSnapshot says that a snapshot arrived at a group that takes none.
@@ -37,7 +37,9 @@ var ErrLostEntries = errors.New("raftgroup: entries that were acknowledged are l
 // fault of the engine. The entries before it are applied.
 var ErrApply = errors.New("raftgroup: apply")
 
-// Limits that are the same for all groups; reasons in pitfalls.md.
+// Limits that are the same for all groups. A node runs thousands of groups on a few
+// workers, so each group's messages, unacknowledged entries and retained log are
+// bounded in bytes, and one apply cannot hold a worker for long.
 const (
 	maxSizePerMsg    = 256 << 10 // 0 would make raft panic
 	maxCommittedSize = 4 << 20   // bounds one apply; 0 likewise
@@ -383,7 +385,8 @@ func (g *Group) Resign() (err error) {
 }
 
 // ForgetLeader makes a follower forget its leader, whose node is known to be
-// gone, so that it votes for another (pitfalls: many groups).
+// gone, so that it votes for another. A follower ignores vote requests until its
+// election timeout passes, and that never happens to one that gets no ticks.
 func (g *Group) ForgetLeader() (err error) {
 	if g.failed != nil {
 		return g.failed

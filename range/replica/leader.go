@@ -183,8 +183,9 @@ func (l *leader) lookAtLeadership() {
 }
 
 // lose ends the leadership: what is in flight and not applied has an
-// unknown fate, what is not proposed was not applied and is not any more
-// (pitfalls: no re-proposals, ever). What is applied, and not visible yet, has its
+// unknown fate, what is not proposed was not applied and is not any more.
+// Nothing is proposed again: the first copy may still commit, and the next term
+// may change what it was evaluated on. What is applied, and not visible yet, has its
 // answers. Latches are void: no S accepts them under a later term.
 func (l *leader) lose() {
 	l.log.Log(l.election.level(), "lost range leadership", zap.Uint64("term", l.term))

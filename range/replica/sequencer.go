@@ -121,7 +121,7 @@ func (l *leader) handleRegistered(m *placementpb.Registered) {
 	}
 	if m.R0 < l.proposals.revision {
 		// A meta group that was rolled back, or a bug: its grants would go
-		// backwards (pitfalls: an agent refuses a revision that does not grow).
+		// backwards and reuse revisions that this log already holds.
 		l.distrust("r0 is below the log", zap.Int64("r0", m.R0))
 		return
 	}
