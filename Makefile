@@ -5,7 +5,8 @@ SHELL     := /bin/bash
 TOOLS     := $(CURDIR)/bin/tools
 VERSION   := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 COMMIT    := $(shell git rev-parse --short=12 HEAD 2>/dev/null || echo unknown)
-VERSIONPKG := github.com/hawser-kv/hawser/cmd/version
+MODULE    := github.com/hawser-kv/hawser
+VERSIONPKG := $(MODULE)/cmd/version
 LDFLAGS   := -X $(VERSIONPKG).Version=$(VERSION) -X $(VERSIONPKG).Commit=$(COMMIT)
 
 # What a caller may set: make fuzz FUZZTIME=10m, make test TESTFLAGS=-v ...
@@ -28,7 +29,8 @@ PEER_DELAY   ?= $(HAWSER_PEER_DELAY)
 export HAWSER_PEER_DELAY := $(PEER_DELAY)
 BENCHCOUNT   ?= 6
 PLATFORMS    ?= linux/amd64 linux/arm64 darwin/arm64
-UNIT_TESTS   ?= ./mvcc/... ./range/... ./placement/... ./proxy/... ./cmd/config/... ./proto/...
+# Every package outside tests/.
+UNIT_TESTS   ?= $(filter-out $(MODULE)/tests/%,$(shell go list ./...))
 KUBE_TESTS   ?= $(addprefix k8s.io/apiserver/pkg/,storage/etcd3 storage/cacher registry/generic/registry)
 
 UI_TEST := cd tests/ui && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_UI_SCREENSHOTS=$(CURDIR)/bin/screenshots go test -count=1
@@ -37,7 +39,7 @@ UI_TEST := cd tests/ui && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_UI_SCREENSHO
 
 .PHONY: help
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## build bin/hawser
@@ -64,11 +66,27 @@ dist-test: dist ## unpack this platform's packages outside the checkout and serv
 etcdctl: ## build bin/etcdctl, the client of etcd 3.7.3
 	cd tests/etcd && go build -o $(CURDIR)/bin/etcdctl go.etcd.io/etcd/etcdctl/v3
 
+# The servers that tests start, built once for all packages: bin/hawser, and one for which a delete
+# of three keys is a large delete.
+TEST_SERVERS := HAWSER_BINARY=$(CURDIR)/bin/test/hawser HAWSER_SHIPPED_BINARY=$(CURDIR)/bin/hawser
+
+.PHONY: test-servers
+test-servers: build
+	go build -ldflags '-w -X $(MODULE)/cmd/node.wideDeleteKeys=2' -o bin/test/hawser ./cmd/hawser
+
 # -count=1: some tests run the built server, which the test cache does not see.
-# -p 4: the packages that start clusters spend much of their time waiting.
+# -p, -parallel: the tests that start clusters spend much of their time waiting.
+SUITE_FLAGS = -count=1 -p 4 -parallel 4 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+# go test starts packages in the order given, and these take longest.
+SLOWEST := $(addprefix ./tests/,simulation integration crash compat backup)
+
 .PHONY: test
-test: ## all tests that a change must pass (about ten minutes at most)
-	go test -count=1 -p 4 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./...
+test: test-servers ## the tests of every package, without the long runs (under five minutes)
+	$(TEST_SERVERS) go test -short $(SUITE_FLAGS) $(SLOWEST) ./...
+
+.PHONY: test-long
+test-long: test-servers ## the long runs that `make test` skips or shortens
+	$(TEST_SERVERS) .ci/long $(SUITE_FLAGS)
 
 .PHONY: test-ui
 test-ui: build ## the web console in headless Chromium (or CHROMIUM) on three nodes; screenshots in bin/screenshots
@@ -79,18 +97,20 @@ test-alerts: ## check and test the Prometheus alert rules (needs promtool)
 	promtool check rules packaging/monitoring/alerts.yaml
 	promtool test rules packaging/monitoring/alerts_test.yaml
 
-# The packages that need no server of their own, from go test's cache where nothing
-# has changed.
 .PHONY: unit
-unit: ## the tests beside the code, cached (about a minute when all is new)
-	go test -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(UNIT_TESTS)
+unit: ## the tests beside the code, cached (about two minutes when all is new)
+	go test -short -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(UNIT_TESTS)
 
 .PHONY: race-unit
 race-unit: ## the tests beside the code under the race detector
 	go test -race -count=1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(UNIT_TESTS)
 
+.PHONY: race-cluster
+race-cluster: ## one test of a cluster under the race detector
+	go test -race -count=1 -timeout $(TEST_TIMEOUT) -run '^TestThreeNodesAreOneEtcd$$' $(TESTFLAGS) ./tests/integration
+
 .PHONY: race
-race: ## the same tests under the race detector
+race: ## every test, the long runs included, under the race detector
 	go test -race -count=1 -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./...
 
 .PHONY: compat
@@ -119,7 +139,14 @@ upgrade: build $(RELEASES:%=bin/releases/%/hawser) ## rolling upgrade from earli
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
 		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/upgrade/...
 
+.PHONY: upgrade-latest
+upgrade-latest: build bin/releases/$(lastword $(RELEASES))/hawser ## one rolling upgrade of three nodes from the latest release
+	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
+		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestRollingUpgrade$$/^$(lastword $(RELEASES))-3$$' $(TESTFLAGS) ./tests/upgrade
+
 bin/releases/%/hawser:
+	@git cat-file -e '$*^{commit}' 2>/dev/null || { \
+		echo "Release $* is not in this checkout's history. Use a full clone, or run 'git fetch --unshallow'." >&2; exit 1; }
 	set -eo pipefail; src=$$(mktemp -d); trap 'rm -rf "$$src"' EXIT; git archive $* | tar -x -C "$$src"; \
 		go build -C "$$src" -ldflags '-X $(VERSIONPKG).Version=$*' -o $(CURDIR)/$@ ./cmd/hawser
 
@@ -209,7 +236,7 @@ generate-check: $(TOOLS)/.generate
 	$(TOOLS)/protogen -check -plugins $(TOOLS) .
 
 .PHONY: ci
-ci: fmt-check lint generate-check build test race-unit ## what a commit must pass: format, lint, generated code, tests, races
+ci: fmt-check lint generate-check build test test-long race-unit race-cluster upgrade-latest ## what a commit must pass: format, lint, generated code, tests, long runs, races, an upgrade
 
 $(TOOLS)/.generate: .ci/tools/go.mod .ci/tools/go.sum $(wildcard .ci/tools/protogen/*.go)
 	mkdir -p $(TOOLS)
