@@ -3,10 +3,8 @@ package compat
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
 
@@ -58,6 +56,8 @@ func (s etcdServer) Stop()                                 { s.running.Stop() }
 type Hawser struct {
 	// Flags are appended to the command line.
 	Flags []string
+	// Shipped selects ShippedBinary instead of HawserBinary.
+	Shipped bool
 }
 
 // Name implements Target.
@@ -66,7 +66,11 @@ func (Hawser) Name() string { return "hawser" }
 // Start implements Target.
 func (h Hawser) Start(t testing.TB) Server {
 	t.Helper()
-	binary := HawserBinary(t)
+	find := HawserBinary
+	if h.Shipped {
+		find = ShippedBinary
+	}
+	binary := find(t)
 	running := etcdtools.StartServer(t, func(client string) *exec.Cmd {
 		args := append([]string{
 			"--data-dir", filepath.Join(t.TempDir(), "data"),
@@ -102,44 +106,4 @@ func (s hawserServer) Split(ctx context.Context, keys [][]byte) error {
 		}
 	}
 	return nil
-}
-
-var hawserBuild struct {
-	sync.Once
-	dir string
-	err error
-}
-
-// HawserBinary returns the path of the hawser command: $HAWSER_BINARY, or built from this tree, once in a process.
-// RemoveHawserBinary removes what was built.
-func HawserBinary(t testing.TB) string {
-	t.Helper()
-	if path := os.Getenv("HAWSER_BINARY"); path != "" {
-		return path
-	}
-	hawserBuild.Do(func() {
-		if hawserBuild.dir, hawserBuild.err = os.MkdirTemp("", "hawser-compat-"); hawserBuild.err != nil {
-			return
-		}
-		// A delete of three keys takes the way of one of millions.
-		args := []string{"build", "-o", hawserBuild.dir, "-ldflags", "-X github.com/hawser-kv/hawser/cmd/node.wideDeleteKeys=2"}
-		if raceDetector {
-			args = append(args, "-race")
-		}
-		out, err := exec.Command("go", append(args, "github.com/hawser-kv/hawser/cmd/hawser")...).CombinedOutput()
-		if err != nil {
-			hawserBuild.err = fmt.Errorf("go build ./cmd/hawser: %w\n%s", err, out)
-		}
-	})
-	if hawserBuild.err != nil {
-		t.Fatal(hawserBuild.err)
-	}
-	return filepath.Join(hawserBuild.dir, "hawser")
-}
-
-// RemoveHawserBinary is for TestMain, after all tests.
-func RemoveHawserBinary() {
-	if hawserBuild.dir != "" {
-		os.RemoveAll(hawserBuild.dir)
-	}
 }
