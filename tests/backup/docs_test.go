@@ -22,9 +22,9 @@ var (
 	hashLine    = regexp.MustCompile(`(?m)^127\.0\.0\.1:\d+, (\d+), `)
 )
 
-// runPage runs the shell blocks of a manual page as one script, and returns its output. The page's
-// first server is the given one, and its other addresses become reserved ports.
-func runPage(t *testing.T, page, server string) string {
+// runPage runs the shell blocks of manual pages as one script, and returns its output. Their
+// first server is the given one, and their other addresses become reserved ports.
+func runPage(t *testing.T, server string, pages ...string) string {
 	dir := testcluster.Dir(t)
 	bin := t.TempDir()
 	for name, path := range map[string]string{
@@ -36,7 +36,11 @@ func runPage(t *testing.T, page, server string) string {
 	script := "trap 'kill $(jobs -p); wait' EXIT\n"
 	// Some commands of etcdctl start their timeout before they read the environment.
 	script += `etcdctl() { env -u ETCDCTL_COMMAND_TIMEOUT etcdctl --command-timeout 2m "$@"; }` + "\n"
-	for _, block := range shellBlock.FindAllStringSubmatch(string(must(os.ReadFile(filepath.Join("../../docs", page)))(t)), -1) {
+	var text []byte
+	for _, page := range pages {
+		text = append(text, must(os.ReadFile(filepath.Join("../../docs", page)))(t)...)
+	}
+	for _, block := range shellBlock.FindAllStringSubmatch(string(text), -1) {
 		for line := range strings.Lines(block[1]) {
 			if strings.HasSuffix(line, "&\n") && !strings.Contains(line, "--listen-peer-urls") && !strings.HasPrefix(line, "hawser backup") {
 				line = strings.TrimSuffix(line, "&\n") + "--listen-peer-urls http://" + ports.Loopback(t) + " &\n"
@@ -62,7 +66,7 @@ func runPage(t *testing.T, page, server string) string {
 	cmd.Dir, cmd.Stderr = dir, &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s\n%s", page, err, out, stderr.String()[max(0, stderr.Len()-4000):])
+		t.Fatalf("%s: %v\n%s\n%s", pages, err, out, stderr.String()[max(0, stderr.Len()-4000):])
 	}
 	return string(out)
 }
@@ -84,7 +88,7 @@ func TestBackupPage(t *testing.T) {
 	t.Parallel()
 	n := testcluster.Start(t, testcluster.Options{})
 	must(n.Client().Put(t.Context(), "/greeting", "hello"))(t)
-	out := runPage(t, "backup.md", address(n))
+	out := runPage(t, address(n), "backup.md", "recovery.md")
 	wantOutput(t, out, 2, 3)
 	for _, want := range []string{"Wrote full", "Created recovered", "Wrote incremental", "Restored revision 2 of backup", "/app/mode\nfast\n"} {
 		if !strings.Contains(out, want) {
@@ -97,7 +101,7 @@ func TestMigrationPage(t *testing.T) {
 	t.Parallel()
 	etcd := etcdtools.StartEtcd(t)
 	must(dial(t, etcd.Endpoint, "").Put(t.Context(), "/greeting", "hello"))(t)
-	wantOutput(t, runPage(t, "migration.md", etcd.Endpoint), 1, 4)
+	wantOutput(t, runPage(t, etcd.Endpoint, "migration.md"), 1, 4)
 }
 
 func TestStatusPrintsWhatEtcdutlPrints(t *testing.T) {
