@@ -13,9 +13,6 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// maxMetaVoters is the most voters that the meta group has.
-const maxMetaVoters = 5
-
 // clusterView is everything that a server could find out about the cluster.
 type clusterView struct {
 	nodes      *placementpb.NodeList
@@ -245,7 +242,7 @@ func (v *clusterView) replication(replicas int) replication {
 	if len(v.metaVoters) > 0 {
 		voting = v.metaVoters
 	}
-	size := min(len(voting), max(maxMetaVoters, len(v.metaVoters)))
+	size := min(len(voting), max(placementpb.MaxMetaVoters, len(v.metaVoters)))
 	margin := size - (size/2 + 1)
 	for _, node := range voting {
 		if load := v.loads[node]; load == nil || load.CatchingUp {

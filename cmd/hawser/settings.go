@@ -14,10 +14,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
-
-// autoReplicas is the number of replicas that the admin service defines as auto.
-const autoReplicas = 5
 
 // setting is one cluster setting. parse accepts whatever format prints.
 type setting struct {
@@ -216,7 +214,7 @@ func parseSettings(args []string) (*adminpb.ClusterSettings, error) {
 
 func parseReplicas(text string) (*uint32, error) {
 	if text == "auto" {
-		return new(uint32(autoReplicas)), nil
+		return new(uint32(placementpb.AutoReplicas)), nil
 	}
 	n, err := strconv.ParseUint(text, 10, 32)
 	if err != nil || n == 0 {
@@ -226,7 +224,7 @@ func parseReplicas(text string) (*uint32, error) {
 }
 
 func replicasText(n uint32) string {
-	if n == autoReplicas {
+	if n == placementpb.AutoReplicas {
 		return "auto"
 	}
 	return decimal(uint64(n))

@@ -53,7 +53,7 @@ func foundingOf(cluster config.Cluster, replicas int) *placementpb.Founding {
 		return nil
 	}
 	if replicas == config.ReplicasAuto {
-		replicas = autoReplicas
+		replicas = placementpb.AutoReplicas
 	}
 	f := &placementpb.Founding{Replicas: uint32(min(replicas, len(cluster.Members)))}
 	for _, m := range cluster.Members {

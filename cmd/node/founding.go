@@ -12,18 +12,10 @@ import (
 
 	"github.com/hawser-kv/hawser/durable"
 	"github.com/hawser-kv/hawser/placement/meta"
-	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
-)
-
-const (
-	maxMetaVoters = planner.MaxMetaVoters
-	// autoReplicas is the most voters that --replicas auto gives a range, so that five members
-	// survive any two failures.
-	autoReplicas = 5
 )
 
 // foundingFormat is the version of the row with the Founding.
@@ -66,7 +58,7 @@ func (f founding) replicaTarget(flag int) int {
 	if f.replicas() < len(f.Members) {
 		return f.replicas()
 	}
-	return max(f.replicas(), cmp.Or(flag, autoReplicas))
+	return max(f.replicas(), cmp.Or(flag, placementpb.AutoReplicas))
 }
 
 func (f founding) ids() []uint64 {
@@ -96,7 +88,7 @@ func (f founding) otherFlags(ofData, ofFlags uint64) error {
 
 // metaVoters are the nodes that carry the meta group. The replica id of each is its place
 // among them, from 1.
-func (f founding) metaVoters() []uint64 { return f.ids()[:min(len(f.Members), maxMetaVoters)] }
+func (f founding) metaVoters() []uint64 { return f.ids()[:min(len(f.Members), placementpb.MaxMetaVoters)] }
 
 // bootstrapsMeta reports whether a node is among the first voters of the meta group. Any other
 // starts with an uninitialized replica.

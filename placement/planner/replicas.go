@@ -8,9 +8,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// MaxMetaVoters is the most voters that the meta group gets. More would only make each
-// decision wait for more disks.
-const MaxMetaVoters = 5
+// MaxMetaVoters is placementpb.MaxMetaVoters.
+const MaxMetaVoters = placementpb.MaxMetaVoters
 
 // Member is a node as the replica planner sees it.
 type Member struct {

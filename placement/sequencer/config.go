@@ -64,7 +64,7 @@ func (c *Config) EnsureDefaults() {
 	c.WakeTicks = cmp.Or(c.WakeTicks, 10)
 	c.SplitTicks = cmp.Or(c.SplitTicks, 50)
 	c.UpgradeTicks = cmp.Or(c.UpgradeTicks, 30)
-	c.Replicas = cmp.Or(c.Replicas, 5)
+	c.Replicas = cmp.Or(c.Replicas, placementpb.AutoReplicas)
 	c.PromoteTicks = cmp.Or(c.PromoteTicks, 600)
 	c.MinRangeMaxBytes = cmp.Or(c.MinRangeMaxBytes, placementpb.MinRangeMaxBytes)
 	c.TickMillis = cmp.Or(c.TickMillis, 100)

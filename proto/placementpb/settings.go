@@ -14,8 +14,12 @@ const (
 
 	// MinRangeMaxBytes keeps a mistyped size from cutting a store into millions of ranges.
 	MinRangeMaxBytes = 64 << 10
-	// AutoReplicas is the replica target that `auto` stands for.
+	// AutoReplicas is the replica target that `auto` stands for. Five members then survive any
+	// two failures.
 	AutoReplicas = 5
+	// MaxMetaVoters is the most voters that the meta group gets. More would only make each
+	// decision wait for more disks.
+	MaxMetaVoters = 5
 )
 
 // WithDefaults returns a copy in which every field is present. s may be nil.

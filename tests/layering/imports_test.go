@@ -103,7 +103,7 @@ backup                 backup/... mvcc placement/auth placement/meta proto/place
 cmd/version
 cmd/config                                                                 !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 cmd/node               backup/... durable space cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
-cmd/hawser             backup/... cmd/config cmd/version cmd/node proto/adminpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+cmd/hawser             backup/... cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # tests may import everything
 tests/...              backup/... durable space cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
