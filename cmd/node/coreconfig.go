@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
+	"github.com/hawser-kv/hawser/space"
 )
 
 // newIDs draws a cluster and a node id; both fit a positive int64, which some
@@ -91,13 +92,13 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		Connect:      n.connect,
 		Store: store.Config{
 			Shards: c.Shards, MetaShard: true,
-			TickInterval: c.HeartbeatInterval, ReserveBytes: reserveBytes,
+			TickInterval: c.HeartbeatInterval, ReserveBytes: space.Reserve,
 			FreeBytes: func() (uint64, error) {
 				if n.core == nil {
-					return reserveBytes * 2, nil // opening: looked at with the first tick
+					return space.Reserve * 2, nil // opening: looked at with the first tick
 				}
 				n.core.engine.Poll()
-				return n.core.freeBytes()
+				return n.core.engine.FreeBytes()
 			},
 		},
 		QuotaBytes: c.QuotaBackendBytes,

@@ -22,11 +22,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/space"
 )
-
-// reserveBytes is the room on disk below which puts are refused.
-const reserveBytes = space.Reserve
 
 // Config says how a node runs. The zero value of FS is the disk.
 type Config struct {

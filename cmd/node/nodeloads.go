@@ -19,7 +19,7 @@ type nodeLoads = map[uint64]*placementpb.NodeLoad
 // NodeLoad says how busy this node is.
 func (c *Core) NodeLoad() *placementpb.NodeLoad {
 	used, _ := c.Size()
-	free, _ := c.freeBytes() // 0: not known
+	free, _ := c.engine.FreeBytes() // 0: not known
 	behind, lagging := c.catchUp.lagging()
 	return &placementpb.NodeLoad{
 		CatchingUp: behind, LaggingRanges: lagging,

@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/range/shortage"
+	"github.com/hawser-kv/hawser/space"
 )
 
 const (
@@ -46,7 +47,7 @@ func (s saveSource) save(ctx context.Context, pause func()) (proxy.SnapshotFile,
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	space := scratch.Space{Dir: c.engine.Dir(), Reserve: reserveBytes + scratchMarginBytes, Free: c.freeBytes, BesideServer: true}
+	space := scratch.Space{Dir: c.engine.Dir(), Reserve: space.Reserve + scratchMarginBytes, Free: c.engine.FreeBytes, BesideServer: true}
 	if c.cfg.Engine.FS != vfs.Default {
 		space.Dir = os.TempDir() // bbolt needs a real file.
 	}

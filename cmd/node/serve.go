@@ -47,7 +47,7 @@ func (n *Node) serve(ready <-chan struct{}) error {
 		NoGateway: n.cfg.NoGRPCGateway, Origins: n.cfg.CORS, Hosts: n.cfg.HostWhitelist, Debug: debug,
 		NoConsole: n.cfg.NoConsole, Diagnose: n.diagnose,
 		Inspector: n.startInspector(),
-		Ready:     ready, LocalRead: c.readLocally, Readiness: readinessOf(c),
+		Ready:     ready, LocalRead: func() error { return c.engine.ProbeRead(foundingKey) }, Readiness: readinessOf(c),
 		Stalled: func() error {
 			_, err := c.stalled()
 			return err

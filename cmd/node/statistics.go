@@ -102,7 +102,7 @@ func (n *monitoredNode) Session() ([2]uint64, bool) {
 
 func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
 	c := n.c
-	free, _ := c.freeBytes() // 0 keeps replicas away from a disk that cannot be read
+	free, _ := c.engine.FreeBytes() // 0 keeps replicas away from a disk that cannot be read
 	report := &placementpb.StoreReport{
 		DiskUsed: uint64(c.engine.Size().Total), DiskFree: free, Quota: uint64(max(c.cfg.QuotaBytes, 0)), Ranges: ranges,
 	}

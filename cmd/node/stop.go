@@ -10,6 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/store"
+	"github.com/hawser-kv/hawser/space"
 )
 
 // giveUpTimeout bounds the hand-over of a start that is given up.
@@ -148,8 +149,8 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 // Nothing rests on it: without room the engine would try again and again, and a
 // slow disk must not keep the node from its end.
 func (n *Node) flush(ctx context.Context) {
-	free, err := n.core.freeBytes()
-	if err == nil && free < reserveBytes {
+	free, err := n.core.engine.FreeBytes()
+	if err == nil && free < space.Reserve {
 		err = store.ErrNoSpace
 	}
 	if err == nil {

@@ -2,11 +2,8 @@ package node
 
 import (
 	"context"
-	"math"
 
 	"go.uber.org/zap"
-
-	"github.com/hawser-kv/hawser/range/engine"
 )
 
 // Size returns the bytes of the engine on disk, and those of them that are needed. With a
@@ -40,12 +37,3 @@ func (c *Core) wantsRoom() bool { return c.LowSpace() || c.quota.over.Load() || 
 // Defragment rewrites the engine so that what is deleted takes no room. Reads
 // and writes go on meanwhile.
 func (c *Core) Defragment(ctx context.Context) error { return asCorrupt(c.engine.Defragment(ctx)) }
-
-// freeBytes is the room left on the disk.
-func (c *Core) freeBytes() (uint64, error) {
-	usage, err := c.cfg.Engine.FS.GetDiskUsage(c.engine.Dir())
-	if err == nil && engine.ReportsNoSize(usage) {
-		return math.MaxInt64, nil
-	}
-	return usage.AvailBytes, err
-}

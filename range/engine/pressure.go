@@ -1,10 +1,13 @@
 package engine
 
-import "time"
+import (
+	"time"
 
-// MaxPressure is the pressure at which the engine should get no more writes from clients. It
-// equals replica.MaxPressure.
-const MaxPressure = 16
+	"github.com/hawser-kv/hawser/range/shortage"
+)
+
+// MaxPressure is the pressure at which the engine should get no more writes from clients.
+const MaxPressure = shortage.MaxPressure
 
 const (
 	// pressedSublevels is the depth of level 0 at which pressure begins, two above the depth at

@@ -2,10 +2,12 @@ package replica
 
 import (
 	"go.etcd.io/raft/v3/raftpb"
+
+	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // MaxPressure is the pressure at which a node accepts no more writes.
-const MaxPressure = 16
+const MaxPressure = shortage.MaxPressure
 
 const (
 	// unpressedTickBytes is halved for each step of pressure to give what a range may write per
