@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -168,6 +169,7 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 		cfg.Logger = zap.NewNop()
 	}
 	cfg.ElectionTicks = cmp.Or(cfg.ElectionTicks, 10)
+	cfg.Store.TickInterval = cmp.Or(cfg.Store.TickInterval, config.DefaultHeartbeatInterval)
 	if cfg.Random == nil {
 		cfg.Random = rand.Reader
 	}

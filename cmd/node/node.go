@@ -16,6 +16,7 @@ import (
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -60,7 +61,9 @@ type Node struct {
 	forced bool
 	// openFiles is how many file descriptors the engine may use for its tables.
 	openFiles int
-	running   sync.WaitGroup
+	// tasks is the background work, and running the goroutines that serve the network.
+	tasks   *background.Group
+	running sync.WaitGroup
 	// draining ends the Watch streams, stopping the background work.
 	draining chan struct{}
 	stopping chan struct{}
@@ -82,7 +85,7 @@ func newNode(cfg Config) (_ *Node, err error) {
 		cfg.FS = vfs.Default
 	}
 	n := &Node{
-		cfg: cfg, log: cfg.Logger, metrics: proxy.NewMetrics(),
+		cfg: cfg, log: cfg.Logger, metrics: proxy.NewMetrics(), tasks: background.NewGroup(background.System{}),
 		draining: make(chan struct{}), stopping: make(chan struct{}), failed: make(chan error, 1),
 	}
 	// Its keys first: what is asked for and cannot be had is found before the data is
@@ -180,11 +183,9 @@ func (n *Node) begin(ctx context.Context) error {
 	}
 	c.Compactor.Start(faulted("compaction, which has stopped"))
 	c.Materialiser.Start(faulted("a large deletion, which has stopped"))
-	n.background(n.tick)
-	n.background(n.tickLeases)
+	c.StartTasks(n.tasks, n.fail)
 	n.background(n.watchStore)
 	n.background(n.tendKnown)
-	n.background(n.logSplits)
 	n.background(n.giveMemoryBack)
 	n.background(n.reclaim)
 	n.background(func() { c.Ranges.Prefetch(n.stopping) })
@@ -204,6 +205,7 @@ func (n *Node) begin(ctx context.Context) error {
 	if err := n.join(ctx); err != nil {
 		return err
 	}
+	c.StartMemberTasks(n.tasks)
 	if c.AutoCompaction(n.cfg.Config) != nil {
 		n.background(n.autoCompact)
 	}
@@ -219,24 +221,6 @@ func (n *Node) begin(ctx context.Context) error {
 
 // background runs fn until the node stops.
 func (n *Node) background(fn func()) { n.running.Go(fn) }
-
-// awaitFor is how long a read may wait inside a range; the router's request
-// timeout, 105 s at most, comes first.
-const awaitFor = 2 * time.Minute
-
-func (n *Node) tick() {
-	t := time.NewTicker(n.cfg.HeartbeatInterval)
-	defer t.Stop()
-	await := ticksOf(awaitFor, n.cfg.HeartbeatInterval)
-	for {
-		select {
-		case <-n.stopping:
-			return
-		case <-t.C:
-			n.core.Tick(await)
-		}
-	}
-}
 
 // tendKnown takes the keys that were there at the start into the filter of known
 // keys, 200,000 a second, and looks now and then whether there is more to do.
@@ -264,21 +248,6 @@ func (n *Node) tendKnown() {
 			t.Reset(rest)
 		default:
 			t.Reset(pause)
-		}
-	}
-}
-
-// logSplits sums up the splits of a second in a line.
-func (n *Node) logSplits() {
-	t := time.NewTicker(time.Second)
-	defer t.Stop()
-	for {
-		select {
-		case <-n.stopping:
-			n.core.Ranges.LogSplits()
-			return
-		case <-t.C:
-			n.core.Ranges.LogSplits()
 		}
 	}
 }

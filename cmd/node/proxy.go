@@ -191,6 +191,7 @@ func (p *Proxy) Close(ctx context.Context) (err error) {
 func (p *Proxy) stop() {
 	n := p.n
 	close(n.stopping)
+	n.tasks.Stop()
 	if n.server != nil {
 		n.server.Stop()
 	}
@@ -206,6 +207,7 @@ func (p *Proxy) stop() {
 		p.conns.Stop()
 	}
 	n.running.Wait()
+	n.tasks.Wait()
 	if p.certificates != "" {
 		if err := os.RemoveAll(p.certificates); err != nil {
 			n.log.Warn("failed to remove the generated certificates", zap.Error(err))

@@ -126,6 +126,7 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 		}
 	}
 	close(n.stopping)
+	n.tasks.Stop()
 	c.Router.Stop()
 	c.expirer.end()
 	c.Compactor.Stop()
@@ -136,6 +137,7 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	n.peering.stop()
 	c.Watch.Stop()
 	n.running.Wait()
+	n.tasks.Wait()
 	<-drainDelegated(c.Router) // they may have views of the engine
 	if c.Members.wasRemoved() {
 		c.engine.Abandon() // its directory may be deleted at this moment

@@ -30,6 +30,9 @@ const picture = `
 # what all durable formats share
 durable                                                                    !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 
+# the seam for time and goroutines, which any package that may import "time" may use
+background                                                                 !net !os
+
 # when a node has enough storage space
 space                                                                      !time !net !os
 
@@ -168,6 +171,9 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 				return "must not import " + imported + ": let the caller pass what is needed, through an interface declared here", true
 			}
 		}
+		return "", false
+	}
+	if ours == "background" && !slices.Contains(r.forbidden, "time") {
 		return "", false
 	}
 	for _, a := range r.allowed {

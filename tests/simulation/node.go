@@ -32,11 +32,7 @@ import (
 // errCrash is what the engine commit before which the node crashes gets.
 var errCrash = errors.New("simulation: the node crashes before this commit")
 
-const (
-	tickInterval = 100 * time.Millisecond
-	// awaitTicks is how long a read waits for its revision.
-	awaitTicks = 200
-)
+const tickInterval = 100 * time.Millisecond
 
 // simNode is a node, its disk and its clock.
 type simNode struct {
@@ -46,6 +42,8 @@ type simNode struct {
 	disk  *disk
 	clock clock
 	core  *node.Core
+	// tasks runs the background work of its current life.
+	tasks *taskRuntime
 	// peers is the way to the other nodes, nil if there are none.
 	peers *peers
 	// frames are the Raft messages of the round, by the node that they go to.
@@ -101,6 +99,8 @@ func (n *simNode) start() error {
 	if n.w.clustered() {
 		n.peers = newPeers(n)
 	}
+	life := n.life
+	n.tasks = newTaskRuntime(n.clock, func(d time.Duration, f func()) func() { return n.afterIn(life, d, f) })
 	cfg := n.config()
 	if n.peers == nil {
 		cfg.Connect = nil // a world of one node has no network
@@ -124,7 +124,9 @@ func (n *simNode) start() error {
 	if n.peers != nil {
 		n.peers.begin()
 	}
+	core.StartTasks(n.tasks.group, n.w.failed)
 	core.Begin()
+	core.StartMemberTasks(n.tasks.group)
 	if n.w.operator != nil {
 		n.addresses = transport.NewAddresses(core.Locate)
 		n.seekAdmission(0)
@@ -291,7 +293,6 @@ func (n *simNode) afterIn(life int, d time.Duration, f func()) (stop func()) {
 func (n *simNode) tickLater() {
 	n.after(tickInterval, func() {
 		n.core.Store.Tick()
-		n.core.Tick(awaitTicks)
 		n.w.failedIf(n.w.mover.ticked(n))
 		if err := n.core.Store.PollSpace(); err != nil {
 			n.w.failed(err)
@@ -388,6 +389,7 @@ const (
 )
 
 func (n *simNode) close() error {
+	n.tasks.stop()
 	n.endTransfers()
 	n.core.Router.Stop()
 	n.w.stats.Slept += int(n.core.Store.Stats().Unloads)

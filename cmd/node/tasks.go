@@ -1,0 +1,37 @@
+package node
+
+import (
+	"time"
+
+	"github.com/hawser-kv/hawser/background"
+)
+
+// awaitFor is how long a read may wait inside a range. The router's request timeout, at most
+// 105 s, comes first.
+const awaitFor = 2 * time.Minute
+
+// leaseTick is the resolution of the lease clock. It is not the heartbeat interval: a long one
+// would delay expiry, and with a short one a busy node drops ticks and the clock runs slow.
+const leaseTick = 100 * time.Millisecond
+
+// StartTasks starts the background work that a node does from the moment its data is open. The
+// server and the simulation both call it, before Begin, and stop the group before Close. fail is
+// told of a fault that must end the node.
+func (c *Core) StartTasks(g *background.Group, fail func(error)) {
+	heartbeat := c.cfg.Store.TickInterval
+	awaitTicks := ticksOf(awaitFor, heartbeat)
+	g.Every(heartbeat, func(*background.Task) { c.Tick(awaitTicks) })
+	if c.cfg.Sequencer.SeparateLeaseTicks {
+		g.Every(leaseTick, func(*background.Task) { c.Placement.TickLeases() })
+	}
+	g.Go(func(t *background.Task) {
+		for running := true; running; {
+			running = t.Sleep(time.Second)
+			c.Ranges.LogSplits()
+		}
+	})
+}
+
+// StartMemberTasks starts the background work that begins when the node has joined its cluster.
+func (c *Core) StartMemberTasks(g *background.Group) {
+}

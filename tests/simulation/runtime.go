@@ -1,0 +1,110 @@
+package simulation
+
+import (
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/hawser-kv/hawser/background"
+)
+
+// startTime is what every simulated clock shows when the world begins.
+var startTime = time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
+
+// taskRuntime runs the background tasks of one process as coroutines. Each resumption is a timer
+// of the world, so the seed decides what happens between two waits of a task.
+type taskRuntime struct {
+	clock clock
+	// after sets a timer that waits while the process is paused and dies with it.
+	after   func(d time.Duration, f func()) (stop func())
+	group   *background.Group
+	threads []*coroutine
+}
+
+func newTaskRuntime(c clock, after func(time.Duration, func()) (stop func())) *taskRuntime {
+	r := &taskRuntime{clock: c, after: after}
+	r.group = background.NewGroup(r)
+	return r
+}
+
+func (r *taskRuntime) Now() time.Time {
+	return startTime.Add(r.clock.line.now * time.Duration(r.clock.rate) / 1000)
+}
+
+func (r *taskRuntime) After(d time.Duration, f func()) (stop func()) { return r.after(d, f) }
+
+func (r *taskRuntime) Go(f func(background.Thread)) background.Thread {
+	c := &coroutine{runtime: r}
+	c.next, _ = iter.Pull(func(yield func(struct{}) bool) {
+		c.yield = yield
+		f(c)
+	})
+	r.threads = append(r.threads, c)
+	c.resumeAfter(0)
+	return c
+}
+
+// stop ends the group and runs every task to its end. A task must not call it.
+func (r *taskRuntime) stop() {
+	r.group.Stop()
+	for len(r.threads) > 0 {
+		r.threads[0].resume()
+	}
+}
+
+// coroutine implements background.Thread.
+type coroutine struct {
+	runtime          *taskRuntime
+	next             func() (struct{}, bool)
+	yield            func(struct{}) bool
+	parked, unparked bool
+	// cancel withdraws the pending resumption. It is nil if there is none.
+	cancel func()
+}
+
+func (c *coroutine) Park(timeout time.Duration) (timedOut bool) {
+	if !c.unparked {
+		if timeout != background.Forever {
+			c.resumeAfter(timeout)
+		}
+		c.parked = true
+		c.yield(struct{}{})
+	}
+	timedOut = !c.unparked
+	c.parked, c.unparked = false, false
+	return timedOut
+}
+
+func (c *coroutine) Unpark() {
+	if c.parked && !c.unparked {
+		c.resumeAfter(0)
+	}
+	c.unparked = true
+}
+
+func (c *coroutine) resumeAfter(d time.Duration) {
+	c.withdraw()
+	// A timer that has fired may still be waiting for a paused process, where stop cannot reach it.
+	withdrawn := false
+	stop := c.runtime.after(d, func() {
+		if !withdrawn {
+			c.resume()
+		}
+	})
+	c.cancel = func() { withdrawn = true; stop() }
+}
+
+func (c *coroutine) withdraw() {
+	if c.cancel != nil {
+		c.cancel()
+		c.cancel = nil
+	}
+}
+
+func (c *coroutine) resume() {
+	c.withdraw()
+	if _, parked := c.next(); !parked {
+		r := c.runtime
+		r.threads = slices.DeleteFunc(r.threads, func(other *coroutine) bool { return other == c })
+	}
+}
