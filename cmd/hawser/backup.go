@@ -100,7 +100,7 @@ func (a *app) verifyBackups(ctx context.Context, dir string, format outputFormat
 		return err
 	}
 	for _, b := range catalog.Backups {
-		bar := newProgressBar(a.stderr)
+		bar := newStageMeter(a.stderr)
 		err := backup.Verify(ctx, b, bar.update)
 		if bar.end(err == nil && b.Problem == nil); err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/status"
 
@@ -137,7 +138,7 @@ func (r *backupReport) Progress(versions, bytes int64) {
 		r.shownAt, r.shownBytes = time.Now(), 0
 	} else if bytes > r.shownBytes && time.Since(r.shownAt) >= 2*time.Second {
 		r.shownAt, r.shownBytes = time.Now(), bytes
-		fmt.Fprintf(r.stderr, "Copied %d versions, %s\n", versions, decimalSize(bytes))
+		fmt.Fprintf(r.stderr, "Copied %d versions, %s\n", versions, humanize.Bytes(uint64(bytes)))
 	}
 }
 

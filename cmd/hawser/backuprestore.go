@@ -167,7 +167,7 @@ func (r *backupRestore) warnOfUnknownLeases(ids []int64) {
 }
 
 func (r *backupRestore) restoreMember(ctx context.Context, point *archive.Point) error {
-	bar, cfg := newProgressBar(r.stderr), r.member.RestoreConfig
+	bar, cfg := newStageMeter(r.stderr), r.member.RestoreConfig
 	cfg.Progress, cfg.UnknownLeaseTTL = bar.update, int64(r.unknownTTL/time.Second)
 	done, err := node.RestoreBackup(ctx, point, cfg)
 	if bar.end(err == nil); err != nil {
@@ -192,7 +192,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	if err != nil {
 		return err
 	}
-	bar := newProgressBar(r.stderr)
+	bar := newStageMeter(r.stderr)
 	var unknown []int64
 	done, err := online.RestorePrefix(ctx, cluster, point, online.PrefixOptions{
 		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Temporary(".", r.dir), Progress: bar.update,

@@ -112,7 +112,7 @@ func (a *app) rangeCheck(ctx context.Context, conn *connection, req *adminpb.Che
 }
 
 func (r *checkReport) receive(ctx context.Context, srv *admin, req *adminpb.CheckRangesRequest, meter *jobMeter, late *time.Timer) error {
-	defer meter.end()
+	defer meter.erase()
 	stream, err := srv.CheckRanges(ctx, req)
 	for err == nil {
 		var resp *adminpb.CheckRangesResponse

@@ -190,7 +190,7 @@ func (f *follower) wait(ctx context.Context, job jobCall) error {
 		return err
 	}
 	meter := newJobMeter(f.app.stderr)
-	defer meter.end()
+	defer meter.erase()
 	answered := time.Now()
 	for pause := firstPoll; ; pause = min(2*pause, slowestPoll) {
 		switch {

@@ -170,7 +170,7 @@ move   7      n1    "\x1b[2J"  64 MiB   zone
 func TestMeterShowsRateAndTimeLeft(t *testing.T) {
 	show := func(terminal bool, jobs ...*adminpb.PlannerJob) string {
 		var out strings.Builder
-		m := &jobMeter{out: &out, terminal: terminal}
+		m := &jobMeter{progressBar: progressBar{out: &out, terminal: terminal}}
 		for i, job := range jobs {
 			m.update(time.Unix(int64(1000+10*i), 0), job)
 		}

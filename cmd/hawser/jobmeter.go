@@ -23,15 +23,12 @@ const (
 // The planner reports only what remains. That can grow, and is too low while a new sequencer
 // learns the sizes. So the total is the most that has remained, and the rate counts from then.
 type jobMeter struct {
-	out      io.Writer
-	terminal bool
+	progressBar
 
 	printed       time.Time
 	bytes, ranges workCounter
 	// notice is the last reason for a stall that was printed.
 	notice string
-	// drawn is the width of the bar on the current line, or 0.
-	drawn int
 }
 
 type workCounter struct {
@@ -47,7 +44,7 @@ func (c *workCounter) observe(now time.Time, remaining uint64) {
 }
 
 func newJobMeter(out io.Writer) *jobMeter {
-	return &jobMeter{out: out, terminal: newProgressBar(out).terminal}
+	return &jobMeter{progressBar: newProgressBar(out)}
 }
 
 func (m *jobMeter) update(now time.Time, job *adminpb.PlannerJob) {
@@ -61,9 +58,7 @@ func (m *jobMeter) update(now time.Time, job *adminpb.PlannerJob) {
 	fraction, figures := m.figures(now)
 	switch {
 	case m.terminal:
-		line := fmt.Sprintf("[%-*s] %3.0f%% %s", meterBarWidth, strings.Repeat("=", int(meterBarWidth*fraction)), 100*fraction, figures)
-		fmt.Fprintf(m.out, "\r%-*s", m.drawn, line)
-		m.drawn = utf8.RuneCountInString(line)
+		m.draw("", meterBarWidth, 100*fraction, " "+figures)
 	case now.Sub(m.printed) >= meterLineEvery:
 		m.printed = now
 		fmt.Fprintf(m.out, "%s: %.0f%%, %s\n", printable(job.GetId()), 100*fraction, figures)
@@ -77,7 +72,7 @@ func (m *jobMeter) waiting() { m.notify("no answer from the cluster; retrying") 
 func (m *jobMeter) notify(notice string) {
 	if notice != m.notice {
 		m.notice = notice
-		m.end()
+		m.erase()
 		fmt.Fprintln(m.out, notice)
 	}
 }
@@ -106,14 +101,6 @@ func (m *jobMeter) figures(now time.Time) (fraction float64, text string) {
 	}
 	left := time.Duration(min(float64(work.remaining)/rate, 1e9)+0.5) * time.Second
 	return float64(done) / float64(total), fmt.Sprintf("%s, %s/s, %s left", text, rateText, left)
-}
-
-// end erases the bar.
-func (m *jobMeter) end() {
-	if m.drawn > 0 {
-		fmt.Fprintf(m.out, "\r%*s\r", m.drawn, "")
-		m.drawn = 0
-	}
 }
 
 // printable quotes a text that could otherwise control the terminal.

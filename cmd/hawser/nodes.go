@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 	"strings"
 
@@ -113,17 +112,6 @@ func orEmpty(s []string) []string {
 		return []string{}
 	}
 	return s
-}
-
-// sizeText prints bytes with two or more digits of their largest unit.
-func sizeText(bytes uint64) string {
-	unit := 0
-	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
-	for bytes >= 10<<10 && unit < len(units)-1 {
-		bytes >>= 10
-		unit++
-	}
-	return fmt.Sprintf("%d %s", bytes, units[unit])
 }
 
 // nodeName is the name of a node, or its id if the name says nothing.

@@ -5,59 +5,49 @@ import (
 	"io"
 	"os"
 	"strings"
-
-	"github.com/hawser-kv/hawser/backup"
+	"unicode/utf8"
 )
 
-const progressBarWidth = 30
-
-// progressBar shows the stages of a restore. On a terminal it redraws one line per stage. Elsewhere
-// it prints a line for each quarter.
+// progressBar draws a bar: over the previous one on a terminal, and on a new line elsewhere.
 type progressBar struct {
 	out      io.Writer
 	terminal bool
-	stage    backup.Stage
-	percent  int
+	// drawn is the width of the terminal's current line, or 0.
+	drawn int
 }
 
-func newProgressBar(out io.Writer) *progressBar {
-	p := &progressBar{out: out}
+func newProgressBar(out io.Writer) progressBar {
+	b := progressBar{out: out}
 	if file, ok := out.(*os.File); ok {
 		info, err := file.Stat()
-		p.terminal = err == nil && info.Mode()&os.ModeCharDevice != 0
+		b.terminal = err == nil && info.Mode()&os.ModeCharDevice != 0
 	}
-	return p
+	return b
 }
 
-func (p *progressBar) update(stage backup.Stage, fraction float64) {
-	if stage != p.stage {
-		p.end(true)
-		p.stage, p.percent = stage, 0
-	}
-	p.draw(int(100 * fraction))
-}
-
-func (p *progressBar) draw(percent int) {
-	before, after := "\r", ""
-	if !p.terminal {
-		percent, before, after = percent/25*25, "", "\n"
-	}
-	if percent <= p.percent {
+// draw shows a bar of width columns and its percentage between two texts.
+func (b *progressBar) draw(before string, width int, percent float64, after string) {
+	line := fmt.Sprintf("%s[%-*s] %3.0f%%%s", before, width, strings.Repeat("=", int(float64(width)*percent/100)), percent, after)
+	if !b.terminal {
+		fmt.Fprintln(b.out, line)
 		return
 	}
-	p.percent = percent
-	fmt.Fprintf(p.out, "%s%-9s [%-*s] %3d%%%s", before, p.stage, progressBarWidth, strings.Repeat("=", progressBarWidth*percent/100), percent, after)
+	fmt.Fprintf(b.out, "\r%-*s", b.drawn, line)
+	b.drawn = utf8.RuneCountInString(line)
 }
 
-// end finishes the line of the current stage.
-func (p *progressBar) end(complete bool) {
-	if p.stage == "" {
-		return
+// keep leaves the bar on the terminal and starts a new line.
+func (b *progressBar) keep() {
+	if b.drawn > 0 {
+		fmt.Fprintln(b.out)
+		b.drawn = 0
 	}
-	if complete {
-		p.draw(100)
-	}
-	if p.terminal && p.percent > 0 {
-		fmt.Fprintln(p.out)
+}
+
+// erase removes the bar from the terminal.
+func (b *progressBar) erase() {
+	if b.drawn > 0 {
+		fmt.Fprintf(b.out, "\r%*s\r", b.drawn, "")
+		b.drawn = 0
 	}
 }

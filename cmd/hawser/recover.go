@@ -107,7 +107,7 @@ func (a *app) recover(ctx context.Context, dirs []string, f *recoverFlags, targe
 }
 
 func (a *app) applyRecovery(ctx context.Context, r *node.Recovery, target node.RestoreConfig) (*createdJSON, error) {
-	bar := newProgressBar(a.stderr)
+	bar := newStageMeter(a.stderr)
 	target.Progress = bar.update
 	created, err := r.Apply(ctx, target)
 	if bar.end(err == nil); err != nil {

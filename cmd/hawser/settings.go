@@ -248,16 +248,6 @@ func parseByteSize(text string) (*uint64, error) {
 	return nil, errors.New("must be a size such as 64MiB, 1.5GB or 1048576")
 }
 
-// exactSizeText uses the largest unit that loses nothing.
-func exactSizeText(bytes uint64) string {
-	unit, units := 0, []string{"", "KiB", "MiB", "GiB", "TiB"}
-	for bytes != 0 && bytes%1024 == 0 && unit < len(units)-1 {
-		bytes /= 1024
-		unit++
-	}
-	return decimal(bytes) + units[unit]
-}
-
 // parseDelay returns milliseconds, 0 for off. It rejects a duration of zero, which could mean
 // either "at once" or "never".
 func parseDelay(text string) (*uint64, error) {

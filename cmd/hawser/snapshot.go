@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
@@ -94,7 +95,7 @@ func (a *app) snapshotStatus(ctx context.Context, path string) (status etcdfile.
 
 func (a *app) writeSnapshotStatus(s etcdfile.Status, format string) (err error) {
 	version := config.PlainText(s.Version)
-	row := []string{fmt.Sprintf("%x", s.Hash), fmt.Sprint(s.Revision), fmt.Sprint(s.TotalKey), decimalSize(s.TotalSize), version}
+	row := []string{fmt.Sprintf("%x", s.Hash), fmt.Sprint(s.Revision), fmt.Sprint(s.TotalKey), humanize.Bytes(uint64(s.TotalSize)), version}
 	switch format {
 	case "json":
 		return writeJSON(a.stdout, s)
@@ -107,18 +108,6 @@ func (a *app) writeSnapshotStatus(s etcdfile.Status, format string) (err error) 
 		_, err = fmt.Fprintln(a.stdout, strings.Join(row, ", "))
 	}
 	return err
-}
-
-// decimalSize formats a size of at least one page as etcdutl does: 4.1 kB, 25 MB.
-func decimalSize(bytes int64) string {
-	size, units := float64(bytes)/1000, "kMGTPE"
-	for ; size >= 1000; size /= 1000 {
-		units = units[1:]
-	}
-	if size = float64(int64(size*10+0.5)) / 10; size < 10 {
-		return fmt.Sprintf("%.1f %cB", size, units[0])
-	}
-	return fmt.Sprintf("%.0f %cB", size, units[0])
 }
 
 // restoreFlags are the flags of 'snapshot restore'.
@@ -186,7 +175,7 @@ func (f *restoreFlags) parse() (err error) {
 }
 
 func (a *app) restoreSnapshot(ctx context.Context, path string, cfg node.RestoreConfig) error {
-	bar := newProgressBar(a.stderr)
+	bar := newStageMeter(a.stderr)
 	cfg.Progress = bar.update
 	r, err := node.Restore(ctx, path, cfg)
 	bar.end(err == nil)
