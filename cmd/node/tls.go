@@ -11,13 +11,13 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/loglimit"
 )
 
 // clientTLS returns what protects the addresses for clients, nil if none is to be. A file
@@ -119,18 +119,11 @@ func checkRevoked(file string) error {
 type refusals struct {
 	log     *zap.Logger
 	message string
-
-	mu   sync.Mutex
-	told map[string]time.Time // by host and reason
+	limit   loglimit.Limiter // by host and reason
 }
 
-const (
-	tellAgainAfter = time.Hour
-	maxTold        = 1000
-)
-
 func newRefusals(port string, log *zap.Logger) *refusals {
-	return &refusals{log: log, message: "rejected connection on " + port + " endpoint", told: make(map[string]time.Time)}
+	return &refusals{log: log, message: "rejected connection on " + port + " endpoint", limit: loglimit.Limiter{Interval: time.Hour}}
 }
 
 // tell is transport.TLSInfo's HandshakeFailure.
@@ -146,7 +139,7 @@ func (r *refusals) tell(c *tls.Conn, err error) {
 	if splitErr != nil {
 		host = "" // a Unix socket
 	}
-	if !r.isNews(host+" "+reason.Error(), time.Now()) {
+	if !r.limit.Allow(host+" "+reason.Error(), time.Now()) {
 		return
 	}
 	fields := []zap.Field{zap.Stringer("remote-addr", c.RemoteAddr()), zap.Error(err)}
@@ -155,17 +148,4 @@ func (r *refusals) tell(c *tls.Conn, err error) {
 		fields = append(fields, zap.Stringer("subject", leaf.Subject), zap.Stringers("ip-addresses", leaf.IPAddresses), zap.Strings("dns-names", leaf.DNSNames))
 	}
 	r.log.Warn(r.message, fields...)
-}
-
-func (r *refusals) isNews(what string, now time.Time) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if last, told := r.told[what]; told && now.Sub(last) < tellAgainAfter {
-		return false
-	}
-	if len(r.told) >= maxTold {
-		clear(r.told)
-	}
-	r.told[what] = now
-	return true
 }

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/loglimit"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -46,14 +47,13 @@ type ServerConfig struct {
 // Server lets other nodes talk to the placement service of this one.
 type Server struct {
 	placementpb.UnimplementedSequencerServer
-	cfg ServerConfig
+	cfg      ServerConfig
+	warnings loglimit.Limiter
 
 	mu struct {
 		sync.Mutex
 		// conversations by node: one each. An older one ends when its node begins another.
 		conversations map[uint64]*conversation
-		// told is when something was logged about a node: see tell.
-		told map[uint64]time.Time
 	}
 }
 
@@ -81,9 +81,8 @@ func NewServer(cfg ServerConfig) *Server {
 	if cfg.MaxQueuedBytes == 0 {
 		cfg.MaxQueuedBytes = defaultMaxQueued
 	}
-	s := &Server{cfg: cfg}
+	s := &Server{cfg: cfg, warnings: loglimit.Limiter{Interval: time.Minute, MaxLines: 64}}
 	s.mu.conversations = map[uint64]*conversation{}
-	s.mu.told = map[uint64]time.Time{}
 	return s
 }
 
@@ -235,28 +234,9 @@ func (s *Server) forget(c *conversation) {
 	}
 }
 
-// A node that is refused tries again, and again.
-const (
-	repeatAfter = time.Minute
-	// maxTold bounds what is remembered: who is refused chooses its name.
-	maxTold = 64
-)
-
 // tell logs why a node is not listened to, once a minute for each.
 func (s *Server) tell(ctx context.Context, node uint64, what string, why error) {
-	s.mu.Lock()
-	now := time.Now()
-	for id, at := range s.mu.told { // in any order
-		if now.Sub(at) >= repeatAfter {
-			delete(s.mu.told, id)
-		}
-	}
-	_, lately := s.mu.told[node]
-	if lately = lately || len(s.mu.told) >= maxTold; !lately {
-		s.mu.told[node] = now
-	}
-	s.mu.Unlock()
-	if lately {
+	if !s.warnings.Allow(placementpb.NodeID(node).String(), time.Now()) {
 		return
 	}
 	from := ""

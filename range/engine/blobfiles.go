@@ -41,7 +41,7 @@ type blobFS struct {
 }
 
 func (b *blobFS) corrupt(name, reason string) error {
-	if more, log := b.log.episodes.next("damaged file " + name); log {
+	if more, log := b.log.limit.AllowCounted("damaged file "+name, b.log.now()); log {
 		b.log.zap.Errorw("damaged file", "path", name, "error", reason, "repeated", more)
 	}
 	return fmt.Errorf("%w %s: %s", errCorruptBlob, name, reason)

@@ -3,10 +3,13 @@ package engine
 import (
 	"fmt"
 	"runtime"
+	"strings"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/loglimit"
 )
 
 // Logger returns the logger to open the node's engine with. The engine
@@ -20,17 +23,20 @@ import (
 // the time, is logged once a minute.
 func Logger(l *zap.Logger) pebble.Logger { return newLogger(l) }
 
-func newLogger(l *zap.Logger) logger { return logger{l.Named("engine").Sugar(), newEpisodes(time.Now)} }
+func newLogger(l *zap.Logger) logger {
+	return logger{l.Named("engine").Sugar(), &loglimit.Limiter{Interval: time.Minute}, time.Now}
+}
 
 type logger struct {
-	zap      *zap.SugaredLogger
-	episodes *episodes
+	zap   *zap.SugaredLogger
+	limit *loglimit.Limiter
+	now   func() time.Time
 }
 
 func (l logger) Infof(format string, args ...any) { l.zap.Debugf(format, args...) }
 func (l logger) Errorf(format string, args ...any) {
 	message := fmt.Sprintf(format, args...)
-	if more, log := l.episodes.next(withoutNumbers(message)); log && more > 0 {
+	if more, log := l.limit.AllowCounted(withoutNumbers(message), l.now()); log && more > 0 {
 		l.zap.Errorw(message, "repeated", more)
 	} else if log {
 		l.zap.Error(message)
@@ -99,4 +105,21 @@ func raisedByCommit() bool {
 		panicked = f.Function == "runtime.gopanic"
 	}
 	return false
+}
+
+// withoutNumbers is what a message has in common with others of its kind, which name
+// other files and sizes: the message with one 0 for each number.
+func withoutNumbers(message string) string {
+	var b strings.Builder
+	inNumber := false
+	for _, r := range message {
+		isDigit := r >= '0' && r <= '9'
+		if !isDigit {
+			b.WriteRune(r)
+		} else if !inNumber {
+			b.WriteByte('0')
+		}
+		inNumber = isDigit
+	}
+	return b.String()
 }

@@ -93,7 +93,7 @@ func events(l logger, spare *spareFS) *pebble.EventListener {
 			spare.failed(err)
 		},
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			if more, log := l.episodes.next("damaged file " + info.Path); log {
+			if more, log := l.limit.AllowCounted("damaged file "+info.Path, l.now()); log {
 				l.zap.Errorw("damaged file", "path", info.Path, "bounds", info.Bounds.String(),
 					"error", info.Details.Error(), "repeated", more)
 			}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/loglimit"
 )
 
 const (
@@ -55,7 +57,7 @@ func (l *listener) Close() error {
 
 func (l *listener) acceptAll() {
 	defer l.cancel()
-	var logged time.Time
+	warnings := loglimit.Limiter{Interval: acceptLogInterval}
 	for pause := minAcceptPause; ; {
 		conn, err := l.Listener.Accept()
 		if err == nil {
@@ -66,8 +68,7 @@ func (l *listener) acceptAll() {
 		if errors.Is(err, net.ErrClosed) || l.ctx.Err() != nil {
 			return
 		}
-		if time.Since(logged) >= acceptLogInterval {
-			logged = time.Now()
+		if warnings.Allow("accept", time.Now()) {
 			l.n.cfg.Logger.Warn("cannot accept connections from peers, retrying; check the limit on open files",
 				zap.Stringer("address", l.Addr()), zap.Error(err))
 		}

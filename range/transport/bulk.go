@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
@@ -117,7 +118,7 @@ func (p *peer) sendBulk(ctx context.Context) {
 			if fromStranger(err) {
 				closeSocket()
 			}
-			if ctx.Err() == nil && p.t.episodes.due(fmt.Sprintf("bulk %d", p.node)) {
+			if ctx.Err() == nil && p.t.warnings.Allow(fmt.Sprintf("bulk %d", p.node), time.Now()) {
 				p.log.Warn("a large Raft message did not reach a peer and will be sent again", zap.Error(err))
 			}
 			p.dropBulk()

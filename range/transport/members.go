@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"time"
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -167,7 +168,7 @@ func (t *Transport) dial(node uint64) (_ *memberConn, err error) {
 // logWrongNode warns once a minute that a peer's address leads to another node.
 func (t *Transport) logWrongNode(wrong peernet.WrongNodeError) {
 	otherCluster := wrong.Got.Cluster != wrong.Want.Cluster
-	if !t.episodes.due(fmt.Sprint("wrong node ", wrong.Want.Node, otherCluster)) {
+	if !t.warnings.Allow(fmt.Sprint("wrong node ", wrong.Want.Node, otherCluster), time.Now()) {
 		return
 	}
 	log := t.log.With(zap.String("peer", fmt.Sprintf("%x", wrong.Want.Node)), zap.String("address", strings.Join(t.urlsOf(wrong.Want.Node), ",")),

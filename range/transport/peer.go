@@ -38,7 +38,9 @@ type peer struct {
 		unsent  bool
 		bulk    bulkQueue
 	}
-	up                               atomic.Bool
+	up atomic.Bool
+	// away is set once the log says that the node is unreachable.
+	away                             atomic.Bool
 	frames, bytes, messages, dropped atomic.Uint64
 	snapshotBytes, receivedBytes     atomic.Uint64
 }
@@ -89,7 +91,7 @@ func (p *peer) queue(group uint64, m *raftpb.Message) {
 		return
 	}
 	p.dropped.Add(1)
-	if p.t.episodes.due(p.slow()) {
+	if p.t.warnings.Allow(p.slow(), time.Now()) {
 		p.log.Warn("send queue to peer is full; dropping Raft messages", zap.Int("queued bytes", limit))
 	}
 	p.t.dropped(group, m)
@@ -333,13 +335,10 @@ func (p *peer) address() zap.Field {
 	return zap.String("address", strings.Join(p.t.urlsOf(p.node), ","))
 }
 
-// away names the episode in which the node is not reached.
-func (p *peer) away() string { return fmt.Sprintf("away %d", p.node) }
-
 // arrived notes that the node takes frames.
 func (p *peer) arrived() {
 	p.up.Store(true)
-	p.t.episodes.ends(p.away())
+	p.away.Store(false)
 	p.log.Info("connected to peer", p.address())
 	// Start scripts for etcd, such as Bitnami's, wait for these words.
 	p.log.Info("established TCP streaming connection with remote peer", p.address())
@@ -350,7 +349,7 @@ func (p *peer) arrived() {
 
 // down notes that the node takes no frames, and why.
 func (p *peer) down(why error) {
-	if first := p.t.episodes.begins(p.away()); first {
+	if !p.away.Swap(true) {
 		p.log.Warn("peer is unreachable", p.address(), zap.Error(why))
 	}
 	if was := p.up.Swap(false); was && p.t.cfg.Link != nil {

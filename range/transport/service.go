@@ -244,7 +244,7 @@ func (t *Transport) refused(from string, why error) {
 	if h, _, err := net.SplitHostPort(from); err == nil {
 		host = h
 	}
-	if t.episodes.due("refused " + host) {
+	if t.warnings.Allow("refused "+host, time.Now()) {
 		t.log.Warn("rejected Raft messages from peer", zap.String("from", from), zap.Error(why))
 	}
 }

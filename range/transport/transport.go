@@ -18,6 +18,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/loglimit"
 	"github.com/hawser-kv/hawser/range/peernet"
 )
 
@@ -101,7 +102,7 @@ type Transport struct {
 	Addresses *Addresses
 
 	network  *peernet.Network
-	episodes *episodes
+	warnings loglimit.Limiter
 	refusals atomic.Uint64 // streams of others that were refused
 
 	pace      pace          // of snapshots that this node sends
@@ -121,8 +122,9 @@ type Transport struct {
 func New(cfg Config) *Transport {
 	cfg.ensureDefaults()
 	t := &Transport{
-		cfg: cfg, log: cfg.Logger, Addresses: NewAddresses(cfg.Locate), episodes: newEpisodes(),
-		sending: make(chan struct{}, maxSnapshotSends), receiving: make(chan struct{}, maxSnapshotReceives),
+		cfg: cfg, log: cfg.Logger, Addresses: NewAddresses(cfg.Locate),
+		warnings: loglimit.Limiter{Interval: time.Minute, MaxLines: 256},
+		sending:  make(chan struct{}, maxSnapshotSends), receiving: make(chan struct{}, maxSnapshotReceives),
 	}
 	cfg.Network.ClusterID, cfg.Network.NodeID, cfg.Network.Logger = cfg.ClusterID, cfg.NodeID, cfg.Logger
 	cfg.Network.Misdirected = func(from net.Addr, why peernet.WrongNodeError) { t.refused(from.String(), why) }

@@ -33,6 +33,9 @@ durable                                                                    !time
 # the seam for time and goroutines, which any package that may import "time" may use
 background                                                                 !net !os
 
+# the limit on repeated log lines
+loglimit                                                                   !net !os
+
 # when a node has enough storage space
 space                                                                      !time !net !os
 
@@ -57,13 +60,13 @@ range/cgroup                                                               !time
 range/raftlog          durable range/keys range/shortage                   !time !net !google.golang.org/grpc
 range/raftgroup        range/raftlog range/shortage proto/rangepb          !time !net !google.golang.org/grpc
 range/replica          durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
-range/engine           durable range/raftlog range/keys range/shortage range/cgroup mvcc  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/engine           loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/host             durable range/store range/engine range/replica range/raftgroup range/snapshot range/keys range/shortage mvcc proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
 range/remote           mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 range/peernet/route                                                        !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-range/peernet          range/peernet/route                                 !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-range/transport        range/peernet/...                                   !os !github.com/cockroachdb/pebble/v2 !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
+range/peernet          loglimit range/peernet/route                                 !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+range/transport        loglimit range/peernet/...                                   !os !github.com/cockroachdb/pebble/v2 !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/snapshot         durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/stats            mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/compactor        range/shortage                                      !net !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -78,7 +81,7 @@ placement/sequencer    space placement/auth placement/lease placement/meta place
 placement/autocompact                                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/planner      proto/rangepb proto/placementpb                     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/client       proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/remote       placement/client proto/placementpb                  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+placement/remote       loglimit placement/client proto/placementpb                  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 placement              placement/... proto/rangepb proto/placementpb       !net !google.golang.org/grpc
 
 # proxy: owns no data, so it never sees the engine
@@ -105,11 +108,11 @@ backup                 backup/... mvcc placement/auth placement/meta proto/place
 # cmd knows everybody; its flags and commands know no data
 cmd/version
 cmd/config                                                                 !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-cmd/node               backup/... durable space cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
+cmd/node               loglimit backup/... durable space cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
 cmd/hawser             backup/... cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # tests may import everything
-tests/...              backup/... durable space cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
+tests/...              loglimit backup/... durable space cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
 `
 
 // rule is one line of the picture.
