@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -183,7 +184,7 @@ type Config struct {
 	// until that one leads or ctx ends. nil: it cannot be asked for.
 	TransferLeader func(ctx context.Context, rangeID, node uint64) error
 	// Placement may be nil: the admin calls that need it fail.
-	Placement Placement
+	Placement admin.Placement
 	// Stats is called for a scrape of the metrics. nil: they are left out.
 	Stats func() Stats
 	// BusiestRanges returns the ranges that have metrics of their own, if they are

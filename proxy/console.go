@@ -9,28 +9,13 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
-	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/console"
 )
 
 func (s *Server) addConsole(mux *http.ServeMux) {
 	if s.admin != nil {
-		mux.Handle(console.Prefix, console.New(console.Config{Admin: s.admin, Auth: s.auth, Overview: s.admin.overview, Caller: s.consoleCaller}))
+		mux.Handle(console.Prefix, console.New(console.Config{Admin: s.admin, Auth: s.auth, Overview: s.admin.Overview, Caller: s.consoleCaller}))
 	}
-}
-
-// overview answers ClusterStatus, RangeMap and ListJobs from one survey.
-func (s *adminServer) overview(ctx context.Context, r *adminpb.RangeMapRequest) (*console.Overview, error) {
-	v, columns, err := s.surveyForMap(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	o := &console.Overview{Status: v.status(), Ranges: v.rangeMap(columns)}
-	o.Status.ClusterId = s.clusterID
-	if o.Status.Jobs != nil {
-		o.Jobs = jobList(v.memberJobs, v.planner)
-	}
-	return o, nil
 }
 
 // consoleCaller identifies the sender of a request as for gRPC: by its token, or else by its

@@ -24,6 +24,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/admin"
 )
 
 // maxHeaderBytes bounds the metadata of a request: tokens are some kilobytes at
@@ -63,7 +64,7 @@ type Server struct {
 	metricsHTTP *http.Server
 	health      *health.Server
 	inProcess   *inProcess
-	admin       *adminServer
+	admin       *admin.Service
 	auth        pb.AuthServer
 	// gateway is nil if there is none.
 	gateway *jsonGateway
@@ -128,7 +129,7 @@ func NewServer(cfg Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.metrics.registry.Register(&clusterCollector{server: s}); err != nil {
+	if err := s.metrics.registry.Register(s.admin.Collector(s.isReady)); err != nil {
 		return nil, fmt.Errorf("proxy: cluster metrics: %w", err)
 	}
 	if !cfg.NoGateway {
@@ -161,12 +162,7 @@ func (s *Server) register() (*etcdServices, error) {
 		logID: c.MemberID<<48 | 1, sampler: c.sampler(), readiness: c.Readiness,
 	}
 	lease := &leaseServer{fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
-	s.admin = &adminServer{
-		router: c.Router, guard: c.Guard, replicas: c.Replicas, members: c.Members, nodeLoads: c.NodeLoads, transferLeader: c.TransferLeader,
-		placement: c.Placement, inspector: c.Inspector, meta: c.Meta, warnings: c.warnings(),
-		clusterID: c.ClusterID, memberID: c.MemberID, version: c.Version, clusterVersion: c.ClusterVersion, requestTimeout: c.RequestTimeout,
-		storage: c.Storage, draining: s.draining, diagnose: c.Diagnose, kvInFlight: &s.kvInFlight,
-	}
+	s.admin = s.newAdmin()
 	adminpb.RegisterAdminServer(s.grpc, s.admin)
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(s.grpc, s.health)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	adminservice "github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -183,7 +184,7 @@ func TestHalvingByLongKeys(t *testing.T) {
 	_, addr := startServer(t, b)
 	c := newClient(t, addr)
 	admin := adminpb.NewAdminClient(dial(t, addr))
-	long := strings.Repeat("\xff", maxBoundaryBytes)
+	long := strings.Repeat("\xff", adminservice.MaxBoundaryBytes)
 	for k, value := range map[string]string{"a" + long: long, "b" + long: "", "b" + long + long: ""} {
 		if _, err := c.Put(t.Context(), k, value); err != nil {
 			t.Fatal(err)
@@ -250,7 +251,7 @@ func TestAdminSplitsAndDescribes(t *testing.T) {
 		{at("z"), codes.AlreadyExists},
 		{at(""), codes.InvalidArgument},
 		{&adminpb.SplitRangeRequest{}, codes.InvalidArgument},
-		{at(strings.Repeat("k", maxBoundaryBytes+1)), codes.InvalidArgument},
+		{at(strings.Repeat("k", adminservice.MaxBoundaryBytes+1)), codes.InvalidArgument},
 		{&adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_RangeId{RangeId: 99}}, codes.NotFound},
 		{at("m"), codes.OK},
 	} {
@@ -258,7 +259,7 @@ func TestAdminSplitsAndDescribes(t *testing.T) {
 			t.Errorf("%v: %v, want %v", c.req, err, c.want)
 		}
 	}
-	long := at(strings.Repeat("\xff", maxBoundaryBytes))
+	long := at(strings.Repeat("\xff", adminservice.MaxBoundaryBytes))
 	if _, err := admin.SplitRange(ctx, long); err != nil {
 		t.Error(err)
 	}

@@ -1,4 +1,4 @@
-package proxy
+package admin
 
 import (
 	"context"
@@ -10,39 +10,30 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// VersionGate is the cluster version, which gates the formats that earlier releases cannot
-// read. Safe for concurrent use.
-type VersionGate interface {
-	// Current returns the version as this node knows it, 0 if it does not know it yet.
-	Current() placementpb.Version
-	// Supported returns the highest version that this node supports.
-	Supported() placementpb.Version
-	// Raise raises the cluster to Supported. Errors are *placementpb.UpgradeError and those
-	// of the router.
-	Raise(ctx context.Context) error
-}
-
 var errVersionUnknown = status.Error(codes.Unavailable, "hawser: the cluster version is not known yet; try again when the cluster has a leader")
 
+// upgradeService shows and raises the cluster version.
+type upgradeService struct{ *cluster }
+
 // UpgradeStatus returns the cluster version and what each member supports. It needs no quorum.
-func (s *adminServer) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeStatusRequest) (*adminpb.UpgradeStatusResponse, error) {
-	if _, err := s.guard.admin(ctx); err != nil {
-		return nil, toGRPC(err)
+func (s *upgradeService) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeStatusRequest) (*adminpb.UpgradeStatusResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return nil, err
 	}
 	if s.clusterVersion == nil || s.clusterVersion.Current() == 0 {
 		return nil, errVersionUnknown
 	}
-	members, err := s.members.Members(ctx, false)
+	members, err := s.members.Known(ctx)
 	if err != nil {
-		return nil, toGRPC(err)
+		return nil, s.access.Status(err)
 	}
 	resp := &adminpb.UpgradeStatusResponse{
 		ClusterVersion: uint32(s.clusterVersion.Current()), TargetVersion: uint32(s.clusterVersion.Supported()),
 	}
 	loads := s.loads(ctx)
 	for _, m := range members {
-		info := &adminpb.MemberVersion{NodeId: m.ID, Name: m.Name, Release: m.Version}
-		if load := loads[m.ID]; load != nil {
+		info := &adminpb.MemberVersion{NodeId: m.NodeId, Name: m.Name, Release: m.Version}
+		if load := loads[m.NodeId]; load != nil {
 			info.Alive = true
 			info.MaxVersion = uint32(placementpb.VersionOf(load.MaxVersion))
 			info.StoredVersion = uint32(placementpb.VersionOf(load.StoredVersion))
@@ -53,7 +44,7 @@ func (s *adminServer) UpgradeStatus(ctx context.Context, _ *adminpb.UpgradeStatu
 }
 
 // FinishUpgrade raises the cluster version to the highest that this node supports.
-func (s *adminServer) FinishUpgrade(ctx context.Context, _ *adminpb.FinishUpgradeRequest) (*adminpb.FinishUpgradeResponse, error) {
+func (s *upgradeService) FinishUpgrade(ctx context.Context, _ *adminpb.FinishUpgradeRequest) (*adminpb.FinishUpgradeResponse, error) {
 	before, err := s.UpgradeStatus(ctx, nil)
 	if err != nil {
 		return nil, err
@@ -64,7 +55,7 @@ func (s *adminServer) FinishUpgrade(ctx context.Context, _ *adminpb.FinishUpgrad
 			return nil, &placementpb.UpgradeError{Version: placementpb.Version(before.TargetVersion), Blockers: blockers}
 		}
 		if err := s.clusterVersion.Raise(ctx); err != nil {
-			return nil, toGRPC(err)
+			return nil, s.access.Status(err)
 		}
 	}
 	return &adminpb.FinishUpgradeResponse{PreviousVersion: before.ClusterVersion, ClusterVersion: uint32(s.clusterVersion.Current())}, nil
@@ -81,15 +72,4 @@ func upgradeBlockers(st *adminpb.UpgradeStatusResponse) (blockers []*placementpb
 		}
 	}
 	return blockers
-}
-
-// downgradeError answers every action of etcd's Downgrade call with what is possible instead.
-func downgradeError(v VersionGate) error {
-	const prefix = "hawser: the Downgrade call is not supported: "
-	if v == nil || v.Current() <= placementpb.Version1 || v.Current() < v.Supported() {
-		return status.Error(codes.Unimplemented, prefix+"until the cluster version is raised, roll back by restarting one member "+
-			"at a time with the earlier release; 'hawser upgrade status' shows which members can (see docs/upgrade.md)")
-	}
-	return status.Errorf(codes.Unimplemented, prefix+"the cluster version is %d and cannot be lowered, so releases that do not support it "+
-		"can only run on data from before 'hawser upgrade finish' (see docs/upgrade.md)", v.Current())
 }

@@ -1,4 +1,4 @@
-package proxy
+package admin
 
 import (
 	"context"
@@ -29,11 +29,17 @@ type clusterView struct {
 	memberJobs *placementpb.MemberResult
 }
 
+// statusService surveys the cluster, for its status, range map and metrics.
+type statusService struct {
+	*cluster
+	alarms func() []*pb.AlarmMember
+}
+
 // ClusterStatus summarizes the cluster. It needs no quorum: it asks the sequencer and all nodes
 // at once, and reports what it knows when half of the caller's time has passed.
-func (s *adminServer) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatusRequest) (*adminpb.ClusterStatusResponse, error) {
-	if _, err := s.guard.admin(ctx); err != nil {
-		return nil, toGRPC(err)
+func (s *statusService) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatusRequest) (*adminpb.ClusterStatusResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return nil, err
 	}
 	v, err := s.survey(ctx, false)
 	if err != nil {
@@ -46,7 +52,7 @@ func (s *adminServer) ClusterStatus(ctx context.Context, _ *adminpb.ClusterStatu
 
 // survey collects a view of the cluster, for a caller who is already authorized. withRanges adds
 // the planner's figures of every range.
-func (s *adminServer) survey(ctx context.Context, withRanges bool) (*clusterView, error) {
+func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterView, error) {
 	if s.placement == nil {
 		return nil, errNoPlacement
 	}
@@ -69,7 +75,7 @@ func (s *adminServer) survey(ctx context.Context, withRanges bool) (*clusterView
 	if s.hasPlanner() {
 		calls.Go(func() {
 			result, err := s.placement.Ask(asking, &placementpb.PlacementRequest{Permit: placementpb.Unchecked, WithRanges: withRanges})
-			if err == nil && placementError(result) == nil {
+			if err == nil && s.placementError(result) == nil {
 				v.planner = result.Status
 			}
 		})
@@ -79,9 +85,9 @@ func (s *adminServer) survey(ctx context.Context, withRanges bool) (*clusterView
 	if err != nil {
 		return nil, err
 	}
-	v.ranges, v.nodes, v.metaVoters, v.alarms = d.All(), s.placement.Nodes(), s.placement.MetaVoters(), s.warnings.on()
+	v.ranges, v.nodes, v.metaVoters, v.alarms = d.All(), s.placement.Nodes(), s.placement.MetaVoters(), s.alarms()
 	if v.quorum {
-		v.sequencer = s.meta.Leader()
+		v.sequencer = s.leader()
 	}
 	if s.clusterVersion != nil {
 		v.version = s.clusterVersion.Current()

@@ -1,4 +1,4 @@
-package proxy
+package admin
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/console"
 )
 
 const (
@@ -18,7 +19,7 @@ const (
 )
 
 // RangeMap summarizes which nodes hold which ranges. Like ClusterStatus, it needs no quorum.
-func (s *adminServer) RangeMap(ctx context.Context, r *adminpb.RangeMapRequest) (*adminpb.RangeMapResponse, error) {
+func (s *statusService) RangeMap(ctx context.Context, r *adminpb.RangeMapRequest) (*adminpb.RangeMapResponse, error) {
 	v, columns, err := s.surveyForMap(ctx, r)
 	if err != nil {
 		return nil, err
@@ -27,9 +28,9 @@ func (s *adminServer) RangeMap(ctx context.Context, r *adminpb.RangeMapRequest) 
 }
 
 // surveyForMap checks the caller and the request, and collects what a map is drawn from.
-func (s *adminServer) surveyForMap(ctx context.Context, r *adminpb.RangeMapRequest) (v *clusterView, maxColumns int, err error) {
-	if _, err := s.guard.admin(ctx); err != nil {
-		return nil, 0, toGRPC(err)
+func (s *statusService) surveyForMap(ctx context.Context, r *adminpb.RangeMapRequest) (v *clusterView, maxColumns int, err error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return nil, 0, err
 	}
 	if r.MaxColumns > maxMapColumns {
 		return nil, 0, status.Errorf(codes.InvalidArgument, "hawser: max_columns is %d; use at most %d", r.MaxColumns, maxMapColumns)
@@ -104,4 +105,18 @@ func rangeLeaders(loads map[uint64]*placementpb.NodeLoad) map[uint64]uint64 {
 		}
 	}
 	return leaders
+}
+
+// Overview answers ClusterStatus, RangeMap and ListJobs from one survey.
+func (s *statusService) Overview(ctx context.Context, r *adminpb.RangeMapRequest) (*console.Overview, error) {
+	v, columns, err := s.surveyForMap(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	o := &console.Overview{Status: v.status(), Ranges: v.rangeMap(columns)}
+	o.Status.ClusterId = s.clusterID
+	if o.Status.Jobs != nil {
+		o.Jobs = jobList(v.memberJobs, v.planner)
+	}
+	return o, nil
 }

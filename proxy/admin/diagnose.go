@@ -1,4 +1,4 @@
-package proxy
+package admin
 
 import (
 	"context"
@@ -10,9 +10,9 @@ import (
 )
 
 // Diagnose returns the flags, metrics and profiles of one server.
-func (s *adminServer) Diagnose(ctx context.Context, r *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error) {
-	if _, err := s.guard.admin(ctx); err != nil {
-		return nil, toGRPC(err)
+func (s *nodeService) Diagnose(ctx context.Context, r *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return nil, err
 	}
 	switch {
 	case s.diagnose == nil:

@@ -1,4 +1,4 @@
-package proxy
+package admin
 
 import (
 	"bytes"
@@ -17,12 +17,15 @@ import (
 // RangeChecker is a Placement that can compare replicas.
 type RangeChecker interface{ Checker() *check.Checker }
 
+// checkService compares replicas.
+type checkService struct{ *cluster }
+
 // CheckRanges compares the replicas of ranges, and streams the results.
-func (s *adminServer) CheckRanges(r *adminpb.CheckRangesRequest, stream adminpb.Admin_CheckRangesServer) error {
+func (s *checkService) CheckRanges(r *adminpb.CheckRangesRequest, stream adminpb.Admin_CheckRangesServer) error {
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
-	if _, err := s.guard.admin(ctx); err != nil {
-		return toGRPC(err)
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return err
 	}
 	checker, ok := s.placement.(RangeChecker)
 	if !ok {
@@ -50,17 +53,17 @@ func (s *adminServer) CheckRanges(r *adminpb.CheckRangesRequest, stream adminpb.
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
-		return toGRPC(context.Cause(ctx))
+		return s.access.Status(context.Cause(ctx))
 	}
 	return status.Errorf(codes.Unavailable, "hawser: the check has stopped: %v", err)
 }
 
 // spansToCheck returns the spans of some ranges, or of all, in key order.
-func (s *adminServer) spansToCheck(ctx context.Context, ids []uint64) (spans []rangepb.Span, _ error) {
+func (s *checkService) spansToCheck(ctx context.Context, ids []uint64) (spans []rangepb.Span, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, s.requestTimeout)
 	defer cancel()
 	if _, err := s.router.Confirm(ctx, placementpb.Unchecked); err != nil {
-		return nil, toGRPC(err)
+		return nil, s.access.Status(err)
 	}
 	dir, err := s.directory()
 	if err != nil {

@@ -1,4 +1,4 @@
-package proxy
+package admin
 
 import (
 	"context"
@@ -30,32 +30,39 @@ const (
 	backupHeartbeat = 2 * time.Second
 )
 
-// BackupSource is what the Backup stream reads.
-type BackupSource struct {
-	Keyspace *Keyspace
-	// LocalPin may be nil for a keyspace without replicas.
-	LocalPin remote.LocalPin
+// Backups is what the Backup stream reads.
+type Backups interface {
+	// Pin pins all versions that are not compacted, at the current revision.
+	Pin(ctx context.Context) (router.Point, mvcc.PinnedVersions, error)
+	// Changes calls begin with the current revision, then visits the events from after to there.
+	Changes(ctx context.Context, after int64, begin func(router.Point) error, visit func(*mvcc.Event) error) error
 	// Auth returns a state of authentication that has every change acknowledged before the call.
-	Auth func(context.Context) (*placementpb.AuthSnapshot, error)
+	Auth(ctx context.Context) (*placementpb.AuthSnapshot, error)
+	// Pacer returns the function that one backup calls between its messages, to give way to clients.
+	Pacer() (pause func())
 }
 
-// BackupStorage is a Storage that serves the Backup stream.
-type BackupStorage interface{ BackupSource() BackupSource }
+// backupService streams backups.
+type backupService struct {
+	access    Access
+	backups   Backups
+	clusterID uint64
+	draining  <-chan struct{}
+}
 
 // Backup streams all versions, or the changes after a revision.
-func (s *adminServer) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_BackupServer) error {
-	if _, err := s.guard.admin(stream.Context()); err != nil {
-		return toGRPC(err)
+func (s *backupService) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_BackupServer) error {
+	if err := s.access.CheckRoot(stream.Context()); err != nil {
+		return err
 	}
-	storage, ok := s.storage.(BackupStorage)
 	switch {
-	case !ok:
+	case s.backups == nil:
 		return status.Error(codes.Unimplemented, "hawser: this server serves no backups; ask another one")
 	case r.AfterRevision < 0:
 		return status.Error(codes.InvalidArgument, "hawser: after_revision must not be negative")
 	}
 	ctx, cancel := context.WithCancelCause(stream.Context())
-	out := &backupStream{BackupSource: storage.BackupSource(), ctx: ctx, stream: stream, clusterID: s.clusterID, pace: newBulkPacer(s.kvInFlight)}
+	out := &backupStream{Backups: s.backups, ctx: ctx, stream: stream, clusterID: s.clusterID, pause: s.backups.Pacer()}
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
 	defer cancel(nil)
@@ -70,16 +77,16 @@ func (s *adminServer) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_Back
 	case err == nil:
 		return out.send(&adminpb.BackupResponse{Versions: out.chunk})
 	case ctx.Err() != nil:
-		return toGRPC(context.Cause(ctx))
+		return s.access.Status(context.Cause(ctx))
 	case errors.Is(err, remote.ErrSourceLost):
 		return status.Errorf(codes.Unavailable, "hawser: %v; try again", err)
 	}
-	return toGRPC(err)
+	return s.access.Status(err)
 }
 
 // backupStream sends one backup.
 type backupStream struct {
-	BackupSource
+	Backups
 	ctx       context.Context
 	clusterID uint64
 
@@ -90,7 +97,7 @@ type backupStream struct {
 	// reused, because a garbage collection delays other requests.
 	chunk []*adminpb.BackupVersion
 	data  []byte
-	pace  *bulkPacer
+	pause func()
 }
 
 func (b *backupStream) send(m *adminpb.BackupResponse) error {
@@ -130,7 +137,7 @@ func (b *backupStream) sendHeader(at router.Point) error {
 }
 
 func (b *backupStream) sendAll() error {
-	at, pinned, err := b.Keyspace.Pin(b.ctx, b.LocalPin)
+	at, pinned, err := b.Pin(b.ctx)
 	if err != nil {
 		return err
 	}
@@ -148,19 +155,7 @@ func (b *backupStream) sendAll() error {
 }
 
 func (b *backupStream) sendChanges(after int64) error {
-	at, pieces, err := b.Keyspace.resolveAll(b.ctx)
-	switch {
-	case err != nil:
-		return err
-	case after > at.Revision:
-		return mvcc.ErrFutureRev
-	case after < at.Compacted:
-		return mvcc.ErrCompacted
-	}
-	if err := b.sendHeader(at); err != nil {
-		return err
-	}
-	return b.Keyspace.changes(b.ctx, pieces, after, at.Revision, func(e *mvcc.Event) error {
+	return b.Changes(b.ctx, after, b.sendHeader, func(e *mvcc.Event) error {
 		return b.add(&mvcc.Version{
 			Key: e.Kv.Key, Value: e.Kv.Value, Place: mvcc.Place{Revision: e.Revision, Sub: e.Sub},
 			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Number: e.Kv.Version, Lease: e.Kv.Lease,
@@ -176,7 +171,7 @@ func (b *backupStream) add(v *mvcc.Version) error {
 		if err := b.send(&adminpb.BackupResponse{Versions: b.chunk}); err != nil {
 			return err
 		}
-		if b.pace.pause(); b.ctx.Err() != nil {
+		if b.pause(); b.ctx.Err() != nil {
 			return b.ctx.Err()
 		}
 		n, b.data = 0, b.data[:0]

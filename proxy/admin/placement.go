@@ -1,11 +1,10 @@
-package proxy
+package admin
 
 import (
 	"cmp"
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -13,20 +12,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/router"
 )
-
-// Placement is what the admin service needs to show and change where ranges are. It is safe for
-// concurrent use.
-type Placement interface {
-	// Ask sends one request to the planner. A refusal is a result, not an error.
-	Ask(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error)
-	// Nodes returns the members as this server knows them. The result is immutable.
-	Nodes() *placementpb.NodeList
-	// MetaVoters returns the nodes that vote in the meta group, or nil if they are unknown.
-	MetaVoters() []uint64
-	// ReplicaFigures asks another node about its replicas of some ranges.
-	ReplicaFigures(ctx context.Context, node uint64, rangeIDs []uint64) ([]*placementpb.ReplicaFigures, error)
-}
 
 var (
 	errNoPlacement  = status.Error(codes.Unimplemented, "hawser: this server cannot reach the planner")
@@ -40,60 +27,50 @@ var outcomeCodes = map[placementpb.PlacementOutcome]codes.Code{
 	placementpb.PlacementOutcome_PLACEMENT_OUTCOME_IMPOSSIBLE: codes.FailedPrecondition,
 }
 
-// nodeList returns the members as this server knows them, or nil.
-func (s *adminServer) nodeList() *placementpb.NodeList {
-	if s.placement == nil {
-		return nil
-	}
-	return s.placement.Nodes()
-}
-
-// hasPlanner reports whether the cluster is known to run the planner.
-func (s *adminServer) hasPlanner() bool {
-	return s.placement != nil && (s.clusterVersion == nil || s.clusterVersion.Current() >= placementpb.Version2)
-}
+// plannerService starts and lists the planner's jobs, and changes its settings.
+type plannerService struct{ *cluster }
 
 // sequencerIsOld reports whether the sequencer runs a release that ignores placement requests.
-func (s *adminServer) sequencerIsOld(ctx context.Context) bool {
+func (s *plannerService) sequencerIsOld(ctx context.Context) bool {
 	if s.hasPlanner() {
 		return false
 	}
-	load := s.loads(ctx)[s.meta.Leader()]
+	load := s.loads(ctx)[s.leader()]
 	return load != nil && placementpb.VersionOf(load.MaxVersion) < placementpb.Version2
 }
 
 // askPlanner sends one request for root. Its error is a gRPC status, and includes every outcome
 // that rejects the request.
-func (s *adminServer) askPlanner(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {
-	for {
-		c, err := s.guard.admin(ctx)
+func (s *plannerService) askPlanner(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {
+	var result *placementpb.PlacementResult
+	err := s.access.AsRoot(ctx, func(permit uint64) (err error) {
 		switch {
-		case err != nil:
-			return nil, toGRPC(err)
 		case s.placement == nil:
-			return nil, errNoPlacement
+			return errNoPlacement
 		case s.sequencerIsOld(ctx):
-			return nil, errNeedsUpgrade
+			return errNeedsUpgrade
 		}
-		r.Permit = c.view.Permit()
+		r.Permit = permit
 		asking, cancel := context.WithTimeout(ctx, s.requestTimeout)
-		result, err := s.placement.Ask(asking, r)
-		cancel()
-		if err != nil {
-			return nil, toGRPC(err)
+		defer cancel()
+		result, err = s.placement.Ask(asking, r)
+		if err == nil && result.Reason == placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT {
+			return router.ErrStalePermit
 		}
-		if !s.guard.again(ctx, &c, memberErrors[result.Reason]) {
-			return result, placementError(result)
-		}
+		return err
+	})
+	if err != nil {
+		return nil, s.access.Status(err)
 	}
+	return result, s.placementError(result)
 }
 
-func placementError(result *placementpb.PlacementResult) error {
+func (s *cluster) placementError(result *placementpb.PlacementResult) error {
 	if result.Reason == placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION && len(result.Blockers) == 0 {
 		return errNeedsUpgrade
 	}
 	if result.Refused {
-		return memberError(&placementpb.MemberResult{Reason: result.Reason, Blockers: result.Blockers})
+		return s.members.Refusal(&placementpb.MemberResult{Reason: result.Reason, Blockers: result.Blockers})
 	}
 	if code, rejected := outcomeCodes[result.Outcome]; rejected {
 		return status.Error(code, "hawser: "+result.Message)
@@ -102,7 +79,7 @@ func placementError(result *placementpb.PlacementResult) error {
 }
 
 // progress starts or polls a job. If a new sequencer has lost the job, it is started again.
-func (s *adminServer) progress(ctx context.Context, r *placementpb.PlacementRequest) (*adminpb.JobProgress, error) {
+func (s *plannerService) progress(ctx context.Context, r *placementpb.PlacementRequest) (*adminpb.JobProgress, error) {
 	result, err := s.askPlanner(ctx, r)
 	if err == nil && result.Outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_UNKNOWN {
 		r.Poll = false
@@ -123,16 +100,16 @@ func (s *adminServer) progress(ctx context.Context, r *placementpb.PlacementRequ
 }
 
 // MoveRange moves one replica of a range to another node.
-func (s *adminServer) MoveRange(ctx context.Context, r *adminpb.MoveRangeRequest) (*adminpb.JobProgress, error) {
+func (s *plannerService) MoveRange(ctx context.Context, r *adminpb.MoveRangeRequest) (*adminpb.JobProgress, error) {
 	return s.progress(ctx, &placementpb.PlacementRequest{
 		Action: placementpb.PlacementRequest_ACTION_MOVE, RangeId: r.RangeId, NodeId: r.FromNodeId, TargetNodeId: r.ToNodeId, Poll: r.Poll,
 	})
 }
 
 // MergeRange merges a range with its right neighbour.
-func (s *adminServer) MergeRange(ctx context.Context, r *adminpb.MergeRangeRequest) (*adminpb.JobProgress, error) {
-	if _, err := s.guard.admin(ctx); err != nil {
-		return nil, toGRPC(err)
+func (s *plannerService) MergeRange(ctx context.Context, r *adminpb.MergeRangeRequest) (*adminpb.JobProgress, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return nil, err
 	}
 	if r.RightRangeId == 0 {
 		return nil, status.Error(codes.InvalidArgument, "hawser: right_range_id is required; DescribeRange returns it")
@@ -143,17 +120,17 @@ func (s *adminServer) MergeRange(ctx context.Context, r *adminpb.MergeRangeReque
 }
 
 // DrainNode moves all replicas of ranges off a node.
-func (s *adminServer) DrainNode(ctx context.Context, r *adminpb.DrainNodeRequest) (*adminpb.JobProgress, error) {
+func (s *plannerService) DrainNode(ctx context.Context, r *adminpb.DrainNodeRequest) (*adminpb.JobProgress, error) {
 	return s.progress(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_DRAIN, NodeId: r.NodeId, Poll: r.Poll})
 }
 
 // Rebalance runs the planner until it has nothing to do.
-func (s *adminServer) Rebalance(ctx context.Context, r *adminpb.RebalanceRequest) (*adminpb.JobProgress, error) {
+func (s *plannerService) Rebalance(ctx context.Context, r *adminpb.RebalanceRequest) (*adminpb.JobProgress, error) {
 	return s.progress(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_REBALANCE, Poll: r.Poll})
 }
 
 // UndrainNode lets a node hold replicas again.
-func (s *adminServer) UndrainNode(ctx context.Context, r *adminpb.UndrainNodeRequest) (*adminpb.UndrainNodeResponse, error) {
+func (s *plannerService) UndrainNode(ctx context.Context, r *adminpb.UndrainNodeRequest) (*adminpb.UndrainNodeResponse, error) {
 	if _, err := s.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_UNDRAIN, NodeId: r.NodeId}); err != nil {
 		return nil, err
 	}
@@ -161,7 +138,7 @@ func (s *adminServer) UndrainNode(ctx context.Context, r *adminpb.UndrainNodeReq
 }
 
 // CancelJob cancels a job of the planner.
-func (s *adminServer) CancelJob(ctx context.Context, r *adminpb.CancelJobRequest) (*adminpb.CancelJobResponse, error) {
+func (s *plannerService) CancelJob(ctx context.Context, r *adminpb.CancelJobRequest) (*adminpb.CancelJobResponse, error) {
 	if _, err := s.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_CANCEL, JobId: r.Id}); err != nil {
 		return nil, err
 	}
@@ -169,7 +146,7 @@ func (s *adminServer) CancelJob(ctx context.Context, r *adminpb.CancelJobRequest
 }
 
 // PlanRebalance returns what Rebalance would do.
-func (s *adminServer) PlanRebalance(ctx context.Context, _ *adminpb.PlanRebalanceRequest) (*adminpb.PlanRebalanceResponse, error) {
+func (s *plannerService) PlanRebalance(ctx context.Context, _ *adminpb.PlanRebalanceRequest) (*adminpb.PlanRebalanceResponse, error) {
 	result, err := s.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_PLAN})
 	if err != nil {
 		return nil, err
@@ -182,7 +159,7 @@ func (s *adminServer) PlanRebalance(ctx context.Context, _ *adminpb.PlanRebalanc
 }
 
 // GetSettings returns the cluster settings. Without a sequencer it returns the last known.
-func (s *adminServer) GetSettings(ctx context.Context, _ *adminpb.GetSettingsRequest) (*adminpb.SettingsResponse, error) {
+func (s *plannerService) GetSettings(ctx context.Context, _ *adminpb.GetSettingsRequest) (*adminpb.SettingsResponse, error) {
 	asking, cancel := halfDeadline(ctx)
 	defer cancel()
 	result, err := s.askPlanner(asking, &placementpb.PlacementRequest{})
@@ -197,9 +174,9 @@ func (s *adminServer) GetSettings(ctx context.Context, _ *adminpb.GetSettingsReq
 }
 
 // SetSettings changes all the given settings, or none.
-func (s *adminServer) SetSettings(ctx context.Context, r *adminpb.SetSettingsRequest) (*adminpb.SettingsResponse, error) {
-	if _, err := s.guard.admin(ctx); err != nil {
-		return nil, toGRPC(err)
+func (s *plannerService) SetSettings(ctx context.Context, r *adminpb.SetSettingsRequest) (*adminpb.SettingsResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return nil, err
 	}
 	given := cmp.Or(r.Settings, &adminpb.ClusterSettings{})
 	if given.Replicas != nil && *given.Replicas == 0 {
@@ -252,12 +229,4 @@ func nodeNames(list *placementpb.NodeList) map[uint64]string {
 		names[n.NodeId] = n.Name
 	}
 	return names
-}
-
-// halfDeadline bounds a call whose answer is optional, so that there is time to respond without it.
-func halfDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
-	if end, ok := ctx.Deadline(); ok {
-		return context.WithTimeout(ctx, time.Until(end)/2)
-	}
-	return context.WithTimeout(ctx, answerTimeout)
 }

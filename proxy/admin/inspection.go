@@ -1,4 +1,4 @@
-package proxy
+package admin
 
 import (
 	"context"
@@ -7,12 +7,19 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
+// inspectService reports usage and traffic.
+type inspectService struct {
+	access    Access
+	inspector *inspect.Inspector
+}
+
 // mayInspect returns the error for a caller who is not root, or a server without statistics.
-func (s *adminServer) mayInspect(ctx context.Context) error {
-	if _, err := s.guard.admin(ctx); err != nil {
-		return toGRPC(err)
+func (s *inspectService) mayInspect(ctx context.Context) error {
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return err
 	}
 	if s.inspector == nil {
 		return status.Error(codes.Unimplemented, "hawser: this server keeps no statistics")
@@ -21,7 +28,7 @@ func (s *adminServer) mayInspect(ctx context.Context) error {
 }
 
 // Usage returns the keys and bytes under a prefix.
-func (s *adminServer) Usage(ctx context.Context, r *adminpb.UsageRequest) (*adminpb.UsageResponse, error) {
+func (s *inspectService) Usage(ctx context.Context, r *adminpb.UsageRequest) (*adminpb.UsageResponse, error) {
 	if err := s.mayInspect(ctx); err != nil {
 		return nil, err
 	}
@@ -29,7 +36,7 @@ func (s *adminServer) Usage(ctx context.Context, r *adminpb.UsageRequest) (*admi
 }
 
 // Top returns the busiest prefixes, keys and clients.
-func (s *adminServer) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.TopResponse, error) {
+func (s *inspectService) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.TopResponse, error) {
 	if err := s.mayInspect(ctx); err != nil {
 		return nil, err
 	}
@@ -37,7 +44,7 @@ func (s *adminServer) Top(ctx context.Context, r *adminpb.TopRequest) (*adminpb.
 }
 
 // HeatMap returns the traffic by key span and time.
-func (s *adminServer) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*adminpb.HeatMapResponse, error) {
+func (s *inspectService) HeatMap(ctx context.Context, r *adminpb.HeatMapRequest) (*adminpb.HeatMapResponse, error) {
 	if err := s.mayInspect(ctx); err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-package proxy
+package admin
 
 import (
 	"context"
@@ -37,11 +37,17 @@ var (
 // clusterCollector exports the cluster's status. Only the sequencer's node does, so that each
 // series has one source.
 type clusterCollector struct {
-	server *Server
+	status *statusService
+	ready  func() bool
 
 	mu       sync.Mutex
 	surveyed time.Time
 	metrics  []prometheus.Metric
+}
+
+// Collector returns the collector of the cluster's metrics. It is silent while ready returns false.
+func (s *statusService) Collector(ready func() bool) prometheus.Collector {
+	return &clusterCollector{status: s, ready: ready}
 }
 
 // Describe sends nothing, because the series come and go with the sequencer.
@@ -49,8 +55,8 @@ func (c *clusterCollector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
 func (c *clusterCollector) Collect(ch chan<- prometheus.Metric) {
-	s := c.server
-	if !s.isReady() || s.cfg.Meta.Leader() != s.cfg.MemberID {
+	s := c.status
+	if !c.ready() || s.leader() != s.memberID {
 		return
 	}
 	c.mu.Lock()
@@ -59,7 +65,7 @@ func (c *clusterCollector) Collect(ch chan<- prometheus.Metric) {
 		ctx, cancel := context.WithTimeout(context.Background(), surveyTimeout)
 		defer cancel()
 		c.metrics = nil
-		if v, err := s.admin.survey(ctx, false); err == nil && v.quorum {
+		if v, err := s.survey(ctx, false); err == nil && v.quorum {
 			c.metrics = v.metrics()
 		}
 		c.surveyed = time.Now()
@@ -120,4 +126,15 @@ func (v *clusterView) metrics() (all []prometheus.Metric) {
 	blocked := slices.DeleteFunc(slices.Clone(v.planner.GetJobs()), func(j *placementpb.PlacementJob) bool { return j.Blocked == "" })
 	gauge(descJobsBlocked, float64(len(blocked)))
 	return all
+}
+
+func desc(name, help string, labels ...string) *prometheus.Desc {
+	return prometheus.NewDesc(name, help, labels, nil)
+}
+
+func bit(b bool) float64 {
+	if b {
+		return 1
+	}
+	return 0
 }

@@ -1,4 +1,4 @@
-package proxy
+package admin
 
 import (
 	"context"
@@ -9,13 +9,13 @@ import (
 )
 
 // ListJobs returns the changes of members and the planner's work that are in progress.
-func (s *adminServer) ListJobs(ctx context.Context, _ *adminpb.ListJobsRequest) (*adminpb.ListJobsResponse, error) {
-	result, err := askMembers(ctx, s.guard, s.members, s.requestTimeout, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_LIST_JOBS})
+func (s *plannerService) ListJobs(ctx context.Context, _ *adminpb.ListJobsRequest) (*adminpb.ListJobsResponse, error) {
+	result, err := s.members.ChangeAsRoot(ctx, &placementpb.MemberRequest{Action: placementpb.MemberRequest_ACTION_LIST_JOBS})
 	if err != nil {
 		return nil, err
 	}
 	if result.Refused {
-		return nil, memberError(result)
+		return nil, s.members.Refusal(result)
 	}
 	var planned *placementpb.PlacementResult
 	if s.hasPlanner() {

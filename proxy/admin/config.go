@@ -1,0 +1,111 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/inspect"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+// Config holds what the service needs. All of it must be safe for concurrent use.
+type Config struct {
+	ClusterID, MemberID uint64
+	// Version is the server's release.
+	Version string
+	// RequestTimeout bounds one request to the sequencer.
+	RequestTimeout time.Duration
+	// Draining is closed when the server begins to stop, which ends long calls.
+	Draining <-chan struct{}
+
+	Access   Access
+	Router   Router
+	Replicas Replicas
+	Members  Members
+	// Leader returns the sequencer's node, or 0.
+	Leader func() uint64
+	// Alarms returns the alarms that this server shows.
+	Alarms func() []*pb.AlarmMember
+
+	// The rest may be nil. A call that needs a missing part fails, or omits its figures.
+
+	Placement      Placement
+	ClusterVersion ClusterVersion
+	Backups        Backups
+	Inspector      *inspect.Inspector
+	// NodeLoads returns the loads of the nodes that answer before ctx ends.
+	NodeLoads func(ctx context.Context) map[uint64]*placementpb.NodeLoad
+	// TransferLeader returns when the node leads the range.
+	TransferLeader func(ctx context.Context, rangeID, node uint64) error
+	// Diagnose serves a request that is already authorized and validated.
+	Diagnose func(context.Context, *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error)
+}
+
+// Access authorizes callers and translates errors as the server does for etcd's services.
+type Access interface {
+	// CheckRoot returns a gRPC status unless the caller is root or authentication is off.
+	CheckRoot(ctx context.Context) error
+	// AsRoot checks the caller and calls do with the auth revision of that check. It repeats both
+	// while do returns router.ErrStalePermit.
+	AsRoot(ctx context.Context, do func(permit uint64) error) error
+	// Status returns the gRPC status for an error.
+	Status(err error) error
+}
+
+// Router is the part of *router.Router that the service uses.
+type Router interface {
+	Directory() *router.Directory
+	Confirm(ctx context.Context, permit uint64) (revision int64, err error)
+	HalfKey(ctx context.Context, permit, rangeID uint64) ([]byte, error)
+	Split(ctx context.Context, permit uint64, key []byte) (left, right *rangepb.RangeDescriptor, err error)
+}
+
+// Replicas describes the replicas on this node.
+type Replicas interface {
+	// Info fills in a range's figures.
+	Info(id uint64, info *adminpb.RangeInfo)
+	// Raft returns nil if the replica is not loaded or ctx ends first.
+	Raft(ctx context.Context, id uint64) *adminpb.RaftInfo
+	// Loaded returns the ids of the loaded replicas.
+	Loaded() []uint64
+}
+
+// Members lists the members and their changes.
+type Members interface {
+	// Known returns the ids, names, URLs and releases of the members, without a quorum.
+	Known(ctx context.Context) ([]*placementpb.Node, error)
+	// Change sends one request to the sequencer. A refusal is a result, not an error.
+	Change(ctx context.Context, r *placementpb.MemberRequest) (*placementpb.MemberResult, error)
+	// ChangeAsRoot is Change for a caller who must be root. Its error is a gRPC status.
+	ChangeAsRoot(ctx context.Context, r *placementpb.MemberRequest) (*placementpb.MemberResult, error)
+	// Refusal returns the gRPC status for a refused request.
+	Refusal(result *placementpb.MemberResult) error
+}
+
+// Placement is what the admin service needs to show and change where ranges are. It is safe for
+// concurrent use.
+type Placement interface {
+	// Ask sends one request to the planner. A refusal is a result, not an error.
+	Ask(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error)
+	// Nodes returns the members as this server knows them. The result is immutable.
+	Nodes() *placementpb.NodeList
+	// MetaVoters returns the nodes that vote in the meta group, or nil if they are unknown.
+	MetaVoters() []uint64
+	// ReplicaFigures asks another node about its replicas of some ranges.
+	ReplicaFigures(ctx context.Context, node uint64, rangeIDs []uint64) ([]*placementpb.ReplicaFigures, error)
+}
+
+// ClusterVersion reads and raises the cluster version.
+type ClusterVersion interface {
+	// Current returns 0 if this node does not know the version yet.
+	Current() placementpb.Version
+	// Supported returns the highest version that this node supports.
+	Supported() placementpb.Version
+	// Raise raises the cluster to Supported.
+	Raise(ctx context.Context) error
+}

@@ -1,0 +1,191 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+// MaxBoundaryBytes bounds the first key of a range. Boundaries are in every
+// descriptor: in memory, in the directory that each node gets, in lists of
+// ranges, which must fit into a message. A prefix splits as well as a long key.
+const MaxBoundaryBytes = 4 << 10
+
+// rangeService lists and splits ranges, and transfers their leadership.
+type rangeService struct {
+	*cluster
+	transferLeader func(ctx context.Context, rangeID, node uint64) error
+}
+
+func (s *rangeService) info(d *rangepb.RangeDescriptor) *adminpb.RangeInfo {
+	info := &adminpb.RangeInfo{Desc: d}
+	if d.ReplicaOn(s.memberID) != nil {
+		s.replicas.Info(d.RangeId, info)
+		info.FiguresNodeId = s.memberID
+	}
+	return info
+}
+
+// ListRanges returns the directory in key order.
+func (s *rangeService) ListRanges(ctx context.Context, _ *adminpb.ListRangesRequest) (*adminpb.ListRangesResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return nil, err
+	}
+	rev, err := s.router.Confirm(ctx, placementpb.Unchecked)
+	if err != nil {
+		return nil, s.access.Status(err)
+	}
+	d, err := s.directory()
+	if err != nil {
+		return nil, err
+	}
+	resp := &adminpb.ListRangesResponse{Revision: rev}
+	for _, r := range d.All() {
+		resp.Ranges = append(resp.Ranges, s.info(r))
+	}
+	if err := s.addLeaders(ctx, resp); err != nil {
+		return nil, s.access.Status(err)
+	}
+	return resp, nil
+}
+
+func unknownRange(id uint64) error {
+	return status.Errorf(codes.NotFound, "hawser: there is no range %d", id)
+}
+
+// DescribeRange returns one range.
+func (s *rangeService) DescribeRange(ctx context.Context, r *adminpb.DescribeRangeRequest) (*adminpb.DescribeRangeResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return nil, err
+	}
+	d, err := s.directory()
+	if err != nil {
+		return nil, err
+	}
+	desc := d.ByID(r.RangeId)
+	if desc == nil {
+		return nil, unknownRange(r.RangeId)
+	}
+	resp := &adminpb.DescribeRangeResponse{Range: s.info(desc), Raft: s.replicas.Raft(ctx, r.RangeId)}
+	if len(desc.End) > 0 {
+		resp.RightRangeId = d.Lookup(desc.End).GetRangeId()
+	}
+	if !desc.HasVoterOn(s.memberID) {
+		s.addRemoteFigures(ctx, []*adminpb.RangeInfo{resp.Range}, s.loads(ctx))
+	}
+	return resp, nil
+}
+
+// SplitRange splits at a key, or halves a range by size.
+func (s *rangeService) SplitRange(ctx context.Context, r *adminpb.SplitRangeRequest) (*adminpb.SplitRangeResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return nil, err
+	}
+	var key []byte
+	switch at := r.At.(type) {
+	case *adminpb.SplitRangeRequest_Key:
+		key = at.Key
+	case *adminpb.SplitRangeRequest_RangeId:
+		half, err := s.router.HalfKey(ctx, placementpb.Unchecked, at.RangeId)
+		switch {
+		case errors.Is(err, router.ErrUnknownRange):
+			return nil, unknownRange(at.RangeId)
+		case errors.Is(err, router.ErrTooFewKeys):
+			return nil, status.Errorf(codes.FailedPrecondition, "hawser: range %d has fewer than two keys and cannot be halved", at.RangeId)
+		case err != nil:
+			return nil, s.access.Status(err)
+		}
+		key = half
+	}
+	switch _, half := r.At.(*adminpb.SplitRangeRequest_RangeId); {
+	case len(key) == 0:
+		return nil, status.Error(codes.InvalidArgument, "hawser: the key to split at is empty")
+	case len(key) > MaxBoundaryBytes && half:
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"hawser: the first %d bytes of the keys in the middle are the same, and a range begins with at most %d; split at a key", len(key)-1, MaxBoundaryBytes)
+	case len(key) > MaxBoundaryBytes:
+		return nil, status.Errorf(codes.InvalidArgument, "hawser: the key to split at has %d bytes, and a range begins with at most %d", len(key), MaxBoundaryBytes)
+	}
+	var left, right *rangepb.RangeDescriptor
+	err := s.access.AsRoot(ctx, func(permit uint64) (err error) {
+		left, right, err = s.router.Split(ctx, permit, key)
+		return err
+	})
+	if errors.Is(err, router.ErrBoundaryExists) {
+		return nil, status.Errorf(codes.AlreadyExists, "hawser: %s is the first key of a range already", adminpb.KeyText(key))
+	}
+	if err != nil {
+		return nil, s.access.Status(err)
+	}
+	return &adminpb.SplitRangeResponse{Left: left, Right: right}, nil
+}
+
+// TransferLeader has a node lead a range.
+func (s *rangeService) TransferLeader(ctx context.Context, r *adminpb.TransferLeaderRequest) (*adminpb.TransferLeaderResponse, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return nil, err
+	}
+	if s.transferLeader == nil {
+		return nil, status.Error(codes.Unimplemented, "hawser: this server cannot reach the leaders of ranges")
+	}
+	d, err := s.directory()
+	if err != nil {
+		return nil, err
+	}
+	desc := d.ByID(r.RangeId)
+	if desc == nil {
+		return nil, unknownRange(r.RangeId)
+	}
+	if !slices.ContainsFunc(desc.Replicas, func(x *rangepb.Replica) bool { return x.GetNodeId() == r.NodeId }) {
+		return nil, status.Errorf(codes.FailedPrecondition, "hawser: node %x has no replica of range %d", r.NodeId, r.RangeId)
+	}
+	if !desc.HasVoterOn(r.NodeId) {
+		return nil, status.Errorf(codes.FailedPrecondition, "hawser: the replica of range %d on node %x is a learner and cannot lead", r.RangeId, r.NodeId)
+	}
+	if s.loads(ctx)[r.NodeId] == nil {
+		return nil, status.Errorf(codes.FailedPrecondition, "hawser: node %x does not answer", r.NodeId)
+	}
+	err = s.transferLeader(ctx, r.RangeId, r.NodeId)
+	var re *rangepb.Error
+	switch {
+	case err == nil:
+		return &adminpb.TransferLeaderResponse{}, nil
+	case errors.As(err, &re) && re.Kind == rangepb.NotLeader:
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"hawser: range %d has no leader; try again", r.RangeId)
+	case errors.As(err, &re) && re.Kind == rangepb.Dropped:
+		return nil, status.Errorf(codes.FailedPrecondition,
+			"hawser: leadership of range %d was not transferred: node %x has not caught up, or timed out; try again", r.RangeId, r.NodeId)
+	case ctx.Err() != nil:
+		return nil, status.FromContextError(ctx.Err()).Err()
+	}
+	return nil, s.access.Status(err)
+}
+
+// addLeaders fills in who leads the ranges, the names of the nodes, and the figures of ranges
+// that other nodes hold.
+func (s *rangeService) addLeaders(ctx context.Context, resp *adminpb.ListRangesResponse) error {
+	members, err := s.members.Known(ctx)
+	if err != nil {
+		return err
+	}
+	resp.Nodes = make(map[uint64]string, len(members))
+	for _, m := range members {
+		resp.Nodes[m.NodeId] = m.Name
+	}
+	loads := s.loads(ctx)
+	leaders := rangeLeaders(loads)
+	for _, r := range resp.Ranges {
+		r.LeaderNodeId = leaders[r.Desc.RangeId]
+	}
+	s.addRemoteFigures(ctx, resp.Ranges, loads)
+	return nil
+}

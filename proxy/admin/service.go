@@ -1,0 +1,43 @@
+// Package admin is the operators' gRPC service, which the hawser command and the web console call.
+// With authentication on, every call is for root alone. The service keeps no state: it asks the
+// sequencer, the router and the other nodes. Each job has its own type, and Service combines them.
+package admin
+
+import "github.com/hawser-kv/hawser/proto/adminpb"
+
+// Service implements adminpb.AdminServer.
+type Service struct {
+	*rangeService
+	*nodeService
+	*plannerService
+	*statusService
+	*upgradeService
+	*checkService
+	*inspectService
+	*backupService
+	unimplemented
+}
+
+// unimplemented puts gRPC's defaults one level deeper than the jobs' methods, which thus win.
+type unimplemented struct {
+	adminpb.UnimplementedAdminServer
+}
+
+// New returns the service.
+func New(cfg Config) *Service {
+	c := &cluster{
+		clusterID: cfg.ClusterID, memberID: cfg.MemberID, requestTimeout: cfg.RequestTimeout, draining: cfg.Draining,
+		access: cfg.Access, router: cfg.Router, replicas: cfg.Replicas, members: cfg.Members, placement: cfg.Placement,
+		clusterVersion: cfg.ClusterVersion, leader: cfg.Leader, nodeLoads: cfg.NodeLoads,
+	}
+	return &Service{
+		rangeService:   &rangeService{c, cfg.TransferLeader},
+		nodeService:    &nodeService{c, cfg.Version, cfg.Diagnose},
+		plannerService: &plannerService{c},
+		statusService:  &statusService{c, cfg.Alarms},
+		upgradeService: &upgradeService{c},
+		checkService:   &checkService{c},
+		inspectService: &inspectService{cfg.Access, cfg.Inspector},
+		backupService:  &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining},
+	}
+}

@@ -1,0 +1,75 @@
+package proxy
+
+import (
+	"context"
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admin"
+)
+
+// Aliases for released names.
+type (
+	// Placement is admin.Placement.
+	Placement = admin.Placement
+	// RangeChecker is admin.RangeChecker.
+	RangeChecker = admin.RangeChecker
+)
+
+func (s *Server) newAdmin() *admin.Service {
+	c := &s.cfg
+	cfg := admin.Config{
+		ClusterID: c.ClusterID, MemberID: c.MemberID, Version: c.Version, RequestTimeout: c.RequestTimeout, Draining: s.draining,
+		Access: adminAccess{c.Guard}, Router: c.Router, Replicas: c.Replicas, Members: adminMembers{c.Members, c.Guard, c.RequestTimeout},
+		Leader: c.Meta.Leader, Alarms: c.warnings().on, Placement: c.Placement, ClusterVersion: c.ClusterVersion,
+		Inspector: c.Inspector, NodeLoads: c.NodeLoads, TransferLeader: c.TransferLeader, Diagnose: c.Diagnose,
+	}
+	if storage, ok := c.Storage.(BackupStorage); ok {
+		cfg.Backups = backups{storage, &s.kvInFlight}
+	}
+	return admin.New(cfg)
+}
+
+// adminAccess implements admin.Access.
+type adminAccess struct{ guard *Guard }
+
+func (a adminAccess) CheckRoot(ctx context.Context) error {
+	_, err := a.guard.admin(ctx)
+	return toGRPC(err)
+}
+
+func (a adminAccess) AsRoot(ctx context.Context, do func(permit uint64) error) error {
+	for {
+		c, err := a.guard.admin(ctx)
+		if err != nil {
+			return err
+		}
+		if err := do(c.view.Permit()); !a.guard.again(ctx, &c, err) {
+			return err
+		}
+	}
+}
+
+func (adminAccess) Status(err error) error { return toGRPC(err) }
+
+// adminMembers implements admin.Members.
+type adminMembers struct {
+	Members
+	guard   *Guard
+	timeout time.Duration
+}
+
+func (a adminMembers) Known(ctx context.Context) ([]*placementpb.Node, error) {
+	members, err := a.Members.Members(ctx, false)
+	nodes := make([]*placementpb.Node, len(members))
+	for i, m := range members {
+		nodes[i] = &placementpb.Node{NodeId: m.ID, Name: m.Name, PeerUrls: m.PeerURLs, ClientUrls: m.ClientURLs, Version: m.Version}
+	}
+	return nodes, err
+}
+
+func (a adminMembers) ChangeAsRoot(ctx context.Context, r *placementpb.MemberRequest) (*placementpb.MemberResult, error) {
+	return askMembers(ctx, a.guard, a.Members, a.timeout, r)
+}
+
+func (adminMembers) Refusal(result *placementpb.MemberResult) error { return memberError(result) }

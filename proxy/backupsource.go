@@ -1,0 +1,57 @@
+package proxy
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/remote"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+// BackupSource is what the Backup stream reads.
+type BackupSource struct {
+	Keyspace *Keyspace
+	// LocalPin may be nil for a keyspace without replicas.
+	LocalPin remote.LocalPin
+	// Auth returns a state of authentication that has every change acknowledged before the call.
+	Auth func(context.Context) (*placementpb.AuthSnapshot, error)
+}
+
+// BackupStorage is a Storage that serves the Backup stream.
+type BackupStorage interface{ BackupSource() BackupSource }
+
+// backups implements admin.Backups.
+type backups struct {
+	storage    BackupStorage
+	kvInFlight *atomic.Int32
+}
+
+func (b backups) Pin(ctx context.Context) (router.Point, mvcc.PinnedVersions, error) {
+	source := b.storage.BackupSource()
+	return source.Keyspace.Pin(ctx, source.LocalPin)
+}
+
+func (b backups) Changes(ctx context.Context, after int64, begin func(router.Point) error, visit func(*mvcc.Event) error) error {
+	keyspace := b.storage.BackupSource().Keyspace
+	at, pieces, err := keyspace.resolveAll(ctx)
+	switch {
+	case err != nil:
+		return err
+	case after > at.Revision:
+		return mvcc.ErrFutureRev
+	case after < at.Compacted:
+		return mvcc.ErrCompacted
+	}
+	if err := begin(at); err != nil {
+		return err
+	}
+	return keyspace.changes(ctx, pieces, after, at.Revision, visit)
+}
+
+func (b backups) Auth(ctx context.Context) (*placementpb.AuthSnapshot, error) {
+	return b.storage.BackupSource().Auth(ctx)
+}
+
+func (b backups) Pacer() func() { return newBulkPacer(b.kvInFlight).pause }
