@@ -1,18 +1,17 @@
 package node
 
 import (
-	"context"
-	"time"
-
-	"go.uber.org/zap"
-
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/autocompact"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/router"
 )
 
 // AutoCompaction returns the policy that a configuration asks for, nil if none.
-func (c *Core) AutoCompaction(cfg config.Config) *autocompact.Policy {
+func (c *Core) AutoCompaction(cfg config.Config) *autocompact.Policy { return compactionPolicy(cfg) }
+
+func compactionPolicy(cfg config.Config) *autocompact.Policy {
 	switch {
 	case cfg.AutoCompactionMode == config.Periodic && cfg.AutoCompactionWindow > 0:
 		return autocompact.Periodic(cfg.AutoCompactionWindow)
@@ -22,26 +21,19 @@ func (c *Core) AutoCompaction(cfg config.Config) *autocompact.Policy {
 	return nil
 }
 
-func (n *Node) autoCompact() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	policy := n.core.AutoCompaction(n.cfg.Config)
-	t := time.NewTicker(policy.Interval())
-	defer t.Stop()
-	for {
-		select {
-		case <-n.stopping:
-			return
-		case now := <-t.C:
-			rev := policy.Observe(now, n.core.Router.LocalRevision())
-			if rev == 0 {
-				continue
-			}
-			if _, err := n.core.Router.Compact(ctx, placementpb.Unchecked, rev); err != nil {
-				n.log.Warn("auto compaction failed", zap.Int64("revision", rev), zap.Error(err))
-				continue
-			}
-			policy.Compacted(now, rev)
-		}
+func startAutoCompaction(g *background.Group, cfg *CoreConfig, r *router.Router) {
+	if cfg.AutoCompaction == nil {
+		return
 	}
+	autocompact.Scheduler{
+		Policy: cfg.AutoCompaction, Revision: r.LocalRevision, Timeout: cfg.Router.RequestTimeout, Logger: cfg.Logger,
+		Compact: func(revision int64, done func(error)) func() {
+			return r.StartCompact(placementpb.Unchecked, revision, func(res *placementpb.CompactResult, err error) {
+				if err == nil {
+					_, err = r.CompactOutcome(revision, res)
+				}
+				done(err)
+			})
+		},
+	}.Start(g)
 }

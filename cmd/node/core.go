@@ -18,7 +18,10 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/placement/autocompact"
+	"github.com/hawser-kv/hawser/placement/catchup"
 	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/expiry"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -54,6 +57,8 @@ type CoreConfig struct {
 	Router router.Config
 	// Compactor says how gently the compactor works; what it works on is filled in.
 	Compactor compactor.Config
+	// AutoCompaction says when the node compacts the keyspace by itself; nil: never.
+	AutoCompaction *autocompact.Policy
 	// Materialiser says how gently the materialiser works; what it works on is filled in.
 	Materialiser materialiser.Config
 	// Leaders says how eagerly the leaders of ranges are spread over the nodes.
@@ -122,7 +127,7 @@ type Core struct {
 	// Statistics measures the local replicas for the planner.
 	Statistics statistics
 	// expirer revokes leases that have expired.
-	expirer expirer
+	expirer *expiry.Revoker
 
 	engine   *engine.Engine
 	log      *zap.Logger
@@ -142,7 +147,7 @@ type Core struct {
 	indexRebuilt   bool
 
 	// catchUp tells whether the local replicas are behind.
-	catchUp *catchUp
+	catchUp *catchup.Tracker
 	// marks follows the cuts, for a recovery.
 	marks recovery.Marks
 

@@ -30,7 +30,7 @@ func (c *Core) takeServingCut(cut *placementpb.Cut) {
 func (c *Core) takeCut(cut *placementpb.Cut) {
 	c.takeServingCut(cut)
 	c.marks.Cut(cut)
-	c.catchUp.cut(cut)
+	c.catchUp.Cut(cut)
 	c.tellWatchers()
 	c.Ranges.Eraser.Cut(cut)
 	c.Compactor.Request(cut.Compacted)
@@ -50,7 +50,7 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Members.Learn(c.Placement.Members())
 	// Feeds of other nodes move the frontier, too, and do not tell the compactor.
 	c.Compactor.Tick()
-	for _, id := range c.catchUp.tick() {
+	for _, id := range c.catchUp.Tick() {
 		c.Cluster.Ranges.Nudge(id)
 	}
 	if nudged := c.Cluster.Tick(c.cfg.ElectionTicks); len(nudged) > 0 {

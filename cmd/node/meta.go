@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/placement"
+	"github.com/hawser-kv/hawser/placement/contact"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftgroup"
@@ -187,7 +188,7 @@ type metaStatus struct {
 	followed func() (nodeID, epoch uint64)
 
 	// contact tells whether the sequencer answers.
-	contact contact
+	contact contact.Tracker
 
 	term, leader, committed, applied atomic.Uint64
 	// leaderCommitted is the highest index that a leader has shown to be committed.
@@ -215,7 +216,7 @@ func (s *metaStatus) secondHand() bool { return s.followed != nil && s.applied.L
 // Leader returns the node that leads the group, 0 if none does.
 func (s *metaStatus) Leader() uint64 {
 	// A replica without a vote has no election timeout, and would remember its leader for ever.
-	if s.contact.whenLost().Err() != nil && !s.isVoter(s.members.List().MetaReplica(s.nodeID)) {
+	if s.contact.WhenLost().Err() != nil && !s.isVoter(s.members.List().MetaReplica(s.nodeID)) {
 		return 0
 	}
 	if s.secondHand() {

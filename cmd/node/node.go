@@ -169,7 +169,6 @@ func (n *Node) begin(ctx context.Context) error {
 	c := n.core
 	c.Store.Start(context.WithoutCancel(ctx))
 	c.Watch.Start()
-	c.expirer.begin()
 	faulted := func(what string) func(error) {
 		return func(err error) {
 			if isDamage(err) {
@@ -206,10 +205,6 @@ func (n *Node) begin(ctx context.Context) error {
 		return err
 	}
 	c.StartMemberTasks(n.tasks)
-	if c.AutoCompaction(n.cfg.Config) != nil {
-		n.background(n.autoCompact)
-	}
-	n.background(n.watchProgress)
 	n.background(n.enforceQuota)
 	n.background(n.spreadLeaders)
 	n.background(n.reportStatistics)

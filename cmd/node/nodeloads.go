@@ -20,7 +20,7 @@ type nodeLoads = map[uint64]*placementpb.NodeLoad
 func (c *Core) NodeLoad() *placementpb.NodeLoad {
 	used, _ := c.Size()
 	free, _ := c.engine.FreeBytes() // 0: not known
-	behind, lagging := c.catchUp.lagging()
+	behind, lagging := c.catchUp.Lagging()
 	return &placementpb.NodeLoad{
 		CatchingUp: behind, LaggingRanges: lagging,
 		Leads: c.Ranges.Leads(), DiskUsed: uint64(used), DiskFree: free, Leaving: c.Ranges.Leaders.Leaving() || unfitToLead(c),

@@ -90,12 +90,12 @@ func (p *Proxy) start(ctx context.Context) error {
 	n.background(p.tick)
 	n.background(p.watchCluster)
 	n.background(n.watchMembership)
-	n.background(n.watchProgress)
+	c.watchdog().Start(n.tasks)
 	// The answer follows the first cut, which says whether authentication is on.
 	if _, _, err := c.current(ctx, placementpb.Unchecked); err != nil {
 		return fmt.Errorf("waiting for the sequencer: %w", err)
 	}
-	c.Meta.contact.heard()
+	c.Meta.contact.Heard()
 	close(ready)
 	return nil
 }

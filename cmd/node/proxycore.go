@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -30,6 +31,7 @@ func OpenProxyCore(cfg CoreConfig, id ProxyIdentity, peers *Peers) (_ *Core, err
 	}
 	cfg.ElectionTicks = cmp.Or(cfg.ElectionTicks, 10)
 	cfg.MaxVersion = cmp.Or(cfg.MaxVersion, placementpb.MaxVersion)
+	cfg.Store.TickInterval = cmp.Or(cfg.Store.TickInterval, config.DefaultHeartbeatInterval)
 	cfg.Router.EnsureDefaults()
 	c := &Core{ClusterID: id.ClusterID, NodeID: id.NodeID, cfg: cfg, log: cfg.Logger, peers: peers, Auth: auth.NewCopy(), quota: newQuota(0, nil, nil)}
 	c.Version.core = c

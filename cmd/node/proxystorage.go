@@ -103,7 +103,7 @@ func (s proxyStorage) SaveSnapshot(ctx context.Context, _ func()) (_ proxy.Snaps
 			return nil, err
 		}
 	}
-	if status.Code(err) == codes.Unavailable && c.Meta.contact.whenLost().Err() != nil {
+	if status.Code(err) == codes.Unavailable && c.Meta.contact.WhenLost().Err() != nil {
 		err = needsRecovery(fmt.Sprintf("no member gives this proxy a snapshot: %s (%s)", status.Convert(err).Message(), forcedAdvice))
 	}
 	return nil, err

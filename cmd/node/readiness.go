@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/hawser-kv/hawser/placement/catchup"
+	"github.com/hawser-kv/hawser/placement/contact"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -12,7 +14,7 @@ import (
 // readinessPoll is how often a waiting health check looks at the replicas.
 const readinessPoll = 5 * time.Millisecond
 
-// readiness implements proxy.Readiness, and the localState of catchUp.
+// readiness implements proxy.Readiness, and catchup.Node.
 type readiness struct{ c *Core }
 
 // readinessOf returns nil for a standalone proxy, which has no vote.
@@ -26,14 +28,14 @@ func readinessOf(c *Core) proxy.Readiness {
 // Await implements proxy.Readiness. It waits for the revision even on a node that counts as caught
 // up, because one that was frozen has not measured its lag yet.
 func (r readiness) Await(ctx context.Context, revision int64) error {
-	if len(r.members().GetNodes()) == 1 {
+	if len(r.Members().GetNodes()) == 1 {
 		return nil
 	}
-	metaIndex, _ := r.metaIndexes()
-	reached := func(s catchUpState) bool {
-		return !s.behind && s.reached.revision >= revision && s.reached.metaIndex >= metaIndex
+	metaIndex, _ := r.MetaIndexes()
+	reached := func(s catchup.State) bool {
+		return !s.Behind && s.Reached.Revision >= revision && s.Reached.MetaIndex >= metaIndex
 	}
-	if !reached(r.poll(ctx, stallTimeouts, func(s catchUpState) bool { return reached(s) || s.behind && !s.undecided })) {
+	if !reached(r.poll(ctx, contact.StallTimeouts, func(s catchup.State) bool { return reached(s) || s.Behind && !s.Undecided })) {
 		return proxy.ErrCatchingUp
 	}
 	return nil
@@ -41,17 +43,17 @@ func (r readiness) Await(ctx context.Context, revision int64) error {
 
 // Status implements proxy.Readiness.
 func (r readiness) Status(ctx context.Context, revision int64) (index, applied uint64, behind bool) {
-	behind = r.poll(ctx, 1, func(s catchUpState) bool { return !s.undecided }).behind
-	index, applied = r.c.catchUp.indexes(revision)
+	behind = r.poll(ctx, 1, func(s catchup.State) bool { return !s.Undecided }).Behind
+	index, applied = r.c.catchUp.Indexes(revision)
 	return index, applied, behind
 }
 
 // poll returns the first state that is done, or the last one within so many election timeouts.
-func (r readiness) poll(ctx context.Context, timeouts time.Duration, done func(catchUpState) bool) catchUpState {
+func (r readiness) poll(ctx context.Context, timeouts time.Duration, done func(catchup.State) bool) catchup.State {
 	ctx, cancel := context.WithTimeout(ctx, timeouts*r.c.cfg.electionTimeout())
 	defer cancel()
 	for {
-		s := r.c.catchUp.state()
+		s := r.c.catchUp.State()
 		if done(s) || ctx.Err() != nil {
 			return s
 		}
@@ -62,7 +64,7 @@ func (r readiness) poll(ctx context.Context, timeouts time.Duration, done func(c
 	}
 }
 
-func (r readiness) replica(d *rangepb.RangeDescriptor) (epoch uint64, resolved int64) {
+func (r readiness) Replica(d *rangepb.RangeDescriptor) (epoch uint64, resolved int64) {
 	// Have comes first, because the others read the engine for a range without a replica.
 	if !r.c.Ranges.Have(d.Span()) {
 		return 0, 0
@@ -72,17 +74,17 @@ func (r readiness) replica(d *rangepb.RangeDescriptor) (epoch uint64, resolved i
 	return epoch, resolved
 }
 
-func (r readiness) corrupt(rangeID uint64) bool { return r.c.Ranges.Damaged.Has(rangeID) }
+func (r readiness) Corrupt(rangeID uint64) bool { return r.c.Ranges.Damaged.Has(rangeID) }
 
-func (r readiness) metaIndexes() (committed, applied uint64) {
+func (r readiness) MetaIndexes() (committed, applied uint64) {
 	committed, applied = r.c.Meta.Indexes()
 	return max(committed, r.c.Meta.leaderCommitted.Load()), applied
 }
 
-func (r readiness) metaVoters() []uint64 { return *r.c.Meta.voters.Load() }
+func (r readiness) MetaVoters() []uint64 { return *r.c.Meta.voters.Load() }
 
-func (r readiness) members() *placementpb.NodeList { return r.c.Members.List() }
+func (r readiness) Members() *placementpb.NodeList { return r.c.Members.List() }
 
-func (r readiness) cutOff() bool {
-	return r.c.Meta.contact.quietTicks() >= stallTimeouts*r.c.cfg.ElectionTicks
+func (r readiness) CutOff() bool {
+	return r.c.Meta.contact.QuietTicks() >= contact.StallTimeouts*r.c.cfg.ElectionTicks
 }

@@ -43,7 +43,7 @@ func (s saveSource) open(ctx context.Context) (*backup.Source, error) {
 // may be what holds up the pin.
 func (s saveSource) openCurrent(ctx context.Context) (*backup.Source, error) {
 	c := s.core
-	lost := c.Meta.contact.whenLost()
+	lost := c.Meta.contact.WhenLost()
 	if lost.Err() != nil {
 		return nil, errNoQuorum
 	}

@@ -49,10 +49,10 @@ func (n *Node) serve(ready <-chan struct{}) error {
 		Inspector: n.startInspector(),
 		Ready:     ready, LocalRead: func() error { return c.engine.ProbeRead(foundingKey) }, Readiness: readinessOf(c),
 		Stalled: func() error {
-			_, err := c.stalled()
+			_, err := c.watchdog().Check()
 			return err
 		},
-		Fallback: proxy.Fallback{Lost: c.Meta.contact.whenLost, Leases: c.localLeases},
+		Fallback: proxy.Fallback{Lost: c.Meta.contact.WhenLost, Leases: c.localLeases},
 		Logger:   n.log,
 	}
 	if n.cfg.TuneServer != nil {

@@ -128,7 +128,6 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	close(n.stopping)
 	n.tasks.Stop()
 	c.Router.Stop()
-	c.expirer.end()
 	c.Compactor.Stop()
 	c.Materialiser.Stop()
 	c.Store.Stop()

@@ -21,6 +21,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	heartbeat := c.cfg.Store.TickInterval
 	awaitTicks := ticksOf(awaitFor, heartbeat)
 	g.Every(heartbeat, func(*background.Task) { c.Tick(awaitTicks) })
+	c.expirer.Start(g)
 	if c.cfg.Sequencer.SeparateLeaseTicks {
 		g.Every(leaseTick, func(*background.Task) { c.Placement.TickLeases() })
 	}
@@ -34,4 +35,6 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 
 // StartMemberTasks starts the background work that begins when the node has joined its cluster.
 func (c *Core) StartMemberTasks(g *background.Group) {
+	startAutoCompaction(g, &c.cfg, c.Router)
+	c.watchdog().Start(g)
 }

@@ -7,7 +7,9 @@ import (
 
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/placement/catchup"
 	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/expiry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -28,7 +30,7 @@ func (c *Core) wire() error {
 		return c.explain("list of the replicas", err)
 	}
 	c.wireStatistics()
-	c.catchUp = newCatchUp(c.NodeID, c.cfg.ElectionTicks, c.founding.Joined != nil, readiness{c})
+	c.catchUp = catchup.New(c.NodeID, c.cfg.ElectionTicks, c.founding.Joined != nil, readiness{c})
 	// The meta group is read first, as the node cannot be without it: if it is damaged,
 	// the node has written nothing yet.
 	if err := c.wirePlacement(); err != nil {
@@ -107,7 +109,7 @@ func (c *Core) wirePlacement() (err error) {
 		NewSession: func(_, _ uint64) { c.Ranges.SessionBegan() },
 		Cut:        c.takeCut, SplitOrdered: c.Statistics.SplitOrdered,
 		// Called for what S says to this node, which it does when the router is there.
-		LeasesExpired: func(leases []int64) { c.expirer.expired(leases) },
+		LeasesExpired: func(leases []int64) { c.expirer.Expired(leases) },
 	})
 	c.Alarms.client, c.Members.client = c.Client, c.Client
 	return err
@@ -224,10 +226,9 @@ func (c *Core) wireStore() error {
 }
 
 func (c *Core) wireRouter(ids []uint64) {
-	c.expirer.log = c.log
-	c.expirer.start = func(leases []int64, exec func(func()), done func(error)) func() {
+	c.expirer = expiry.New(expiry.Config{Logger: c.log, Revoke: func(leases []int64, exec func(func()), done func(error)) func() {
 		return c.Router.Leasing().StartExpired(leases, exec, done)
-	}
+	}})
 	// A revision that is answered before the first cut is not below the forgotten one.
 	c.Router.Saw(c.MVCC.Forgotten())
 	for _, id := range ids {

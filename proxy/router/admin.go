@@ -70,6 +70,11 @@ func (r *Router) Compact(ctx context.Context, permit uint64, rev int64) (int64, 
 	if err != nil {
 		return 0, err
 	}
+	return r.CompactOutcome(rev, res)
+}
+
+// CompactOutcome turns the answer to StartCompact into the results of Compact.
+func (r *Router) CompactOutcome(rev int64, res *placementpb.CompactResult) (int64, error) {
 	if res.Refused {
 		switch res.Reason {
 		case placementpb.RefusalReason_REFUSAL_REASON_COMPACTED:

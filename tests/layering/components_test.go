@@ -13,7 +13,7 @@ import (
 // components are the packages whose background work runs only through package background, so
 // that the simulation runs it as a server does.
 var components = []string{
-	"placement/autocompact",
+	"placement/autocompact", "placement/catchup", "placement/contact", "placement/expiry", "proxy/stall",
 }
 
 // bypasses lists the functions that start a goroutine or a timer, or read the system clock.

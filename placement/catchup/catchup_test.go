@@ -1,4 +1,4 @@
-package node
+package catchup
 
 import (
 	"slices"
@@ -10,7 +10,7 @@ import (
 
 // laggard is node 1 of a cluster, with an election timeout of 10 ticks.
 type laggard struct {
-	*catchUp
+	*Tracker
 	t                          *testing.T
 	list                       *placementpb.NodeList
 	resolved                   map[uint64]int64
@@ -27,19 +27,19 @@ func newLaggard(t *testing.T, joined bool) *laggard {
 		t: t, resolved: map[uint64]int64{}, epochs: map[uint64]uint64{}, voters: []uint64{1, 2, 3}, metaCommitted: 5, metaApplied: 5,
 		list: &placementpb.NodeList{Header: &placementpb.MembershipHeader{Replicas: 3}, Nodes: []*placementpb.Node{{NodeId: 1}, {NodeId: 2}, {NodeId: 3}}},
 	}
-	l.catchUp = newCatchUp(1, 10, joined, l)
+	l.Tracker = New(1, 10, joined, l)
 	return l
 }
 
-func (l *laggard) replica(d *rangepb.RangeDescriptor) (uint64, int64) {
+func (l *laggard) Replica(d *rangepb.RangeDescriptor) (uint64, int64) {
 	l.reads++
 	return l.epochs[d.RangeId], l.resolved[d.RangeId]
 }
-func (l *laggard) corrupt(id uint64) bool         { return id == l.damaged }
-func (l *laggard) metaIndexes() (uint64, uint64)  { return l.metaCommitted, l.metaApplied }
-func (l *laggard) metaVoters() []uint64           { return l.voters }
-func (l *laggard) members() *placementpb.NodeList { return l.list }
-func (l *laggard) cutOff() bool                   { return l.silent }
+func (l *laggard) Corrupt(id uint64) bool         { return id == l.damaged }
+func (l *laggard) MetaIndexes() (uint64, uint64)  { return l.metaCommitted, l.metaApplied }
+func (l *laggard) MetaVoters() []uint64           { return l.voters }
+func (l *laggard) Members() *placementpb.NodeList { return l.list }
+func (l *laggard) CutOff() bool                   { return l.silent }
 
 func rangeOn(id uint64, nodes ...uint64) *rangepb.RangeDescriptor {
 	d := &rangepb.RangeDescriptor{RangeId: id, Epoch: 1}
@@ -55,23 +55,23 @@ func (l *laggard) subscribe(revision int64, ranges ...*rangepb.RangeDescriptor) 
 	for _, d := range ranges {
 		c.Marks, l.epochs[d.RangeId] = append(c.Marks, &placementpb.Mark{RangeId: d.RangeId, Revision: revision}), 1
 	}
-	l.cut(c)
+	l.Cut(c)
 }
 
 func (l *laggard) write(rangeID uint64, revision int64) {
-	l.cut(&placementpb.Cut{Revision: revision, Marks: []*placementpb.Mark{{RangeId: rangeID, Revision: revision}}})
+	l.Cut(&placementpb.Cut{Revision: revision, Marks: []*placementpb.Mark{{RangeId: rangeID, Revision: revision}}})
 }
 
 func (l *laggard) pass(ticks int) (nudged []uint64) {
 	for range ticks {
-		nudged = append(nudged, l.tick()...)
+		nudged = append(nudged, l.Tick()...)
 	}
 	return nudged
 }
 
 func (l *laggard) want(when string, behind bool, ranges ...uint64) {
 	l.t.Helper()
-	if got, lagging := l.lagging(); got != behind || l.state().behind != behind || !slices.Equal(lagging, ranges) {
+	if got, lagging := l.Lagging(); got != behind || l.State().Behind != behind || !slices.Equal(lagging, ranges) {
 		l.t.Fatalf("%s: behind %t in %v, want %t in %v", when, got, lagging, behind, ranges)
 	}
 }
@@ -82,7 +82,7 @@ func TestRestartedNodeIsBehindUntilItKeepsPace(t *testing.T) {
 	l.resolved[1], l.resolved[2] = 100, 7
 	l.subscribe(100, rangeOn(1, 1, 2, 3), rangeOn(2, 1, 2, 3))
 	l.want("at the start", true, 2)
-	if index, applied := l.indexes(100); index != 5+7+1 || applied != 5+7 {
+	if index, applied := l.Indexes(100); index != 5+7+1 || applied != 5+7 {
 		t.Errorf("indexes %d and %d", index, applied)
 	}
 	l.pass(200)
@@ -93,7 +93,7 @@ func TestRestartedNodeIsBehindUntilItKeepsPace(t *testing.T) {
 	l.write(2, 510)
 	l.resolved[2] = 500
 	l.want("a moment behind", false)
-	if index, applied := l.indexes(510); index != 5+510 || applied != 5+500 {
+	if index, applied := l.Indexes(510); index != 5+510 || applied != 5+500 {
 		t.Errorf("indexes %d and %d", index, applied)
 	}
 }
@@ -108,10 +108,10 @@ func TestSteadyLagLeavesANodeReady(t *testing.T) {
 		l.pass(1)
 		l.want("25 ticks behind", false)
 	}
-	index, applied := l.indexes(300)
+	index, applied := l.Indexes(300)
 	l.pass(30)
 	l.want("stalled", true, 1)
-	if i, a := l.indexes(300); i < index || a < applied || i == a {
+	if i, a := l.Indexes(300); i < index || a < applied || i == a {
 		t.Errorf("indexes went from %d and %d to %d and %d", index, applied, i, a)
 	}
 }
@@ -122,7 +122,7 @@ func TestOnlyVotesThatOthersCountOnMatter(t *testing.T) {
 	incoming.Replicas[0].Learner, l.damaged = true, 4
 	l.subscribe(100, rangeOn(1, 2, 3, 4), incoming, rangeOn(3, 1), rangeOn(4, 1, 2, 3), rangeOn(5, 1, 2, 3), rangeOn(6, 1, 2, 3))
 	l.want("at the start", true, 5, 6)
-	l.cut(&placementpb.Cut{Revision: 100, Descriptors: []*rangepb.RangeDescriptor{rangeOn(5, 2, 3, 4)}, Removed: []uint64{6}})
+	l.Cut(&placementpb.Cut{Revision: 100, Descriptors: []*rangepb.RangeDescriptor{rangeOn(5, 2, 3, 4)}, Removed: []uint64{6}})
 	l.want("after a move and a merge", false)
 }
 
@@ -153,9 +153,9 @@ func TestNewMemberIsBehindUntilItHasItsVotes(t *testing.T) {
 	l.want("without a replica", true, 1)
 	learning := rangeOn(1, 1, 2, 3)
 	learning.Replicas[0].Learner = true
-	l.cut(&placementpb.Cut{Descriptors: []*rangepb.RangeDescriptor{learning}})
+	l.Cut(&placementpb.Cut{Descriptors: []*rangepb.RangeDescriptor{learning}})
 	l.want("without a vote", true, 1)
-	l.cut(&placementpb.Cut{Descriptors: []*rangepb.RangeDescriptor{rangeOn(1, 1, 2, 3)}})
+	l.Cut(&placementpb.Cut{Descriptors: []*rangepb.RangeDescriptor{rangeOn(1, 1, 2, 3)}})
 	l.want("without a vote in the meta group", true)
 	l.voters = []uint64{1, 2, 3}
 	l.want("with all votes", false)
@@ -175,8 +175,8 @@ func TestCatchUpOfManyRangesIsPaced(t *testing.T) {
 		ranges[id-1].Epoch = 2 // the replica has missed a split
 	}
 	l.subscribe(0, ranges...)
-	for ticks := 0; l.state().behind; ticks++ {
-		nudged := l.tick()
+	for ticks := 0; l.State().Behind; ticks++ {
+		nudged := l.Tick()
 		if len(nudged) > maxSplitNudges || ticks > n {
 			t.Fatalf("%d nudges in tick %d", len(nudged), ticks)
 		}

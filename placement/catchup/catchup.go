@@ -1,25 +1,27 @@
-package node
+// Package catchup decides whether a node has caught up with its cluster.
+package catchup
 
 import (
 	"slices"
 	"sync"
 
+	"github.com/hawser-kv/hawser/placement/contact"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// catchUp decides whether this node's replicas are recent enough for their votes to count. The
+// Tracker decides whether this node's replicas are recent enough for their votes to count. The
 // frontier cannot tell, because the feeds of other nodes advance it too.
 //
 // It measures in rounds. A round notes what the local replicas must apply to reach the newest cut,
-// and ends when they have. The node falls behind when a round lasts stallTimeouts election
+// and ends when they have. The node falls behind when a round lasts contact.StallTimeouts election
 // timeouts, and has caught up when one ends within a single timeout. It starts out behind. The
 // cost follows the ranges that change. Safe for concurrent use.
-type catchUp struct {
+type Tracker struct {
 	nodeID        uint64
 	electionTicks int
-	local         localState
+	local         Node
 
 	// cuts has its own lock, so that a cut never waits for a read of the engine. mu comes first.
 	cuts struct {
@@ -36,32 +38,32 @@ type catchUp struct {
 		// Votes that it has yet to be given count as missing.
 		joining bool
 		// round is nil between two rounds.
-		round *catchUpRound
+		round *round
 		// reached is the position of the last round that ended.
-		reached position
-		// index and applied are the highest that indexes has returned.
+		reached Position
+		// index and applied are the highest that Indexes has returned.
 		index, applied uint64
 	}
 }
 
-// localState is what catchUp reads of its node.
-type localState interface {
-	// replica returns the epoch and the resolved revision of a local replica, zeros if it has no data.
-	replica(d *rangepb.RangeDescriptor) (epoch uint64, resolved int64)
-	corrupt(rangeID uint64) bool
-	// metaIndexes returns the highest index of the meta group that is known to be committed, and
+// Node is what Tracker reads of its node.
+type Node interface {
+	// Replica returns the epoch and the resolved revision of a local replica, zeros if it has no data.
+	Replica(d *rangepb.RangeDescriptor) (epoch uint64, resolved int64)
+	Corrupt(rangeID uint64) bool
+	// MetaIndexes returns the highest index of the meta group that is known to be committed, and
 	// the applied one.
-	metaIndexes() (committed, applied uint64)
-	metaVoters() []uint64
-	members() *placementpb.NodeList
-	// cutOff reports whether the sequencer has been silent for so long that the cuts mean nothing.
-	cutOff() bool
+	MetaIndexes() (committed, applied uint64)
+	MetaVoters() []uint64
+	Members() *placementpb.NodeList
+	// CutOff reports whether the sequencer has been silent for so long that the cuts mean nothing.
+	CutOff() bool
 }
 
-// position is a point in the history of the keyspace and of the meta group.
-type position struct {
-	revision  int64
-	metaIndex uint64
+// Position is a point in the history of the keyspace and of the meta group.
+type Position struct {
+	Revision  int64
+	MetaIndex uint64
 }
 
 // rangeGoal is a range and its last revision, as of some cut.
@@ -71,8 +73,8 @@ type rangeGoal struct {
 	changed  bool
 }
 
-type catchUpRound struct {
-	goal position
+type round struct {
+	goal Position
 	// pending are the goals that were not seen to be reached. They are checked from the end.
 	pending []rangeGoal
 	ticks   int
@@ -80,25 +82,27 @@ type catchUpRound struct {
 	unnudged int
 }
 
-// catchUpState is the verdict at one moment.
-type catchUpState struct {
-	behind bool
-	// undecided: the node is behind, but the current round may still end in time.
-	undecided bool
-	reached   position
+// State is the verdict at one moment.
+type State struct {
+	Behind bool
+	// Undecided: the node is behind, but the current round may still end in time.
+	Undecided bool
+	// Reached is the position of the last round that ended.
+	Reached Position
 }
 
 // maxSplitNudges bounds the nudges of one tick.
 const maxSplitNudges = 16
 
-func newCatchUp(nodeID uint64, electionTicks int, joined bool, local localState) *catchUp {
-	u := &catchUp{nodeID: nodeID, electionTicks: electionTicks, local: local}
+// New returns the tracker of a node. joined says that it was added to a running cluster.
+func New(nodeID uint64, electionTicks int, joined bool, local Node) *Tracker {
+	u := &Tracker{nodeID: nodeID, electionTicks: electionTicks, local: local}
 	u.mu.joining = joined
 	return u
 }
 
-// cut takes the next cut of the sequencer.
-func (u *catchUp) cut(c *placementpb.Cut) {
+// Cut takes the next cut of the sequencer.
+func (u *Tracker) Cut(c *placementpb.Cut) {
 	s := &u.cuts
 	s.Lock()
 	defer s.Unlock()
@@ -129,8 +133,8 @@ func (u *catchUp) cut(c *placementpb.Cut) {
 	}
 }
 
-// tick passes one heartbeat interval, and returns the ranges to nudge.
-func (u *catchUp) tick() (nudge []uint64) {
+// Tick passes one heartbeat interval, and returns the ranges to nudge.
+func (u *Tracker) Tick() (nudge []uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.advanceLocked()
@@ -138,7 +142,7 @@ func (u *catchUp) tick() (nudge []uint64) {
 	if r == nil {
 		return nil
 	}
-	if r.ticks++; r.ticks >= stallTimeouts*u.electionTicks {
+	if r.ticks++; r.ticks >= contact.StallTimeouts*u.electionTicks {
 		u.mu.caughtUp = false
 	}
 	// The frontier nudges a quiesced range that has missed writes, but not one that has only missed
@@ -148,7 +152,7 @@ func (u *catchUp) tick() (nudge []uint64) {
 	}
 	for r.unnudged = min(r.unnudged, len(r.pending)); r.unnudged > 0 && len(nudge) < maxSplitNudges; r.unnudged-- {
 		g := r.pending[r.unnudged-1]
-		if epoch, _ := u.local.replica(g.desc); epoch < g.desc.Epoch && g.desc.HasVoterOn(u.nodeID) && !u.reachedLocked(g) {
+		if epoch, _ := u.local.Replica(g.desc); epoch < g.desc.Epoch && g.desc.HasVoterOn(u.nodeID) && !u.reachedLocked(g) {
 			nudge = append(nudge, g.desc.RangeId)
 		}
 	}
@@ -156,8 +160,8 @@ func (u *catchUp) tick() (nudge []uint64) {
 }
 
 // advanceLocked ends the current round if it can, and then tries the same with a new one.
-func (u *catchUp) advanceLocked() {
-	cutOff := u.local.cutOff()
+func (u *Tracker) advanceLocked() {
+	cutOff := u.local.CutOff()
 	if cutOff {
 		u.mu.caughtUp = false
 	}
@@ -177,15 +181,15 @@ func (u *catchUp) advanceLocked() {
 }
 
 // newRound returns nil before the first cut.
-func (u *catchUp) newRound() *catchUpRound {
-	committed, _ := u.local.metaIndexes()
+func (u *Tracker) newRound() *round {
+	committed, _ := u.local.MetaIndexes()
 	s := &u.cuts
 	s.Lock()
 	defer s.Unlock()
 	if s.ranges == nil {
 		return nil
 	}
-	r := &catchUpRound{goal: position{s.revision, committed}, pending: make([]rangeGoal, len(s.changed))}
+	r := &round{goal: Position{s.revision, committed}, pending: make([]rangeGoal, len(s.changed))}
 	for i, g := range s.changed {
 		g.changed, r.pending[i] = false, *g
 	}
@@ -193,7 +197,7 @@ func (u *catchUp) newRound() *catchUpRound {
 	return r
 }
 
-func (u *catchUp) endsLocked(r *catchUpRound) bool {
+func (u *Tracker) endsLocked(r *round) bool {
 	for len(r.pending) > 0 {
 		last := len(r.pending) - 1
 		if !u.reachedLocked(r.pending[last]) {
@@ -201,30 +205,30 @@ func (u *catchUp) endsLocked(r *catchUpRound) bool {
 		}
 		r.pending = r.pending[:last]
 	}
-	_, applied := u.local.metaIndexes()
-	return applied >= r.goal.metaIndex && !(u.mu.joining && u.awaitsMetaVote())
+	_, applied := u.local.MetaIndexes()
+	return applied >= r.goal.MetaIndex && !(u.mu.joining && u.awaitsMetaVote())
 }
 
 // reachedLocked reports whether this node has done its part in a range. A replica that is being
 // moved here has no vote yet, a corrupt one raises an alarm, and an only one lags behind no other.
-func (u *catchUp) reachedLocked(g rangeGoal) bool {
+func (u *Tracker) reachedLocked(g rangeGoal) bool {
 	d := u.descriptor(g.desc.RangeId)
-	if d == nil || u.local.corrupt(d.RangeId) {
+	if d == nil || u.local.Corrupt(d.RangeId) {
 		return true
 	}
 	if u.mu.joining && u.awaitsReplica(d) {
 		return false
 	}
 	mine := d.ReplicaOn(u.nodeID)
-	if mine == nil || len(d.Replicas) == 1 || mine.Learner && !u.local.members().Get(u.nodeID).GetRole().IsLearner() {
+	if mine == nil || len(d.Replicas) == 1 || mine.Learner && !u.local.Members().Get(u.nodeID).GetRole().IsLearner() {
 		return true
 	}
-	epoch, resolved := u.local.replica(d)
+	epoch, resolved := u.local.Replica(d)
 	return epoch >= g.desc.Epoch && resolved >= g.revision
 }
 
 // descriptor returns a range as of the newest cut, or nil.
-func (u *catchUp) descriptor(rangeID uint64) *rangepb.RangeDescriptor {
+func (u *Tracker) descriptor(rangeID uint64) *rangepb.RangeDescriptor {
 	u.cuts.Lock()
 	defer u.cuts.Unlock()
 	if g := u.cuts.ranges[rangeID]; g != nil {
@@ -235,8 +239,8 @@ func (u *catchUp) descriptor(rangeID uint64) *rangepb.RangeDescriptor {
 
 // awaitsReplica reports whether a range is below its target and lacks what this node could add: a
 // vote, or a copy if the node is a learner.
-func (u *catchUp) awaitsReplica(d *rangepb.RangeDescriptor) bool {
-	members := u.local.members()
+func (u *Tracker) awaitsReplica(d *rangepb.RangeDescriptor) bool {
+	members := u.local.Members()
 	self, target := members.Get(u.nodeID), int(members.GetHeader().GetReplicas())
 	switch {
 	case self == nil || self.Draining || self.Role.Leaving():
@@ -247,30 +251,30 @@ func (u *catchUp) awaitsReplica(d *rangepb.RangeDescriptor) bool {
 	return !d.HasVoterOn(u.nodeID) && len(d.Voters()) < target
 }
 
-func (u *catchUp) awaitsMetaVote() bool {
-	members, voters := u.local.members(), u.local.metaVoters()
+func (u *Tracker) awaitsMetaVote() bool {
+	members, voters := u.local.Members(), u.local.MetaVoters()
 	self := members.Get(u.nodeID)
 	return self != nil && self.Role == placementpb.MemberRole_MEMBER_ROLE_VOTER && !self.Draining &&
 		len(voters) < planner.MaxMetaVoters && !slices.Contains(voters, members.MetaReplica(u.nodeID))
 }
 
-// state returns the verdict.
-func (u *catchUp) state() catchUpState {
+// State returns the verdict.
+func (u *Tracker) State() State {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.advanceLocked()
 	behind, r := u.behindLocked(), u.mu.round
-	return catchUpState{behind: behind, undecided: behind && r != nil && r.ticks < u.electionTicks, reached: u.mu.reached}
+	return State{Behind: behind, Undecided: behind && r != nil && r.ticks < u.electionTicks, Reached: u.mu.reached}
 }
 
 // behindLocked is false for a node that is cut off and has all that it knows of. That node reports
 // a missing leader instead.
-func (u *catchUp) behindLocked() bool {
-	return !u.mu.caughtUp && (u.mu.round != nil || !u.local.cutOff())
+func (u *Tracker) behindLocked() bool {
+	return !u.mu.caughtUp && (u.mu.round != nil || !u.local.CutOff())
 }
 
-// lagging returns whether the node is behind, and if so the ranges that it waits for, ascending.
-func (u *catchUp) lagging() (behind bool, ranges []uint64) {
+// Lagging returns whether the node is behind, and if so the ranges that it waits for, ascending.
+func (u *Tracker) Lagging() (behind bool, ranges []uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.advanceLocked()
@@ -284,30 +288,30 @@ func (u *catchUp) lagging() (behind bool, ranges []uint64) {
 	return true, slices.Compact(ranges)
 }
 
-func (u *catchUp) unreachedLocked() []rangeGoal {
+func (u *Tracker) unreachedLocked() []rangeGoal {
 	if u.mu.round == nil {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(u.mu.round.pending), u.reachedLocked)
 }
 
-// indexes returns the Raft indexes of Status, given the newest known revision. Each is the meta
+// Indexes returns the Raft indexes of Status, given the newest known revision. Each is the meta
 // group's index plus a revision, and never decreases. On a node that is behind, the committed index
 // stays just above the applied one, because scripts compare it between members.
-func (u *catchUp) indexes(revision int64) (index, applied uint64) {
+func (u *Tracker) Indexes(revision int64) (index, applied uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.advanceLocked()
-	complete := u.mu.reached.revision
+	complete := u.mu.reached.Revision
 	if r := u.mu.round; r != nil {
-		lowest := r.goal.revision
+		lowest := r.goal.Revision
 		for _, g := range u.unreachedLocked() {
-			_, resolved := u.local.replica(g.desc)
+			_, resolved := u.local.Replica(g.desc)
 			lowest = min(lowest, resolved)
 		}
 		complete = max(complete, lowest)
 	}
-	metaCommitted, metaApplied := u.local.metaIndexes()
+	metaCommitted, metaApplied := u.local.MetaIndexes()
 	u.mu.applied = max(u.mu.applied, metaApplied+uint64(complete))
 	index = metaCommitted + uint64(revision)
 	if u.behindLocked() {
