@@ -2,112 +2,50 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 
-	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/space/alarm"
+	"github.com/hawser-kv/hawser/space/quota"
 )
 
-// alarms are this node's copy of those that are raised, and the way to change them
-// (etcd/MA1). It follows the cuts: it has what was acknowledged to a client of this
-// node. Safe for concurrent use.
+// alarms implements proxy.Alarms: it gives gRPC handlers blocking calls to the alarms and the quota.
 type alarms struct {
-	nodeID uint64
-	client *client.Client
-	quota  *quota
-	log    *zap.Logger
-
-	raised atomic.Pointer[[]*pb.AlarmMember]
-	// noSpace and ours: NOSPACE is raised for some member, and for this node.
-	noSpace, ours atomic.Bool
+	*alarm.Set
+	quota *quota.Quota
 }
 
-// cut takes the alarms of a cut, if it has them.
-func (a *alarms) cut(c *placementpb.Cut) {
-	if c.Alarms == nil {
-		return
-	}
-	members := alarmMembers(c.Alarms)
-	noSpace, ours := false, false
-	for _, m := range members {
-		if m.Alarm == pb.AlarmType_NOSPACE {
-			noSpace = true
-			ours = ours || m.MemberID == a.nodeID
-		}
-	}
-	a.raised.Store(&members)
-	a.noSpace.Store(noSpace)
-	a.ours.Store(ours)
+// proxyAlarms returns the alarms of a standalone proxy, which has no quota.
+func proxyAlarms(nodeID uint64, sequencer alarm.Sequencer) *alarms {
+	return &alarms{Set: alarm.NewSet(nodeID, sequencer), quota: quota.New(quota.Config{})}
 }
 
-func alarmMembers(l *placementpb.AlarmList) []*pb.AlarmMember {
-	members := make([]*pb.AlarmMember, 0, len(l.GetAlarms()))
-	for _, m := range l.GetAlarms() {
-		members = append(members, &pb.AlarmMember{MemberID: m.MemberId, Alarm: pb.AlarmType(m.Kind)})
+// OverQuota implements proxy.Alarms.
+func (a *alarms) OverQuota(ctx context.Context, bytes int64) bool {
+	if a.quota.TryAdmit(bytes) {
+		return false
 	}
-	return members
+	var fits bool
+	background.Run(ctx, func(t *background.Task) { fits = a.quota.Admit(t, background.Forever, bytes) })
+	return !fits
 }
-
-// Raised returns the alarms that are raised, by kind and member. Nobody may change
-// them.
-func (a *alarms) Raised() []*pb.AlarmMember {
-	if p := a.raised.Load(); p != nil {
-		return *p
-	}
-	return nil
-}
-
-// NoSpace says whether NOSPACE is raised for some member.
-func (a *alarms) NoSpace() bool { return a.noSpace.Load() }
 
 // Written implements proxy.Alarms.
-func (a *alarms) Written(bytes int64) { a.quota.release(bytes) }
+func (a *alarms) Written(bytes int64) { a.quota.Release(bytes) }
 
-// OverQuota says whether so many more bytes exceed the quota of this node. Then NOSPACE is
-// raised for it, as by etcd when it refuses a put.
-func (a *alarms) OverQuota(ctx context.Context, bytes int64) bool {
-	if fits, err := a.quota.admit(ctx, bytes); fits || err != nil {
-		return !fits
+// Change implements proxy.Alarms.
+func (a *alarms) Change(ctx context.Context, action pb.AlarmRequest_AlarmAction, member *pb.AlarmMember) (raised []*pb.AlarmMember, changed bool, err error) {
+	background.Run(ctx, func(t *background.Task) { raised, changed, err = a.Request(t, background.Forever, action, member) })
+	if errors.Is(err, alarm.ErrRefused) {
+		return nil, false, fmt.Errorf("%w (%w)", router.ErrTooManyRequests, err)
 	}
-	alarm := &pb.AlarmMember{MemberID: a.nodeID, Alarm: pb.AlarmType_NOSPACE}
-	_, changed, err := a.Change(ctx, pb.AlarmRequest_ACTIVATE, alarm)
-	switch {
-	case err != nil:
-		a.log.Debug("NOSPACE is not raised: the next put tries again", zap.Error(err))
-	case changed:
-		a.log.Warn("quota exceeded; raising the NOSPACE alarm until it is disarmed",
-			zap.Int64("used-bytes", a.quota.inUse()), zap.Int64("quota-bytes", a.quota.bytes))
-	}
-	return true
-}
-
-// Change raises or disarms an alarm, or nothing, and returns those that are raised then
-// and whether it changed something. While the sequencer does not serve it is asked
-// again, until ctx ends. Errors are those of the router.
-func (a *alarms) Change(ctx context.Context, action pb.AlarmRequest_AlarmAction, alarm *pb.AlarmMember) (raised []*pb.AlarmMember, changed bool, err error) {
-	what := placementpb.AlarmAction_ALARM_ACTION_LIST
-	switch action {
-	case pb.AlarmRequest_ACTIVATE:
-		what = placementpb.AlarmAction_ALARM_ACTION_RAISE
-	case pb.AlarmRequest_DEACTIVATE:
-		what = placementpb.AlarmAction_ALARM_ACTION_DISARM
-	}
-	res, err := ask(ctx, func(done func(*placementpb.AlarmResult, error)) func() {
-		return a.client.Alarm(what, &placementpb.Alarm{Kind: int32(alarm.GetAlarm()), MemberId: alarm.GetMemberID()}, done)
-	})
-	switch {
-	case err != nil:
-		return nil, false, err
-	case res.Refused:
-		return nil, false, fmt.Errorf("%w (alarm refused: %s)", router.ErrTooManyRequests, res.Reason)
-	}
-	return alarmMembers(res.Alarms), res.Changed, nil
+	return raised, changed, askError(ctx, err)
 }
 
 // tellDamage raises CORRUPT for this node when damage is found, so that all nodes show

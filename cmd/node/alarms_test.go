@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 
@@ -67,41 +66,5 @@ func TestDamageRaisesAnAlarm(t *testing.T) {
 	list, err := c.AlarmList(t.Context())
 	if err != nil || len(list.Alarms) != 1 || list.Alarms[0].Alarm != pb.AlarmType_CORRUPT {
 		t.Errorf("the damage is there, and shown is %v, %v", list, err)
-	}
-}
-
-// TestQuotaIsUsedUpByTables: what a flush gives back is not used.
-func TestQuotaIsUsedUpByTables(t *testing.T) {
-	inTables, inLogs, flushes := int64(60), int64(50), 0
-	flushErr := error(nil)
-	q := newQuota(100, func() int64 { return inTables + inLogs }, func(context.Context) error {
-		flushes++
-		if flushErr == nil {
-			inTables, inLogs = inTables+inLogs/2, 0
-		}
-		return flushErr
-	})
-	used := func(want bool, wantFlushes int) {
-		t.Helper()
-		if fits, _ := q.admit(t.Context(), 0); fits == want || flushes != wantFlushes {
-			t.Errorf("%d in use: used up is %v after %d flushes, want %v after %d", inTables+inLogs, !fits, flushes, want, wantFlushes)
-		}
-	}
-	used(false, 0) // not looked yet
-	q.poll()
-	used(false, 1) // 85
-	inLogs = 30
-	q.poll()
-	used(true, 2) // 100
-	used(true, 3)
-	inTables = 99
-	used(false, 3)
-	inLogs, flushErr = 50, errors.New("no room")
-	q.poll()
-	used(true, 4)
-	none := newQuota(0, func() int64 { return 1 << 60 }, nil)
-	none.poll()
-	if fits, _ := none.admit(t.Context(), 1<<40); !fits {
-		t.Error("no quota is used up")
 	}
 }

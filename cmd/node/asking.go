@@ -6,48 +6,29 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-// refusable is an answer of the sequencer that may be a refusal.
-type refusable interface {
-	GetRefused() bool
-	GetReason() placementpb.RefusalReason
+// answerTimeout bounds the wait for another node that is asked directly.
+const answerTimeout = 2 * time.Second
+
+// ask is retry.WhileNotServing for a gRPC handler. Errors are those of the router.
+func ask[T retry.Answer](ctx context.Context, send func(done func(T, error)) (withdraw func())) (answer T, err error) {
+	background.Run(ctx, func(t *background.Task) { answer, err = retry.WhileNotServing(t, background.Forever, send) })
+	return answer, askError(ctx, err)
 }
 
-// ask asks the sequencer something that may be asked twice. While it does not serve it is
-// asked again, until ctx ends. Errors are those of the router.
-func ask[T refusable](ctx context.Context, send func(done func(T, error)) (withdraw func())) (T, error) {
-	type answer struct {
-		res T
-		err error
+// askError converts an error of retry.WhileNotServing, run until ctx ends, to one of the router.
+func askError(ctx context.Context, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil && errors.Is(err, context.Canceled):
+		return endOf(ctx)
 	}
-	var none T
-	again := time.NewTimer(askAgainAfter)
-	defer again.Stop()
-	for {
-		got := make(chan answer, 1)
-		withdraw := send(func(res T, err error) { got <- answer{res, err} })
-		select {
-		case g := <-got:
-			if g.err != nil {
-				return none, fmt.Errorf("%w (%w)", router.ErrUnknownFate, g.err)
-			}
-			if !g.res.GetRefused() || g.res.GetReason() != placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING {
-				return g.res, nil
-			}
-		case <-ctx.Done():
-			withdraw()
-			return none, endOf(ctx)
-		}
-		again.Reset(askAgainAfter)
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			return none, endOf(ctx)
-		}
-	}
+	return fmt.Errorf("%w (%w)", router.ErrUnknownFate, err)
 }
 
 func endOf(ctx context.Context) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -22,6 +23,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/catchup"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/expiry"
+	"github.com/hawser-kv/hawser/placement/leaders"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -35,6 +37,8 @@ import (
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
+	"github.com/hawser-kv/hawser/space/quota"
+	"github.com/hawser-kv/hawser/space/reclaim"
 )
 
 // CoreConfig says what a Core is made of.
@@ -78,6 +82,8 @@ type CoreConfig struct {
 	// QuotaBytes bounds what is in use of the engine: above it puts are refused, and
 	// NOSPACE is raised. 0: no bound.
 	QuotaBytes int64
+	// ProbeDisk waits until the disk answers a write. nil: it syncs the WAL.
+	ProbeDisk func(*background.Task)
 	// MaxVersion is the highest cluster version that the node supports. Tests lower it to
 	// act as an earlier release. 0: placementpb.MaxVersion.
 	MaxVersion placementpb.Version
@@ -151,11 +157,12 @@ type Core struct {
 	// marks follows the cuts, for a recovery.
 	marks recovery.Marks
 
-	quota *quota
-	// pulse is the disk's; a Node looks at it.
-	pulse pulse
-	// takers are the nodes that can lead in place of this one.
-	takers takers
+	// Quota bounds the bytes in use, and reclaimer frees the disk space of garbage.
+	Quota     *quota.Quota
+	reclaimer *reclaim.Disk
+	// Leaders moves the leaders of ranges, and pulse detects a disk stall.
+	Leaders *leaders.Balancer
+	pulse   *leaders.Pulse
 
 	// saving is full while a snapshot is being built.
 	saving chan struct{}

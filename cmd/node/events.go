@@ -17,7 +17,7 @@ func (c *Core) takeServingCut(cut *placementpb.Cut) {
 		panic(fmt.Sprintf("node: cut at revision %d: %v", cut.Revision, err))
 	}
 	c.Version.warnOfWeakTokens()
-	c.Alarms.cut(cut)
+	c.Alarms.Cut(cut)
 	c.Members.cut(cut)
 	if err := c.Cluster.Cut(cut); err != nil {
 		// The sequencer (S) would have to be wrong: serving on would break the order of
@@ -46,7 +46,7 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Cluster.woke.Store(false)
 	c.Ranges.Readers.Tick(awaitTicks)
 	c.Ranges.Eraser.Tick()
-	c.quota.poll()
+	c.Quota.Poll()
 	c.Members.Learn(c.Placement.Members())
 	// Feeds of other nodes move the frontier, too, and do not tell the compactor.
 	c.Compactor.Tick()

@@ -88,7 +88,9 @@ func (f founding) otherFlags(ofData, ofFlags uint64) error {
 
 // metaVoters are the nodes that carry the meta group. The replica id of each is its place
 // among them, from 1.
-func (f founding) metaVoters() []uint64 { return f.ids()[:min(len(f.Members), placementpb.MaxMetaVoters)] }
+func (f founding) metaVoters() []uint64 {
+	return f.ids()[:min(len(f.Members), placementpb.MaxMetaVoters)]
+}
 
 // bootstrapsMeta reports whether a node is among the first voters of the meta group. Any other
 // starts with an uninitialized replica.

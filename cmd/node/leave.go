@@ -2,15 +2,12 @@ package node
 
 import (
 	"context"
-	"sync"
 
-	"go.uber.org/zap"
+	"github.com/hawser-kv/hawser/background"
 )
 
-// leave hands over what others would wait for if this node stopped: the sequencer first, of
-// whose next place all ranges must hear, then the ranges that this node leads. Clients feel
-// an election of each, and no error. It returns when that is done, or nobody takes more: where
-// too few nodes are left for a sequencer nothing is served, and none can lead.
+// leave transfers what this node leads. Clients feel an election for each group, and no error. It
+// gives up when too few nodes are left for a sequencer, because none can lead then.
 func (n *Node) leave(ctx context.Context) {
 	c := n.core
 	if n.alone() || n.peering.others.few() || c.Err() != nil || c.Members.wasRemoved() {
@@ -18,43 +15,16 @@ func (n *Node) leave(ctx context.Context) {
 	}
 	few := n.peering.others.becomeFew()
 	left := make(chan struct{})
-	defer c.Leave(func() { close(left) })()
+	g := background.NewGroup(background.System{})
+	defer g.Stop()
+	g.Go(func(t *background.Task) {
+		defer close(left)
+		c.Leaders.Leave(t)
+	})
 	select {
 	case <-left:
 	case <-few:
 	case <-ctx.Done():
 	case <-c.Store.Failed():
-	}
-}
-
-// Leave hands over the sequencer, and then the ranges that this node leads. It calls done when no
-// other node takes more. After stop it begins nothing new.
-func (c *Core) Leave(done func()) (stop func()) {
-	var mu sync.Mutex
-	stopped, stopRanges := false, func() {}
-	leaveRanges := func() {
-		mu.Lock()
-		defer mu.Unlock()
-		if stopped {
-			return
-		}
-		stopRanges = c.Ranges.Leaders.Leave(func(kept int) {
-			if kept > 0 {
-				c.log.Warn("stopping without transferring leadership of some ranges", zap.Int("ranges", kept))
-			}
-			c.cfg.Router.After(0, done)
-		})
-	}
-	c.Placement.Transfer(0, func(err error) {
-		if err != nil {
-			c.log.Warn("stopping without transferring the sequencer", zap.Error(err))
-		}
-		c.cfg.Router.After(0, leaveRanges) // not under the sequencer's lock
-	})
-	return func() {
-		mu.Lock()
-		defer mu.Unlock()
-		stopped = true
-		stopRanges()
 	}
 }

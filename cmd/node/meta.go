@@ -160,7 +160,7 @@ func (m *metaMember) Tick() {
 	if err := m.group.Tick(); err != nil {
 		m.failed = err
 	}
-	if diskStands(m.core) {
+	if m.core.pulse.Stalled() {
 		// In order (placement.Service.Transfer) it would wait for this disk.
 		if heir, _, caughtUp := m.group.Heir(0); caughtUp {
 			if err := m.group.TransferLeader(heir); err != nil {

@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/auth"
@@ -185,8 +186,6 @@ func (n *Node) begin(ctx context.Context) error {
 	c.StartTasks(n.tasks, n.fail)
 	n.background(n.watchStore)
 	n.background(n.tendKnown)
-	n.background(n.giveMemoryBack)
-	n.background(n.reclaim)
 	n.background(func() { c.Ranges.Prefetch(n.stopping) })
 	n.background(func() { c.engine.Tend(n.stopping) })
 	n.background(n.tellDamage)
@@ -205,11 +204,8 @@ func (n *Node) begin(ctx context.Context) error {
 		return err
 	}
 	c.StartMemberTasks(n.tasks)
-	n.background(n.enforceQuota)
-	n.background(n.spreadLeaders)
 	n.background(n.reportStatistics)
 	n.background(n.checkPeriodically)
-	n.background(n.giveLeaders)
 	close(ready)
 	return nil
 }
@@ -279,7 +275,7 @@ func (n *Node) fail(err error) {
 }
 
 // askAgainAfter is the pause before S is asked again when it does not serve.
-const askAgainAfter = 20 * time.Millisecond
+const askAgainAfter = retry.Pause
 
 // current asks S for the current revision and the compacted one, under a permit (R9);
 // while S does not serve (no leader, a hand-over) it is asked again.

@@ -33,7 +33,7 @@ func OpenProxyCore(cfg CoreConfig, id ProxyIdentity, peers *Peers) (_ *Core, err
 	cfg.MaxVersion = cmp.Or(cfg.MaxVersion, placementpb.MaxVersion)
 	cfg.Store.TickInterval = cmp.Or(cfg.Store.TickInterval, config.DefaultHeartbeatInterval)
 	cfg.Router.EnsureDefaults()
-	c := &Core{ClusterID: id.ClusterID, NodeID: id.NodeID, cfg: cfg, log: cfg.Logger, peers: peers, Auth: auth.NewCopy(), quota: newQuota(0, nil, nil)}
+	c := &Core{ClusterID: id.ClusterID, NodeID: id.NodeID, cfg: cfg, log: cfg.Logger, peers: peers, Auth: auth.NewCopy()}
 	c.Version.core = c
 	c.Members = newMembers(c.NodeID, nil, id.Members)
 	c.Members.policy = cfg.MemberPolicy
@@ -51,7 +51,7 @@ func OpenProxyCore(cfg CoreConfig, id ProxyIdentity, peers *Peers) (_ *Core, err
 	if err != nil {
 		return nil, err
 	}
-	c.Alarms, c.Members.client = &alarms{nodeID: c.NodeID, client: c.Client, quota: c.quota, log: c.log}, c.Client
+	c.Alarms, c.Members.client = proxyAlarms(c.NodeID, c.Client), c.Client
 
 	x := &Cluster{core: c}
 	kc := proxy.KeyspaceConfig{

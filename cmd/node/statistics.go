@@ -107,7 +107,7 @@ func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
 		DiskUsed: uint64(c.engine.Size().Total), DiskFree: free, Quota: uint64(max(c.cfg.QuotaBytes, 0)), Ranges: ranges,
 	}
 	if report.Quota > 0 { // the quota counts uncompressed bytes
-		report.DiskUsed = uint64(max(c.quota.base.Load()+c.quota.ended.Load(), 0))
+		report.DiskUsed = uint64(c.Quota.Used())
 	}
 	if c.Statistics.Corrupt != nil {
 		report.Corrupt = c.Statistics.Corrupt()

@@ -31,9 +31,6 @@ func (c *Core) LiveKeys() int64 {
 // LowSpace says whether puts are refused because the disk has too little room.
 func (c *Core) LowSpace() bool { return c.Store.LowSpace() }
 
-// wantsRoom says whether room that can be made is waited for, or soon will be.
-func (c *Core) wantsRoom() bool { return c.LowSpace() || c.quota.over.Load() || c.Alarms.ours.Load() }
-
 // Defragment rewrites the engine so that what is deleted takes no room. Reads
 // and writes go on meanwhile.
 func (c *Core) Defragment(ctx context.Context) error { return asCorrupt(c.engine.Defragment(ctx)) }

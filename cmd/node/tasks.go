@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/space/reclaim"
 )
 
 // awaitFor is how long a read may wait inside a range. The router's request timeout, at most
@@ -25,6 +26,8 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	if c.cfg.Sequencer.SeparateLeaseTicks {
 		g.Every(leaseTick, func(*background.Task) { c.Placement.TickLeases() })
 	}
+	c.reclaimer.Start(g)
+	reclaim.StartMemory(g, c.Router.Responses().Held)
 	g.Go(func(t *background.Task) {
 		for running := true; running; {
 			running = t.Sleep(time.Second)
@@ -37,4 +40,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 func (c *Core) StartMemberTasks(g *background.Group) {
 	startAutoCompaction(g, &c.cfg, c.Router)
 	c.watchdog().Start(g)
+	enforceQuota(c, g)
+	c.Leaders.Start(g)
+	c.pulse.Start(g)
 }

@@ -20,6 +20,7 @@ import (
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/shortage"
+	"github.com/hawser-kv/hawser/space"
 )
 
 // wire makes the parts of the node over its engine, lowest first, and tells each of the
@@ -36,6 +37,7 @@ func (c *Core) wire() error {
 	if err := c.wirePlacement(); err != nil {
 		return err
 	}
+	wireSpace(c)
 	c.Ranges = host.New(c.hostConfig())
 	c.metaMember.raft = raftgroup.NewDriver(c.metaMember.group, c.Ranges.Snapshots.Carrier())
 	if err := c.Ranges.Snapshots.Recover(ids); err != nil {
@@ -49,6 +51,7 @@ func (c *Core) wire() error {
 		return err
 	}
 	c.Remote.AcceptDelegation(c.Router.Delegated())
+	wireLeaders(c)
 	c.wireCompaction()
 	if err := c.wireStore(); err != nil {
 		return err
@@ -62,8 +65,6 @@ func (c *Core) wire() error {
 // end of the conversation with the sequencer.
 func (c *Core) wirePlacement() (err error) {
 	c.Auth = auth.NewCopy()
-	c.quota = newQuota(c.cfg.QuotaBytes, func() int64 { return c.engine.Uncompressed().InUse }, c.engine.Flush)
-	c.Alarms = &alarms{nodeID: c.NodeID, quota: c.quota, log: c.log}
 	c.Version.core = c
 	sc := c.cfg.Sequencer
 	sc.NewSecret = secretsFrom(c.cfg.Random)
@@ -111,7 +112,7 @@ func (c *Core) wirePlacement() (err error) {
 		// Called for what S says to this node, which it does when the router is there.
 		LeasesExpired: func(leases []int64) { c.expirer.Expired(leases) },
 	})
-	c.Alarms.client, c.Members.client = c.Client, c.Client
+	c.Members.client = c.Client
 	return err
 }
 
@@ -122,7 +123,10 @@ func (c *Core) hostConfig() host.Config {
 	}
 	hc.Meta, hc.Pressure = c.metaMember, c.WritePressure
 	if c.cfg.MaxLogBytes == 0 {
-		hc.LogLimit = c.logLimit
+		hc.LogLimit = func(id uint64) uint64 {
+			size, measured := c.Statistics.Bytes(id)
+			return space.LogLimit(c.Store.FreeBytes(), size, measured)
+		}
 	}
 	if c.measures != nil {
 		hc.Measures = c.measures
@@ -136,7 +140,7 @@ func (c *Core) hostConfig() host.Config {
 		hc.Elsewhere = func(id uint64) bool { return c.Cluster != nil && c.Cluster.hasOthers(id) }
 		hc.Home = c.Meta.Leader
 		hc.Silent = func(node uint64) bool { return c.Cluster.Ranges.Silent(node) }
-		hc.SpaceElsewhere = func(id uint64) bool { return c.Cluster != nil && c.takers.has(c.replicasOf(id)) }
+		hc.SpaceElsewhere = func(id uint64) bool { return c.Leaders != nil && c.Leaders.HasTaker(id) }
 		hc.Snapshots = &host.SnapshotConfig{
 			Engine: c.engine, Send: c.peers.SendSnapshot, Background: c.peers.Background,
 			Installing: c.installing,
@@ -184,7 +188,7 @@ func (c *Core) wireCompaction() {
 		_, applied := c.Cluster.damagedBehind()
 		return min(c.Frontier.Complete(nil, nil), c.MVCC.PendingFrom()-1, applied)
 	}
-	cc.Hurry, cc.Hold = c.wantsRoom, c.Cluster.newReplicas.hold
+	cc.Hurry, cc.Hold = c.reclaimer.Urgent, c.Cluster.newReplicas.hold
 	if c.measures != nil {
 		cc.Stepped, cc.Finished = c.measures.stepped, c.measures.compacted
 	}
@@ -221,7 +225,7 @@ func (c *Core) wireStore() error {
 		return err
 	}
 	c.Store = c.Ranges.Store
-	c.engine.HurryIf(c.wantsRoom)
+	c.engine.HurryIf(c.reclaimer.Urgent)
 	return nil
 }
 

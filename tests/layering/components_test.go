@@ -14,6 +14,7 @@ import (
 // that the simulation runs it as a server does.
 var components = []string{
 	"placement/autocompact", "placement/catchup", "placement/contact", "placement/expiry", "proxy/stall",
+	"placement/leaders", "placement/retry", "space/alarm", "space/quota", "space/reclaim",
 }
 
 // bypasses lists the functions that start a goroutine or a timer, or read the system clock.

@@ -84,8 +84,15 @@ placement/expiry       -  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !
 placement/autocompact                                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/planner      proto/rangepb proto/placementpb                     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/client       proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/retry        proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/leaders      placement/planner proto/rangepb proto/placementpb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/remote       loglimit placement/client proto/placementpb                  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 placement              placement/... proto/rangepb proto/placementpb       !net !google.golang.org/grpc
+
+# keeping a node within its storage space
+space/alarm            placement/retry proto/placementpb                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+space/quota                                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+space/reclaim          range/engine                                        !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 
 # proxy: owns no data, so it never sees the engine
 proxy/txn              mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -113,11 +120,11 @@ backup                 backup/... mvcc placement/auth placement/meta proto/place
 # cmd knows everybody; its flags and commands know no data
 cmd/version
 cmd/config                                                                 !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-cmd/node               loglimit backup/... durable space cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
+cmd/node               loglimit backup/... durable space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
 cmd/hawser             backup/... cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # tests may import everything
-tests/...              loglimit backup/... durable space cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
+tests/...              loglimit backup/... durable space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
 `
 
 // rule is one line of the picture.

@@ -7,9 +7,25 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/replica"
 )
+
+// leaderPlan returns the settings of the nodes' balancers.
+func (w *world) leaderPlan() planner.Config {
+	if !w.opt.Balance {
+		return planner.Config{Interval: 24 * time.Hour}
+	}
+	return planner.Config{Interval: time.Second, Pause: 200 * time.Millisecond, Calm: time.Second}
+}
+
+// probeDisk waits while the node's disk is stalled. It syncs nothing, so a crash loses no less.
+func (n *simNode) probeDisk(t *background.Task) {
+	for n.slowUntil > n.w.time.now && t.Sleep(tickInterval) {
+	}
+}
 
 // transfer has the leader of a range of the node hand it over, wherever it is.
 func (w *world) transfer(n *simNode) {
@@ -60,9 +76,11 @@ func (n *simNode) leave() {
 		n.w.stats.Crashes++
 		n.w.failedIf(n.crashNoticed(deathNoticed))
 	}
-	n.core.Leave(func() {
-		n.w.stats.Left++
-		restart()
+	n.tasks.group.Go(func(t *background.Task) {
+		if n.core.Leaders.Leave(t) {
+			n.w.stats.Left++
+			n.after(0, restart) // a task cannot stop its own runtime
+		}
 	})
 	n.after(leaveWithin, restart)
 }

@@ -15,7 +15,6 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
-	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -134,13 +133,6 @@ func (n *simNode) start() error {
 	if n.w.opt.Wipes || n.w.operator != nil {
 		n.register()
 	}
-	if n.w.opt.Balance {
-		core.BalanceLeaders(func(err error) { // it ends with the node's timers
-			if err == nil {
-				n.w.stats.Balanced++
-			}
-		})
-	}
 	if n.w.mover != nil {
 		core.ReportStatistics() // it ends with the node's timers
 		n.eraseListed()
@@ -226,6 +218,8 @@ func (n *simNode) config() node.CoreConfig {
 				// What the engine does by itself must not depend on its own goroutines'
 				// timing: the world calls for its flushes and compactions (compactEngine).
 				o.DisableAutomaticCompactions = true
+				// Reclaiming and the quota read table statistics, which Pebble would load concurrently.
+				o.DisableTableStats = true
 				o.MemTableSize = 4 << 20
 			},
 		},
@@ -264,7 +258,9 @@ func (n *simNode) config() node.CoreConfig {
 			return n.afterIn(life, d, f)
 		}, Go: func(f func()) { n.afterIn(life, 0, f) }},
 		KeepEntries: w.opt.KeepEntries, MaxLogBytes: w.opt.MaxLogBytes,
-		Leaders:      planner.Config{Interval: time.Second, Pause: 200 * time.Millisecond, Calm: time.Second},
+		Leaders:      w.leaderPlan(),
+		ProbeDisk:    n.probeDisk,
+		QuotaBytes:   w.opt.QuotaBytes,
 		Founding:     n.founding(),
 		Replicas:     w.opt.Replicas,
 		MaxVersion:   w.opt.MaxVersion,
@@ -393,6 +389,7 @@ func (n *simNode) close() error {
 	n.endTransfers()
 	n.core.Router.Stop()
 	n.w.stats.Slept += int(n.core.Store.Stats().Unloads)
+	n.w.stats.Balanced += int(n.core.Leaders.Moves())
 	n.core.Store.Stop()
 	n.core.Client.Stop()
 	return n.core.Close()

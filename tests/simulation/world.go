@@ -26,8 +26,10 @@ type Options struct {
 	MemberChanges int
 	// Moves is how many moves, drains, repairs and the like are asked for at most. It needs Replicas.
 	Moves int
-	// Balance has the nodes move leaders by themselves, as servers do.
+	// Balance has the balancer plan every second. Without, it plans once a day.
 	Balance bool
+	// QuotaBytes is the quota of each node; 0: none.
+	QuotaBytes int64
 	// Clients with one request in flight each.
 	Clients int
 	// Splits is how many are asked for at most.

@@ -1,8 +1,10 @@
-package node
+package reclaim
 
 import (
 	"runtime/debug"
 	"time"
+
+	"github.com/hawser-kv/hawser/background"
 )
 
 // Go's collector runs when the heap has grown by a part of itself, so what a few
@@ -28,18 +30,13 @@ func (g *giveBack) due(held, released int64) bool {
 	return true
 }
 
-func (n *Node) giveMemoryBack() {
-	t := time.NewTicker(giveBackEvery)
-	defer t.Stop()
-	var g giveBack
-	for {
-		select {
-		case <-n.stopping:
-			return
-		case <-t.C:
-			if g.due(n.core.Router.Responses().Held()) {
-				debug.FreeOSMemory()
-			}
+// StartMemory starts the task that returns the memory of large responses to the system. responses
+// reports the bytes that they hold, and that they have released since the start.
+func StartMemory(g *background.Group, responses func() (held, released int64)) {
+	var policy giveBack
+	g.Every(giveBackEvery, func(*background.Task) {
+		if policy.due(responses()) {
+			debug.FreeOSMemory()
 		}
-	}
+	})
 }

@@ -1,0 +1,58 @@
+package node
+
+import (
+	"time"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/leaders"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/remote"
+	"github.com/hawser-kv/hawser/range/stats"
+)
+
+// wireLeaders makes the components that move leaders to and from this node.
+func wireLeaders(c *Core) {
+	probe := c.cfg.ProbeDisk
+	if probe == nil {
+		probe = func(*background.Task) { _ = c.engine.ProbeWrite() } // a fault ends the node by itself
+	}
+	c.pulse = leaders.NewPulse(leaders.PulseConfig{
+		Syncs: func() uint64 {
+			s := c.Store.Stats()
+			return s.Syncs - uint64(s.Syncing)
+		},
+		Probe: probe, Timeout: c.cfg.electionTimeout(),
+		Slack:  func() time.Duration { return time.Duration(c.Store.SlackTicks()) * c.cfg.Store.TickInterval },
+		Logger: c.log,
+	})
+	var since stats.Usage
+	c.Leaders = leaders.New(leaders.Config{
+		NodeID: c.NodeID, Plan: c.cfg.Leaders, ElectionTimeout: c.cfg.electionTimeout(),
+		Survey: surveyOf(c), Local: c.Ranges.Leaders,
+		Transfer:          remote.Leaders{Ranges: c.Cluster.Ranges}.StartTransfer,
+		Voters:            func(rangeID uint64) []*rangepb.Replica { return c.Cluster.Descriptor(rangeID).Voters() },
+		Sequencer:         c.Meta.Leader,
+		TransferSequencer: func(done func(error)) { c.Placement.Transfer(0, done) },
+		Utilization: func(window time.Duration) (percent int, ok bool) {
+			usage := (&monitoredNode{c: c}).Usage()
+			if usage.Elapsed != 0 && usage.Elapsed-since.Elapsed < window {
+				return 0, false
+			}
+			percent, since = usage.PercentSince(since), usage
+			return percent, true
+		},
+		Unfit: func() bool { return unfitToLead(c) }, Logger: c.log,
+	})
+}
+
+// unfitToLead reports whether the node's disk is stalled or low on space, or the node lacks file
+// descriptors or memory.
+func unfitToLead(c *Core) bool { return c.LowSpace() || c.engine.IsShort() || c.pulse.Stalled() }
+
+func surveyOf(c *Core) leaders.Survey {
+	s := leaders.Survey{ClusterID: c.ClusterID, NodeID: c.NodeID, Members: c.Members.Known, Call: c.Cluster.Ranges.Call}
+	if !c.diskless() {
+		s.Local = c.NodeLoad
+	}
+	return s
+}

@@ -1,0 +1,37 @@
+package node
+
+import (
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/space/alarm"
+	"github.com/hawser-kv/hawser/space/quota"
+	"github.com/hawser-kv/hawser/space/reclaim"
+)
+
+// wireSpace makes the components that limit and free the node's disk space.
+func wireSpace(c *Core) {
+	set := alarm.NewSet(c.NodeID, c.Client)
+	c.Quota = quota.New(quota.Config{
+		Bytes: c.cfg.QuotaBytes, InUse: func() int64 { return c.engine.Uncompressed().InUse }, Flush: c.engine.Flush,
+		Alarms: set, Logger: c.log,
+	})
+	c.Alarms = &alarms{Set: set, quota: c.Quota}
+	c.reclaimer = reclaim.NewDisk(reclaim.Config{
+		Engine: c.engine, QuotaBytes: c.cfg.QuotaBytes,
+		LogBytes: func() int64 { return c.Ranges.LogBytes() },
+		Removed:  func() int64 { return c.Compactor.Removed() },
+		LowDisk:  c.LowSpace, OverQuota: c.Quota.Exceeded, Alarmed: set.NoSpaceHere,
+		Fault: c.Err, Logger: c.log,
+	})
+}
+
+// enforceQuota starts the task that raises NOSPACE for writes that entered at other nodes.
+func enforceQuota(c *Core, g *background.Group) {
+	c.Quota.Start(g, quota.Enforcement{
+		Interval: c.cfg.Store.TickInterval, Timeout: c.cfg.Router.RequestTimeout,
+		Revision: func() int64 {
+			revision, _ := c.Frontier.Revision()
+			return revision
+		},
+		Alone: func() bool { return len(c.Members.Known()) == 1 },
+	})
+}

@@ -1,0 +1,77 @@
+// Package leaders moves the leadership of ranges between nodes. The sequencer's node carries out
+// the planner's moves, a node that is unfit to lead gives its leaders away, and a node that stops
+// transfers everything first. The package never moves a replica, and Raft does not depend on it:
+// a transfer that fails is only tried again.
+package leaders
+
+import (
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// Local is the ranges that this node leads.
+type Local interface {
+	// Transfer moves the leadership of one range to another node.
+	Transfer(rangeID, to uint64, done func(error))
+	// Leave transfers all of them, and reports how many found no transferee.
+	Leave(done func(kept int)) (stop func())
+	// Leaving reports whether Leave has been called.
+	Leaving() bool
+}
+
+// Config is what a Balancer needs of its node.
+type Config struct {
+	NodeID          uint64
+	Plan            planner.Config
+	ElectionTimeout time.Duration
+	Survey          Survey
+	Local           Local
+	// Transfer moves the leadership of a range from any node.
+	Transfer func(rangeID, to uint64, done func(error)) (cancel func())
+	// Voters returns the voters of a range, or none if it is unknown.
+	Voters func(rangeID uint64) []*rangepb.Replica
+	// Sequencer returns the id of the sequencer's node.
+	Sequencer func() uint64
+	// TransferSequencer moves the sequencer to any other node, if it is here.
+	TransferSequencer func(done func(error))
+	// Utilization returns how busy the node has been since its last result, in percent. It has no
+	// result until the window has passed.
+	Utilization func(window time.Duration) (percent int, ok bool)
+	// Unfit reports whether the node should not lead, because it would reject requests that
+	// others can serve or keep them waiting.
+	Unfit  func() bool
+	Logger *zap.Logger
+}
+
+// Balancer moves leaders on behalf of one node. It is safe for concurrent use.
+type Balancer struct {
+	cfg Config
+	// takers holds the last survey while this node is unfit to lead. It is nil until the nodes
+	// have been asked, which takes about a second.
+	takers atomic.Pointer[Loads]
+	moves  atomic.Int64
+}
+
+// New returns a Balancer that does nothing before Start.
+func New(cfg Config) *Balancer {
+	cfg.Plan.EnsureDefaults()
+	return &Balancer{cfg: cfg}
+}
+
+// Start starts the tasks that follow the plan and that give leaders away.
+func (b *Balancer) Start(g *background.Group) { b.StartObserved(g, nil) }
+
+// StartObserved is Start, and tells moved the result of each move of the plan. moved may be nil.
+func (b *Balancer) StartObserved(g *background.Group, moved func(error)) {
+	g.Go(func(t *background.Task) { b.followPlan(t, moved) })
+	g.Go(b.shed)
+}
+
+// Moves returns how many moves of the plan have succeeded.
+func (b *Balancer) Moves() int64 { return b.moves.Load() }

@@ -1,0 +1,48 @@
+package leaders
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+)
+
+// A busy disk is not probed. An idle one is probed once until it answers.
+func TestPulseProbesAnIdleDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var syncs, probes atomic.Uint64
+		var slack atomic.Int64
+		var answer background.Signal
+		p := NewPulse(PulseConfig{
+			Syncs:   syncs.Load,
+			Probe:   func(t *background.Task) { probes.Add(1); t.Wait(&answer, background.Forever) },
+			Timeout: time.Second, Slack: func() time.Duration { return time.Duration(slack.Load()) },
+			Logger: zap.NewNop(),
+		})
+		g := background.NewGroup(background.System{})
+		defer g.Stop()
+		p.Start(g)
+		after := func(d time.Duration, what string, wantProbes uint64, wantStalled bool) {
+			t.Helper()
+			<-time.After(d)
+			synctest.Wait()
+			if probes.Load() != wantProbes || p.Stalled() != wantStalled {
+				t.Fatalf("%s: %d probes, stalled %v", what, probes.Load(), p.Stalled())
+			}
+		}
+		syncs.Store(1)
+		after(fitnessInterval, "a busy disk", 0, false)
+		after(fitnessInterval, "an idle disk", 1, false)
+		after(2*fitnessInterval, "no answer", 1, true)
+		slack.Store(int64(time.Minute))
+		after(0, "a large write", 1, false)
+		slack.Store(0)
+		answer.Notify()
+		after(0, "an answer", 1, false)
+		after(fitnessInterval, "the next check", 2, false)
+	})
+}

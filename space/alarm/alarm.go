@@ -1,0 +1,108 @@
+// Package alarm keeps a node's copy of the cluster's alarms, and asks the sequencer to raise and
+// disarm them (etcd/MA1). It does not decide when an alarm is due.
+package alarm
+
+import (
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/retry"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// ErrRefused is returned when the sequencer rejects a change, as it does at the limit on alarms.
+var ErrRefused = errors.New("alarm refused")
+
+// Sequencer is the node's session with the sequencer.
+type Sequencer interface {
+	Alarm(action placementpb.AlarmAction, alarm *placementpb.Alarm, done func(*placementpb.AlarmResult, error)) (withdraw func())
+}
+
+// Set is the raised alarms as one node knows them. It follows the cuts, so it has every change
+// that was acknowledged to a client of that node. It is safe for concurrent use.
+type Set struct {
+	nodeID    uint64
+	sequencer Sequencer
+
+	raised               atomic.Pointer[[]*pb.AlarmMember]
+	noSpace, noSpaceHere atomic.Bool
+}
+
+// NewSet returns a set without alarms.
+func NewSet(nodeID uint64, sequencer Sequencer) *Set {
+	return &Set{nodeID: nodeID, sequencer: sequencer}
+}
+
+// Cut takes the alarms of a cut, if it has them.
+func (s *Set) Cut(c *placementpb.Cut) {
+	if c.Alarms == nil {
+		return
+	}
+	members := membersOf(c.Alarms)
+	noSpace, here := false, false
+	for _, m := range members {
+		if m.Alarm == pb.AlarmType_NOSPACE {
+			noSpace = true
+			here = here || m.MemberID == s.nodeID
+		}
+	}
+	s.raised.Store(&members)
+	s.noSpace.Store(noSpace)
+	s.noSpaceHere.Store(here)
+}
+
+func membersOf(l *placementpb.AlarmList) []*pb.AlarmMember {
+	members := make([]*pb.AlarmMember, 0, len(l.GetAlarms()))
+	for _, m := range l.GetAlarms() {
+		members = append(members, &pb.AlarmMember{MemberID: m.MemberId, Alarm: pb.AlarmType(m.Kind)})
+	}
+	return members
+}
+
+// Raised returns the alarms by kind and member. The caller must not change them.
+func (s *Set) Raised() []*pb.AlarmMember {
+	if p := s.raised.Load(); p != nil {
+		return *p
+	}
+	return nil
+}
+
+// NoSpace reports whether NOSPACE is raised for any member.
+func (s *Set) NoSpace() bool { return s.noSpace.Load() }
+
+// NoSpaceHere reports whether NOSPACE is raised for this node.
+func (s *Set) NoSpaceHere() bool { return s.noSpaceHere.Load() }
+
+// Request raises or disarms an alarm, or only lists them. It returns the alarms that are raised
+// afterwards, and whether it changed them. Errors are ErrRefused and those of
+// retry.WhileNotServing.
+func (s *Set) Request(t *background.Task, timeout time.Duration, action pb.AlarmRequest_AlarmAction, alarm *pb.AlarmMember) (raised []*pb.AlarmMember, changed bool, err error) {
+	what := placementpb.AlarmAction_ALARM_ACTION_LIST
+	switch action {
+	case pb.AlarmRequest_ACTIVATE:
+		what = placementpb.AlarmAction_ALARM_ACTION_RAISE
+	case pb.AlarmRequest_DEACTIVATE:
+		what = placementpb.AlarmAction_ALARM_ACTION_DISARM
+	}
+	res, err := retry.WhileNotServing(t, timeout, func(done func(*placementpb.AlarmResult, error)) func() {
+		return s.sequencer.Alarm(what, &placementpb.Alarm{Kind: int32(alarm.GetAlarm()), MemberId: alarm.GetMemberID()}, done)
+	})
+	switch {
+	case err != nil:
+		return nil, false, err
+	case res.Refused:
+		return nil, false, fmt.Errorf("%w: %s", ErrRefused, res.Reason)
+	}
+	return membersOf(res.Alarms), res.Changed, nil
+}
+
+// RaiseNoSpace raises NOSPACE for this node, and reports whether it was not raised before.
+func (s *Set) RaiseNoSpace(t *background.Task, timeout time.Duration) (changed bool, err error) {
+	_, changed, err = s.Request(t, timeout, pb.AlarmRequest_ACTIVATE, &pb.AlarmMember{MemberID: s.nodeID, Alarm: pb.AlarmType_NOSPACE})
+	return changed, err
+}

@@ -1,0 +1,137 @@
+// Package quota enforces --quota-backend-bytes on one node. It admits puts by an estimate,
+// measures before it rejects one, and then raises NOSPACE. It never disarms the alarm.
+package quota
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+)
+
+// Alarms is the node's view of the NOSPACE alarm.
+type Alarms interface {
+	// NoSpace reports whether it is raised for any member.
+	NoSpace() bool
+	// RaiseNoSpace raises it for this node, and reports whether it was not raised before.
+	RaiseNoSpace(t *background.Task, timeout time.Duration) (changed bool, err error)
+}
+
+// Config is what a Quota needs of its node.
+type Config struct {
+	// Bytes is the quota. With 0 or less there is none, and the other fields are unused.
+	Bytes int64
+	// InUse measures what counts against the quota.
+	InUse func() int64
+	// Flush flushes the memtables.
+	Flush  func(context.Context) error
+	Alarms Alarms
+	Logger *zap.Logger
+}
+
+// Quota bounds the bytes in use on a node. It is safe for concurrent use.
+type Quota struct {
+	cfg Config
+	// exceeded is as of the last poll.
+	exceeded atomic.Bool
+	// admitted sums the bytes of all admitted puts, and ended of those that have finished.
+	admitted, ended atomic.Int64
+	// base is what the last poll found in use, less ended at that time. So base + admitted
+	// estimates what is in use once the running puts are applied.
+	base atomic.Int64
+	// polling keeps an older measurement from replacing a newer one.
+	polling sync.Mutex
+	// measuring queues the puts that do not fit by the estimate. Its head may wait for idle,
+	// which is notified when no put is running.
+	measuring queue
+	idle      background.Signal
+}
+
+// New returns a quota that counts nothing as used until the first Poll.
+func New(cfg Config) *Quota {
+	cfg.Bytes = max(cfg.Bytes, 0)
+	return &Quota{cfg: cfg}
+}
+
+// Poll measures what is in use. A node calls it once per tick, as it costs too much for each put.
+func (q *Quota) Poll() {
+	if q.cfg.Bytes > 0 {
+		q.polling.Lock()
+		defer q.polling.Unlock()
+		ended, inUse := q.ended.Load(), q.cfg.InUse()
+		q.base.Store(inUse - ended)
+		q.exceeded.Store(inUse >= q.cfg.Bytes)
+	}
+}
+
+// Exceeded reports whether the last Poll found the quota used up.
+func (q *Quota) Exceeded() bool { return q.exceeded.Load() }
+
+// Used estimates the bytes in use from the last Poll and the puts that have finished since.
+func (q *Quota) Used() int64 { return max(q.base.Load()+q.ended.Load(), 0) }
+
+// TryAdmit admits a put if it fits by the estimate. It never waits. If it fails, Admit decides.
+func (q *Quota) TryAdmit(bytes int64) bool {
+	for q.cfg.Bytes > 0 {
+		admitted := q.admitted.Load()
+		if q.base.Load()+admitted+bytes >= q.cfg.Bytes {
+			return false
+		}
+		if q.admitted.CompareAndSwap(admitted, admitted+bytes) {
+			break
+		}
+	}
+	return true
+}
+
+// Release must be called when an admitted put has finished.
+func (q *Quota) Release(bytes int64) {
+	if q.cfg.Bytes > 0 && q.ended.Add(bytes) == q.admitted.Load() {
+		q.idle.Notify()
+	}
+}
+
+// Admit reports whether a put is admitted. If it does not fit, NOSPACE is raised for this node, as
+// in etcd. If the timeout passes or the task stops first, it is rejected without an alarm.
+func (q *Quota) Admit(t *background.Task, timeout time.Duration, bytes int64) bool {
+	if q.TryAdmit(bytes) {
+		return true
+	}
+	left := t.Countdown(timeout)
+	if fits, decided := q.measure(t, left, bytes); fits || !decided {
+		return fits
+	}
+	switch changed, err := q.cfg.Alarms.RaiseNoSpace(t, left()); {
+	case err != nil:
+		q.cfg.Logger.Debug("NOSPACE is not raised: the next put tries again", zap.Error(err))
+	case changed:
+		q.cfg.Logger.Warn("quota exceeded; raising the NOSPACE alarm until it is disarmed",
+			zap.Int64("used-bytes", q.cfg.InUse()), zap.Int64("quota-bytes", q.cfg.Bytes))
+	}
+	return false
+}
+
+// measure admits a put if it fits exactly. It waits for the running puts and flushes the WAL,
+// which holds every row twice.
+func (q *Quota) measure(t *background.Task, left func() time.Duration, bytes int64) (fits, decided bool) {
+	leave, first := q.measuring.join(t, left())
+	defer leave()
+	if !first {
+		return false, false
+	}
+	if q.Poll(); q.TryAdmit(bytes) {
+		return true, true
+	}
+	for q.ended.Load() != q.admitted.Load() {
+		if left() <= 0 || !t.Wait(&q.idle, left()) {
+			return false, false
+		}
+	}
+	_ = q.cfg.Flush(t.Context()) // the engine's writers report its failure
+	q.Poll()
+	return q.TryAdmit(bytes), !t.Stopped()
+}
