@@ -11,8 +11,8 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/online"
-	"github.com/hawser-kv/hawser/cmd/node"
 )
 
 // exitDamagedBackup means that a file of a backup is truncated, altered, missing or foreign.
@@ -42,7 +42,7 @@ func withBackupExitCode(err error) error {
 		return &exitError{exitDamagedBackup, err}
 	case errors.Is(err, archive.ErrNotCovered):
 		return &exitError{exitNotFound, err}
-	case errors.Is(err, archive.ErrBusy), errors.Is(err, online.ErrPrefixNotEmpty), errors.Is(err, node.ErrDataDirNotEmpty):
+	case errors.Is(err, archive.ErrBusy), errors.Is(err, online.ErrPrefixNotEmpty), errors.Is(err, datadir.ErrNotEmpty):
 		return &exitError{exitPrecondition, err}
 	}
 	return err

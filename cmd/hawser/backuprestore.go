@@ -13,10 +13,10 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/cmd/node"
 )
 
 // backupRestore holds the flags of `backup restore`.
@@ -169,7 +169,11 @@ func (r *backupRestore) warnOfUnknownLeases(ids []int64) {
 func (r *backupRestore) restoreMember(ctx context.Context, point *archive.Point) error {
 	bar, cfg := newStageMeter(r.stderr), r.member.RestoreConfig
 	cfg.Progress, cfg.UnknownLeaseTTL = bar.update, int64(r.unknownTTL/time.Second)
-	done, err := node.RestoreBackup(ctx, point, cfg)
+	target, err := cfg.Target()
+	if err != nil {
+		return err
+	}
+	done, err := datadir.RestoreBackup(ctx, point, target)
 	if bar.end(err == nil); err != nil {
 		return err
 	}

@@ -14,8 +14,8 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/grpclog"
 
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/cmd/node"
 )
 
 // Exit codes, for scripts. They are part of the interface: see docs/cli.md.
@@ -112,7 +112,7 @@ here has no effect and logs a warning.`,
 	root.CompletionOptions.HiddenDefaultCmd = true
 	printVersion := root.Flags().Bool("version", false, "print the version and exit")
 	source := config.NewSource(root.Flags())
-	source.HasData = node.HasData
+	source.HasData = datadir.HasData
 	root.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *printVersion {
 			return writeVersion(a.stdout, outputTable)

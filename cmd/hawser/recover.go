@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
@@ -79,7 +80,7 @@ for each member, with the same flags except --name, --data-dir and --initial-adv
 // recover prints the plan, and applies it unless target is nil.
 func (a *app) recover(ctx context.Context, dirs []string, f *recoverFlags, target *node.RestoreConfig) error {
 	return a.untilSignal(ctx, func(ctx context.Context) error {
-		r, err := node.PlanRecovery(ctx, dirs, f.Options)
+		r, err := datadir.PlanRecovery(ctx, dirs, f.Options)
 		if err != nil {
 			return err
 		}
@@ -106,12 +107,16 @@ func (a *app) recover(ctx context.Context, dirs []string, f *recoverFlags, targe
 	})
 }
 
-func (a *app) applyRecovery(ctx context.Context, r *node.Recovery, target node.RestoreConfig) (*createdJSON, error) {
+func (a *app) applyRecovery(ctx context.Context, r *datadir.Recovery, cfg node.RestoreConfig) (*createdJSON, error) {
+	target, err := cfg.Target()
+	if err != nil {
+		return nil, err
+	}
 	bar := newStageMeter(a.stderr)
 	target.Progress = bar.update
 	created, err := r.Apply(ctx, target)
 	if bar.end(err == nil); err != nil {
 		return nil, err
 	}
-	return &createdJSON{target.DataDir, created.ClusterID, created.NodeID, created.Revision, created.Ranges}, nil
+	return &createdJSON{target.Dir, created.ClusterID, created.NodeID, created.Revision, created.Ranges}, nil
 }

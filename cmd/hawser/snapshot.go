@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/cmd/config"
@@ -177,7 +178,11 @@ func (f *restoreFlags) parse() (err error) {
 func (a *app) restoreSnapshot(ctx context.Context, path string, cfg node.RestoreConfig) error {
 	bar := newStageMeter(a.stderr)
 	cfg.Progress = bar.update
-	r, err := node.Restore(ctx, path, cfg)
+	target, err := cfg.Target()
+	if err != nil {
+		return err
+	}
+	r, err := datadir.Restore(ctx, path, target)
 	bar.end(err == nil)
 	if err != nil {
 		return err

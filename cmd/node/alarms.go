@@ -4,10 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -46,51 +44,4 @@ func (a *alarms) Change(ctx context.Context, action pb.AlarmRequest_AlarmAction,
 		return nil, false, fmt.Errorf("%w (%w)", router.ErrTooManyRequests, err)
 	}
 	return raised, changed, askError(ctx, err)
-}
-
-// tellDamage raises CORRUPT for this node when damage is found, so that all nodes show
-// it, and after a restart, too, until it is disarmed. The node disarms it once it has
-// erased all its corrupt replicas.
-func (n *Node) tellDamage() {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	go func() {
-		<-n.stopping
-		cancel()
-	}()
-	t := time.NewTicker(time.Second)
-	defer t.Stop()
-	var failing episode
-	// told counts the findings that the alarm was raised for, and cleared the erased replicas
-	// that it was disarmed for.
-	var told, cleared int64
-	for {
-		select {
-		case <-n.stopping:
-			return
-		case <-t.C:
-		}
-		repaired := n.core.Cluster.repaired.Load()
-		ranges, outside := n.core.Damaged()
-		found := int64(len(ranges))
-		if outside {
-			found++
-		}
-		action := pb.AlarmRequest_ACTIVATE
-		switch {
-		case found == 0 && repaired > cleared:
-			action = pb.AlarmRequest_DEACTIVATE
-		case found == 0 || found+repaired <= told:
-			continue
-		}
-		_, _, err := n.core.Alarms.Change(ctx, action, &pb.AlarmMember{MemberID: n.core.NodeID, Alarm: pb.AlarmType_CORRUPT})
-		if failing.begins(err) && ctx.Err() == nil && n.core.Err() == nil {
-			n.log.Warn("failed to change the CORRUPT alarm; retrying", zap.Stringer("action", action), zap.Error(err))
-		}
-		if err == nil {
-			if told = found + repaired; found == 0 {
-				cleared = repaired
-			}
-		}
-	}
 }

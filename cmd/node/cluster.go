@@ -2,10 +2,8 @@ package node
 
 import (
 	"errors"
-	"math"
 	"sync/atomic"
 
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -23,12 +21,8 @@ type Cluster struct {
 	history remote.History
 
 	core *Core
-	// newReplicas holds the compactor back.
-	newReplicas *newReplicas
 	// woke: missed has woken ranges since the last tick.
 	woke atomic.Bool
-	// repaired counts the corrupt replicas that were erased, and a revision index that was rebuilt.
-	repaired atomic.Int64
 }
 
 // errNoConn is that of a node that has no way to others.
@@ -36,10 +30,7 @@ var errNoConn = errors.New("node: no connection to other nodes")
 
 // newCluster returns the ranges of all nodes, over those of this one.
 func newCluster(c *Core) (_ *Cluster, err error) {
-	x := &Cluster{core: c, newReplicas: newReplicasOf(c)}
-	if c.indexRebuilt {
-		x.repaired.Add(1)
-	}
+	x := &Cluster{core: c}
 	here := history{host: c.Ranges, ranges: c.Ranges.History, missed: x.missed, lost: x.loseHistory}
 	x.history.Here, x.history.HereEvents, x.history.HerePrevious = here, here.events, here.previous
 	kc := proxy.KeyspaceConfig{
@@ -62,69 +53,20 @@ func newCluster(c *Core) (_ *Cluster, err error) {
 // hasOthers reports whether other nodes have a replica of a range.
 func (x *Cluster) hasOthers(rangeID uint64) bool { return x.Ranges.HasOthers(x.Descriptor(rangeID)) }
 
-// lose has a range whose replica here is damaged served by the other nodes that have it, and
-// reports whether there are any.
-func (x *Cluster) lose(d *rangepb.RangeDescriptor) bool {
-	if !x.hasOthers(d.RangeId) {
-		return false
-	}
-	x.core.log.Warn("local replica is corrupt; serving the range from other nodes", zap.Uint64("range", d.RangeId))
-	x.Ranges.Lose(d.RangeId)
-	x.Feeds.Lost(d)
-	return true
-}
-
-// damagedBehind returns the damaged range that has applied least of what others have, and up
-// to which revision: the frontier does not tell, for it follows the other nodes. Without such
-// a range the revision is the largest there is.
-func (x *Cluster) damagedBehind() (id uint64, applied int64) {
-	c := x.core
-	applied = math.MaxInt64
-	ids, _ := c.Ranges.Damaged.List()
-	if len(ids) == 0 || c.Router == nil || c.Router.Directory() == nil {
-		return 0, applied
-	}
-	dir := c.Router.Directory()
-	for _, one := range ids {
-		d := c.Ranges.Readers.Descriptor(one)
-		if d == nil {
-			d = dir.ByID(one)
-		}
-		if d == nil {
-			continue
-		}
-		resolved, _ := c.Ranges.Readers.Resolved(one)
-		// It may have been split since.
-		for _, p := range dir.Pieces([]mvcc.Access{{Start: d.Start, End: d.Span().End}}) {
-			if resolved < applied && c.Watch.Taken(p.Span()) > resolved {
-				id, applied = one, resolved
-			}
-		}
-	}
-	return id, applied
-}
-
 // loseHistory has watchers that are behind served by other nodes, if there are any: the
 // revision index of this one is damaged.
 func (x *Cluster) loseHistory(err error) bool {
 	if !x.Ranges.Replicated() {
-		x.core.suspectIndex()
+		x.core.Integrity.Index.Suspect()
 		return false
 	}
 	if x.history.Lose() {
-		x.core.damagedOutside("the revision index; watch history is read from other nodes", err)
+		x.core.Integrity.Report("the revision index; watch history is read from other nodes", err)
 	}
 	return true
 }
 
 func (x *Cluster) directory() *router.Directory { return x.core.Router.Directory() }
-
-// installing holds the compactor back for a snapshot: see host.SnapshotConfig.Installing.
-func (x *Cluster) installing(rangeID uint64) (done func()) {
-	done = x.newReplicas.install(rangeID)
-	x.core.Compactor.AwaitStep()
-	return done
-}
 
 // conn returns the connection to another node.
 func (x *Cluster) conn(nodeID uint64) (grpc.ClientConnInterface, error) {

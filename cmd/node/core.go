@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"io"
 	"sync"
-	"sync/atomic"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -32,6 +33,7 @@ import (
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
+	"github.com/hawser-kv/hawser/range/integrity"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/materialiser"
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
@@ -84,6 +86,8 @@ type CoreConfig struct {
 	QuotaBytes int64
 	// ProbeDisk waits until the disk answers a write. nil: it syncs the WAL.
 	ProbeDisk func(*background.Task)
+	// CorruptCheckTime is the pause between two periodic checks of all replicas. 0: none.
+	CorruptCheckTime time.Duration
 	// MaxVersion is the highest cluster version that the node supports. Tests lower it to
 	// act as an earlier release. 0: placementpb.MaxVersion.
 	MaxVersion placementpb.Version
@@ -130,6 +134,8 @@ type Core struct {
 	Compactor *compactor.Compactor
 	// Materialiser writes out large deletions.
 	Materialiser *materialiser.Materialiser
+	// Integrity knows what is corrupt on this node.
+	Integrity *integrity.Monitor
 	// Statistics measures the local replicas for the planner.
 	Statistics statistics
 	// expirer revokes leases that have expired.
@@ -146,11 +152,6 @@ type Core struct {
 	// metaMember is this node's member of the meta group, which the store loads.
 	metaMember *metaMember
 	measures   *measures // nil: nothing is measured
-	// damagedElsewhere: there is damage that belongs to no single range.
-	damagedElsewhere atomic.Bool
-	// indexSuspected: the next start checks the revision index. indexRebuilt: this one has rebuilt it.
-	indexSuspected atomic.Bool
-	indexRebuilt   bool
 
 	// catchUp tells whether the local replicas are behind.
 	catchUp *catchup.Tracker
@@ -164,10 +165,7 @@ type Core struct {
 	Leaders *leaders.Balancer
 	pulse   *leaders.Pulse
 
-	// saving is full while a snapshot is being built.
-	saving chan struct{}
-	// hashing is full while a replica is being hashed.
-	hashing chan struct{}
+	saver *export.Saver
 
 	closeOnce sync.Once
 	closeErr  error
@@ -199,7 +197,7 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 	}
 	c := &Core{
 		ClusterID: e.Identity.ClusterID, NodeID: e.Identity.NodeID,
-		DB: e.DB, engine: e, log: cfg.Logger, cfg: cfg, measures: m, saving: make(chan struct{}, 1), hashing: make(chan struct{}, 1),
+		DB: e.DB, engine: e, log: cfg.Logger, cfg: cfg, measures: m, Integrity: integrity.NewMonitor(e, cfg.Logger),
 	}
 	defer func() {
 		if err != nil {
@@ -214,7 +212,7 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 
 func (c *Core) open() (err error) {
 	c.cfg.MVCC.SeparatesValues = c.engine.SeparatesValues
-	if err := c.openMVCC(); err != nil {
+	if c.MVCC, err = c.Integrity.Index.OpenStore(c.cfg.MVCC); err != nil {
 		return c.explain("open the engine", err)
 	}
 	if err := c.bootstrap(); err != nil {

@@ -101,7 +101,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 				return n.core.engine.FreeBytes()
 			},
 		},
-		QuotaBytes: c.QuotaBackendBytes, AutoCompaction: compactionPolicy(c.Config),
+		QuotaBytes: c.QuotaBackendBytes, CorruptCheckTime: c.CorruptCheckTime, AutoCompaction: compactionPolicy(c.Config),
 		Sequencer: sequencer.Config{
 			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: atLeast(5 * time.Second), UpgradeTicks: atLeast(3 * time.Second), PromoteTicks: ticks(time.Minute),
 			TickMillis: c.HeartbeatInterval.Milliseconds(), SeparateLeaseTicks: true,

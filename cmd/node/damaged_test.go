@@ -10,6 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/integrity"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/tests/deadline"
 )
@@ -47,7 +48,7 @@ func TestDamagedRangeHoldsUpACompaction(t *testing.T) {
 	d.settle()
 	for _, err := range []error{deadline.Receive(t, before), d.WaitCompacted(ctx, rev+1)} {
 		var re *rangepb.Error
-		if !errors.As(err, &re) || re.Kind != rangepb.Corrupt || re.RangeID != 1 || !errors.Is(err, errHeldUp) {
+		if !errors.As(err, &re) || re.Kind != rangepb.Corrupt || re.RangeID != 1 || !errors.Is(err, integrity.ErrBlocked) {
 			t.Errorf("waiting for the removal: %v", err)
 		}
 	}

@@ -31,7 +31,7 @@ func (c *Core) takeCut(cut *placementpb.Cut) {
 	c.takeServingCut(cut)
 	c.marks.Cut(cut)
 	c.catchUp.Cut(cut)
-	c.tellWatchers()
+	c.Integrity.Reroute()
 	c.Ranges.Eraser.Cut(cut)
 	c.Compactor.Request(cut.Compacted)
 	if c.Compactor.Waiting() {

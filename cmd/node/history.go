@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
+	"github.com/hawser-kv/hawser/range/integrity"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/shortage"
 )
@@ -74,7 +75,7 @@ func isOfIndex(err error) bool {
 // previous reads the version of a key at a revision.
 func (h history) previous(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 	kv, err := h.ranges.Previous(key, rev)
-	return kv, asCorrupt(err)
+	return kv, integrity.ClientError(err)
 }
 
 // ofHistory makes damage of the history, or a shortage, what ends the watchers that
@@ -83,7 +84,7 @@ func ofHistory(err error) error {
 	if shortage.Is(err) {
 		return fmt.Errorf("%w: %w", watch.ErrShortage, err)
 	}
-	if err == nil || !engine.IsDamage(err) || isElsewhere(err) {
+	if err == nil || !engine.IsDamage(err) || integrity.IsElsewhere(err) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", watch.ErrDamaged, err)

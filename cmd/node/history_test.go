@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
@@ -13,6 +14,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
+	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/integrity"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
@@ -39,7 +42,7 @@ func TestDamageOfTheRevisionIndexIsToldFromThatOfARange(t *testing.T) {
 	} {
 		lost := false
 		got := history{lost: func(error) bool { lost = true; return true }}.elsewhere(tt.err)
-		if lost != tt.lost || tt.lost && !isElsewhere(got) || !tt.lost && got != tt.err {
+		if lost != tt.lost || tt.lost && !integrity.IsElsewhere(got) || !tt.lost && got != tt.err {
 			t.Errorf("%s: lost %v, %v", tt.name, lost, got)
 		}
 	}
@@ -59,7 +62,12 @@ func TestDamagedRevisionIndexIsLeftForOthers(t *testing.T) {
 		lines    int
 	}{{1, false, 0}, {2, true, 1}} {
 		core, log := observer.New(zap.ErrorLevel)
-		x := &Cluster{core: &Core{log: zap.New(core)}, Keyspace: &proxy.Keyspace{Ranges: remote.New(remote.Config{NodeID: 1, Local: wholeNode{}})}}
+		e, err := engine.Open(engine.Config{FS: vfs.NewMem(), Dir: "data", Logger: zap.NewNop(), NewIDs: newIDs})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer e.Close()
+		x := &Cluster{core: &Core{Integrity: integrity.NewMonitor(e, zap.New(core))}, Keyspace: &proxy.Keyspace{Ranges: remote.New(remote.Config{NodeID: 1, Local: wholeNode{}})}}
 		replicas := []*rangepb.Replica{{NodeId: 1, ReplicaId: 1}, {NodeId: 2, ReplicaId: 2}}[:tt.replicas]
 		x.Ranges.Cut(&placementpb.Cut{First: true, Descriptors: []*rangepb.RangeDescriptor{{RangeId: 1, Replicas: replicas}}})
 		for range 3 {

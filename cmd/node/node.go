@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/retry"
@@ -58,8 +59,8 @@ type Node struct {
 	peerTLS transport.TLSInfo
 	// peering is the way to the other nodes.
 	peering *peering
-	// forced is true if this start has built a new cluster for --force-new-cluster.
-	forced bool
+	// force is --force-new-cluster.
+	force *datadir.Force
 	// openFiles is how many file descriptors the engine may use for its tables.
 	openFiles int
 	// tasks is the background work, and running the goroutines that serve the network.
@@ -89,6 +90,7 @@ func newNode(cfg Config) (_ *Node, err error) {
 		cfg: cfg, log: cfg.Logger, metrics: proxy.NewMetrics(), tasks: background.NewGroup(background.System{}),
 		draining: make(chan struct{}), stopping: make(chan struct{}), failed: make(chan error, 1),
 	}
+	n.force = forceOf(n)
 	// Its keys first: what is asked for and cannot be had is found before the data is
 	// touched.
 	if n.tokens, err = auth.NewTokens(cfg.AuthToken, time.Duration(cfg.AuthTokenTTLSeconds)*time.Second, n.log); err != nil {
@@ -108,10 +110,10 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	cfg = n.cfg
-	if err := n.forceNewCluster(ctx); err != nil {
+	if err := n.force.Run(ctx); err != nil {
 		return nil, err
 	}
-	if err := cfg.importEtcd(ctx); err != nil {
+	if err := importOf(&cfg).Run(ctx); err != nil {
 		return nil, err
 	}
 	cluster, err := cfg.initialCluster()
@@ -138,7 +140,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if n.core, err = OpenCore(cc); err != nil {
 		return nil, err
 	}
-	n.disarmForce()
+	n.force.Disarm()
 	n.guard = n.core.guard(n.tokens, cfg.ClientTLS.ClientCertAuth)
 	if err := n.run(ctx); err != nil {
 		// A node that is asked to end while it starts hands its revisions over, too, and
@@ -173,7 +175,7 @@ func (n *Node) begin(ctx context.Context) error {
 	faulted := func(what string) func(error) {
 		return func(err error) {
 			if isDamage(err) {
-				c.damagedOutside(what, err)
+				c.Integrity.Report(what, err)
 				return
 			}
 			if c.Err() == nil { // else watchStore tells
@@ -188,8 +190,6 @@ func (n *Node) begin(ctx context.Context) error {
 	n.background(n.tendKnown)
 	n.background(func() { c.Ranges.Prefetch(n.stopping) })
 	n.background(func() { c.engine.Tend(n.stopping) })
-	n.background(n.tellDamage)
-	n.background(n.storeMarks)
 	n.background(n.watchMembership)
 	// Probes are answered before anything that waits for other nodes.
 	ready := make(chan struct{})
@@ -205,7 +205,6 @@ func (n *Node) begin(ctx context.Context) error {
 	}
 	c.StartMemberTasks(n.tasks)
 	n.background(n.reportStatistics)
-	n.background(n.checkPeriodically)
 	close(ready)
 	return nil
 }

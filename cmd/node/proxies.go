@@ -55,7 +55,7 @@ func (s proxiesServer) Snapshot(r *placementpb.ProxySnapshotRequest, stream grpc
 	if r.ClusterId != s.core.ClusterID {
 		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x; if the cluster was restored or forced anew, restart the proxy", s.core.ClusterID, r.ClusterId)
 	}
-	file, err := saveSource{core: s.core, local: r.AllowLocal}.save(stream.Context(), runtime.Gosched)
+	file, err := s.core.saver.Save(stream.Context(), r.AllowLocal, runtime.Gosched)
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -74,7 +75,8 @@ func (s proxyStorage) CompactionHash(ctx context.Context, rev, compacted int64) 
 	if rev <= 0 {
 		return nil, nil
 	}
-	return s.p.n.core.peerCompactionHash(ctx, rev, compacted), nil
+	c := s.p.n.core
+	return checkClientOf(c).CompactionHash(ctx, c.Members.Known(), rev, compacted), nil
 }
 
 // SaveSnapshot has a member build the snapshot. The sequencer's node is asked last.
@@ -104,7 +106,7 @@ func (s proxyStorage) SaveSnapshot(ctx context.Context, _ func()) (_ proxy.Snaps
 		}
 	}
 	if status.Code(err) == codes.Unavailable && c.Meta.contact.WhenLost().Err() != nil {
-		err = needsRecovery(fmt.Sprintf("no member gives this proxy a snapshot: %s (%s)", status.Convert(err).Message(), forcedAdvice))
+		err = export.NeedsRecovery(fmt.Sprintf("no member gives this proxy a snapshot: %s (%s)", status.Convert(err).Message(), forcedAdvice))
 	}
 	return nil, err
 }

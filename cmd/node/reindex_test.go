@@ -9,6 +9,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
@@ -31,7 +32,7 @@ func TestStartRebuildsACorruptRevisionIndex(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer closeTest(t, n)
-	if !n.core.indexRebuilt {
+	if !n.core.Integrity.Index.Rebuilt() {
 		t.Fatal("the index was not rebuilt")
 	}
 	c := dial(t, n)
@@ -66,7 +67,7 @@ func TestFailedIndexRebuildIsRepeatedAtTheNextStart(t *testing.T) {
 		}
 		defer closeTest(t, n)
 		_, corrupt = n.core.Damaged()
-		return n.core.indexRebuilt, corrupt
+		return n.core.Integrity.Index.Rebuilt(), corrupt
 	}
 	start() // After a clean stop, a start does not read the events.
 	var version []byte
@@ -77,7 +78,7 @@ func TestFailedIndexRebuildIsRepeatedAtTheNextStart(t *testing.T) {
 			return err
 		}
 		version, err = replaceFirstRow(db, lower, upper, []byte{0xff})
-		return errors.Join(err, db.Set(suspectIndexKey, nil, pebble.Sync))
+		return errors.Join(err, db.Set(keys.Node("suspect-index"), nil, pebble.Sync))
 	})
 	for i := range 2 {
 		if rebuilt, corrupt := start(); rebuilt || !corrupt {
@@ -90,18 +91,5 @@ func TestFailedIndexRebuildIsRepeatedAtTheNextStart(t *testing.T) {
 	})
 	if rebuilt, corrupt := start(); !rebuilt || corrupt {
 		t.Errorf("after the repair: rebuilt %t, corrupt %t", rebuilt, corrupt)
-	}
-}
-
-func TestSuspicionIsNotRememberedUnlessStored(t *testing.T) {
-	disk, _ := filled(t)
-	n, err := Start(t.Context(), testConfig(disk))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = n.Close(t.Context()) }() // it reports the fault
-	n.core.engine.Fault.Set(errors.New("the disk has failed"))
-	if n.core.suspectIndex(); n.core.indexSuspected.Load() {
-		t.Error("a failed write would not be repeated")
 	}
 }

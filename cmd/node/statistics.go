@@ -29,7 +29,7 @@ func (c *Core) wireStatistics() {
 
 // installing prepares for a range's snapshot. done has the range measured again.
 func (c *Core) installing(rangeID uint64) (done func()) {
-	release := c.Cluster.installing(rangeID)
+	release := c.Integrity.Compactions.Installing(rangeID)
 	return func() {
 		release()
 		if d := c.Ranges.Readers.Descriptor(rangeID); d != nil {

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/range/integrity"
 )
 
 // Size returns the bytes of the engine on disk, and those of them that are needed. With a
@@ -33,4 +35,6 @@ func (c *Core) LowSpace() bool { return c.Store.LowSpace() }
 
 // Defragment rewrites the engine so that what is deleted takes no room. Reads
 // and writes go on meanwhile.
-func (c *Core) Defragment(ctx context.Context) error { return asCorrupt(c.engine.Defragment(ctx)) }
+func (c *Core) Defragment(ctx context.Context) error {
+	return integrity.ClientError(c.engine.Defragment(ctx))
+}

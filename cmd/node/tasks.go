@@ -28,6 +28,8 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	}
 	c.reclaimer.Start(g)
 	reclaim.StartMemory(g, c.Router.Responses().Held)
+	c.Integrity.Start(g)
+	markWriterOf(c).Start(g)
 	g.Go(func(t *background.Task) {
 		for running := true; running; {
 			running = t.Sleep(time.Second)
@@ -38,6 +40,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 
 // StartMemberTasks starts the background work that begins when the node has joined its cluster.
 func (c *Core) StartMemberTasks(g *background.Group) {
+	periodicCheckOf(c).Start(g)
 	startAutoCompaction(g, &c.cfg, c.Router)
 	c.watchdog().Start(g)
 	enforceQuota(c, g)

@@ -53,11 +53,13 @@ func (c *Core) wire() error {
 	c.Remote.AcceptDelegation(c.Router.Delegated())
 	wireLeaders(c)
 	c.wireCompaction()
+	wireIntegrity(c, ids)
 	if err := c.wireStore(); err != nil {
 		return err
 	}
 	c.wireRouter(ids)
-	c.wireEraser()
+	wireEraser(c)
+	c.saver = newSaver(c)
 	return nil
 }
 
@@ -118,7 +120,7 @@ func (c *Core) wirePlacement() (err error) {
 
 func (c *Core) hostConfig() host.Config {
 	hc := host.Config{
-		NodeID: c.NodeID, DB: c.DB, MVCC: c.MVCC, Link: c.Client, Events: c, Failed: c.tellWatchers,
+		NodeID: c.NodeID, DB: c.DB, MVCC: c.MVCC, Link: c.Client, Events: c, Failed: c.Integrity.Reroute,
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
 	}
 	hc.Meta, hc.Pressure = c.metaMember, c.WritePressure
@@ -162,9 +164,6 @@ func (c *Core) wireKeyspace(ids []uint64) error {
 	for _, id := range ids {
 		if resolved, ok := c.Ranges.Readers.Resolved(id); ok {
 			c.Watch.Loaded(c.Ranges.Readers.Descriptor(id).Span(), resolved)
-			if c.Cluster.Ranges.HasOthers(c.Ranges.Readers.Descriptor(id)) {
-				c.Cluster.newReplicas.add(id) // it may have been catching up when the node stopped
-			}
 			served++
 			continue
 		}
@@ -183,12 +182,8 @@ func (c *Core) wireKeyspace(ids []uint64) error {
 func (c *Core) wireCompaction() {
 	cc := c.cfg.Compactor
 	cc.Store, cc.Logger = compacting{c}, c.log
-	// The revision index must have all events up to the revision that is forgotten.
-	cc.Complete = func() int64 {
-		_, applied := c.Cluster.damagedBehind()
-		return min(c.Frontier.Complete(nil, nil), c.MVCC.PendingFrom()-1, applied)
-	}
-	cc.Hurry, cc.Hold = c.reclaimer.Urgent, c.Cluster.newReplicas.hold
+	cc.Complete = c.Integrity.Compactions.Complete
+	cc.Hurry, cc.Hold = c.reclaimer.Urgent, c.Integrity.Compactions.Hold
 	if c.measures != nil {
 		cc.Stepped, cc.Finished = c.measures.stepped, c.measures.compacted
 	}
@@ -202,7 +197,7 @@ func (c *Core) wireCompaction() {
 			c.Compactor.Kick()
 		}
 	}
-	mc.Damaged = c.deletionDamaged
+	mc.Damaged = c.Integrity.DeletionDamaged
 	mc.Awaited = func() bool {
 		return c.Compactor.Awaited() || c.Ranges.HashAwaited() >= c.MVCC.PendingFrom() || c.Watch.AwaitsHistory()
 	}

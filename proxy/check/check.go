@@ -4,41 +4,44 @@ package check
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// Cluster is what a Checker works on. Its methods block, and are called concurrently.
-type Cluster interface {
+// Nodes is what a Checker works on. Its methods wait in the task that they are given, and are called
+// concurrently.
+type Nodes interface {
 	// Lookup returns the range that has a key, as far as this server knows.
 	Lookup(key []byte) *rangepb.RangeDescriptor
 	// Query asks the sequencer for R and the range's m (R5). A refusal is an answer.
-	Query(ctx context.Context, d *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error)
+	Query(t *background.Task, d *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error)
 	// Hash returns a gRPC status error: DataLoss if the replica is corrupt, and Aborted if a
 	// request at a newer revision or descriptor may succeed.
-	Hash(ctx context.Context, nodeID uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error)
+	Hash(t *background.Task, nodeID uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error)
 	// MarkCorrupt returns the status Aborted if the replica or its epoch has changed.
-	MarkCorrupt(ctx context.Context, nodeID uint64, r *placementpb.MarkCorruptRequest) error
+	MarkCorrupt(t *background.Task, nodeID uint64, r *placementpb.MarkCorruptRequest) error
 	// RaiseAlarm raises the CORRUPT alarm without blaming a member.
-	RaiseAlarm(ctx context.Context) error
+	RaiseAlarm(t *background.Task) error
 }
 
 // Checker checks one range at a time, which is all the pacing that it needs: the nodes pace their
 // own scans.
 type Checker struct {
+	// Cluster is used by Run if Nodes is nil.
 	Cluster Cluster
+	Nodes   Nodes
 	// RetryPause is the first pause before a range is tried again. It doubles.
 	RetryPause time.Duration
 	Logger     *zap.Logger
@@ -47,15 +50,15 @@ type Checker struct {
 // maxAttempts bounds the comparisons of a range that compactions, splits, merges or moves abort.
 const maxAttempts = 6
 
-// Run checks the ranges that have keys of spans, which are disjoint and in key order. It reports
+// Check checks the ranges that have keys of spans, which are disjoint and in key order. It reports
 // its start with a nil result, and then each range. A range that splits meanwhile is checked in
-// parts. The error is that of ctx, of report, or of a sequencer that does not answer.
-func (c *Checker) Run(ctx context.Context, spans []rangepb.Span, report func(result *adminpb.RangeCheck, remaining int) error) error {
+// parts. The error is that of a stopped task, of report, or of a sequencer that does not answer.
+func (c *Checker) Check(t *background.Task, spans []rangepb.Span, report func(result *adminpb.RangeCheck, remaining int) error) error {
 	if err := report(nil, len(spans)); err != nil {
 		return err
 	}
 	for len(spans) > 0 {
-		checked, result, err := c.checkAt(ctx, spans[0].Start)
+		checked, result, err := c.checkAt(t, spans[0].Start)
 		if err != nil {
 			return err
 		}
@@ -85,11 +88,11 @@ var errRefused = errors.New("the sequencer keeps refusing the query for a range;
 
 // checkAt checks the range that has a key, and acts on the result. A difference counts only if a
 // second comparison shows it too, so that a fault in one scan costs no replica.
-func (c *Checker) checkAt(ctx context.Context, key []byte) (*rangepb.RangeDescriptor, *adminpb.RangeCheck, error) {
+func (c *Checker) checkAt(t *background.Task, key []byte) (*rangepb.RangeDescriptor, *adminpb.RangeCheck, error) {
 	var suspects []uint64
 	for attempt, pause := 1, c.RetryPause; ; attempt, pause = attempt+1, 2*pause {
-		d := c.Cluster.Lookup(key)
-		result, aborted, err := c.compare(ctx, d)
+		d := c.Nodes.Lookup(key)
+		result, aborted, err := c.compare(t, d)
 		last := attempt >= maxAttempts
 		if err != nil && (last || !errors.Is(err, errRefused)) {
 			return nil, nil, err
@@ -98,7 +101,7 @@ func (c *Checker) checkAt(ctx context.Context, key []byte) (*rangepb.RangeDescri
 			differing := differing(result)
 			switch {
 			case len(differing) == 0 || slices.Equal(differing, suspects):
-				if outdated, err := c.act(ctx, d, result); err != nil || !outdated || last {
+				if outdated, err := c.act(t, d, result); err != nil || !outdated || last {
 					return d, result, err
 				}
 				suspects = nil
@@ -109,18 +112,16 @@ func (c *Checker) checkAt(ctx context.Context, key []byte) (*rangepb.RangeDescri
 				suspects = differing
 			}
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return nil, nil, ctx.Err()
+		if !t.Sleep(pause) {
+			return nil, nil, t.Context().Err()
 		}
 	}
 }
 
 // compare hashes all voters at the newest revision. aborted says that another attempt may get
 // more hashes.
-func (c *Checker) compare(ctx context.Context, d *rangepb.RangeDescriptor) (result *adminpb.RangeCheck, aborted bool, err error) {
-	at, err := c.Cluster.Query(ctx, d)
+func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor) (result *adminpb.RangeCheck, aborted bool, err error) {
+	at, err := c.Nodes.Query(t, d)
 	if err != nil {
 		return nil, false, err
 	}
@@ -129,13 +130,18 @@ func (c *Checker) compare(ctx context.Context, d *rangepb.RangeDescriptor) (resu
 	}
 	result = &adminpb.RangeCheck{RangeId: d.RangeId, Revision: at.Revision}
 	errs := make([]error, len(d.Voters()))
-	var calls sync.WaitGroup
+	var (
+		ended   atomic.Int64
+		changed background.Signal
+	)
 	for i, voter := range d.Voters() {
 		r := &adminpb.ReplicaCheck{NodeId: voter.NodeId, ReplicaId: voter.ReplicaId}
 		result.Replicas = append(result.Replicas, r)
-		calls.Go(func() {
+		t.Group().Go(func(t *background.Task) {
+			defer changed.Notify()
+			defer ended.Add(1)
 			var h *placementpb.HashReplicaResponse
-			h, errs[i] = c.Cluster.Hash(ctx, r.NodeId, &placementpb.HashReplicaRequest{
+			h, errs[i] = c.Nodes.Hash(t, r.NodeId, &placementpb.HashReplicaRequest{
 				RangeId: d.RangeId, ReplicaId: r.ReplicaId, Epoch: d.Epoch, Start: d.Start, End: d.End,
 				Revision: at.Revision, Compacted: at.Compacted, Resolve: min(at.Revision, at.Marks[0]),
 			})
@@ -149,9 +155,13 @@ func (c *Checker) compare(ctx context.Context, d *rangepb.RangeDescriptor) (resu
 			}
 		})
 	}
-	calls.Wait()
+	for ended.Load() < int64(len(errs)) {
+		if !t.Wait(&changed, background.Forever) {
+			return nil, false, t.Context().Err()
+		}
+	}
 	judge(result)
-	return result, slices.ContainsFunc(errs, func(err error) bool { return status.Code(err) == codes.Aborted }), ctx.Err()
+	return result, slices.ContainsFunc(errs, func(err error) bool { return status.Code(err) == codes.Aborted }), t.Context().Err()
 }
 
 // judge sets the outcome, and the state of each replica that has a hash. The majority is one of all
@@ -212,10 +222,10 @@ func unconfirmed(result *adminpb.RangeCheck) {
 
 // act stops the minority, or raises the alarm if there is no majority. An unreadable replica has
 // stopped by itself. outdated says that a replica refused, because the range is no longer d.
-func (c *Checker) act(ctx context.Context, d *rangepb.RangeDescriptor, result *adminpb.RangeCheck) (outdated bool, err error) {
+func (c *Checker) act(t *background.Task, d *rangepb.RangeDescriptor, result *adminpb.RangeCheck) (outdated bool, err error) {
 	if result.Outcome == adminpb.RangeCheck_OUTCOME_NO_MAJORITY {
 		c.Logger.Error("replicas differ and no majority agrees; raising the CORRUPT alarm", zap.Stringer("check", result))
-		return false, c.Cluster.RaiseAlarm(ctx)
+		return false, c.Nodes.RaiseAlarm(t)
 	}
 	for _, r := range result.Replicas {
 		if len(r.Hash) == 0 || r.State != adminpb.ReplicaCheck_STATE_CORRUPT {
@@ -223,10 +233,10 @@ func (c *Checker) act(ctx context.Context, d *rangepb.RangeDescriptor, result *a
 		}
 		c.Logger.Error("replica differs from the majority; stopping it", zap.Uint64("range", result.RangeId),
 			zap.Stringer("node", placementpb.NodeID(r.NodeId)), zap.Int64("revision", result.Revision))
-		if err := c.Cluster.MarkCorrupt(ctx, r.NodeId, &placementpb.MarkCorruptRequest{RangeId: d.RangeId, ReplicaId: r.ReplicaId, Epoch: d.Epoch}); err != nil {
+		if err := c.Nodes.MarkCorrupt(t, r.NodeId, &placementpb.MarkCorruptRequest{RangeId: d.RangeId, ReplicaId: r.ReplicaId, Epoch: d.Epoch}); err != nil {
 			outdated = outdated || status.Code(err) == codes.Aborted
 			r.Error += "; it could not be stopped, so repeat the check: " + status.Convert(err).Message()
 		}
 	}
-	return outdated, ctx.Err()
+	return outdated, t.Context().Err()
 }

@@ -13,6 +13,7 @@ import (
 // components are the packages whose background work runs only through package background, so
 // that the simulation runs it as a server does.
 var components = []string{
+	"backup/datadir", "proxy/check", "range/integrity",
 	"placement/autocompact", "placement/catchup", "placement/contact", "placement/expiry", "proxy/stall",
 	"placement/leaders", "placement/retry", "space/alarm", "space/quota", "space/reclaim",
 }

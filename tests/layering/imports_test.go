@@ -68,6 +68,7 @@ range/peernet/route                                                        !time
 range/peernet          loglimit range/peernet/route                                 !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/transport        loglimit range/peernet/...                                   !os !github.com/cockroachdb/pebble/v2 !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/snapshot         durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
+range/integrity        range/engine range/host range/keys range/shortage mvcc proto/...  !net !os !go.etcd.io/raft/v3
 range/stats            mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/compactor        range/shortage                                      !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/materialiser     mvcc range/shortage                                  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -101,7 +102,7 @@ proxy/router           proxy/txn mvcc proto/rangepb proto/placementpb      !net 
 proxy/traffic          proto/adminpb                                       !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/inspect          proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/auth                                                                 !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/check            proto/adminpb proto/placementpb proto/rangepb       !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/check            mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/console          proto/adminpb                                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/gateway          proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
@@ -114,6 +115,8 @@ backup/scratch                                                             !time
 backup/recovery        backup backup/etcdfile durable mvcc placement/meta range/keys range/raftlog range/replica range/shortage proto/placementpb proto/rangepb  !time !net !os !google.golang.org/grpc
 backup/etcdfile        backup/scratch mvcc                                 !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/archive         durable mvcc                                        !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+backup/datadir         backup/... mvcc placement/meta range/engine proto/placementpb  !net !go.etcd.io/raft/v3
+backup/export          backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
 backup/online          backup/... mvcc proto/adminpb                       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup                 backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 

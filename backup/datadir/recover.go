@@ -1,14 +1,12 @@
-package node
+package datadir
 
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/backup/recovery"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -19,7 +17,12 @@ type Recovery struct {
 }
 
 // PlanRecovery reads data directories without changing them. The caller closes the result.
-func PlanRecovery(ctx context.Context, dirs []string, opts recovery.Options) (_ *Recovery, err error) {
+func PlanRecovery(ctx context.Context, dirs []string, opts recovery.Options) (*Recovery, error) {
+	return PlanRecoveryOn(ctx, vfs.Default, dirs, opts)
+}
+
+// PlanRecoveryOn is PlanRecovery on a given file system.
+func PlanRecoveryOn(ctx context.Context, fs vfs.FS, dirs []string, opts recovery.Options) (_ *Recovery, err error) {
 	r := &Recovery{}
 	defer func() {
 		if err != nil {
@@ -28,7 +31,7 @@ func PlanRecovery(ctx context.Context, dirs []string, opts recovery.Options) (_ 
 	}()
 	var survivors []recovery.Survivor
 	for _, dir := range dirs {
-		s, err := engine.OpenStopped(vfs.Default, dir)
+		s, err := engine.OpenStopped(fs, dir)
 		if err != nil {
 			return nil, err
 		}
@@ -51,37 +54,11 @@ func (r *Recovery) Close() (err error) {
 }
 
 // Apply creates the data directory of a founder of a new cluster, as Restore does.
-func (r *Recovery) Apply(ctx context.Context, cfg RestoreConfig) (Restored, error) {
+func (r *Recovery) Apply(ctx context.Context, target Target) (Restored, error) {
 	state, err := r.State(ctx)
 	if err != nil {
 		return Restored{}, err
 	}
-	job := restoreJob{cfg: cfg, state: &state}
-	return job.found(ctx, "the surviving data")
-}
-
-// marksPerTick bounds the rate at which marks are stored, to a few kilobytes a tick.
-const marksPerTick = 100
-
-// storeMarks keeps the newest cut on disk for a recovery. A lone node needs none.
-func (n *Node) storeMarks() {
-	c := n.core
-	timer := time.NewTimer(n.cfg.HeartbeatInterval)
-	defer timer.Stop()
-	for stopping := false; !stopping && c.Err() == nil; {
-		select {
-		case <-n.stopping:
-			stopping = true
-		case <-timer.C:
-		}
-		ranges := 0
-		if c.Version.Current() >= placementpb.Version2 && len(c.Members.Known()) > 1 && c.Err() == nil {
-			// A fault ends the node. After any other error, the older row stays true.
-			_ = c.engine.Fault.Write(func() (err error) {
-				ranges, err = c.marks.Store(c.DB)
-				return err
-			})
-		}
-		timer.Reset(n.cfg.HeartbeatInterval * time.Duration(1+ranges/marksPerTick))
-	}
+	job := restoreJob{Target: target, state: &state}
+	return job.create(ctx, "the surviving data")
 }

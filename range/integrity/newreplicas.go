@@ -1,4 +1,4 @@
-package node
+package integrity
 
 import "sync"
 
@@ -54,25 +54,4 @@ func (r *newReplicas) hold() bool {
 	}
 	r.mu.held = r.mu.installing > 0 || len(r.mu.unsettled) > 0 || r.arriving() > 0 || r.mu.held && !r.complete()
 	return r.mu.held
-}
-
-// newReplicasOf returns the hold of a node's compactor.
-func newReplicasOf(c *Core) *newReplicas {
-	return &newReplicas{
-		settled:  c.replicaSettled,
-		arriving: func() int { return c.Cluster.Ranges.Arriving() },
-		complete: func() bool { return min(c.Frontier.Complete(nil, nil), c.MVCC.PendingFrom()-1) >= c.MVCC.Forgotten() },
-	}
-}
-
-// replicaSettled reports whether the proxy knows the state of a local replica. A snapshot can
-// arrive before the cut that lists its replica. After that cut the replica serves, counts as
-// arriving, or has been removed again.
-func (c *Core) replicaSettled(id uint64) bool {
-	ranges, local := c.Cluster.Ranges, c.Ranges.Readers.Descriptor(id)
-	if !ranges.HasOthers(local) || c.Ranges.Damaged.Has(id) {
-		return true
-	}
-	known := ranges.Shared(id)
-	return known != nil && known.ReplicaSetVersion >= local.ReplicaSetVersion
 }

@@ -1,10 +1,9 @@
-package node
+package datadir
 
 import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,8 +14,6 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
-	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -26,11 +23,27 @@ func hasEtcdData(dir string) bool {
 	return err == nil
 }
 
-// importEtcd builds Hawser's files beside those of an etcd in the data directory, unless they exist
-// already, and then sets etcd's database aside.
-func (c *Config) importEtcd(ctx context.Context) error {
+// HasData reports whether a node has been initialized in a data directory on disk, or will be
+// from etcd's files there.
+func HasData(dir string) bool { return engine.HasData(vfs.Default, dir) || hasEtcdData(dir) }
+
+// Import takes over the data directory of an etcd member.
+type Import struct {
+	DataDir string
+	// Founder returns the member that replaces etcd's. As in etcd, the directory decides who the
+	// members are, and the --initial-* flags do not.
+	Founder func(self uint64, members []etcdfile.Member) (Founder, error)
+	// Name, InitialCluster and PeerURLs are the server's flags, which an error repeats as advice.
+	Name, InitialCluster string
+	PeerURLs             []string
+	Logger               *zap.Logger
+}
+
+// Run builds Hawser's files beside those of an etcd in the data directory, unless they exist
+// already, and then sets etcd's database aside. It is called at every start.
+func (c *Import) Run(ctx context.Context) error {
 	if engine.HasIdentity(vfs.Default, c.DataDir) {
-		return c.finishImport()
+		return c.finish()
 	}
 	if !hasEtcdData(c.DataDir) {
 		aside := engine.SetAsidePath(vfs.Default, c.DataDir)
@@ -41,10 +54,10 @@ func (c *Config) importEtcd(ctx context.Context) error {
 			"to import etcd's outdated data again, replace the file %s with %s",
 			c.DataDir, filepath.Dir(etcdfile.DatabasePath(c.DataDir)), aside)
 	}
-	err := c.runImport(ctx)
+	err := c.build(ctx)
 	switch {
 	case err == nil:
-		return c.finishImport()
+		return c.finish()
 	case errors.Is(err, etcdfile.ErrUnsafe):
 		return fmt.Errorf("%s: %w\nWith etcd running, take a snapshot. Then stop etcd, and restore the snapshot on every member:\n%s",
 			c.DataDir, err, c.migrationCommands())
@@ -54,7 +67,7 @@ func (c *Config) importEtcd(ctx context.Context) error {
 	return fmt.Errorf("import the etcd data in %s: %w", c.DataDir, err)
 }
 
-func (c *Config) runImport(ctx context.Context) error {
+func (c *Import) build(ctx context.Context) error {
 	dir, err := etcdfile.OpenDataDir(c.DataDir)
 	if err != nil {
 		return err
@@ -64,9 +77,9 @@ func (c *Config) runImport(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	job := restoreJob{snapshot: dir.Reader, nodeID: membership.Self}
-	job.cfg.RestoreOptions = backup.RestoreOptions{SkipHashCheck: true, Progress: logProgress(c.Logger)}
-	if job.founding, err = foundingOfEtcd(membership.Members, c.Replicas); err != nil {
+	job := restoreJob{snapshot: dir.Reader}
+	job.RestoreOptions = backup.RestoreOptions{SkipHashCheck: true, Progress: logProgress(c.Logger)}
+	if job.Founder, err = c.Founder(membership.Self, membership.Members); err != nil {
 		return err
 	}
 	if job.source, err = dir.Signature(); err != nil {
@@ -90,24 +103,6 @@ func (c *Config) runImport(ctx context.Context) error {
 	return nil
 }
 
-// foundingOfEtcd returns a new cluster of etcd's members. As in etcd, the directory decides who
-// they are, and the --initial-* flags do not.
-func foundingOfEtcd(members []etcdfile.Member, replicas int) (*placementpb.Founding, error) {
-	var cluster config.Cluster
-	for _, m := range members {
-		member := config.Member{ID: m.ID, Name: m.Name}
-		for _, text := range m.PeerURLs {
-			u, err := url.Parse(text)
-			if err != nil {
-				return nil, fmt.Errorf("member %x: %w", m.ID, err)
-			}
-			member.PeerURLs = append(member.PeerURLs, *u)
-		}
-		cluster.Members = append(cluster.Members, member)
-	}
-	return foundingOf(cluster, replicas), nil
-}
-
 // logProgress logs each stage of an import in quarters.
 func logProgress(log *zap.Logger) func(backup.Stage, float64) {
 	logged := make(map[backup.Stage]int)
@@ -119,11 +114,11 @@ func logProgress(log *zap.Logger) func(backup.Stage, float64) {
 	}
 }
 
-// finishImport runs at every start on Hawser's files. It rejects a directory whose etcd files may be
+// finish runs at every start on Hawser's files. It rejects a directory whose etcd files may be
 // newer: etcd ran on them after the import, or a restore replaced them. Ignoring them would serve
 // the wrong data. Otherwise it sets the imported database aside, which a crash or an earlier release
 // may have left in place.
-func (c *Config) finishImport() error {
+func (c *Import) finish() error {
 	imported, err := engine.ReadImport(vfs.Default, c.DataDir)
 	if err != nil {
 		return err
@@ -173,12 +168,12 @@ func mayBeNewer(dir *etcdfile.DataDir, imported *engine.Import) bool {
 }
 
 // migrationCommands returns the commands that move this member's data through a snapshot.
-func (c *Config) migrationCommands() string {
+func (c *Import) migrationCommands() string {
 	dir := filepath.Clean(c.DataDir)
 	return fmt.Sprintf("  etcdctl snapshot save etcd.db\n  mv %s %s\n"+
 		"  hawser snapshot restore etcd.db --data-dir %[1]s --name %[3]s --initial-cluster %s --initial-advertise-peer-urls %s",
 		shellWord(dir), shellWord(dir+".old"), shellWord(c.Name), shellWord(c.InitialCluster),
-		shellWord(strings.Join(urlStrings(c.InitialAdvertisePeerURLs), ",")))
+		shellWord(strings.Join(c.PeerURLs, ",")))
 }
 
 // shellWord quotes text for a POSIX shell if it needs that.

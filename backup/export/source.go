@@ -1,4 +1,4 @@
-package node
+package export
 
 import (
 	"context"
@@ -22,28 +22,11 @@ import (
 // errNoQuorum ends the wait for the cluster's current state.
 var errNoQuorum = status.Error(codes.Unavailable, "hawser: this member does not reach a quorum")
 
-// saveSource finds the state that a snapshot holds: the cluster's current one or, without a quorum,
-// what a recovery from this node alone would keep.
-type saveSource struct {
-	core *Core
-	// local allows the second.
-	local bool
-}
-
-// open returns a source that is valid until ctx ends. The caller must end ctx.
-func (s saveSource) open(ctx context.Context) (*backup.Source, error) {
-	source, err := s.openCurrent(ctx)
-	if errors.Is(err, errNoQuorum) && s.local {
-		return s.openLocal(ctx)
-	}
-	return source, err
-}
-
-// openCurrent gives up with errNoQuorum when the sequencer is lost, or a range that lacks a quorum
-// may be what holds up the pin.
-func (s saveSource) openCurrent(ctx context.Context) (*backup.Source, error) {
-	c := s.core
-	lost := c.Meta.contact.WhenLost()
+// openCurrent returns a source that is valid until ctx ends, which the caller must see to. It gives
+// up with errNoQuorum when the sequencer is lost, or a range that lacks a quorum may be what holds
+// up the pin.
+func (s *Saver) openCurrent(ctx context.Context) (*backup.Source, error) {
+	lost := s.cfg.ContactLost()
 	if lost.Err() != nil {
 		return nil, errNoQuorum
 	}
@@ -59,15 +42,14 @@ func (s saveSource) openCurrent(ctx context.Context) (*backup.Source, error) {
 				return
 			case <-lost.Done():
 				giveUp(errNoQuorum)
-			case <-time.After(c.cfg.electionTimeout()):
-				// A proxy can ask before the first cut.
-				if d := c.Router.Directory(); !pinned.Load() && d != nil && slices.ContainsFunc(d.All(), s.lacksQuorum) {
+			case <-time.After(s.cfg.ElectionTimeout):
+				if !pinned.Load() && slices.ContainsFunc(s.cfg.Ranges(), s.lacksQuorum) {
 					giveUp(errNoQuorum)
 				}
 			}
 		}
 	}()
-	source, err := c.openSource(asking, func() { pinned.Store(true) })
+	source, err := s.pin(asking, func() { pinned.Store(true) })
 	close(opened)
 	if <-watched; !errors.Is(context.Cause(asking), errNoQuorum) {
 		return source, err
@@ -78,14 +60,29 @@ func (s saveSource) openCurrent(ctx context.Context) (*backup.Source, error) {
 	return nil, errNoQuorum
 }
 
-func (s saveSource) lacksQuorum(d *rangepb.RangeDescriptor) bool {
-	c, down := s.core, 0
-	if c.peers == nil || c.peers.Linked == nil {
-		return false
+// pin pins the keyspace at the current revision, calls onPin, and then reads leases and
+// authentication.
+func (s *Saver) pin(ctx context.Context, onPin func()) (*backup.Source, error) {
+	revision, compacted, pinned, err := s.cfg.Pin(ctx)
+	if err != nil {
+		return nil, err
 	}
+	onPin()
+	source := &backup.Source{Revision: revision, Compacted: compacted, Versions: pinned}
+	if source.Auth, err = s.cfg.Auth.current(ctx); err == nil {
+		source.Leases, err = s.cfg.Leases.ttls(ctx)
+	}
+	if err != nil {
+		return nil, errors.Join(err, source.Versions.Close())
+	}
+	return source, nil
+}
+
+func (s *Saver) lacksQuorum(d *rangepb.RangeDescriptor) bool {
+	down := 0
 	voters, _ := d.ReplicaIDs()
 	for _, r := range d.Replicas {
-		if r.NodeId != c.NodeID && slices.Contains(voters, r.ReplicaId) && (!c.peers.Linked(r.NodeId) || c.Cluster.Ranges.Silent(r.NodeId)) {
+		if r.NodeId != s.cfg.Engine.Identity.NodeID && slices.Contains(voters, r.ReplicaId) && s.cfg.Unreachable(r.NodeId) {
 			down++
 		}
 	}
@@ -93,13 +90,13 @@ func (s saveSource) lacksQuorum(d *rangepb.RangeDescriptor) bool {
 }
 
 // openLocal reads the engine as a crash at this moment would leave it.
-func (s saveSource) openLocal(ctx context.Context) (*backup.Source, error) {
-	c := s.core
-	view, err := engine.Freeze(c.DB)
+func (s *Saver) openLocal(ctx context.Context) (*backup.Source, error) {
+	e := s.cfg.Engine
+	view, err := engine.Freeze(e.DB)
 	if err != nil {
 		return nil, err
 	}
-	self := recovery.Survivor{Dir: c.engine.Dir(), ClusterID: c.ClusterID, NodeID: c.NodeID, DB: view, IsDamage: engine.IsDamage}
+	self := recovery.Survivor{Dir: e.Dir(), ClusterID: e.Identity.ClusterID, NodeID: e.Identity.NodeID, DB: view, IsDamage: engine.IsDamage}
 	var state backup.State
 	plan, err := recovery.NewPlan(ctx, []recovery.Survivor{self}, recovery.Options{CheckFirst: true})
 	if err == nil {
@@ -110,16 +107,17 @@ func (s saveSource) openLocal(ctx context.Context) (*backup.Source, error) {
 		if ctx.Err() != nil || shortage.Is(err) {
 			return nil, err
 		}
-		return nil, needsRecovery(fmt.Sprintf("there is no quorum, and this member's data is not enough for a snapshot (%v)", err))
+		return nil, NeedsRecovery(fmt.Sprintf("there is no quorum, and this member's data is not enough for a snapshot (%v)", err))
 	}
-	c.log.Warn("saving a snapshot from this member's data without a quorum; it has no history, and lacks writes that only other members have",
+	s.cfg.Logger.Warn("saving a snapshot from this member's data without a quorum; it has no history, and lacks writes that only other members have",
 		zap.Int64("last-kept-revision", plan.Revision), zap.Int64("proven-revision", plan.Proven), zap.Int64("newest-revision", plan.Newest),
 		zap.Int64("dropped-changes", plan.Dropped), zap.Int64("snapshot-revision", state.Revision), zap.Strings("warnings", plan.Warnings))
 	return state.Source(view.Close), nil
 }
 
-// needsRecovery is not Unavailable, because etcd's client retries a snapshot for ever on that code.
-func needsRecovery(why string) error {
+// NeedsRecovery returns the error of a snapshot that no member can give. It is not Unavailable,
+// because etcd's client retries a snapshot for ever on that code.
+func NeedsRecovery(why string) error {
 	return status.Errorf(codes.FailedPrecondition, "hawser: %s; start the missing members or, if they are lost, "+
 		"stop the others and run 'hawser recover' on their data directories", why)
 }

@@ -1,0 +1,219 @@
+// Package datadir builds a member's data directory from other data: a snapshot, a backup, etcd's
+// directory, or the directories that survive the loss of a cluster. It also stores the marks that
+// such a recovery needs.
+//
+// It never changes a directory in place: the new one is built aside and then renamed.
+package datadir
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/range/engine"
+)
+
+const (
+	// restoreCacheBytes is the engine's cache during a restore, which reads each block once.
+	restoreCacheBytes = 16 << 20
+	// scratchMarginBytes of the disk stay free of scratch files.
+	scratchMarginBytes = 64 << 20
+)
+
+// Founder is a member of a new cluster.
+type Founder interface {
+	NodeID() uint64
+	// Check returns an error if the cluster is invalid or lacks the member.
+	Check() error
+	// Cluster returns the ids of all members, and how many of them hold each range.
+	Cluster() (nodeIDs []uint64, replicas int)
+	// HasReplicas reports whether the member holds the first ranges.
+	HasReplicas() bool
+	// Stage writes the member's first rows, for a cluster that starts with restored data.
+	Stage(e *engine.Engine, b *pebble.Batch, r *backup.Restore) error
+}
+
+// Target describes the data directory that a restore creates.
+type Target struct {
+	// FS is nil for the disk.
+	FS      vfs.FS
+	Dir     string
+	Founder Founder
+	backup.RestoreOptions
+	// FreeBytes replaces the check of the disk, for tests.
+	FreeBytes func() (uint64, error)
+}
+
+func (t *Target) fs() vfs.FS { return cmp.Or(t.FS, vfs.Default) }
+
+// Restored summarizes a finished restore.
+type Restored struct {
+	ClusterID, NodeID uint64
+	Revision          int64
+	Ranges, Leases    int
+	// Keys and UnleasedKeys are as in backup.Restore.
+	Keys, UnleasedKeys int64
+	// Warnings are sentences for the operator.
+	Warnings []string
+	// UnknownLeases is as in backup.Restore.
+	UnknownLeases []int64
+}
+
+// ErrNotEmpty means that the target of a restore holds files.
+var ErrNotEmpty = engine.ErrNotEmpty
+
+// Restore creates a data directory from an etcd snapshot. After an error the directory is as it was.
+func Restore(ctx context.Context, path string, target Target) (Restored, error) {
+	file, err := os.Open(path)
+	if err != nil {
+		return Restored{}, err
+	}
+	defer file.Close()
+	snapshot, err := etcdfile.ReadFile(file)
+	if err != nil {
+		return Restored{}, fmt.Errorf("%s: %w", path, err)
+	}
+	job := restoreJob{Target: target, snapshot: snapshot}
+	return job.create(ctx, path)
+}
+
+// RestoreBackup is Restore for one revision of a backup.
+func RestoreBackup(ctx context.Context, point *archive.Point, target Target) (Restored, error) {
+	job := restoreJob{Target: target, point: point}
+	return job.create(ctx, "backup "+point.File().Backup)
+}
+
+// restoreJob builds one member's data directory.
+type restoreJob struct {
+	Target
+	// One of snapshot, point and state is set.
+	snapshot *etcdfile.Reader
+	point    *archive.Point
+	state    *backup.State
+	// source identifies an imported etcd data directory.
+	source string
+}
+
+// create builds a directory that is missing or empty. what names the source in errors.
+func (j *restoreJob) create(ctx context.Context, what string) (Restored, error) {
+	staging, err := engine.BeginRestore(j.fs(), j.Dir)
+	if err != nil {
+		return Restored{}, err
+	}
+	restored, err := j.run(ctx, staging)
+	if err != nil {
+		err = fmt.Errorf("restore %s: %w", what, err)
+	}
+	return restored, err
+}
+
+// run commits or aborts staging.
+func (j *restoreJob) run(ctx context.Context, staging *engine.Staging) (Restored, error) {
+	restored, err := j.build(ctx, staging.Dir())
+	if err == nil {
+		err = staging.Commit(j.source)
+	}
+	if err != nil {
+		return Restored{}, errors.Join(err, staging.Abort())
+	}
+	return restored, nil
+}
+
+func (j *restoreJob) build(ctx context.Context, dir string) (Restored, error) {
+	if err := j.Founder.Check(); err != nil {
+		return Restored{}, fmt.Errorf("a new cluster: %w", err)
+	}
+	space := ScratchSpace(j.fs(), dir, j.FreeBytes)
+	if err := space.Require(0); err != nil {
+		return Restored{}, err
+	}
+	r, err := j.read(ctx, space)
+	if err != nil {
+		return Restored{}, err
+	}
+	defer r.Close()
+	clusterID, nodeID := restoredClusterID(j.Founder, r.Fingerprint), j.Founder.NodeID()
+	e, err := engine.Open(engine.Config{
+		FS: j.fs(), Dir: dir, CacheBytes: restoreCacheBytes, Logger: zap.NewNop(),
+		NewIDs: func() (uint64, uint64) { return clusterID, nodeID },
+	})
+	if err != nil {
+		return Restored{}, err
+	}
+	defer e.Hurry()()
+	if err := errors.Join(e.Fault.Write(func() error { return j.fill(ctx, e, r) }), e.Close()); err != nil {
+		return Restored{}, err
+	}
+	return Restored{
+		ClusterID: clusterID, NodeID: nodeID, Revision: r.Meta.Revision,
+		Ranges: len(r.Boundaries) + 1, Leases: len(r.Meta.Leases), Keys: r.Keys, UnleasedKeys: r.Unleased,
+		Warnings: r.Warnings, UnknownLeases: r.UnknownLeases,
+	}, nil
+}
+
+// ScratchSpace returns the place for the temporary files of a data directory. free may be nil.
+func ScratchSpace(fs vfs.FS, dir string, free func() (uint64, error)) scratch.Space {
+	if fs != vfs.Default {
+		dir = os.TempDir() // Scratch files are real ones.
+	}
+	return scratch.Space{Dir: dir, Reserve: scratchMarginBytes, Free: free}
+}
+
+func (j *restoreJob) read(ctx context.Context, space scratch.Space) (*backup.Restore, error) {
+	if j.state != nil {
+		return backup.NewStateRestore(ctx, j.state, space, j.RestoreOptions)
+	}
+	if j.point != nil {
+		return backup.NewPointRestore(ctx, j.point, space, j.RestoreOptions)
+	}
+	return backup.NewRestore(ctx, j.snapshot, space, j.RestoreOptions)
+}
+
+// restoredClusterID depends on the members and on the data. All founders start at the same Raft
+// index, so members with different data must not take each other for one cluster.
+func restoredClusterID(f Founder, fingerprint [sha256.Size]byte) uint64 {
+	b := fingerprint[:]
+	ids, replicas := f.Cluster()
+	for _, n := range append(ids, uint64(replicas)) {
+		b = binary.BigEndian.AppendUint64(b, n)
+	}
+	sum := sha256.Sum256(b)
+	return max(binary.BigEndian.Uint64(sum[:])>>1, 1)
+}
+
+// fill loads the data into a new engine, writes the rows of the founder and completes it.
+func (j *restoreJob) fill(ctx context.Context, e *engine.Engine, r *backup.Restore) error {
+	store, err := mvcc.Open(e.DB, mvcc.Options{SeparatesValues: e.SeparatesValues})
+	if err != nil {
+		return err
+	}
+	var target *backup.Target
+	if j.Founder.HasReplicas() {
+		target = &backup.Target{DB: e.DB, Options: e.Options, Store: store, FS: j.fs(), Dir: e.Dir()}
+	}
+	if err := cmp.Or(r.Load(ctx, target), store.Close()); err != nil {
+		return err
+	}
+	b := e.DB.NewBatch()
+	defer b.Close()
+	if err := j.Founder.Stage(e, b, r); err != nil {
+		return err
+	}
+	if err := b.Commit(pebble.Sync); err != nil {
+		return err
+	}
+	return e.Complete()
+}

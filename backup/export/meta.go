@@ -1,0 +1,89 @@
+package export
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Auth reads users and roles, on a node or a standalone proxy.
+type Auth struct {
+	Copy *auth.Copy
+	// Change sends a change to the sequencer. A nil one only asks for the auth revision.
+	Change func(ctx context.Context, user string, change *placementpb.AuthChange) (*placementpb.AuthResult, error)
+}
+
+// current returns a state that has every change acknowledged before the call.
+func (a Auth) current(ctx context.Context) (*auth.State, error) {
+	newest, err := a.Change(ctx, "", nil)
+	if err != nil {
+		return nil, err
+	}
+	for {
+		v := a.Copy.View()
+		if v.Revision() > newest.AuthRevision || v.Revision() == newest.AuthRevision && (v.Enabled() || !newest.Enabled) {
+			return v.State, nil
+		}
+		select {
+		case <-a.Copy.Changed(v):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// Snapshot returns a state that has every change acknowledged before the call.
+func (a Auth) Snapshot(ctx context.Context) (*placementpb.AuthSnapshot, error) {
+	state, err := a.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return state.Snapshot(), nil
+}
+
+// leaseReaders is the number of lease queries that a save has in flight.
+const leaseReaders = 64
+
+// Leases reads the cluster's leases.
+type Leases struct {
+	List func(context.Context) ([]int64, error)
+	// TTL returns the granted TTL of a lease, or mvcc.ErrLeaseNotFound.
+	TTL func(ctx context.Context, id int64) (int64, error)
+}
+
+// ttls returns the granted TTL of every lease.
+func (l Leases) ttls(ctx context.Context) (map[int64]int64, error) {
+	ids, err := l.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	ttls := make([]int64, len(ids))
+	var next atomic.Int64
+	var readers sync.WaitGroup
+	for range min(leaseReaders, len(ids)) {
+		readers.Go(func() {
+			for i := next.Add(1) - 1; i < int64(len(ids)) && ctx.Err() == nil; i = next.Add(1) - 1 {
+				ttl, err := l.TTL(ctx, ids[i])
+				if err != nil && !errors.Is(err, mvcc.ErrLeaseNotFound) {
+					fail(err)
+				}
+				ttls[i] = ttl
+			}
+		})
+	}
+	readers.Wait()
+	leases := make(map[int64]int64, len(ids))
+	for i, id := range ids {
+		if ttls[i] > 0 {
+			leases[id] = ttls[i]
+		}
+	}
+	return leases, context.Cause(ctx)
+}

@@ -1,0 +1,89 @@
+// Package export gathers the state of a running cluster for snapshots and backups.
+//
+// All its work is on behalf of a request and ends with it. It is no background work, so it uses
+// goroutines and the system clock directly.
+package export
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"go.uber.org/zap"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/integrity"
+	"github.com/hawser-kv/hawser/range/shortage"
+)
+
+// saveAttempts bounds how often a save starts over because a node that sent data failed.
+const saveAttempts = 3
+
+// Config connects a Saver to its node. All fields are required.
+type Config struct {
+	Engine *engine.Engine
+	// Scratch is where snapshots are built.
+	Scratch scratch.Space
+	// Pin pins all versions that are not compacted, at the current revision.
+	Pin func(context.Context) (revision, compacted int64, versions mvcc.PinnedVersions, err error)
+	// SourceLost is the error of pinned versions whose node has failed.
+	SourceLost error
+	Auth       Auth
+	Leases     Leases
+	// ContactLost returns a context that ends when the sequencer no longer answers.
+	ContactLost func() context.Context
+	// Ranges returns all ranges, or none before the first cut.
+	Ranges func() []*rangepb.RangeDescriptor
+	// Unreachable reports whether another node is known not to answer.
+	Unreachable     func(nodeID uint64) bool
+	ElectionTimeout time.Duration
+	Logger          *zap.Logger
+}
+
+// Saver builds etcd snapshots of the cluster. Saves take turns, so that memory stays bounded.
+type Saver struct {
+	cfg Config
+	// busy is full while a snapshot is being built.
+	busy chan struct{}
+}
+
+// NewSaver returns the saver of a node.
+func NewSaver(cfg Config) *Saver { return &Saver{cfg: cfg, busy: make(chan struct{}, 1)} }
+
+// Save builds a snapshot of the cluster's current state. If there is no quorum and allowLocal is
+// set, it saves what a recovery from this node alone would keep. It calls pause between steps.
+func (s *Saver) Save(ctx context.Context, allowLocal bool, pause func()) (*etcdfile.Writer, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	select {
+	case s.busy <- struct{}{}:
+		defer func() { <-s.busy }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	for attempt := 1; ; attempt++ {
+		source, err := s.openCurrent(ctx)
+		if errors.Is(err, errNoQuorum) && allowLocal {
+			source, err = s.openLocal(ctx)
+		}
+		if err != nil {
+			return nil, err
+		}
+		file, err := backup.Save(ctx, source, s.cfg.Scratch, pause)
+		switch {
+		case err == nil:
+			return file, nil
+		case errors.Is(err, scratch.ErrNoSpace), shortage.Is(err):
+			return nil, status.Errorf(codes.ResourceExhausted, "hawser: cannot build the snapshot: %v", err)
+		case !errors.Is(err, s.cfg.SourceLost) || attempt == saveAttempts:
+			return nil, integrity.ClientError(err)
+		}
+	}
+}

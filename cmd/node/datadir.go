@@ -1,0 +1,92 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/datadir"
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// RestoreConfig describes the member that a restore creates.
+type RestoreConfig struct {
+	// Config supplies Name, DataDir, Replicas and the --initial-* settings.
+	config.Config
+	backup.RestoreOptions
+	// FreeBytes replaces the check of the disk, for tests.
+	FreeBytes func() (uint64, error)
+}
+
+// Target returns the data directory that the flags describe.
+func (c RestoreConfig) Target() (datadir.Target, error) {
+	c.EnsureDefaults()
+	cluster, err := c.Cluster()
+	if err != nil {
+		return datadir.Target{}, err
+	}
+	_, nodeID := idsOf(cluster, c.Name)()
+	return datadir.Target{
+		Dir: c.DataDir, Founder: NewFounder(nodeID, foundingOf(cluster, c.Replicas)),
+		RestoreOptions: c.RestoreOptions, FreeBytes: c.FreeBytes,
+	}, nil
+}
+
+func importOf(c *Config) *datadir.Import {
+	return &datadir.Import{
+		DataDir: c.DataDir, Name: c.Name, InitialCluster: c.InitialCluster, PeerURLs: urlStrings(c.InitialAdvertisePeerURLs), Logger: c.Logger,
+		Founder: func(self uint64, members []etcdfile.Member) (datadir.Founder, error) {
+			var cluster config.Cluster
+			for _, m := range members {
+				member := config.Member{ID: m.ID, Name: m.Name}
+				for _, text := range m.PeerURLs {
+					u, err := url.Parse(text)
+					if err != nil {
+						return nil, fmt.Errorf("member %x: %w", m.ID, err)
+					}
+					member.PeerURLs = append(member.PeerURLs, *u)
+				}
+				cluster.Members = append(cluster.Members, member)
+			}
+			return NewFounder(self, foundingOf(cluster, c.Replicas)), nil
+		},
+	}
+}
+
+func forceOf(n *Node) *datadir.Force {
+	c := &n.cfg
+	discover := func(urls []string, done func(*placementpb.DiscoverResponse, error)) func() {
+		ctx, cancel := context.WithCancel(context.Background())
+		var call sync.WaitGroup
+		call.Go(func() { done(n.askPeer(ctx, urls)) })
+		return func() { cancel(); call.Wait() }
+	}
+	return &datadir.Force{
+		DataDir: c.DataDir, Requested: c.ForceNewCluster, HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout, Logger: n.log,
+		Alone: func(nodeID uint64) datadir.Founder { return NewFounder(nodeID, nil) },
+		FirstMembers: func(db pebble.Reader, nodeID uint64) (*placementpb.NodeList, error) {
+			f, _, err := readFounding(db, nodeID)
+			if err != nil {
+				return nil, err
+			}
+			return f.list(), nil
+		},
+		Connect: func() (_ datadir.Discover, err error) {
+			n.peerTLS, err = n.certificates("peer", c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs)
+			return discover, err
+		},
+	}
+}
+
+func markWriterOf(c *Core) datadir.MarkWriter {
+	return datadir.MarkWriter{
+		Marks: &c.marks, Engine: c.engine, Tick: c.cfg.Store.TickInterval,
+		Wanted: func() bool { return c.Version.Current() >= placementpb.Version2 && len(c.Members.Known()) > 1 },
+	}
+}

@@ -1,0 +1,71 @@
+package node
+
+import (
+	"context"
+
+	"github.com/hawser-kv/hawser/backup/datadir"
+	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/remote"
+	"github.com/hawser-kv/hawser/space"
+)
+
+// newSaver returns what builds a node's snapshots.
+func newSaver(c *Core) *export.Saver {
+	scratch := datadir.ScratchSpace(c.cfg.Engine.FS, c.engine.Dir(), c.engine.FreeBytes)
+	scratch.Reserve, scratch.BesideServer = scratch.Reserve+space.Reserve, true
+	leasing, local := c.Router.Leasing(), export.ForScan(c.engine, c.Ranges.PinVersions)
+	return export.NewSaver(export.Config{
+		Engine: c.engine, Scratch: scratch, SourceLost: remote.ErrSourceLost, ContactLost: c.Meta.contact.WhenLost,
+		ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log,
+		Pin: func(ctx context.Context) (revision, compacted int64, _ mvcc.PinnedVersions, _ error) {
+			at, pinned, err := c.Cluster.Pin(ctx, local)
+			return at.Revision, at.Compacted, pinned, err
+		},
+		Auth: export.Auth{Copy: c.Auth, Change: c.Router.ChangeAuth},
+		Leases: export.Leases{List: leasing.List, TTL: func(ctx context.Context, id int64) (int64, error) {
+			lease, err := leasing.Get(ctx, 0, id, false)
+			return lease.Granted, err
+		}},
+		Ranges: func() []*rangepb.RangeDescriptor {
+			if dir := c.Router.Directory(); dir != nil {
+				return dir.All()
+			}
+			return nil
+		},
+		Unreachable: func(node uint64) bool {
+			return c.peers != nil && c.peers.Linked != nil && (!c.peers.Linked(node) || c.Cluster.Ranges.Silent(node))
+		},
+	})
+}
+
+// backupSourceOf returns what the Backup stream reads. A node adds its replicas as LocalPin.
+func backupSourceOf(keyspace *proxy.Keyspace, users *auth.Copy) proxy.BackupSource {
+	return proxy.BackupSource{Keyspace: keyspace, Auth: export.Auth{Copy: users, Change: keyspace.Router.ChangeAuth}.Snapshot}
+}
+
+var (
+	_ proxy.Snapshotter   = (*Core)(nil)
+	_ proxy.BackupStorage = (*Core)(nil)
+)
+
+// SaveSnapshot implements proxy.Snapshotter.
+func (c *Core) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFile, error) {
+	file, err := c.saver.Save(ctx, true, pause)
+	if err != nil {
+		return nil, err
+	}
+	return file, nil
+}
+
+// BackupSource implements proxy.BackupStorage.
+func (c *Core) BackupSource() proxy.BackupSource {
+	source := backupSourceOf(c.Cluster.Keyspace, c.Auth)
+	if c.engine != nil {
+		source.LocalPin = export.ForScan(c.engine, c.Ranges.PinVersions)
+	}
+	return source
+}

@@ -1,0 +1,146 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/retry"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/check"
+	"github.com/hawser-kv/hawser/range/compactor"
+	"github.com/hawser-kv/hawser/range/host"
+	"github.com/hawser-kv/hawser/range/integrity"
+)
+
+// wireIntegrity connects the monitor. ids are the local replicas.
+func wireIntegrity(c *Core, ids []uint64) {
+	c.Integrity.Connect(integrity.Config{
+		ClusterID: c.ClusterID, ElectionTimeout: c.cfg.electionTimeout(), Version: c.Version.Current,
+		Store: c.MVCC, Ranges: c.Ranges, Compactor: c.Compactor, Routes: c.Cluster.Ranges, Frontier: c.Frontier,
+		FeedLost: c.Cluster.Feeds.Lost, EndWatchers: c.Watch.Damaged, Alarms: c.Alarms,
+		Directory: func() integrity.Directory {
+			if dir := c.Router.Directory(); dir != nil {
+				return dir
+			}
+			return nil
+		},
+	})
+	for _, id := range ids {
+		c.Integrity.Compactions.Loaded(id)
+	}
+}
+
+// wireEraser connects the eraser of removed replicas.
+func wireEraser(c *Core) {
+	c.Statistics.Corrupt = c.Ranges.Eraser.Corrupt
+	c.Ranges.Eraser.Connect(host.EraserConfig{
+		Directory: func() host.Directory {
+			if dir := c.Router.Directory(); dir != nil {
+				return dir
+			}
+			return nil
+		},
+		Confirm: func(done func(bool)) {
+			c.Client.Query(placementpb.Unchecked, nil, func(a *placementpb.QueryAnswer, err error) { done(err == nil && !a.Refused) })
+		},
+		HasData: func(node uint64, d *rangepb.RangeDescriptor, done func(bool)) {
+			c.Cluster.Ranges.HasData(node, d.RangeId, done)
+		},
+		Nudge: c.Cluster.Ranges.Nudge, Withdraw: c.Cluster.Feeds.Withdraw,
+		Erased: func(id uint64, wasCorrupt bool) {
+			if c.peers.Forget != nil {
+				c.peers.Forget(id)
+			}
+			if wasCorrupt {
+				c.Integrity.Erased()
+				// A blocked deletion may have gone with it.
+				c.Watch.HistoryGrew()
+				c.Remote.HistoryGrew()
+			}
+			c.Compactor.Kick()
+		},
+		Leaving: func() bool {
+			return c.Members.wasRemoved() || c.Members.List().Get(c.NodeID).GetRole().Leaving()
+		},
+	})
+}
+
+// newCheckClient returns the way to the replicas of all nodes. A node adds its own as Local.
+func newCheckClient(clusterID, nodeID uint64, keyspace *proxy.Keyspace, sequencer *client.Client, alarms check.Alarms) *check.Client {
+	return &check.Client{
+		ClusterID: clusterID, NodeID: nodeID, Others: keyspace.Ranges, Alarms: alarms,
+		Range: func(key []byte) *rangepb.RangeDescriptor { return keyspace.Router.Directory().Lookup(key) },
+		Ask: func(t *background.Task, timeout time.Duration, ranges []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error) {
+			return retry.WhileNotServing(t, timeout, func(done func(*placementpb.QueryAnswer, error)) func() {
+				return sequencer.Query(placementpb.Unchecked, ranges, done)
+			})
+		},
+	}
+}
+
+func checkClientOf(c *Core) *check.Client {
+	checks := newCheckClient(c.ClusterID, c.NodeID, c.Cluster.Keyspace, c.Client, c.Alarms)
+	if c.Integrity != nil {
+		checks.Local = &c.Integrity.Hasher
+	}
+	return checks
+}
+
+func periodicCheckOf(c *Core) check.Periodic {
+	return check.Periodic{
+		Checker: checkClientOf(c).Checker(c.log), Rest: c.cfg.CorruptCheckTime,
+		Leads: func() bool { return c.Meta.Leader() == c.NodeID && c.Version.Current() >= placementpb.Version2 },
+	}
+}
+
+// Checker implements proxy.RangeChecker.
+func (p placementAdmin) Checker() *check.Checker { return checkClientOf(p.core).Checker(p.core.log) }
+
+// HashReplica implements placementpb.NodesServer.
+func (s nodesServer) HashReplica(ctx context.Context, r *placementpb.HashReplicaRequest) (resp *placementpb.HashReplicaResponse, err error) {
+	background.Run(ctx, func(t *background.Task) { resp, err = s.core.Integrity.Hasher.Hash(t, r) })
+	return resp, err
+}
+
+// MarkCorrupt implements placementpb.NodesServer.
+func (s nodesServer) MarkCorrupt(_ context.Context, r *placementpb.MarkCorruptRequest) (*placementpb.MarkCorruptResponse, error) {
+	return &placementpb.MarkCorruptResponse{}, s.core.Integrity.Hasher.MarkCorrupt(r)
+}
+
+// CompactionHash implements placementpb.NodesServer.
+func (s nodesServer) CompactionHash(ctx context.Context, r *placementpb.CompactionHashRequest) (*placementpb.CompactionHashResponse, error) {
+	return s.core.Integrity.Compactions.ServeHash(ctx, r)
+}
+
+var (
+	_ compactor.Preparer     = compacting{}
+	_ proxy.CompactionHasher = (*Core)(nil)
+)
+
+func (s compacting) Requested(rev int64) { s.c.MVCC.CompactionHashes.Observe(rev) }
+
+func (s compacting) Prepare(rev int64) (more bool) {
+	return s.c.MVCC.CompactionHashes.Step(rev, s.c.Integrity.Compactions.CanHash)
+}
+
+// CompactionHash returns the hash taken before the compaction at rev, or nil. A node that lacks
+// ranges cannot take such hashes and asks the others, so that all members give the same answer.
+func (c *Core) CompactionHash(ctx context.Context, rev, compacted int64) (*mvcc.CompactionHash, error) {
+	if rev > 0 && !c.Integrity.Compactions.CanHash() {
+		return checkClientOf(c).CompactionHash(ctx, c.Members.Known(), rev, compacted), nil
+	}
+	return c.Integrity.Compactions.Hash(ctx, rev, compacted)
+}
+
+// Damaged implements proxy.Storage.
+func (c *Core) Damaged() (ranges []uint64, outside bool) { return c.Integrity.Damaged() }
+
+// WaitCompacted implements proxy.Storage.
+func (c *Core) WaitCompacted(ctx context.Context, rev int64) error {
+	return c.Integrity.Compactions.Wait(ctx, rev)
+}

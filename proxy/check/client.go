@@ -1,0 +1,133 @@
+package check
+
+import (
+	"context"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+const (
+	// callTimeout bounds the calls of a check that read no data.
+	callTimeout = 10 * time.Second
+	// hashTimeout allows for a paced scan of a range that was never split. A node that stops
+	// answering pings fails the call earlier.
+	hashTimeout = time.Hour
+	// compactionHashTimeout bounds the wait for other members' hashes of a compaction.
+	compactionHashTimeout = 5 * time.Second
+	// retryPause is the Checker.RetryPause of a server.
+	retryPause = 50 * time.Millisecond
+)
+
+// Caller sends requests to other nodes.
+type Caller interface {
+	Call(node uint64, method string, in, out proto.Message, timeout time.Duration, done func(error)) (cancel func())
+}
+
+// Alarms changes the cluster's alarms. It retries until the timeout while no sequencer serves.
+type Alarms interface {
+	Request(t *background.Task, timeout time.Duration, action pb.AlarmRequest_AlarmAction, alarm *pb.AlarmMember) (raised []*pb.AlarmMember, changed bool, err error)
+}
+
+// Local serves the calls of Nodes for the replicas of this node.
+type Local interface {
+	Hash(*background.Task, *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error)
+	MarkCorrupt(*placementpb.MarkCorruptRequest) error
+}
+
+// Client is the Nodes of a running node or proxy.
+type Client struct {
+	ClusterID, NodeID uint64
+	Others            Caller
+	Alarms            Alarms
+	// Local is nil on a standalone proxy.
+	Local Local
+	// Range returns the range that has a key.
+	Range func(key []byte) *rangepb.RangeDescriptor
+	// Ask queries the sequencer for some ranges. It retries until the timeout while none serves.
+	Ask func(t *background.Task, timeout time.Duration, ranges []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error)
+}
+
+// Checker returns a checker that works through c.
+func (c *Client) Checker(log *zap.Logger) *Checker {
+	return &Checker{Nodes: c, RetryPause: retryPause, Logger: log}
+}
+
+// Lookup implements Nodes.
+func (c *Client) Lookup(key []byte) *rangepb.RangeDescriptor { return c.Range(key) }
+
+// Query implements Nodes.
+func (c *Client) Query(t *background.Task, d *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error) {
+	return c.Ask(t, callTimeout, []*placementpb.RangeEpoch{{RangeId: d.RangeId, Epoch: d.Epoch}})
+}
+
+// Hash implements Nodes.
+func (c *Client) Hash(t *background.Task, node uint64, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
+	if r.ClusterId = c.ClusterID; node == c.NodeID {
+		return c.Local.Hash(t, r)
+	}
+	resp := &placementpb.HashReplicaResponse{}
+	return resp, c.call(t, node, placementpb.Nodes_HashReplica_FullMethodName, r, resp, hashTimeout)
+}
+
+// MarkCorrupt implements Nodes.
+func (c *Client) MarkCorrupt(t *background.Task, node uint64, r *placementpb.MarkCorruptRequest) error {
+	if r.ClusterId = c.ClusterID; node == c.NodeID {
+		return c.Local.MarkCorrupt(r)
+	}
+	return c.call(t, node, placementpb.Nodes_MarkCorrupt_FullMethodName, r, &placementpb.MarkCorruptResponse{}, callTimeout)
+}
+
+func (c *Client) call(t *background.Task, node uint64, method string, in, out proto.Message, timeout time.Duration) error {
+	return background.AwaitErr(t, background.Forever, func(done func(error)) func() {
+		return c.Others.Call(node, method, in, out, timeout, done)
+	})
+}
+
+// RaiseAlarm implements Nodes. It names member 0, as etcd does when it cannot tell which member is
+// corrupt.
+func (c *Client) RaiseAlarm(t *background.Task) error {
+	_, _, err := c.Alarms.Request(t, callTimeout, pb.AlarmRequest_ACTIVATE, &pb.AlarmMember{Alarm: pb.AlarmType_CORRUPT})
+	return err
+}
+
+// CompactionHash returns, on behalf of a request, the first hash that another member took before
+// the compaction at rev, or nil.
+func (c *Client) CompactionHash(ctx context.Context, members []*placementpb.Node, rev, compacted int64) *mvcc.CompactionHash {
+	answers := make(chan *mvcc.CompactionHash, len(members))
+	request := &placementpb.CompactionHashRequest{ClusterId: c.ClusterID, Revision: rev, Compacted: compacted}
+	asked := 0
+	for _, m := range members {
+		if m.NodeId == c.NodeID {
+			continue
+		}
+		asked++
+		resp := &placementpb.CompactionHashResponse{}
+		cancel := c.Others.Call(m.NodeId, placementpb.Nodes_CompactionHash_FullMethodName, request, resp, compactionHashTimeout, func(err error) {
+			if err != nil { // It is down, runs an older release or has no hash.
+				answers <- nil
+				return
+			}
+			answers <- &mvcc.CompactionHash{Hash: resp.Hash, Revision: rev, Previous: resp.Previous}
+		})
+		defer cancel()
+	}
+	for range asked {
+		select {
+		case h := <-answers:
+			if h != nil {
+				return h
+			}
+		case <-ctx.Done():
+			return nil
+		}
+	}
+	return nil
+}

@@ -1,0 +1,116 @@
+package integrity
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/engine"
+)
+
+// resolveTimeouts is for how many election timeouts a hash waits for its replica.
+const resolveTimeouts = 5
+
+// Hasher is a node's part in a comparison of replicas. Its errors are gRPC statuses, with the codes
+// that proxy/check expects.
+type Hasher struct {
+	cfg    *Config
+	engine *engine.Engine
+	// scans allows one scan at a time, however many checks run.
+	scans turns
+}
+
+// Hash hashes a local replica at a revision.
+func (h *Hasher) Hash(t *background.Task, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
+	if err := h.admit(r.ClusterId); err != nil {
+		return nil, err
+	}
+	p := rangepb.Piece{RangeID: r.RangeId, Epoch: r.Epoch, Start: r.Start, End: r.End, Resolve: r.Resolve}
+	if p.Span().IsEmpty() || r.Resolve < 0 || r.Revision < r.Resolve || r.Revision < r.Compacted {
+		return nil, status.Error(codes.InvalidArgument, "the span is empty, or the revisions are out of order")
+	}
+	release, err := h.scans.take(t)
+	if err != nil {
+		return nil, status.FromContextError(err).Err()
+	}
+	defer release()
+	if err := h.await(t, p, r.ReplicaId); err != nil {
+		return nil, err
+	}
+	resp, err := h.cfg.Ranges.Digest(t.Context(), p, r.Revision, r.Compacted, h.engine.Breaks().Rest)
+	return resp, h.status(r.RangeId, err)
+}
+
+// await waits for the replica to resolve a piece. It may have been down while its range quiesced,
+// so the range is woken.
+func (h *Hasher) await(t *background.Task, p rangepb.Piece, replicaID uint64) error {
+	if h.cfg.Ranges.Damaged.Has(p.RangeID) {
+		return h.status(p.RangeID, errors.New("the replica has stopped"))
+	}
+	if !h.cfg.Ranges.HasReplica(p.RangeID, replicaID) {
+		h.cfg.Routes.Nudge(p.RangeID)
+		return status.Error(codes.Aborted, "the node does not have the replica")
+	}
+	var (
+		result atomic.Pointer[error]
+		ended  background.Signal
+	)
+	h.cfg.Ranges.Await(p.RangeID, p.Epoch, p.Resolve, func(err error) {
+		result.Store(&err)
+		ended.Notify()
+	})
+	for range resolveTimeouts {
+		if !t.Wait(&ended, h.cfg.ElectionTimeout) {
+			return status.FromContextError(t.Context().Err()).Err()
+		}
+		if err := result.Load(); err != nil {
+			return h.status(p.RangeID, *err)
+		}
+		h.cfg.Routes.Nudge(p.RangeID)
+	}
+	return status.Errorf(codes.Unavailable, "the replica has not reached revision %d", p.Resolve)
+}
+
+// status maps the error of a hash. Compactions, pending deletions and changes of the range all pass.
+func (h *Hasher) status(rangeID uint64, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case h.cfg.Ranges.Damaged.Has(rangeID):
+		return status.Errorf(codes.DataLoss, "corrupt: %v", err)
+	}
+	return status.Error(codes.Aborted, err.Error())
+}
+
+// MarkCorrupt stops a local replica that differs from the majority.
+func (h *Hasher) MarkCorrupt(r *placementpb.MarkCorruptRequest) error {
+	if err := h.admit(r.ClusterId); err != nil {
+		return err
+	}
+	if err := h.cfg.Ranges.MarkCorrupt(r.RangeId, r.ReplicaId, r.Epoch); err != nil {
+		return status.Error(codes.Aborted, err.Error())
+	}
+	return nil
+}
+
+func (h *Hasher) admit(clusterID uint64) error {
+	if err := h.cfg.checkCluster(clusterID); err != nil {
+		return err
+	}
+	if h.cfg.Version() < placementpb.Version2 {
+		return status.Error(codes.Aborted, "the node is not at cluster version 2 yet")
+	}
+	return nil
+}
+
+func (c *Config) checkCluster(clusterID uint64) error {
+	if clusterID != c.ClusterID {
+		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", c.ClusterID, clusterID)
+	}
+	return nil
+}

@@ -1,0 +1,102 @@
+package integrity
+
+import (
+	"errors"
+	"sync/atomic"
+
+	"github.com/cockroachdb/pebble/v2"
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/host"
+	"github.com/hawser-kv/hawser/range/keys"
+)
+
+// suspectIndexKey is an empty row that asks the next start to check the revision index.
+var suspectIndexKey = keys.Node("suspect-index")
+
+// Index repairs a corrupt revision index. It does so at a start, when nothing else uses it.
+type Index struct {
+	engine *engine.Engine
+	log    *zap.Logger
+	// suspected is true once the row is stored.
+	suspected atomic.Bool
+	// rebuilt and beyondRepair are set by OpenStore.
+	rebuilt, beyondRepair bool
+}
+
+// mayRebuild is false while an earlier release could open the directory, since it would not
+// notice an interrupted rebuild.
+func (x *Index) mayRebuild() bool {
+	return placementpb.Version(x.engine.ClusterVersion()) >= placementpb.Version2
+}
+
+// Rebuilt reports whether this start has rebuilt the index.
+func (x *Index) Rebuilt() bool { return x.rebuilt }
+
+// Suspect has the next start check the index.
+func (x *Index) Suspect() {
+	if !x.mayRebuild() || x.suspected.Swap(true) {
+		return
+	}
+	if err := x.engine.Fault.Write(func() error { return x.engine.DB.Set(suspectIndexKey, nil, pebble.Sync) }); err != nil {
+		x.suspected.Store(false) // the next finding tries again
+		return
+	}
+	x.log.Warn("the revision index may be corrupt; restart this node to check and rebuild it")
+}
+
+// OpenStore opens the engine's store. It repairs the index first if that is suspect, or if the
+// store does not open without.
+func (x *Index) OpenStore(opts mvcc.Options) (*mvcc.Store, error) {
+	db := x.engine.DB
+	switch _, closer, err := db.Get(suspectIndexKey); {
+	case err == nil:
+		if err := errors.Join(closer.Close(), x.repair()); err != nil {
+			return nil, err
+		}
+		// After a failed rebuild the row stays, so that the next start tries again.
+		if !x.beyondRepair {
+			if err := db.Delete(suspectIndexKey, pebble.Sync); err != nil {
+				return nil, err
+			}
+		}
+	case !errors.Is(err, pebble.ErrNotFound):
+		return nil, err
+	}
+	store, err := mvcc.Open(db, opts)
+	if !host.IsDamage(err) || !x.mayRebuild() || x.beyondRepair {
+		return store, err
+	}
+	if err := x.repair(); err != nil {
+		return nil, err
+	}
+	if !x.rebuilt {
+		return nil, err
+	}
+	return mvcc.Open(db, opts)
+}
+
+// repair rebuilds the index if it is corrupt. Corruption that prevents this is no error: the node
+// then serves what it can, as before.
+func (x *Index) repair() error {
+	err := mvcc.CheckIndex(x.engine.DB)
+	if !host.IsDamage(err) {
+		return err
+	}
+	x.log.Warn("rebuilding the corrupt revision index; this reads all data twice", zap.Error(err))
+	switch err = mvcc.RebuildIndex(x.engine.DB, x.engine); {
+	case err == nil:
+		x.rebuilt = true
+		x.log.Info("rebuilt the revision index")
+	case host.IsDamage(err):
+		x.beyondRepair = true
+		x.log.Error("cannot rebuild the revision index; restart this node once its corrupt replicas have been replaced; "+
+			"if this repeats, replace it with 'etcdctl member remove' and 'etcdctl member add', or restore a single node from a backup", zap.Error(err))
+	default:
+		return err
+	}
+	return nil
+}

@@ -1,0 +1,151 @@
+// Package integrity looks after the correctness of one node's data. It collects findings of
+// corruption, has other nodes serve the affected ranges, keeps the node's CORRUPT alarm, rebuilds
+// the revision index, hashes replicas for proxy/check, and keeps compaction from passing a replica
+// that is corrupt or new.
+//
+// It never repairs a replica: the planner replaces it, and range/host erases it.
+package integrity
+
+import (
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/host"
+)
+
+// Directory lists the ranges of the cluster.
+type Directory interface {
+	ByID(rangeID uint64) *rangepb.RangeDescriptor
+	Pieces(spans []mvcc.Access) []rangepb.Piece
+}
+
+// Routes is where the node's proxy sends the requests of each range.
+type Routes interface {
+	// HasOthers reports whether other nodes have a replica of a range.
+	HasOthers(*rangepb.RangeDescriptor) bool
+	// Shared returns the newest known descriptor of a range that other nodes have, or nil.
+	Shared(rangeID uint64) *rangepb.RangeDescriptor
+	// Arriving counts the listed local replicas that have not caught up.
+	Arriving() int
+	// Lose stops using the local replica of a range.
+	Lose(rangeID uint64)
+	// Nudge wakes a range on all nodes that have it.
+	Nudge(rangeID uint64)
+}
+
+// Frontier tells how far the node's watches have come.
+type Frontier interface {
+	Complete(start, end []byte) int64
+	Taken(rangepb.Span) int64
+	Lagging() []uint64
+}
+
+// Compactor removes the garbage of compactions.
+type Compactor interface {
+	Wanted() int64
+	WhenRemoved(revision int64, done func(error))
+	AwaitStep()
+}
+
+// Config connects a Monitor to the rest of its node. All fields are required.
+type Config struct {
+	ClusterID       uint64
+	ElectionTimeout time.Duration
+	Store           *mvcc.Store
+	Ranges          *host.Host
+	Compactor       Compactor
+	Routes          Routes
+	Frontier        Frontier
+	Alarms          Alarms
+	// Directory returns nil before the first cut.
+	Directory func() Directory
+	// Version returns the cluster version.
+	Version func() placementpb.Version
+	// FeedLost has another node feed the watchers of a range. EndWatchers ends those of a span.
+	FeedLost    func(*rangepb.RangeDescriptor)
+	EndWatchers func(start, end []byte)
+}
+
+// Monitor knows what is corrupt on a node. It is safe for concurrent use once it is connected.
+type Monitor struct {
+	Index       Index
+	Hasher      Hasher
+	Compactions Compactions
+
+	engine *engine.Engine
+	log    *zap.Logger
+	// cfg is nil until Connect.
+	cfg *Config
+	// outside is set by corruption that belongs to no single range.
+	outside atomic.Bool
+	// erased counts the corrupt replicas that were erased.
+	erased atomic.Int64
+}
+
+// NewMonitor returns the monitor of an engine. Until Connect, only Index and Reroute may be used.
+func NewMonitor(e *engine.Engine, log *zap.Logger) *Monitor {
+	return &Monitor{Index: Index{engine: e, log: log}, engine: e, log: log}
+}
+
+// Connect completes the monitor. It must be called before any replica runs.
+func (m *Monitor) Connect(cfg Config) {
+	m.cfg = &cfg
+	m.Hasher.cfg, m.Hasher.engine = m.cfg, m.engine
+	m.Compactions.connect(m.cfg)
+}
+
+// Damaged returns the ranges whose local replica is corrupt and not served, in ascending order, and
+// whether there is corruption that belongs to no single range.
+func (m *Monitor) Damaged() (ranges []uint64, outside bool) {
+	ranges, _ = m.cfg.Ranges.Damaged.List()
+	return ranges, m.outside.Load() || m.Index.beyondRepair
+}
+
+// Report records corruption that belongs to no single range.
+func (m *Monitor) Report(what string, err error) {
+	m.outside.Store(true)
+	m.log.Error("data corruption detected", zap.String("what", what), zap.Error(err))
+	m.Index.Suspect()
+}
+
+// DeletionDamaged takes an error of the materialiser and reports whether one large deletion is
+// corrupt. The others do not wait for that one.
+func (m *Monitor) DeletionDamaged(err error) bool {
+	ranges, ok := m.cfg.Ranges.BlockDeletion(err)
+	if ok && len(ranges) == 0 {
+		m.Report("a large deletion outside any local range", err)
+	}
+	return ok
+}
+
+// Reroute has other nodes serve the ranges whose local replica is corrupt, once the directory says
+// which have them. It ends the watchers of a range that no other node has. Call it when a replica
+// fails, and after each cut.
+func (m *Monitor) Reroute() {
+	if m.cfg == nil {
+		return
+	}
+	dir := m.cfg.Directory()
+	if dir == nil {
+		return
+	}
+	for _, id := range m.cfg.Ranges.Damaged.Take(func(id uint64) bool { return dir.ByID(id) != nil }) {
+		d := dir.ByID(id)
+		if !m.cfg.Routes.HasOthers(d) {
+			m.cfg.EndWatchers(d.Start, d.End)
+			continue
+		}
+		m.log.Warn("local replica is corrupt; serving the range from other nodes", zap.Uint64("range", id))
+		m.cfg.Routes.Lose(id)
+		m.cfg.FeedLost(d)
+	}
+}
+
+// Erased records that a corrupt replica was erased.
+func (m *Monitor) Erased() { m.erased.Add(1) }
