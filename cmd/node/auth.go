@@ -61,7 +61,7 @@ func (v authView) Roles() (names []string) {
 // guard returns what says who may do what on this node. Tokens end with the password or
 // the user that they were given for; certNames is as in proxy.NewGuard. It is called before
 // the first cut.
-func (c *Core) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
+func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 	tokens.Share(func(user string) ([]byte, uint64) {
 		v := authView{c.Auth.View()}
 		hash, none, _ := v.Password(user)
@@ -70,7 +70,9 @@ func (c *Core) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 		}
 		return hash, v.Revision()
 	})
-	c.Version.signWithSecret(tokens)
+	if signed, ok := tokens.(proxyauth.SecretTokens); ok {
+		c.Version.SignTokens(signed.UseSecret)
+	}
 	c.Auth.Ended = tokens.End
 	return proxy.NewGuard(authCopy{c.Auth}, tokens, certNames)
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
-	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
@@ -18,7 +18,7 @@ import (
 // once and durably, the first replicas of this one: of the meta group and of the range that
 // covers everything. A crash before leaves nothing behind.
 func (c *Core) bootstrap() error {
-	known, found, err := readFounding(c.DB, c.NodeID)
+	known, found, err := membership.ReadFounding(c.DB, c.NodeID)
 	if err != nil {
 		return c.explain("members of the cluster", err)
 	}
@@ -28,15 +28,15 @@ func (c *Core) bootstrap() error {
 		return c.explain(metaPart, err)
 	}
 	c.founding = known
-	switch carries := known.bootstrapsMeta(c.NodeID); {
+	switch carries := known.BootstrapsMeta(c.NodeID); {
 	case applied, found && !carries:
 		f := c.cfg.Founding
 		if known.Joined != nil {
 			f = nil // the flags name the members at the time of the join
 		}
 		if f != nil {
-			if _, meant := c.cfg.Engine.NewIDs(); meant != c.NodeID && known.member(meant) != nil {
-				return fmt.Errorf("%s: %w", c.engine.Dir(), known.otherFlags(c.NodeID, meant))
+			if _, meant := c.cfg.Engine.NewIDs(); meant != c.NodeID && known.Member(meant) != nil {
+				return fmt.Errorf("%s: %w", c.engine.Dir(), known.OtherFlags(c.NodeID, meant))
 			}
 		}
 		if f != nil && len(f.Members) != len(known.Members) {
@@ -49,9 +49,9 @@ func (c *Core) bootstrap() error {
 		return c.explain(metaPart, fmt.Errorf("%w: no applied state", raftlog.ErrCorrupt))
 	}
 	if f := c.cfg.Founding; f != nil {
-		c.founding = founding{f}
+		c.founding = membership.Founding{Founding: f}
 	}
-	if err := c.founding.check(c.NodeID); err != nil {
+	if err := c.founding.Check(c.NodeID); err != nil {
 		return fmt.Errorf("a new cluster: %w", err)
 	}
 	return c.begin()
@@ -61,21 +61,21 @@ func (c *Core) bootstrap() error {
 func (c *Core) begin() error {
 	b := c.DB.NewBatch()
 	defer func() { _ = b.Close() }() // committed or given up
-	if c.founding.bootstrapsMeta(c.NodeID) {
-		if err := raftlog.Bootstrap(c.DB, b, keys.MetaGroupID, c.founding.metaReplicas(), nil); err != nil {
+	if c.founding.BootstrapsMeta(c.NodeID) {
+		if err := raftlog.Bootstrap(c.DB, b, keys.MetaGroupID, c.founding.MetaReplicas(), nil); err != nil {
 			if errors.Is(err, raftlog.ErrExists) {
 				err = fmt.Errorf("%w: no applied state: %w", raftlog.ErrCorrupt, err)
 			}
 			return c.explain(metaPart, err)
 		}
 	}
-	if c.founding.several() {
-		if err := c.founding.stage(b); err != nil {
+	if c.founding.Several() {
+		if err := c.founding.Stage(b); err != nil {
 			return err
 		}
 	}
 	// A node that joins is in none of these ranges. It gets all its replicas as snapshots.
-	for _, d := range c.founding.firstRanges(c.ClusterID, c.cfg.Boundaries).Ranges {
+	for _, d := range c.founding.FirstRanges(c.ClusterID, c.cfg.Boundaries).Ranges {
 		if _, err := replica.Stage(c.DB, b, c.NodeID, d, meta.FirstRevision); err != nil {
 			return err
 		}
@@ -84,16 +84,4 @@ func (c *Core) begin() error {
 		return fmt.Errorf("%s: first write: %w", c.engine.Dir(), err)
 	}
 	return c.engine.Complete()
-}
-
-// firstRanges is the directory of a new cluster: one range over everything, unless there
-// are boundaries, with replicas on the first nodes, and the nodes.
-func (f founding) firstRanges(clusterID uint64, boundaries [][]byte) *placementpb.Bootstrap {
-	b := meta.NewBootstrap(clusterID, boundaries, f.firstReplicas())
-	if f.several() { // else the one node says who it is when it registers
-		for _, m := range f.Members {
-			b.Nodes = append(b.Nodes, &placementpb.Node{NodeId: m.NodeId, Name: m.Name, PeerUrls: m.PeerUrls})
-		}
-	}
-	return b
 }

@@ -1,10 +1,7 @@
 package node
 
 import (
-	"errors"
 	"sync/atomic"
-
-	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -25,28 +22,18 @@ type Cluster struct {
 	woke atomic.Bool
 }
 
-// errNoConn is that of a node that has no way to others.
-var errNoConn = errors.New("node: no connection to other nodes")
-
 // newCluster returns the ranges of all nodes, over those of this one.
 func newCluster(c *Core) (_ *Cluster, err error) {
 	x := &Cluster{core: c}
 	here := history{host: c.Ranges, ranges: c.Ranges.History, missed: x.missed, lost: x.loseHistory}
 	x.history.Here, x.history.HereEvents, x.history.HerePrevious = here, here.events, here.previous
-	kc := proxy.KeyspaceConfig{
+	err = c.openKeyspace(proxy.KeyspaceConfig{
 		Ranges: remote.Config{
-			ClusterID: c.ClusterID, NodeID: c.NodeID, Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Conn: x.conn,
-			SilentAfter: c.cfg.electionTimeout(), ReplacedAfter: c.cfg.electionTimeout(), RetryReads: c.Ranges.Readers.Expire,
+			Local: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, ReplacedAfter: c.cfg.electionTimeout(), RetryReads: c.Ranges.Readers.Expire,
 		},
-		Router: c.cfg.Router, Watch: c.cfg.Watch, History: &x.history, Deletions: c.MVCC, Damaged: c.Ranges.Damaged.Has, Logger: c.log,
-	}
-	kc.PaceCuts = c.paceCuts
-	kc.Router.Sequencer, kc.Router.Leases = c.Client, c.Client
-	kc.Router.Version, kc.Ranges.Home = c.Version.Current, c.Meta.Leader
-	if c.peers != nil && c.peers.TuneKeyspace != nil {
-		c.peers.TuneKeyspace(&kc)
-	}
-	x.Keyspace, err = proxy.NewKeyspace(kc)
+		History: &x.history, Deletions: c.MVCC, Damaged: c.Ranges.Damaged.Has,
+	})
+	x.Keyspace = c.Keyspace
 	return x, err
 }
 
@@ -67,14 +54,6 @@ func (x *Cluster) loseHistory(err error) bool {
 }
 
 func (x *Cluster) directory() *router.Directory { return x.core.Router.Directory() }
-
-// conn returns the connection to another node.
-func (x *Cluster) conn(nodeID uint64) (grpc.ClientConnInterface, error) {
-	if p := x.core.peers; p != nil && p.Conn != nil {
-		return p.Conn(nodeID)
-	}
-	return nil, errNoConn
-}
 
 // missed has the ranges of spans look after themselves whose replica here lacks keys, or has
 // not begun: while all others sleep nobody sends this node what it missed when it was down.

@@ -10,10 +10,10 @@ import (
 )
 
 // watchdog wires the detection of stalled watches.
-func (c *Core) watchdog() stall.Watchdog {
+func (c *Frontend) watchdog() stall.Watchdog {
 	return stall.Watchdog{
 		Tick: c.cfg.Store.TickInterval, ElectionTicks: c.cfg.ElectionTicks, StallTicks: contact.StallTimeouts * c.cfg.ElectionTicks,
-		Alone:   func() bool { return len(c.Members.Known()) == 1 && !c.diskless() },
+		Alone:   c.Members.Alone,
 		Contact: &c.Meta.contact, Stalled: c.Frontier.Stalled, End: c.Watch.EndStalled, Logger: c.log,
 		Probe: func(done func(answered bool)) {
 			c.Client.Query(placementpb.Unchecked, nil, func(a *placementpb.QueryAnswer, err error) { done(err == nil && !a.Refused) })
@@ -26,7 +26,7 @@ var errContactLost = errors.New("no contact with the sequencer")
 
 // currentOrLocal is current, but answers with what this node knows while it has no contact
 // with the sequencer.
-func (c *Core) currentOrLocal(ctx context.Context, permit uint64) (revision, compacted int64, err error) {
+func (c *Frontend) currentOrLocal(ctx context.Context, permit uint64) (revision, compacted int64, err error) {
 	revision, compacted, err = c.currentUnless(ctx, permit, c.Meta.contact.WhenLost().Done())
 	if errors.Is(err, errContactLost) {
 		_, compacted = c.Frontier.Revision()
@@ -38,7 +38,7 @@ func (c *Core) currentOrLocal(ctx context.Context, permit uint64) (revision, com
 // localLeases returns the leases in this node's replica of the meta group, once that is
 // initialized.
 func (c *Core) localLeases() (ids []int64, ok bool) {
-	if c.Meta.secondHand() {
+	if c.Meta.SecondHand() {
 		return nil, false
 	}
 	return c.Placement.LeaseIDs(), true

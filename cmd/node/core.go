@@ -16,15 +16,13 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/recovery"
-	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
-	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/autocompact"
 	"github.com/hawser-kv/hawser/placement/catchup"
-	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/expiry"
 	"github.com/hawser-kv/hawser/placement/leaders"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -36,6 +34,7 @@ import (
 	"github.com/hawser-kv/hawser/range/integrity"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/materialiser"
+	"github.com/hawser-kv/hawser/range/metagroup"
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
@@ -103,7 +102,7 @@ type CoreConfig struct {
 // service, router and watch hub, wired together. It starts no goroutine before
 // Start; a simulation drives its parts from one thread instead.
 type Core struct {
-	ClusterID, NodeID uint64
+	*Frontend
 
 	DB   *pebble.DB
 	MVCC *mvcc.Store
@@ -115,22 +114,8 @@ type Core struct {
 	Cluster   *Cluster
 	Store     *store.Store
 	Placement *placement.Service
-	Client    *client.Client
-	// Auth is this node's state of authentication.
-	Auth *auth.Copy
-	// Alarms are those that are raised, as this node knows them.
-	Alarms *alarms
-	// Version is the cluster version, as this node knows it.
-	Version clusterVersion
-	// Meta is the meta group, as this node knows it.
-	Meta metaStatus
-	// Members are the nodes of the cluster, as this one knows them.
-	Members *members
 	// Admission says whether this node may take part yet.
-	Admission *Admission
-	Frontier  *watch.Frontier
-	Watch     *watch.Service
-	Router    *router.Router
+	Admission *membership.Admission
 	Compactor *compactor.Compactor
 	// Materialiser writes out large deletions.
 	Materialiser *materialiser.Materialiser
@@ -142,15 +127,12 @@ type Core struct {
 	expirer *expiry.Revoker
 
 	engine   *engine.Engine
-	log      *zap.Logger
-	cfg      CoreConfig
 	detach   func()
-	founding founding
+	founding membership.Founding
 	// incarnation names the data directory.
 	incarnation []byte
-	peers       *Peers // nil: the node is alone and cannot grow
 	// metaMember is this node's member of the meta group, which the store loads.
-	metaMember *metaMember
+	metaMember *metagroup.Replica
 	measures   *measures // nil: nothing is measured
 
 	// catchUp tells whether the local replicas are behind.
@@ -175,15 +157,10 @@ type Core struct {
 // it. The error names what to do where the user can do something; the data is
 // untouched then.
 func OpenCore(cfg CoreConfig) (_ *Core, err error) {
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
-	cfg.ElectionTicks = cmp.Or(cfg.ElectionTicks, 10)
-	cfg.Store.TickInterval = cmp.Or(cfg.Store.TickInterval, config.DefaultHeartbeatInterval)
+	cfg.ensureDefaults()
 	if cfg.Random == nil {
 		cfg.Random = rand.Reader
 	}
-	cfg.MaxVersion = cmp.Or(cfg.MaxVersion, placementpb.MaxVersion)
 	cfg.Engine.ClusterVersion = uint32(min(cmp.Or(placementpb.Version(cfg.Engine.ClusterVersion), cfg.MaxVersion), cfg.MaxVersion))
 	cfg.Engine.Logger = cfg.Logger
 	var m *measures
@@ -196,8 +173,8 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 		return nil, err
 	}
 	c := &Core{
-		ClusterID: e.Identity.ClusterID, NodeID: e.Identity.NodeID,
-		DB: e.DB, engine: e, log: cfg.Logger, cfg: cfg, measures: m, Integrity: integrity.NewMonitor(e, cfg.Logger),
+		Frontend: newFrontend(cfg, e.Identity.ClusterID, e.Identity.NodeID, e),
+		DB:       e.DB, engine: e, measures: m, Integrity: integrity.NewMonitor(e, cfg.Logger),
 	}
 	defer func() {
 		if err != nil {
@@ -218,18 +195,16 @@ func (c *Core) open() (err error) {
 	if err := c.bootstrap(); err != nil {
 		return err
 	}
-	if c.incarnation, err = openIncarnation(c.DB, c.cfg.Random); err != nil {
+	if c.incarnation, err = membership.OpenIncarnation(c.DB, c.cfg.Random); err != nil {
 		return c.explain("incarnation", err)
 	}
-	c.Members = newMembers(c.NodeID, c.incarnation, c.founding.list())
-	c.Members.policy = c.cfg.MemberPolicy
+	c.knowMembers(c.incarnation, c.founding.List())
 	switch {
 	case c.cfg.Connect != nil:
 		if c.peers, err = c.cfg.Connect(c); err != nil {
 			return err
 		}
-		c.Members.canListen = c.peers.CanListen
-	case c.founding.several():
+	case c.founding.Several():
 		return fmt.Errorf("%s: the data is of a cluster of %d nodes, and there is no way to the others", c.engine.Dir(), len(c.Members.Known()))
 	}
 	return c.wire()
@@ -258,7 +233,7 @@ func (c *Core) Close() error {
 			c.detach()
 		}
 		c.Cluster.Ranges.Close()
-		c.closeErr = c.closeEngine(c.Err() == nil && !c.Members.wasRemoved())
+		c.closeErr = c.closeEngine(c.Err() == nil && !c.Members.WasRemoved())
 	})
 	return c.closeErr
 }

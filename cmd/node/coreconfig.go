@@ -71,25 +71,42 @@ func (c *CoreConfig) electionTimeout() time.Duration {
 // limitPerRecentByte shrinks the cache of recent versions under a memory limit below 1 GiB.
 const limitPerRecentByte = 16
 
+// frontendConfig returns the settings that a standalone proxy needs, too.
+func (n *process) frontendConfig() CoreConfig {
+	c := &n.cfg
+	return CoreConfig{
+		Logger:        n.log,
+		MemberPolicy:  MemberPolicy{Lax: c.NoStrictReconfigCheck, MaxLearners: c.LearnerLimit()},
+		Store:         store.Config{TickInterval: c.HeartbeatInterval},
+		ElectionTicks: ticksOf(c.ElectionTimeout, c.HeartbeatInterval),
+		Watch:         watch.Config{ProgressInterval: c.WatchProgressNotifyInterval},
+		Router: router.Config{
+			RequestTimeout: 5*time.Second + 2*c.ElectionTimeout,
+			SpanKeys:       int64(wideDelete()),
+			Responses:      router.NewResponses(c.MaxResponseBytes),
+		},
+	}
+}
+
 func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	c := &n.cfg
 	ticks := func(d time.Duration) int { return ticksOf(d, c.HeartbeatInterval) }
 	// A wait may begin just before a tick, so it needs one more to last d.
 	atLeast := func(d time.Duration) int { return ticks(d) + 1 }
 	memoryLimit := engine.MemoryLimit(os.DirFS("/"))
+	front := n.frontendConfig()
 	return CoreConfig{
+		Logger: front.Logger, MemberPolicy: front.MemberPolicy, ElectionTicks: front.ElectionTicks, Watch: front.Watch, Router: front.Router,
 		Engine: engine.Config{
 			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,
 			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.openFiles, NoSync: c.UnsafeNoFsync,
 			MemoryLimit: memoryLimit,
 		},
-		MVCC:         mvcc.Options{RecentBytes: min(memoryLimit/limitPerRecentByte, mvcc.DefaultRecentBytes)},
-		Logger:       n.log,
-		Founding:     foundingOf(cluster, c.Replicas),
-		Replicas:     c.Replicas,
-		MemberPolicy: MemberPolicy{Lax: c.NoStrictReconfigCheck, MaxLearners: c.LearnerLimit()},
-		Connect:      n.connect,
+		MVCC:     mvcc.Options{RecentBytes: min(memoryLimit/limitPerRecentByte, mvcc.DefaultRecentBytes)},
+		Founding: foundingOf(cluster, c.Replicas),
+		Replicas: c.Replicas,
+		Connect:  n.connect,
 		Store: store.Config{
 			Shards: c.Shards, MetaShard: true,
 			TickInterval: c.HeartbeatInterval, ReserveBytes: space.Reserve,
@@ -115,13 +132,6 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			IdleTicks: ticks(30 * time.Second), SilentTicks: atLeast(5 * time.Second), RetryTicks: ticks(500 * time.Millisecond),
 			AbdicateTicks: ticks(c.ElectionTimeout), WaitTicks: atLeast(10 * time.Second),
 			MaxDeletedKeys: wideDelete(),
-		},
-		ElectionTicks: ticks(c.ElectionTimeout),
-		Watch:         watch.Config{ProgressInterval: c.WatchProgressNotifyInterval},
-		Router: router.Config{
-			RequestTimeout: 5*time.Second + 2*c.ElectionTimeout,
-			SpanKeys:       int64(wideDelete()),
-			Responses:      router.NewResponses(c.MaxResponseBytes),
 		},
 		Compactor: compactor.Config{
 			BatchLimit: c.CompactionBatchLimit, Pause: c.CompactionSleepInterval, GraceTicks: atLeast(10 * time.Second),

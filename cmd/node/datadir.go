@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -71,11 +72,11 @@ func forceOf(n *Node) *datadir.Force {
 		DataDir: c.DataDir, Requested: c.ForceNewCluster, HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout, Logger: n.log,
 		Alone: func(nodeID uint64) datadir.Founder { return NewFounder(nodeID, nil) },
 		FirstMembers: func(db pebble.Reader, nodeID uint64) (*placementpb.NodeList, error) {
-			f, _, err := readFounding(db, nodeID)
+			f, _, err := membership.ReadFounding(db, nodeID)
 			if err != nil {
 				return nil, err
 			}
-			return f.list(), nil
+			return f.List(), nil
 		},
 		Connect: func() (_ datadir.Discover, err error) {
 			n.peerTLS, err = n.certificates("peer", c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs)

@@ -23,13 +23,13 @@ import (
 const collectTimeout = 30 * time.Second
 
 // diagnose implements proxy.Config.Diagnose.
-func (n *Node) diagnose(ctx context.Context, r *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error) {
-	c := n.core
+func (n *process) diagnose(ctx context.Context, r *adminpb.DiagnoseRequest) (*adminpb.DiagnoseResponse, error) {
+	c := n.front
 	if r.NodeId == 0 || r.NodeId == c.NodeID {
 		return n.collectDiagnostics(ctx, r.CpuSeconds), nil
 	}
 	resp, answered := &adminpb.DiagnoseResponse{}, make(chan error, 1)
-	cancel := c.Cluster.Ranges.Call(r.NodeId, adminpb.Diagnostics_Collect_FullMethodName,
+	cancel := c.Keyspace.Ranges.Call(r.NodeId, adminpb.Diagnostics_Collect_FullMethodName,
 		&adminpb.CollectRequest{ClusterId: c.ClusterID, CpuSeconds: r.CpuSeconds}, resp,
 		collectTimeout+time.Duration(r.CpuSeconds)*time.Second, func(err error) { answered <- err })
 	defer context.AfterFunc(ctx, cancel)()
@@ -59,7 +59,7 @@ func (s diagnosticsServer) Collect(ctx context.Context, r *adminpb.CollectReques
 
 // collectDiagnostics describes this process. No file may hold a value or a secret, so there is no
 // log, environment or command line, and no stack dump with function arguments.
-func (n *Node) collectDiagnostics(ctx context.Context, cpuSeconds uint32) *adminpb.DiagnoseResponse {
+func (n *process) collectDiagnostics(ctx context.Context, cpuSeconds uint32) *adminpb.DiagnoseResponse {
 	resp := &adminpb.DiagnoseResponse{}
 	add := func(name string, write func(io.Writer) error) {
 		var content bytes.Buffer
@@ -88,7 +88,7 @@ func (n *Node) collectDiagnostics(ctx context.Context, cpuSeconds uint32) *admin
 	return resp
 }
 
-func (n *Node) writeMetrics(w io.Writer) error {
+func (n *process) writeMetrics(w io.Writer) error {
 	// As at /metrics, one failing collector does not hide the others.
 	families, err := n.metrics.Registry().Gather()
 	if len(families) == 0 {

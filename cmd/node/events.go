@@ -1,8 +1,6 @@
 package node
 
 import (
-	"fmt"
-
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -10,25 +8,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// takeServingCut gives a cut to the parts that a standalone proxy has, too.
-func (c *Core) takeServingCut(cut *placementpb.Cut) {
-	c.Version.cut(cut) // before the users, whose tokens it signs
-	if err := c.Auth.Cut(cut); err != nil {
-		panic(fmt.Sprintf("node: cut at revision %d: %v", cut.Revision, err))
-	}
-	c.Version.warnOfWeakTokens()
-	c.Alarms.Cut(cut)
-	c.Members.cut(cut)
-	if err := c.Cluster.Cut(cut); err != nil {
-		// The sequencer (S) would have to be wrong: serving on would break the order of
-		// revisions, so the node stops loudly.
-		panic(fmt.Sprintf("node: cut at revision %d: %v", cut.Revision, err))
-	}
-}
-
 // takeCut takes what the sequencer says of a revision (R6).
 func (c *Core) takeCut(cut *placementpb.Cut) {
-	c.takeServingCut(cut)
+	c.serveCut(cut)
 	c.marks.Cut(cut)
 	c.catchUp.Cut(cut)
 	c.Integrity.Reroute()
@@ -56,20 +38,6 @@ func (c *Core) Tick(awaitTicks int) {
 	if nudged := c.Cluster.Tick(c.cfg.ElectionTicks); len(nudged) > 0 {
 		c.log.Info("watches are waiting for lagging ranges; waking them", zap.Int("ranges", len(nudged)), zap.Uint64("first-range", nudged[0]))
 	}
-}
-
-// awaited says what reads on this node wait for.
-func (c *Core) awaited() string {
-	if c.Router.Directory() == nil {
-		return "the directory of the ranges, which the sequencer sends"
-	}
-	if c.Meta.Leader() == 0 {
-		return "a sequencer"
-	}
-	if ids := c.Frontier.Lagging(); len(ids) > 0 {
-		return fmt.Sprintf("ranges that have not resolved what was granted: %d, the first is %d", len(ids), ids[0])
-	}
-	return ""
 }
 
 // Applied is the replicas' event sink.

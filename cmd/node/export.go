@@ -6,7 +6,6 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
@@ -42,11 +41,6 @@ func newSaver(c *Core) *export.Saver {
 	})
 }
 
-// backupSourceOf returns what the Backup stream reads. A node adds its replicas as LocalPin.
-func backupSourceOf(keyspace *proxy.Keyspace, users *auth.Copy) proxy.BackupSource {
-	return proxy.BackupSource{Keyspace: keyspace, Auth: export.Auth{Copy: users, Change: keyspace.Router.ChangeAuth}.Snapshot}
-}
-
 var (
 	_ proxy.Snapshotter   = (*Core)(nil)
 	_ proxy.BackupStorage = (*Core)(nil)
@@ -62,10 +56,6 @@ func (c *Core) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFi
 }
 
 // BackupSource implements proxy.BackupStorage.
-func (c *Core) BackupSource() proxy.BackupSource {
-	source := backupSourceOf(c.Cluster.Keyspace, c.Auth)
-	if c.engine != nil {
-		source.LocalPin = export.ForScan(c.engine, c.Ranges.PinVersions)
-	}
-	return source
+func (f *Frontend) BackupSource() proxy.BackupSource {
+	return proxy.BackupSource{Keyspace: f.Keyspace, LocalPin: f.local.pin, Auth: export.Auth{Copy: f.Auth, Change: f.Router.ChangeAuth}.Snapshot}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/datadir"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -20,42 +21,42 @@ import (
 // NewFounder returns a member of a new cluster, for a restore. With nil it is the only member.
 func NewFounder(nodeID uint64, cluster *placementpb.Founding) datadir.Founder {
 	if cluster == nil {
-		return founder{nodeID, alone(nodeID)}
+		return founder{nodeID, membership.Alone(nodeID)}
 	}
-	return founder{nodeID, founding{cluster}}
+	return founder{nodeID, membership.Founding{Founding: cluster}}
 }
 
 type founder struct {
 	nodeID  uint64
-	cluster founding
+	cluster membership.Founding
 }
 
 func (m founder) NodeID() uint64 { return m.nodeID }
 
-func (m founder) Check() error { return m.cluster.check(m.nodeID) }
+func (m founder) Check() error { return m.cluster.Check(m.nodeID) }
 
 func (m founder) Cluster() (nodeIDs []uint64, replicas int) {
-	return m.cluster.ids(), m.cluster.replicas()
+	return m.cluster.IDs(), m.cluster.Replication()
 }
 
 func (m founder) HasReplicas() bool {
-	return slices.ContainsFunc(m.cluster.firstReplicas(), func(r *rangepb.Replica) bool { return r.NodeId == m.nodeID })
+	return slices.ContainsFunc(m.cluster.FirstReplicas(), func(r *rangepb.Replica) bool { return r.NodeId == m.nodeID })
 }
 
 // Stage writes what a bootstrap does, for a cluster that starts at a snapshot's revision.
 func (m founder) Stage(e *engine.Engine, b *pebble.Batch, r *backup.Restore) error {
 	f := m.cluster
-	first := f.firstRanges(e.Identity.ClusterID, r.Boundaries)
+	first := f.FirstRanges(e.Identity.ClusterID, r.Boundaries)
 	for _, d := range first.Ranges[1:] {
 		d.AutomaticStart = true
 	}
-	if f.bootstrapsMeta(m.nodeID) {
-		if err := errors.Join(raftlog.Bootstrap(e.DB, b, keys.MetaGroupID, f.metaReplicas(), nil), meta.StageRestored(b, first, &r.Meta)); err != nil {
+	if f.BootstrapsMeta(m.nodeID) {
+		if err := errors.Join(raftlog.Bootstrap(e.DB, b, keys.MetaGroupID, f.MetaReplicas(), nil), meta.StageRestored(b, first, &r.Meta)); err != nil {
 			return err
 		}
 	}
-	if f.several() {
-		if err := f.stage(b); err != nil {
+	if f.Several() {
+		if err := f.Stage(b); err != nil {
 			return err
 		}
 	}

@@ -18,11 +18,12 @@ import (
 	"github.com/hawser-kv/hawser/proxy/inspect"
 )
 
-// startInspector starts this server's part in `hawser usage` and `hawser top`.
-func (n *Node) startInspector() *inspect.Inspector {
-	c := n.core
+// startInspector starts this server's part in `hawser usage` and `hawser top`. measure is nil
+// on a server without replicas.
+func (n *process) startInspector(measure func(context.Context, *adminpb.MeasureRequest) (*adminpb.MeasureResponse, error)) *inspect.Inspector {
+	c := n.front
 	cfg := inspect.Config{
-		ClusterID: c.ClusterID, ID: c.NodeID, Name: n.cfg.Name, Members: c.Members.Known, Directory: c.Router.Directory,
+		ClusterID: c.ClusterID, ID: c.NodeID, Name: n.cfg.Name, Members: c.Members.Known, Directory: c.Router.Directory, Measure: measure,
 		Query: func(ctx context.Context, ranges []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error) {
 			return ask(ctx, func(done func(*placementpb.QueryAnswer, error)) func() {
 				return c.Client.Query(placementpb.Unchecked, ranges, done)
@@ -30,15 +31,11 @@ func (n *Node) startInspector() *inspect.Inspector {
 		},
 		Call: func(ctx context.Context, node uint64, method string, in, out proto.Message) error {
 			answered := make(chan error, 1)
-			defer context.AfterFunc(ctx, c.Cluster.Ranges.Call(node, method, in, out, awaitFor, func(err error) { answered <- err }))()
+			defer context.AfterFunc(ctx, c.Keyspace.Ranges.Call(node, method, in, out, awaitFor, func(err error) { answered <- err }))()
 			return <-answered
 		},
 	}
-	if !c.diskless() {
-		cfg.Measure = c.measure
-	}
 	inspector := inspect.New(cfg)
-	c.Statistics.inspector = inspector
 	n.background(func() { inspector.Run(n.stopping) })
 	return inspector
 }

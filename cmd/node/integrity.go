@@ -6,7 +6,6 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
-	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -65,41 +64,33 @@ func wireEraser(c *Core) {
 			c.Compactor.Kick()
 		},
 		Leaving: func() bool {
-			return c.Members.wasRemoved() || c.Members.List().Get(c.NodeID).GetRole().Leaving()
+			return c.Members.WasRemoved() || c.Members.List().Get(c.NodeID).GetRole().Leaving()
 		},
 	})
 }
 
-// newCheckClient returns the way to the replicas of all nodes. A node adds its own as Local.
-func newCheckClient(clusterID, nodeID uint64, keyspace *proxy.Keyspace, sequencer *client.Client, alarms check.Alarms) *check.Client {
+// checkClientOf returns the way to the replicas of all nodes.
+func checkClientOf(f *Frontend) *check.Client {
 	return &check.Client{
-		ClusterID: clusterID, NodeID: nodeID, Others: keyspace.Ranges, Alarms: alarms,
-		Range: func(key []byte) *rangepb.RangeDescriptor { return keyspace.Router.Directory().Lookup(key) },
+		ClusterID: f.ClusterID, NodeID: f.NodeID, Local: f.local.hasher, Others: f.Keyspace.Ranges, Alarms: f.Alarms,
+		Range: func(key []byte) *rangepb.RangeDescriptor { return f.Router.Directory().Lookup(key) },
 		Ask: func(t *background.Task, timeout time.Duration, ranges []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error) {
 			return retry.WhileNotServing(t, timeout, func(done func(*placementpb.QueryAnswer, error)) func() {
-				return sequencer.Query(placementpb.Unchecked, ranges, done)
+				return f.Client.Query(placementpb.Unchecked, ranges, done)
 			})
 		},
 	}
 }
 
-func checkClientOf(c *Core) *check.Client {
-	checks := newCheckClient(c.ClusterID, c.NodeID, c.Cluster.Keyspace, c.Client, c.Alarms)
-	if c.Integrity != nil {
-		checks.Local = &c.Integrity.Hasher
-	}
-	return checks
-}
-
 func periodicCheckOf(c *Core) check.Periodic {
 	return check.Periodic{
-		Checker: checkClientOf(c).Checker(c.log), Rest: c.cfg.CorruptCheckTime,
+		Checker: checkClientOf(c.Frontend).Checker(c.log), Rest: c.cfg.CorruptCheckTime,
 		Leads: func() bool { return c.Meta.Leader() == c.NodeID && c.Version.Current() >= placementpb.Version2 },
 	}
 }
 
 // Checker implements proxy.RangeChecker.
-func (p placementAdmin) Checker() *check.Checker { return checkClientOf(p.core).Checker(p.core.log) }
+func (p placementAdmin) Checker() *check.Checker { return checkClientOf(p.front).Checker(p.front.log) }
 
 // HashReplica implements placementpb.NodesServer.
 func (s nodesServer) HashReplica(ctx context.Context, r *placementpb.HashReplicaRequest) (resp *placementpb.HashReplicaResponse, err error) {
@@ -132,7 +123,7 @@ func (s compacting) Prepare(rev int64) (more bool) {
 // ranges cannot take such hashes and asks the others, so that all members give the same answer.
 func (c *Core) CompactionHash(ctx context.Context, rev, compacted int64) (*mvcc.CompactionHash, error) {
 	if rev > 0 && !c.Integrity.Compactions.CanHash() {
-		return checkClientOf(c).CompactionHash(ctx, c.Members.Known(), rev, compacted), nil
+		return checkClientOf(c.Frontend).CompactionHash(ctx, c.Members.Known(), rev, compacted), nil
 	}
 	return c.Integrity.Compactions.Hash(ctx, rev, compacted)
 }

@@ -2,19 +2,16 @@ package node
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"time"
 
-	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -37,7 +34,7 @@ func (p *peering) awaitAdmitted(ctx context.Context, method string) error {
 		return nil
 	}
 	select {
-	case <-p.core.Admission.admitted:
+	case <-p.core.Admission.WhenAdmitted():
 		return nil
 	case <-ctx.Done():
 		return status.FromContextError(ctx.Err()).Err()
@@ -99,11 +96,7 @@ func (p *peering) greeted(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo
 // introduceTo introduces this node to another, and returns nil if the two may talk.
 func (p *peering) introduceTo(ctx context.Context, node uint64, wait bool) error {
 	a := p.core.Admission
-	conn, err := p.conn(node)
-	if err != nil {
-		return err
-	}
-	resp, err := placementpb.NewNodesClient(conn).Introduce(ctx, a.Introduction(node), grpc.WaitForReady(wait))
+	resp, err := p.carry(ctx, a.Introduction(node), wait)
 	if err != nil {
 		a.Unreachable(node)
 		return err
@@ -111,53 +104,29 @@ func (p *peering) introduceTo(ctx context.Context, node uint64, wait bool) error
 	return a.Take(node, resp)
 }
 
+func (p *peering) carry(ctx context.Context, r *placementpb.IntroduceRequest, wait bool) (*placementpb.IntroduceResponse, error) {
+	conn, err := p.conn(r.To)
+	if err != nil {
+		return nil, err
+	}
+	return placementpb.NewNodesClient(conn).Introduce(ctx, r, grpc.WaitForReady(wait))
+}
+
 // introduce returns when this node may talk to the sequencer. Errors are those of
 // Members.Excluded, and the end of ctx.
 func (p *peering) introduce(ctx context.Context) error {
-	c := p.core
-	awaited := c.Admission.Awaited()
-	if len(awaited) > 0 {
-		c.log.Info("waiting for peers to verify this member's identity", zap.Int("peers", len(awaited)))
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	var asking sync.WaitGroup
-	defer asking.Wait()
-	defer cancel()
-	for _, node := range awaited {
-		// It may neither answer nor refuse a connection.
-		defer time.AfterFunc(p.n.cfg.ElectionTimeout, func() { c.Admission.Unreachable(node) }).Stop()
-		asking.Go(func() { p.keepIntroducing(ctx, node) })
-	}
+	c, g := p.core, background.NewGroup(background.System{})
+	defer g.Wait()
+	defer g.Stop()
+	c.Admission.Start(g, func(r *placementpb.IntroduceRequest, wait bool, done func(*placementpb.IntroduceResponse, error)) func() {
+		g.Go(func(t *background.Task) { done(p.carry(t.Context(), r, wait)) })
+		return nil
+	})
 	select {
-	case <-c.Admission.ready:
-	case <-c.Members.excluded.Done():
+	case <-c.Admission.WhenReady():
+	case <-c.Members.WhenExcluded().Done():
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	return c.Members.Excluded()
-}
-
-// keepIntroducing asks a node until it accepts this one.
-func (p *peering) keepIntroducing(ctx context.Context, node uint64) {
-	log := p.core.log.With(zap.Stringer("node", placementpb.NodeID(node)))
-	again := time.NewTicker(askAgainAfter)
-	defer again.Stop()
-	var failing, wiped episode
-	for first := true; ; first = false {
-		switch err := p.introduceTo(ctx, node, !first); {
-		case err == nil, ctx.Err() != nil, p.core.Members.Excluded() != nil:
-			return
-		case errors.As(err, new(otherDirectoryError)):
-			if wiped.begins(err) {
-				log.Warn("peer has lost its data and was rejected; waiting for another peer")
-			}
-		case !first && failing.begins(err):
-			log.Warn("peer has not accepted this member; retrying", zap.Error(err))
-		}
-		select {
-		case <-again.C:
-		case <-ctx.Done():
-			return
-		}
-	}
 }

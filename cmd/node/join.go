@@ -17,14 +17,16 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/placement/discovery"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/peernet"
 )
 
-// discoverTimeouts is for how many election timeouts a new node looks for its cluster.
-const discoverTimeouts = 5
+// lookupTimeout bounds the resolution of a member's host names.
+const lookupTimeout = 2 * time.Second
 
 // Discover implements placementpb.NodesServer.
 func (s nodesServer) Discover(_ context.Context, r *placementpb.DiscoverRequest) (*placementpb.DiscoverResponse, error) {
@@ -56,16 +58,8 @@ func (n *Node) configureJoin(ctx context.Context, cluster config.Cluster, cc *Co
 	cc.Engine.MustExist = false
 	// The node can roll back as far as the others, and replacing members does not raise the version.
 	cc.Engine.ClusterVersion = uint32(discoveredVersion(found.StoredVersion))
-	switch {
-	case self.Started():
-		return BootstrappedError{self.NodeId}
-	case self.Role.Leaving():
-		return RemovedError{self.NodeId}
-	case found.Members.Generation() == 0 && found.ClusterId != cluster.ID:
-		return fmt.Errorf("member %x is a founder of cluster %x: start it with the --initial-cluster and --initial-cluster-token of the others",
-			self.NodeId, found.ClusterId)
-	case found.Members.Generation() == 0:
-		return nil // a founder that starts late
+	if added, err := membership.CheckJoin(found, self, cluster.ID); !added {
+		return err
 	}
 	n.log.Info("joining an existing cluster",
 		zap.Stringer("cluster-id", placementpb.NodeID(found.ClusterId)), zap.Stringer("member-id", placementpb.NodeID(self.NodeId)))
@@ -79,7 +73,7 @@ func (n *Node) configureJoin(ctx context.Context, cluster config.Cluster, cc *Co
 func (n *Node) discover(ctx context.Context, cluster config.Cluster) (*placementpb.DiscoverResponse, *placementpb.Node, error) {
 	own := urlStrings(n.cfg.InitialAdvertisePeerURLs)
 	slices.Sort(own)
-	deadline := time.Now().Add(discoverTimeouts * n.cfg.ElectionTimeout)
+	deadline := time.Now().Add(discovery.Timeouts * n.cfg.ElectionTimeout)
 	for {
 		var unreachable []error
 		var answered *placementpb.DiscoverResponse
@@ -133,7 +127,7 @@ func memberAt(ctx context.Context, l *placementpb.NodeList, sortedURLs []string)
 
 // resolved returns the URLs with their hosts replaced by addresses, or nil if that fails.
 func resolved(ctx context.Context, texts []string) (out []string) {
-	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	urls, err := types.NewURLs(texts)
 	if err != nil {

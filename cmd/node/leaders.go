@@ -28,7 +28,7 @@ func wireLeaders(c *Core) {
 	var since stats.Usage
 	c.Leaders = leaders.New(leaders.Config{
 		NodeID: c.NodeID, Plan: c.cfg.Leaders, ElectionTimeout: c.cfg.electionTimeout(),
-		Survey: surveyOf(c), Local: c.Ranges.Leaders,
+		Survey: surveyOf(c.Frontend), Local: c.Ranges.Leaders,
 		Transfer:          remote.Leaders{Ranges: c.Cluster.Ranges}.StartTransfer,
 		Voters:            func(rangeID uint64) []*rangepb.Replica { return c.Cluster.Descriptor(rangeID).Voters() },
 		Sequencer:         c.Meta.Leader,
@@ -49,10 +49,6 @@ func wireLeaders(c *Core) {
 // descriptors or memory.
 func unfitToLead(c *Core) bool { return c.LowSpace() || c.engine.IsShort() || c.pulse.Stalled() }
 
-func surveyOf(c *Core) leaders.Survey {
-	s := leaders.Survey{ClusterID: c.ClusterID, NodeID: c.NodeID, Members: c.Members.Known, Call: c.Cluster.Ranges.Call}
-	if !c.diskless() {
-		s.Local = c.NodeLoad
-	}
-	return s
+func surveyOf(f *Frontend) leaders.Survey {
+	return leaders.Survey{ClusterID: f.ClusterID, NodeID: f.NodeID, Members: f.Members.Known, Call: f.Keyspace.Ranges.Call, Local: f.local.load}
 }

@@ -10,7 +10,7 @@ import (
 // gives up when too few nodes are left for a sequencer, because none can lead then.
 func (n *Node) leave(ctx context.Context) {
 	c := n.core
-	if n.alone() || n.peering.others.few() || c.Err() != nil || c.Members.wasRemoved() {
+	if c.Members.Alone() || n.peering.others.few() || c.Err() != nil || c.Members.WasRemoved() {
 		return
 	}
 	few := n.peering.others.becomeFew()

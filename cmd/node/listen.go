@@ -39,7 +39,7 @@ func isLeftBehind(path string) bool {
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
-func (n *Node) listen() error {
+func (n *process) listen() error {
 	openFiles, connections, err := shareDescriptors(descriptorLimit())
 	if err != nil {
 		return err
@@ -90,7 +90,7 @@ func (n *Node) listen() error {
 
 // listenForPeers listens for the other nodes of the cluster, if that is not done yet. The
 // flags may not name them any more when the data does.
-func (n *Node) listenForPeers() error {
+func (n *process) listenForPeers() error {
 	if n.peerListeners != nil {
 		return nil
 	}
@@ -128,13 +128,13 @@ func realPort(advertised []url.URL, u url.URL, l net.Listener) []url.URL {
 	return out
 }
 
-func (n *Node) closeListeners() {
+func (n *process) closeListeners() {
 	for _, l := range slices.Concat(n.listeners, n.webListeners, n.metricsListeners, n.peerListeners) {
 		_ = l.Close() // given up
 	}
 }
 
-func (n *Node) closePeerListeners() {
+func (n *process) closePeerListeners() {
 	for _, l := range n.peerListeners {
 		_ = l.Close() // given up
 	}

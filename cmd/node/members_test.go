@@ -12,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
 )
@@ -76,7 +75,7 @@ func TestDirectoryWithoutNodesGetsOne(t *testing.T) {
 		} else if err := closer.Close(); err != nil {
 			return err
 		}
-		return errors.Join(db.Delete(row, pebble.NoSync), db.Delete(incarnationKey, pebble.Sync))
+		return errors.Join(db.Delete(row, pebble.NoSync), db.Delete(keys.Node("incarnation"), pebble.Sync))
 	})
 	n = restarted(t, disk, nil)
 	defer closeTest(t, n)
@@ -95,7 +94,7 @@ func TestOtherDirectoryOfANodeIsRefused(t *testing.T) {
 	n := restarted(t, disk, nil)
 	closeTest(t, n)
 	withEngine(t, disk, func(db *pebble.DB) error {
-		return db.Set(incarnationKey, sealIncarnation(make([]byte, meta.IncarnationBytes)), pebble.Sync)
+		return db.Delete(keys.Node("incarnation"), pebble.Sync) // the next start draws another
 	})
 	_, err := Start(t.Context(), testConfig(disk))
 	var refused BootstrappedError
@@ -110,9 +109,14 @@ func TestDamagedIncarnationIsDamage(t *testing.T) {
 	disk := vfs.NewMem()
 	closeTest(t, restarted(t, disk, nil))
 	withEngine(t, disk, func(db *pebble.DB) error {
-		row := sealIncarnation(make([]byte, meta.IncarnationBytes))
+		row, closer, err := db.Get(keys.Node("incarnation"))
+		if err != nil {
+			return err
+		}
+		defer closer.Close()
+		row = bytes.Clone(row)
 		row[5] ^= 1
-		return db.Set(incarnationKey, row, pebble.Sync)
+		return db.Set(keys.Node("incarnation"), row, pebble.Sync)
 	})
 	if _, err := Start(t.Context(), testConfig(disk)); !errors.Is(err, engine.ErrDamaged) {
 		t.Fatalf("the start ended with %v", err)

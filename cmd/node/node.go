@@ -7,13 +7,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-	"go.etcd.io/etcd/client/pkg/v3/transport"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
@@ -23,7 +19,6 @@ import (
 	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
-	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -41,75 +36,22 @@ type Config struct {
 
 // Node is a running node.
 type Node struct {
-	cfg  Config
-	log  *zap.Logger
+	*process
 	core *Core
-
-	server  *proxy.Server
-	metrics *proxy.Metrics
-	// guard and passwords are of authentication, tokens what users get.
-	guard     *proxy.Guard
-	tokens    auth.Tokens
-	passwords *auth.Passwords
-	// listeners are for clients, the first is ClientAddr; webListeners and
-	// metricsListeners for HTTP alone and for metrics and health; peerListeners for the
-	// other nodes of a cluster.
-	listeners, webListeners, metricsListeners, peerListeners []net.Listener
-	// peerTLS protects the connections between them, if their URLs are https.
-	peerTLS transport.TLSInfo
 	// peering is the way to the other nodes.
 	peering *peering
 	// force is --force-new-cluster.
 	force *datadir.Force
-	// openFiles is how many file descriptors the engine may use for its tables.
-	openFiles int
-	// tasks is the background work, and running the goroutines that serve the network.
-	tasks   *background.Group
-	running sync.WaitGroup
-	// draining ends the Watch streams, stopping the background work.
-	draining chan struct{}
-	stopping chan struct{}
-	// giveUp ends the start, if it still goes on.
-	giveUp    context.CancelFunc
-	failed    chan error
-	failOnce  sync.Once
-	fault     atomic.Pointer[error]
-	closeOnce sync.Once
-}
-
-// newNode returns a node of which nothing runs yet.
-func newNode(cfg Config) (_ *Node, err error) {
-	cfg.EnsureDefaults()
-	if cfg.Logger == nil {
-		cfg.Logger = zap.NewNop()
-	}
-	if cfg.FS == nil {
-		cfg.FS = vfs.Default
-	}
-	n := &Node{
-		cfg: cfg, log: cfg.Logger, metrics: proxy.NewMetrics(), tasks: background.NewGroup(background.System{}),
-		draining: make(chan struct{}), stopping: make(chan struct{}), failed: make(chan error, 1),
-	}
-	n.force = forceOf(n)
-	// Its keys first: what is asked for and cannot be had is found before the data is
-	// touched.
-	if n.tokens, err = auth.NewTokens(cfg.AuthToken, time.Duration(cfg.AuthTokenTTLSeconds)*time.Second, n.log); err != nil {
-		return nil, fmt.Errorf("--auth-token=%s: %w", cfg.AuthToken, err)
-	}
-	if n.passwords, err = auth.NewPasswords(cfg.BcryptCost); err != nil {
-		return nil, err
-	}
-	return n, nil
 }
 
 // Start opens the data directory, starts the node and returns when it serves
 // clients. It answers probes and metrics earlier, while it waits for a quorum.
 func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
-	n, err := newNode(cfg)
-	if err != nil {
+	n := &Node{}
+	if n.process, err = newProcess(cfg); err != nil {
 		return nil, err
 	}
-	cfg = n.cfg
+	cfg, n.force = n.cfg, forceOf(n)
 	if err := n.force.Run(ctx); err != nil {
 		return nil, err
 	}
@@ -141,7 +83,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.force.Disarm()
-	n.guard = n.core.guard(n.tokens, cfg.ClientTLS.ClientCertAuth)
+	n.use(n.core.Frontend)
 	if err := n.run(ctx); err != nil {
 		// A node that is asked to end while it starts hands its revisions over, too, and
 		// leaves no gap.
@@ -190,17 +132,16 @@ func (n *Node) begin(ctx context.Context) error {
 	n.background(n.tendKnown)
 	n.background(func() { c.Ranges.Prefetch(n.stopping) })
 	n.background(func() { c.engine.Tend(n.stopping) })
-	n.background(n.watchMembership)
 	// Probes are answered before anything that waits for other nodes.
 	ready := make(chan struct{})
-	if err := n.serve(ready); err != nil {
+	if err := n.serve(n.services(), ready); err != nil {
 		return err
 	}
 	if err := n.peering.begin(ctx); err != nil {
 		return err
 	}
 	c.Begin()
-	if err := n.join(ctx); err != nil {
+	if err := runTask(ctx, func(t *background.Task) error { return c.Join(t, n.self()) }); err != nil {
 		return err
 	}
 	c.StartMemberTasks(n.tasks)
@@ -208,9 +149,6 @@ func (n *Node) begin(ctx context.Context) error {
 	close(ready)
 	return nil
 }
-
-// background runs fn until the node stops.
-func (n *Node) background(fn func()) { n.running.Go(fn) }
 
 // tendKnown takes the keys that were there at the start into the filter of known
 // keys, 200,000 a second, and looks now and then whether there is more to do.
@@ -261,30 +199,18 @@ func (n *Node) watchStore() {
 	}
 }
 
-// fail reports the fault that ends the node, or its start.
-func (n *Node) fail(err error) {
-	n.failOnce.Do(func() {
-		if !errors.As(err, new(RemovedError)) {
-			n.log.Error("fatal error; stopping the node", zap.Error(err))
-		}
-		n.fault.Store(&err)
-		n.failed <- err
-		n.giveUp()
-	})
-}
-
 // askAgainAfter is the pause before S is asked again when it does not serve.
 const askAgainAfter = retry.Pause
 
 // current asks S for the current revision and the compacted one, under a permit (R9);
 // while S does not serve (no leader, a hand-over) it is asked again.
 // router.ErrStalePermit.
-func (c *Core) current(ctx context.Context, permit uint64) (revision, compacted int64, err error) {
+func (c *Frontend) current(ctx context.Context, permit uint64) (revision, compacted int64, err error) {
 	return c.currentUnless(ctx, permit, nil)
 }
 
 // currentUnless is current, but returns errContactLost when lost is closed.
-func (c *Core) currentUnless(ctx context.Context, permit uint64, lost <-chan struct{}) (revision, compacted int64, err error) {
+func (c *Frontend) currentUnless(ctx context.Context, permit uint64, lost <-chan struct{}) (revision, compacted int64, err error) {
 	type answer struct {
 		a   *placementpb.QueryAnswer
 		err error
@@ -318,9 +244,9 @@ func (c *Core) currentUnless(ctx context.Context, permit uint64, lost <-chan str
 		case <-ctx.Done():
 			withdraw()
 			return 0, 0, ctx.Err()
-		case <-c.storeFailed():
+		case <-c.local.failed:
 			withdraw()
-			return 0, 0, fmt.Errorf("%w (%w)", router.ErrStopped, c.Store.Err())
+			return 0, 0, fmt.Errorf("%w (%w)", router.ErrStopped, c.local.err())
 		}
 		select {
 		case <-time.After(askAgainAfter):
@@ -329,19 +255,6 @@ func (c *Core) currentUnless(ctx context.Context, permit uint64, lost <-chan str
 		}
 	}
 }
-
-// ClientAddr is the address of the first client listener, as a client dials it:
-// host and port, or unix:PATH.
-func (n *Node) ClientAddr() string {
-	addr := n.listeners[0].Addr()
-	if addr.Network() == "unix" {
-		return "unix:" + addr.String()
-	}
-	return addr.String()
-}
-
-// Err delivers the fault that ended the node, if one does.
-func (n *Node) Err() <-chan error { return n.failed }
 
 // Core returns the parts of the node below its listeners, for tests.
 func (n *Node) Core() *Core { return n.core }

@@ -32,7 +32,7 @@ func (s nodesServer) Load(_ context.Context, r *placementpb.LoadRequest) (*place
 
 // NodeLoads asks all nodes how busy they are. It returns what those say that answer before ctx
 // ends, by their ids.
-func (c *Core) NodeLoads(ctx context.Context) map[uint64]*placementpb.NodeLoad {
+func (c *Frontend) NodeLoads(ctx context.Context) map[uint64]*placementpb.NodeLoad {
 	answered := make(chan leaders.Loads, 1)
 	cancel := surveyOf(c).Start(awaitFor, func(loads leaders.Loads) { answered <- loads })
 	defer context.AfterFunc(ctx, cancel)()

@@ -46,7 +46,7 @@ type peering struct {
 // connect makes the peering of a node (CoreConfig.Connect). Nothing is sent
 // or taken before begin.
 func (n *Node) connect(c *Core) (*Peers, error) {
-	p := &peering{n: n, core: c, others: newLinkedNodes(c.NodeID, c.founding.metaVoters())}
+	p := &peering{n: n, core: c, others: newLinkedNodes(c.NodeID, c.founding.MetaVoters())}
 	n.peering = p
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.transport = transport.New(transport.Config{
@@ -169,9 +169,10 @@ func (p *peering) begin(ctx context.Context) error {
 	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c})
 	placementremote.NewServer(placementremote.ServerConfig{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Logger: p.n.log,
-		Member: func(node uint64) bool { return p.transport.Conn(node) != nil }, Proxy: c.admitProxy,
+		Member: func(node uint64) bool { return p.transport.Conn(node) != nil },
+		Proxy:  func(id uint64) error { return c.Members.AdmitProxy(id, c.Version.Version) },
 	}).Register(p.server)
-	p.n.metrics.Registry().MustRegister(memberCollector{c.Members}, peerCollector{c.NodeID, p.transport}, sequencerCollector{c.Placement})
+	p.n.metrics.Registry().MustRegister(memberCollector{c.NodeID, c.Members.View}, peerCollector{c.NodeID, p.transport}, sequencerCollector{c.Placement})
 	c.Members.Observe(p.followMembers)
 	if err := p.introduce(ctx); err != nil {
 		return err

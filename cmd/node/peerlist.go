@@ -91,6 +91,3 @@ func describeMembers(l *placementpb.NodeList) []string {
 	}
 	return out
 }
-
-// alone reports whether this node is the only member.
-func (n *Node) alone() bool { return len(n.core.Members.Known()) == 1 && !n.core.diskless() }

@@ -15,7 +15,7 @@ import (
 )
 
 // peerNetwork configures the connections to other nodes. Call it after listenForPeers.
-func (n *Node) peerNetwork() peernet.Config {
+func (n *process) peerNetwork() peernet.Config {
 	return peernet.Config{
 		ElectionTimeout: n.cfg.ElectionTimeout,
 		ClientTLS: func() (*tls.Config, error) {
@@ -31,7 +31,7 @@ func (n *Node) peerNetwork() peernet.Config {
 }
 
 // peerServerTLS returns the TLS settings of the peer port, without the check of the caller's address.
-func (n *Node) peerServerTLS() (*tls.Config, error) {
+func (n *process) peerServerTLS() (*tls.Config, error) {
 	config, err := n.peerTLS.ServerConfig()
 	if err != nil {
 		return nil, fmt.Errorf("TLS between nodes: %w", err)
@@ -42,7 +42,7 @@ func (n *Node) peerServerTLS() (*tls.Config, error) {
 
 // bindForPeers listens on a peer URL. It does not use etcd's TLS listener, which stops for good at
 // the first failed accept.
-func (n *Node) bindForPeers(u url.URL, refused *refusals) (net.Listener, error) {
+func (n *process) bindForPeers(u url.URL, refused *refusals) (net.Listener, error) {
 	if !config.IsSecure(u) {
 		return n.bind(u)
 	}

@@ -11,30 +11,22 @@ import (
 )
 
 // placementAdmin implements proxy.Placement.
-type placementAdmin struct{ core *Core }
+type placementAdmin struct{ front *Frontend }
 
 func (p placementAdmin) Ask(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {
 	return ask(ctx, func(done func(*placementpb.PlacementResult, error)) func() {
-		return p.core.Members.client.Placement(r, done)
+		return p.front.Client.Placement(r, done)
 	})
 }
 
-func (p placementAdmin) Nodes() *placementpb.NodeList { return p.core.Members.List() }
+func (p placementAdmin) Nodes() *placementpb.NodeList { return p.front.Members.List() }
 
-func (p placementAdmin) MetaVoters() (nodes []uint64) {
-	if voters := p.core.Meta.voters.Load(); voters != nil {
-		list := p.Nodes()
-		for _, replica := range *voters {
-			nodes = append(nodes, list.MetaNode(replica))
-		}
-	}
-	return nodes
-}
+func (p placementAdmin) MetaVoters() []uint64 { return p.front.Meta.VoterNodes() }
 
 func (p placementAdmin) ReplicaFigures(ctx context.Context, node uint64, rangeIDs []uint64) ([]*placementpb.ReplicaFigures, error) {
 	resp, answered := &placementpb.ReplicaFiguresResponse{}, make(chan error, 1)
-	cancel := p.core.Cluster.Ranges.Call(node, placementpb.Nodes_ReplicaFigures_FullMethodName,
-		&placementpb.ReplicaFiguresRequest{ClusterId: p.core.ClusterID, RangeIds: rangeIDs}, resp, awaitFor, func(err error) { answered <- err })
+	cancel := p.front.Keyspace.Ranges.Call(node, placementpb.Nodes_ReplicaFigures_FullMethodName,
+		&placementpb.ReplicaFiguresRequest{ClusterId: p.front.ClusterID, RangeIds: rangeIDs}, resp, awaitFor, func(err error) { answered <- err })
 	defer context.AfterFunc(ctx, cancel)()
 	if err := <-answered; err != nil {
 		return nil, err

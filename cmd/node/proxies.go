@@ -2,13 +2,11 @@ package node
 
 import (
 	"context"
-	"errors"
 	"runtime"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -19,32 +17,19 @@ type proxiesServer struct {
 	core *Core
 }
 
-// admitProxy returns why a standalone proxy may not talk to the sequencer on this node, or nil.
-func (c *Core) admitProxy(id uint64) error {
-	switch members := c.Members.List(); {
-	case members.Get(id) != nil || members.Removed(id):
-		return errors.New("its id is that of a member; restart the proxy")
-	// Before the first cut, only the data directory tells the version.
-	case c.Version.Current() == placementpb.Version1, placementpb.VersionOf(c.engine.ClusterVersion()) < placementpb.Version2:
-		return errProxyVersion
-	}
-	return nil
-}
-
 // Describe implements placementpb.ProxiesServer.
 func (s proxiesServer) Describe(context.Context, *placementpb.DescribeMemberRequest) (*placementpb.MemberDescription, error) {
-	c := s.core
+	return s.core.Describe(), nil
+}
+
+// Describe returns what a standalone proxy learns from this member.
+func (c *Core) Describe() *placementpb.MemberDescription {
 	d := &placementpb.MemberDescription{
-		ClusterId: c.ClusterID, Members: c.Members.List(), ClusterVersion: uint32(c.Version.Current()), QuotaBytes: max(c.cfg.QuotaBytes, 0),
-	}
-	// A proxy tells clusters apart by incarnations, so it needs this one before it is on record.
-	if self := d.Members.Get(c.NodeID); self != nil && !self.Started() {
-		d.Members = proto.CloneOf(d.Members)
-		d.Members.Get(c.NodeID).Incarnation = c.Incarnation()
+		ClusterId: c.ClusterID, Members: c.Members.ForProxy(), ClusterVersion: uint32(c.Version.Current()), QuotaBytes: max(c.cfg.QuotaBytes, 0),
 	}
 	d.DbSize, d.DbSizeInUse = c.Size()
 	d.Committed, d.Applied = c.Meta.Indexes()
-	return d, nil
+	return d
 }
 
 // proxySnapshotChunkBytes is the size of a snapshot's parts on their way to a proxy.

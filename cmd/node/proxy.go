@@ -7,46 +7,40 @@ import (
 	"net/url"
 	"os"
 	"slices"
-	"sync/atomic"
-	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/discovery"
 	placementremote "github.com/hawser-kv/hawser/placement/remote"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/range/transport"
 )
 
-// Proxy is a running standalone proxy: a node's listeners and services over a core without a disk.
+// Proxy is a running standalone proxy: a node's listeners and services over a frontend alone.
 type Proxy struct {
-	n     *Node
-	seeds []url.URL
-	conns *transport.Direct
-	link  *placementremote.Link
-	// member is the newest description of a member, normally the sequencer's node.
-	member atomic.Pointer[placementpb.MemberDescription]
-	// replacement belongs to watchCluster.
-	replacement replacement
-	// certificates is the temporary directory of generated certificates, or empty.
-	certificates string
+	*process
+	cluster *discovery.Cluster
+	conns   *transport.Direct
+	link    *placementremote.Link
+	// certificateDir is the temporary directory of generated certificates, or empty.
+	certificateDir string
 }
 
 // StartProxy finds the cluster at one of the seeds, which are peer URLs, and returns when the proxy
 // serves clients. Once the cluster is found, it answers probes and metrics.
 func StartProxy(ctx context.Context, cfg Config, seeds []url.URL) (_ *Proxy, err error) {
-	n, err := newNode(cfg)
-	if err != nil {
+	p := &Proxy{}
+	if p.process, err = newProcess(cfg); err != nil {
 		return nil, err
 	}
-	p := &Proxy{n: n, seeds: seeds}
-	ctx, n.giveUp = context.WithCancel(ctx)
-	defer n.giveUp()
-	if err = p.start(ctx); err != nil {
-		if fault := n.fault.Load(); fault != nil {
+	ctx, p.giveUp = context.WithCancel(ctx)
+	defer p.giveUp()
+	if err = p.start(ctx, seeds); err != nil {
+		if fault := p.fault.Load(); fault != nil {
 			err = *fault
 		}
 		p.stop()
@@ -55,82 +49,70 @@ func StartProxy(ctx context.Context, cfg Config, seeds []url.URL) (_ *Proxy, err
 	return p, nil
 }
 
-func (p *Proxy) start(ctx context.Context) error {
-	n := p.n
-	if err := p.listen(); err != nil {
+func (p *Proxy) start(ctx context.Context, seeds []url.URL) error {
+	if err := p.listenForClients(); err != nil {
 		return err
 	}
-	p.conns = transport.NewDirect(n.peerNetwork())
-	found, err := p.discover(ctx)
+	p.conns = transport.NewDirect(p.peerNetwork())
+	err := runTask(ctx, func(t *background.Task) (err error) {
+		p.cluster, err = discovery.Find(t, p.discoveryConfig(seeds))
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	p.member.Store(found)
+	found := p.cluster.Description()
 	p.conns.SetCluster(found.ClusterId)
-	if err := p.openCore(found); err != nil {
+	if err := p.openFrontend(found); err != nil {
 		return err
 	}
-	c := n.core
-	n.log.Info("joining the cluster as a proxy",
-		zap.Stringer("cluster-id", placementpb.NodeID(c.ClusterID)), zap.Stringer("proxy-id", placementpb.NodeID(c.NodeID)))
-	c.Watch.Start()
+	f := p.front
+	p.log.Info("joining the cluster as a proxy",
+		zap.Stringer("cluster-id", placementpb.NodeID(f.ClusterID)), zap.Stringer("proxy-id", placementpb.NodeID(f.NodeID)))
+	f.Watch.Start()
 	ready := make(chan struct{})
-	tune := n.cfg.TuneServer
-	n.cfg.TuneServer = func(sc *proxy.Config) {
-		p.replaceStorage(sc)
-		if tune != nil {
-			tune(sc)
-		}
-	}
-	if err := n.serve(ready); err != nil {
+	if err := p.serve(p.services(), ready); err != nil {
 		return err
 	}
-	c.Members.Observe(p.followMembers)
-	p.link.Begin(c.Client)
-	n.background(p.tick)
-	n.background(p.watchCluster)
-	n.background(n.watchMembership)
-	c.watchdog().Start(n.tasks)
-	// The answer follows the first cut, which says whether authentication is on.
-	if _, _, err := c.current(ctx, placementpb.Unchecked); err != nil {
-		return fmt.Errorf("waiting for the sequencer: %w", err)
+	f.Members.Observe(p.followMembers)
+	p.link.Begin(f.Client)
+	StartProxyTasks(p.tasks, f, p.cluster, p.fail)
+	if err := runTask(ctx, f.AwaitSequencer); err != nil {
+		return err
 	}
-	c.Meta.contact.Heard()
 	close(ready)
 	return nil
 }
 
-// listen loads the certificates and opens the client ports.
-func (p *Proxy) listen() (err error) {
-	n := p.n
-	if n.cfg.ClientAutoTLS || n.cfg.PeerAutoTLS {
-		if p.certificates, err = os.MkdirTemp("", "hawser-proxy-"); err != nil {
+// listenForClients loads the certificates and opens the client ports.
+func (p *Proxy) listenForClients() (err error) {
+	if p.cfg.ClientAutoTLS || p.cfg.PeerAutoTLS {
+		if p.certificateDir, err = os.MkdirTemp("", "hawser-proxy-"); err != nil {
 			return fmt.Errorf("--auto-tls and --peer-auto-tls need a temporary directory; set TMPDIR: %w", err)
 		}
-		n.cfg.DataDir = p.certificates
+		p.cfg.DataDir = p.certificateDir
 	}
 	// A proxy has no peer port, so the warning about client certificates on it does not apply.
-	dialer := &Node{cfg: n.cfg, log: n.log}
+	dialer := &process{cfg: p.cfg, log: p.log}
 	dialer.cfg.ClientTLS = config.Config{}.ClientTLS
-	if n.peerTLS, err = dialer.certificates("peer", n.cfg.PeerTLS, n.cfg.PeerAutoTLS, n.cfg.ListenPeerURLs); err != nil {
+	if p.peerTLS, err = dialer.certificates("peer", p.cfg.PeerTLS, p.cfg.PeerAutoTLS, p.cfg.ListenPeerURLs); err != nil {
 		return err
 	}
-	return n.listen()
+	return p.listen()
 }
 
-func (p *Proxy) openCore(found *placementpb.MemberDescription) (err error) {
-	n := p.n
+func (p *Proxy) openFrontend(found *placementpb.MemberDescription) error {
 	_, id := newIDs()
-	cc := n.coreConfig(config.Cluster{})
-	if n.cfg.Tune != nil {
-		n.cfg.Tune(&cc)
+	cc := p.frontendConfig()
+	if p.cfg.Tune != nil {
+		p.cfg.Tune(&cc)
 	}
-	p.link = placementremote.NewLink(placementremote.LinkConfig{ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Logger: n.log})
-	n.core, err = OpenProxyCore(cc, ProxyIdentity{ClusterID: found.ClusterId, NodeID: id, Members: found.Members}, &Peers{
+	p.link = placementremote.NewLink(placementremote.LinkConfig{ClusterID: found.ClusterId, NodeID: id, Proxy: true, Conn: p.sequencerConn, Logger: p.log})
+	f, err := OpenProxyFrontend(cc, ProxyIdentity{ClusterID: found.ClusterId, NodeID: id, Members: found.Members}, &Peers{
 		Sequencer: func(*placement.Service) client.Link { return p.link }, Followed: p.link.Followed, Conn: p.conns.Conn,
 	})
 	if err == nil {
-		n.guard = n.core.guard(n.tokens, n.cfg.ClientTLS.ClientCertAuth)
+		p.use(f)
 	}
 	return err
 }
@@ -143,44 +125,23 @@ func (p *Proxy) followMembers(l *placementpb.NodeList) {
 		urls[m.NodeId], ids = slices.Clone(m.PeerUrls), append(ids, m.NodeId)
 	}
 	if err := p.conns.SetMembers(urls); err != nil {
-		p.n.fail(err)
+		p.fail(err)
 		return
 	}
 	p.link.SetOthers(ids)
 }
 
-func (p *Proxy) tick() {
-	c := p.n.core
-	t := time.NewTicker(p.n.cfg.HeartbeatInterval)
-	defer t.Stop()
-	for {
-		select {
-		case <-p.n.stopping:
-			return
-		case <-t.C:
-			c.Cluster.Tick(c.cfg.ElectionTicks)
-		}
-	}
-}
-
-// ClientAddr is as Node.ClientAddr.
-func (p *Proxy) ClientAddr() string { return p.n.ClientAddr() }
-
-// Err delivers the fault that ended the proxy, if one does.
-func (p *Proxy) Err() <-chan error { return p.n.failed }
-
-// Core returns the parts of the proxy below its listeners, for tests. See OpenProxyCore.
-func (p *Proxy) Core() *Core { return p.n.core }
+// Frontend returns the parts of the proxy below its listeners, for tests.
+func (p *Proxy) Frontend() *Frontend { return p.front }
 
 // Close takes no new requests, ends the streams, lets running requests finish until ctx ends, and
 // stops the proxy. The fault that ended it, if any, is in the chain of the error.
 func (p *Proxy) Close(ctx context.Context) (err error) {
-	n := p.n
-	n.closeOnce.Do(func() {
-		close(n.draining)
-		err = n.drain(ctx)
+	p.closeOnce.Do(func() {
+		close(p.draining)
+		err = p.drain(ctx)
 		p.stop()
-		if fault := n.fault.Load(); fault != nil {
+		if fault := p.fault.Load(); fault != nil {
 			err = errors.Join(*fault, err)
 		}
 	})
@@ -189,16 +150,15 @@ func (p *Proxy) Close(ctx context.Context) (err error) {
 
 // stop ends whatever has been started.
 func (p *Proxy) stop() {
-	n := p.n
-	close(n.stopping)
-	n.tasks.Stop()
-	if n.server != nil {
-		n.server.Stop()
+	close(p.stopping)
+	p.tasks.Stop()
+	if p.server != nil {
+		p.server.Stop()
 	}
-	n.closeListeners()
-	if c := n.core; c != nil {
+	p.closeListeners()
+	if c := p.front; c != nil {
 		c.Router.Stop()
-		c.Cluster.Ranges.Close()
+		c.Keyspace.Ranges.Close()
 		c.Client.Stop()
 		p.link.Stop()
 		c.Watch.Stop()
@@ -206,11 +166,11 @@ func (p *Proxy) stop() {
 	if p.conns != nil {
 		p.conns.Stop()
 	}
-	n.running.Wait()
-	n.tasks.Wait()
-	if p.certificates != "" {
-		if err := os.RemoveAll(p.certificates); err != nil {
-			n.log.Warn("failed to remove the generated certificates", zap.Error(err))
+	p.running.Wait()
+	p.tasks.Wait()
+	if p.certificateDir != "" {
+		if err := os.RemoveAll(p.certificateDir); err != nil {
+			p.log.Warn("failed to remove the generated certificates", zap.Error(err))
 		}
 	}
 }

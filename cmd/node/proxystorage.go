@@ -13,19 +13,20 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 )
 
-// replaceStorage replaces the parts of a node's server configuration that need a disk.
-func (p *Proxy) replaceStorage(sc *proxy.Config) {
-	c := p.n.core
-	storage := proxyStorage{p}
-	sc.Storage, sc.Replicas, sc.Meta = storage, noReplicas{}, proxyMeta{&c.Meta, p}
-	sc.QuotaBytes = p.member.Load().QuotaBytes
-	sc.LocalRead = func() error { return nil } // a restart would not bring the cluster back
-	sc.Stats = c.watchStats
+// services returns what stands in for a member's data in etcd's services.
+func (p *Proxy) services() ownServices {
+	return ownServices{
+		Meta: proxyMeta{&p.front.Meta, p}, Storage: proxyStorage{p}, Replicas: noReplicas{}, Stats: p.front.watchStats,
+		QuotaBytes: p.cluster.Description().QuotaBytes, Inspector: p.startInspector(nil),
+		LocalRead: func() error { return nil }, // a restart would not bring the cluster back
+		Leases:    func() ([]int64, bool) { return nil, false },
+	}
 }
 
 // proxyMeta reports the indexes of the sequencer's node.
@@ -35,7 +36,7 @@ type proxyMeta struct {
 }
 
 func (m proxyMeta) Indexes() (committed, applied uint64) {
-	d := m.p.member.Load()
+	d := m.p.cluster.Description()
 	return d.Committed, d.Applied
 }
 
@@ -56,7 +57,7 @@ var (
 )
 
 func (s proxyStorage) Size() (total, inUse int64) {
-	d := s.p.member.Load()
+	d := s.p.cluster.Description()
 	return d.DbSize, d.DbSizeInUse
 }
 
@@ -65,7 +66,7 @@ func (proxyStorage) LowSpace() bool                             { return false }
 func (proxyStorage) Damaged() (ranges []uint64, outside bool)   { return nil, false }
 func (proxyStorage) WaitCompacted(context.Context, int64) error { return nil }
 
-func (s proxyStorage) BackupSource() proxy.BackupSource { return s.p.n.core.BackupSource() }
+func (s proxyStorage) BackupSource() proxy.BackupSource { return s.p.front.BackupSource() }
 
 func (proxyStorage) Defragment(context.Context) error {
 	return status.Error(codes.FailedPrecondition, "hawser: a proxy has no storage to defragment; send the request to the members (etcdctl defrag --cluster)")
@@ -75,20 +76,20 @@ func (s proxyStorage) CompactionHash(ctx context.Context, rev, compacted int64) 
 	if rev <= 0 {
 		return nil, nil
 	}
-	c := s.p.n.core
-	return checkClientOf(c).CompactionHash(ctx, c.Members.Known(), rev, compacted), nil
+	f := s.p.front
+	return checkClientOf(f).CompactionHash(ctx, f.Members.Known(), rev, compacted), nil
 }
 
 // SaveSnapshot has a member build the snapshot. The sequencer's node is asked last.
 func (s proxyStorage) SaveSnapshot(ctx context.Context, _ func()) (_ proxy.SnapshotFile, err error) {
-	c := s.p.n.core
+	c := s.p.front
 	var nodes []uint64
 	for _, m := range c.Members.Known() {
 		if m.Started() && m.NodeId != c.Meta.Leader() {
 			nodes = append(nodes, m.NodeId)
 		}
 	}
-	nodes = slices.DeleteFunc(append(nodes, c.Meta.Leader()), func(id uint64) bool { return id == 0 || c.Cluster.Ranges.Silent(id) })
+	nodes = slices.DeleteFunc(append(nodes, c.Meta.Leader()), func(id uint64) bool { return id == 0 || c.Keyspace.Ranges.Silent(id) })
 	err = status.Error(codes.Unavailable, "hawser: no member answers this proxy")
 	// A member that is cut off must not answer from its own data while another has a quorum.
 	for _, allowLocal := range []bool{false, true} {
@@ -106,7 +107,7 @@ func (s proxyStorage) SaveSnapshot(ctx context.Context, _ func()) (_ proxy.Snaps
 		}
 	}
 	if status.Code(err) == codes.Unavailable && c.Meta.contact.WhenLost().Err() != nil {
-		err = export.NeedsRecovery(fmt.Sprintf("no member gives this proxy a snapshot: %s (%s)", status.Convert(err).Message(), forcedAdvice))
+		err = export.NeedsRecovery(fmt.Sprintf("no member gives this proxy a snapshot: %s (%s)", status.Convert(err).Message(), discovery.ForcedAdvice))
 	}
 	return nil, err
 }
@@ -118,7 +119,7 @@ func (s proxyStorage) snapshotOn(ctx context.Context, node uint64, allowLocal bo
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var first *placementpb.ProxySnapshotChunk
-	stream, err := placementpb.NewProxiesClient(conn).Snapshot(ctx, &placementpb.ProxySnapshotRequest{ClusterId: s.p.n.core.ClusterID, AllowLocal: allowLocal})
+	stream, err := placementpb.NewProxiesClient(conn).Snapshot(ctx, &placementpb.ProxySnapshotRequest{ClusterId: s.p.front.ClusterID, AllowLocal: allowLocal})
 	if err == nil {
 		first, err = stream.Recv()
 	}

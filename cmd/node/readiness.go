@@ -17,14 +17,6 @@ const readinessPoll = 5 * time.Millisecond
 // readiness implements proxy.Readiness, and catchup.Node.
 type readiness struct{ c *Core }
 
-// readinessOf returns nil for a standalone proxy, which has no vote.
-func readinessOf(c *Core) proxy.Readiness {
-	if c.diskless() {
-		return nil
-	}
-	return readiness{c}
-}
-
 // Await implements proxy.Readiness. It waits for the revision even on a node that counts as caught
 // up, because one that was frozen has not measured its lag yet.
 func (r readiness) Await(ctx context.Context, revision int64) error {
@@ -78,10 +70,10 @@ func (r readiness) Corrupt(rangeID uint64) bool { return r.c.Ranges.Damaged.Has(
 
 func (r readiness) MetaIndexes() (committed, applied uint64) {
 	committed, applied = r.c.Meta.Indexes()
-	return max(committed, r.c.Meta.leaderCommitted.Load()), applied
+	return max(committed, r.c.Meta.LeaderCommitted()), applied
 }
 
-func (r readiness) MetaVoters() []uint64 { return *r.c.Meta.voters.Load() }
+func (r readiness) MetaVoters() []uint64 { return r.c.Meta.Voters() }
 
 func (r readiness) Members() *placementpb.NodeList { return r.c.Members.List() }
 

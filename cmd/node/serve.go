@@ -10,12 +10,40 @@ import (
 
 	"github.com/hawser-kv/hawser/cmd/version"
 	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/remote"
+	"github.com/hawser-kv/hawser/range/keys"
 )
 
-// serve starts answering probes and metrics. Clients are served once ready is closed.
-func (n *Node) serve(ready <-chan struct{}) error {
+// ownServices are the parts of proxy.Config in which a member and a standalone proxy differ.
+type ownServices struct {
+	Meta          proxy.Meta
+	Storage       proxy.Storage
+	Replicas      proxy.Replicas
+	Readiness     proxy.Readiness
+	Inspector     *inspect.Inspector
+	QuotaBytes    int64
+	Stats         func() proxy.Stats
+	BusiestRanges func() []uint64
+	LocalRead     func() error
+	Leases        func() (ids []int64, ok bool)
+}
+
+// services returns what a member's data adds to etcd's services.
+func (n *Node) services() ownServices {
 	c := n.core
+	c.Statistics.inspector = n.startInspector(c.measure)
+	return ownServices{
+		Meta: &c.Meta, Storage: c, Replicas: c.Ranges, Stats: c.Stats, BusiestRanges: c.busiestRanges,
+		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), Inspector: c.Statistics.inspector, Readiness: readiness{c},
+		LocalRead: func() error { return c.engine.ProbeRead(keys.Node("founding")) },
+		Leases:    c.localLeases,
+	}
+}
+
+// serve starts answering probes and metrics. Clients are served once ready is closed.
+func (n *process) serve(own ownServices, ready <-chan struct{}) error {
+	c := n.front
 	keepaliveInterval, keepaliveTimeout := n.cfg.ServerKeepalive()
 	var debug http.Handler
 	if n.cfg.EnablePprof {
@@ -28,31 +56,31 @@ func (n *Node) serve(ready <-chan struct{}) error {
 		Router: c.Router,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
 			Service: c.Watch, Current: c.currentOrLocal, Guard: n.guard,
-			Previous:         c.Cluster.history.Previous,
-			PreviousVersions: c.Cluster.history.PreviousVersions,
+			Previous:         c.Keyspace.History.Previous,
+			PreviousVersions: c.Keyspace.History.PreviousVersions,
 			FillHeader:       proxy.FillHeader(c.ClusterID, c.NodeID, &c.Meta),
 			FragmentBytes:    n.cfg.MaxRequestBytes + 512<<10,
 			Responses:        c.Router.Responses(),
 			Sent:             n.metrics.SentEvents,
 			Stopping:         n.draining,
 		}),
-		Meta: &c.Meta, Storage: c, Alarms: c.Alarms, Replicas: c.Ranges, Awaited: c.awaited, Metrics: n.metrics, Stats: c.Stats, BusiestRanges: c.busiestRanges,
-		Placement: placementAdmin{c}, NodeLoads: c.NodeLoads, TransferLeader: remote.Leaders{Ranges: c.Cluster.Ranges}.Transfer,
+		Meta: own.Meta, Storage: own.Storage, Replicas: own.Replicas, Stats: own.Stats, BusiestRanges: own.BusiestRanges,
+		QuotaBytes: own.QuotaBytes, Inspector: own.Inspector, Readiness: own.Readiness, LocalRead: own.LocalRead,
+		Alarms: c.Alarms, Awaited: c.awaited, Metrics: n.metrics, Ready: ready,
+		Placement: placementAdmin{c}, NodeLoads: c.NodeLoads, TransferLeader: remote.Leaders{Ranges: c.Keyspace.Ranges}.Transfer,
 		MaxRequestBytes: n.cfg.MaxRequestBytes, MaxTxnOps: n.cfg.MaxTxnOps,
 		MaxConcurrentStreams: n.cfg.MaxConcurrentStreams,
 		KeepaliveMinTime:     n.cfg.GRPCKeepAliveMinTime,
 		KeepaliveInterval:    keepaliveInterval, KeepaliveTimeout: keepaliveTimeout,
 		RequestTimeout: 5*time.Second + 2*n.cfg.ElectionTimeout, ElectionTimeout: n.cfg.ElectionTimeout,
-		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), ExtensiveMetrics: n.cfg.Metrics == "extensive", SlowRequest: n.cfg.WarningUnaryRequestDuration,
+		ExtensiveMetrics: n.cfg.Metrics == "extensive", SlowRequest: n.cfg.WarningUnaryRequestDuration,
 		NoGateway: n.cfg.NoGRPCGateway, Origins: n.cfg.CORS, Hosts: n.cfg.HostWhitelist, Debug: debug,
 		NoConsole: n.cfg.NoConsole, Diagnose: n.diagnose,
-		Inspector: n.startInspector(),
-		Ready:     ready, LocalRead: func() error { return c.engine.ProbeRead(foundingKey) }, Readiness: readinessOf(c),
 		Stalled: func() error {
 			_, err := c.watchdog().Check()
 			return err
 		},
-		Fallback: proxy.Fallback{Lost: c.Meta.contact.WhenLost, Leases: c.localLeases},
+		Fallback: proxy.Fallback{Lost: c.Meta.contact.WhenLost, Leases: own.Leases},
 		Logger:   n.log,
 	}
 	if n.cfg.TuneServer != nil {
@@ -74,7 +102,7 @@ func (n *Node) serve(ready <-chan struct{}) error {
 }
 
 // serveOn serves each of ls; one that fails ends the node.
-func (n *Node) serveOn(ls []net.Listener, serve func(net.Listener) error) {
+func (n *process) serveOn(ls []net.Listener, serve func(net.Listener) error) {
 	for _, l := range ls {
 		n.background(func() {
 			if err := serve(l); err != nil && !errors.Is(err, proxy.ErrServerStopped) {

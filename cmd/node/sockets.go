@@ -10,7 +10,7 @@ import (
 )
 
 // bind opens a listener without TLS, with the configured socket options.
-func (n *Node) bind(u url.URL) (net.Listener, error) {
+func (n *process) bind(u url.URL) (net.Listener, error) {
 	if network, address := config.ListenAddress(u); network == "tcp" && !n.cfg.SocketOpts.Empty() {
 		return transport.NewListenerWithOpts(address, "http", transport.WithSocketOpts(&n.cfg.SocketOpts))
 	}

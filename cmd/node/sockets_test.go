@@ -7,7 +7,7 @@ import (
 
 func TestPortIsSharedOnlyWithReusePort(t *testing.T) {
 	for _, reuse := range []bool{false, true} {
-		n := &Node{}
+		n := &process{}
 		n.cfg.SocketOpts.ReusePort = reuse
 		first, err := n.bind(anyPort[0])
 		if err != nil {

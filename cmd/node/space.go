@@ -32,6 +32,6 @@ func enforceQuota(c *Core, g *background.Group) {
 			revision, _ := c.Frontier.Revision()
 			return revision
 		},
-		Alone: func() bool { return len(c.Members.Known()) == 1 },
+		Alone: c.Members.Alone,
 	})
 }

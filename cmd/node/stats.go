@@ -13,11 +13,11 @@ func (c *Core) busiestRanges() []uint64 {
 }
 
 // watchStats returns the figures that need no disk.
-func (c *Core) watchStats() proxy.Stats {
+func (c *Frontend) watchStats() proxy.Stats {
 	watch := c.Watch.Stats()
 	_, compacted := c.Frontier.Revision()
 	return proxy.Stats{
-		Compacted: max(compacted, 0), PendingEvents: c.Watch.PendingEvents(), Feeds: c.Cluster.Feeds.Count(),
+		Compacted: max(compacted, 0), PendingEvents: c.Watch.PendingEvents(), Feeds: c.Keyspace.Feeds.Count(),
 		WatchStreams: watch.Streams, Watchers: watch.Watchers, SlowWatchers: watch.Behind,
 		HistoryReads: uint64(watch.Reads), HistoryRows: uint64(watch.ReadRows),
 	}

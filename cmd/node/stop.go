@@ -34,16 +34,16 @@ func (n *Node) Close(ctx context.Context) error {
 
 // drain lets running requests finish and stops the server. Whatever outlasts the request
 // timeout, such as a watch whose client does not read, is cut off, and that is no error.
-func (n *Node) drain(ctx context.Context) error {
+func (n *process) drain(ctx context.Context) error {
 	defer n.server.Stop()
-	if n.core.Members.Excluded() != nil {
+	if n.front.Members.Excluded() != nil {
 		// The cluster no longer answers this node, so no request that waits for it can finish.
-		n.core.Router.Stop()
-		n.core.Client.Stop()
+		n.front.Router.Stop()
+		n.front.Client.Stop()
 	}
 	limited, cancel := context.WithTimeout(ctx, n.server.RequestTimeout())
 	defer cancel()
-	delegated := drainDelegated(n.core.Router)
+	delegated := drainDelegated(n.front.Router)
 	err := n.server.Drain(limited)
 	select {
 	case <-delegated:
@@ -72,7 +72,7 @@ func (n *Node) end(why error, stop func() error) error {
 	stopped := make(chan error, 1)
 	go func() { stopped <- stop() }()
 	var abandon <-chan time.Time
-	if n.core.Members.wasRemoved() {
+	if n.core.Members.WasRemoved() {
 		abandon = time.After(giveUpTimeout)
 	}
 	var err error
@@ -109,7 +109,7 @@ func (n *Node) Kill() error {
 
 func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	c := n.core
-	handOver = handOver && !c.Members.wasRemoved()
+	handOver = handOver && !c.Members.WasRemoved()
 	if handOver && c.Err() == nil {
 		n.leave(ctx) // something may have come back meanwhile
 	}
@@ -138,7 +138,7 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	n.running.Wait()
 	n.tasks.Wait()
 	<-drainDelegated(c.Router) // they may have views of the engine
-	if c.Members.wasRemoved() {
+	if c.Members.WasRemoved() {
 		c.engine.Abandon() // its directory may be deleted at this moment
 	} else if handOver && c.Err() == nil {
 		n.flush(ctx)

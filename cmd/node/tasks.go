@@ -1,6 +1,8 @@
 package node
 
 import (
+	"context"
+	"errors"
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
@@ -22,6 +24,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	heartbeat := c.cfg.Store.TickInterval
 	awaitTicks := ticksOf(awaitFor, heartbeat)
 	g.Every(heartbeat, func(*background.Task) { c.Tick(awaitTicks) })
+	c.Members.Start(g, fail)
 	c.expirer.Start(g)
 	if c.cfg.Sequencer.SeparateLeaseTicks {
 		g.Every(leaseTick, func(*background.Task) { c.Placement.TickLeases() })
@@ -46,4 +49,14 @@ func (c *Core) StartMemberTasks(g *background.Group) {
 	enforceQuota(c, g)
 	c.Leaders.Start(g)
 	c.pulse.Start(g)
+}
+
+// runTask is background.Run for a task that can fail. If ctx ends the task, the error is that of ctx.
+func runTask(ctx context.Context, f func(*background.Task) error) error {
+	err := context.Canceled // unless the task runs
+	background.Run(ctx, func(t *background.Task) { err = f(t) })
+	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+		return ctx.Err()
+	}
+	return err
 }

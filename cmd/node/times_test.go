@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -27,7 +28,7 @@ func TestTimesKeepTheirLengthWhateverTheTick(t *testing.T) {
 		if err := c.Validate(); err != nil {
 			t.Fatal(err)
 		}
-		cc := (&Node{cfg: Config{Config: c}}).coreConfig(config.Cluster{Members: make([]config.Member, 1)})
+		cc := (&Node{process: &process{cfg: Config{Config: c}}}).coreConfig(config.Cluster{Members: make([]config.Member, 1)})
 		if cc.Store.TickInterval != tc.heartbeat {
 			t.Errorf("%v: a tick of %s", tc, cc.Store.TickInterval)
 		}
@@ -96,7 +97,7 @@ func TestExistingClusterNeedsData(t *testing.T) {
 
 // TestElectionTimeoutsFollowFromTheNodesSeed: of the meta group, and of the ranges.
 func TestElectionTimeoutsFollowFromTheNodesSeed(t *testing.T) {
-	c := &Core{cfg: CoreConfig{Seed: 29, ElectionTicks: 17}, founding: alone(1)}
+	c := &Core{Frontend: &Frontend{cfg: CoreConfig{Seed: 29, ElectionTicks: 17}}, founding: membership.Alone(1)}
 	if m, h := c.metaConfig(nil), c.hostConfig(); m.Seed != 29 || h.Seed != 29 || m.ElectionTicks != 17 || h.ElectionTicks != 17 {
 		t.Errorf("the meta group has seed %d and %d ticks, the ranges %d and %d", m.Seed, m.ElectionTicks, h.Seed, h.ElectionTicks)
 	}

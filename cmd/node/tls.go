@@ -23,7 +23,7 @@ import (
 // clientTLS returns what protects the addresses for clients, nil if none is to be. A file
 // that cannot be used is an error now, and not when the first client comes. Certificate
 // and key are read again for each connection, so they can be replaced at any time.
-func (n *Node) clientTLS() (*tls.Config, error) {
+func (n *process) clientTLS() (*tls.Config, error) {
 	urls := slices.Concat(n.cfg.ListenClientURLs, n.cfg.ListenClientHTTPURLs, n.cfg.ListenMetricsURLs)
 	if !slices.ContainsFunc(urls, config.IsSecure) {
 		return nil, nil
@@ -44,7 +44,7 @@ func (n *Node) clientTLS() (*tls.Config, error) {
 }
 
 // certificates completes and checks what protects a port, "client" or "peer".
-func (n *Node) certificates(port string, info transport.TLSInfo, auto bool, listening []url.URL) (transport.TLSInfo, error) {
+func (n *process) certificates(port string, info transport.TLSInfo, auto bool, listening []url.URL) (transport.TLSInfo, error) {
 	info.Logger = n.log
 	prefix := "" // of the port's flags
 	if port == "peer" {

@@ -5,18 +5,18 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/placement"
-	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/catchup"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/expiry"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/materialiser"
-	"github.com/hawser-kv/hawser/range/raftgroup"
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/shortage"
@@ -39,7 +39,11 @@ func (c *Core) wire() error {
 	}
 	wireSpace(c)
 	c.Ranges = host.New(c.hostConfig())
-	c.metaMember.raft = raftgroup.NewDriver(c.metaMember.group, c.Ranges.Snapshots.Carrier())
+	c.local = localData{
+		failed: c.engine.Fault.Failed(), err: c.Err, load: c.NodeLoad,
+		hasher: &c.Integrity.Hasher, pin: export.ForScan(c.engine, c.Ranges.PinVersions),
+	}
+	c.metaMember.UseCarrier(c.Ranges.Snapshots.Carrier())
 	if err := c.Ranges.Snapshots.Recover(ids); err != nil {
 		return c.explain("replicas of this node", err)
 	}
@@ -66,13 +70,11 @@ func (c *Core) wire() error {
 // wirePlacement opens the placement service with its meta group, and this node's
 // end of the conversation with the sequencer.
 func (c *Core) wirePlacement() (err error) {
-	c.Auth = auth.NewCopy()
-	c.Version.core = c
 	sc := c.cfg.Sequencer
-	sc.NewSecret = secretsFrom(c.cfg.Random)
-	sc.Replicas = c.founding.replicaTarget(c.cfg.Replicas)
+	sc.NewSecret = membership.SecretsFrom(c.cfg.Random)
+	sc.Replicas = c.founding.ReplicaTarget(c.cfg.Replicas)
 	if c.founding.Joined == nil {
-		sc.Bootstrap = c.founding.firstRanges(c.ClusterID, c.cfg.Boundaries)
+		sc.Bootstrap = c.founding.FirstRanges(c.ClusterID, c.cfg.Boundaries)
 	}
 	c.Placement, err = placement.Open(c.DB, placement.Config{
 		Sequencer: sc, ElectionTicks: c.cfg.ElectionTicks, Logger: c.log,
@@ -86,12 +88,13 @@ func (c *Core) wirePlacement() (err error) {
 	if id := c.Placement.ClusterID(); id != 0 && id != c.ClusterID {
 		return fmt.Errorf("the meta group is of cluster %x, the directory of %x: %w", id, c.ClusterID, engine.ErrOtherCluster)
 	}
-	c.Members.take(c.Placement.Members(), true)
-	c.Admission = newAdmission(c)
-	c.Meta.nodeID, c.Meta.members, c.Meta.service = c.NodeID, c.Members, c.Placement
-	if c.peers != nil {
-		c.Meta.followed = c.peers.Followed
-	}
+	c.Members.Set(c.Placement.Members())
+	c.Admission = membership.NewAdmission(membership.AdmissionConfig{
+		ClusterID: c.ClusterID, Founding: c.founding, Members: c.Members.View, Recorded: c.Placement.Nodes,
+		ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log,
+	})
+	c.followMeta()
+	c.Meta.transfer = c.Placement.Transfer
 	if c.metaMember, err = c.openMeta(); err != nil {
 		return c.explain(metaPart, err)
 	}
@@ -103,19 +106,15 @@ func (c *Core) wirePlacement() (err error) {
 	if c.peers != nil {
 		link = c.peers.Sequencer(c.Placement)
 	}
-	c.Client, err = client.New(client.Config{
-		ClusterID: c.ClusterID, NodeID: c.NodeID, FirstSession: first, Link: link,
-		MaxVersion: c.cfg.MaxVersion, StoredVersion: c.engine.ClusterVersion,
-		Incarnation: c.incarnation, Refused: c.Members.refuse, Removed: c.Members.removed,
-		MetaReplica: c.founding.metaReplica(c.NodeID), MetaTerm: c.Meta.Term,
+	return c.openSession(client.Config{
+		FirstSession: first, Link: link, Incarnation: c.incarnation, Refused: c.Members.Refused, Removed: c.Members.Removed,
+		MetaReplica: c.founding.MetaReplica(c.NodeID), MetaTerm: c.Meta.Term,
 		Range:      func(id uint64, m *placementpb.FromSequencer) { c.Store.Post(id, m) },
 		NewSession: func(_, _ uint64) { c.Ranges.SessionBegan() },
 		Cut:        c.takeCut, SplitOrdered: c.Statistics.SplitOrdered,
 		// Called for what S says to this node, which it does when the router is there.
 		LeasesExpired: func(leases []int64) { c.expirer.Expired(leases) },
 	})
-	c.Members.client = c.Client
-	return err
 }
 
 func (c *Core) hostConfig() host.Config {
@@ -154,12 +153,11 @@ func (c *Core) hostConfig() host.Config {
 
 // wireKeyspace makes the proxy, and tells it of the replicas of this node.
 func (c *Core) wireKeyspace(ids []uint64) error {
-	c.cfg.Router.EnsureDefaults() // its After is the node's clock
 	cluster, err := newCluster(c)
 	if err != nil {
 		return err
 	}
-	c.Cluster, c.Router, c.Frontier, c.Watch = cluster, cluster.Router, cluster.Frontier, cluster.Watch
+	c.Cluster = cluster
 	served := 0
 	for _, id := range ids {
 		if resolved, ok := c.Ranges.Readers.Resolved(id); ok {

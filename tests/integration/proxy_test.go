@@ -141,10 +141,10 @@ func TestStandaloneProxy(t *testing.T) {
 
 	t.Run("restarts leave nothing in the sequencer", func(t *testing.T) {
 		known := func() int { return e.Leader().Inside().Core().Placement.Stats().Known }
-		ids := map[uint64]bool{p.Core().NodeID: true}
+		ids := map[uint64]bool{p.Frontend().NodeID: true}
 		for range 10 {
 			other := testcluster.StartProxy(t, cheap, e.PeerURL(1))
-			ids[other.Core().NodeID] = true
+			ids[other.Frontend().NodeID] = true
 			must(t)(other.Client().Txn(ctx).Then(clientv3.OpPut("a", "v"), clientv3.OpPut("z", "v")).Commit())
 			if err := other.Close(ctx); err != nil {
 				t.Fatal(err)
@@ -207,7 +207,7 @@ func TestProxyReadsSerializablyBehindALostWrite(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := p.Core().Router.Directory().Lookup([]byte("a"))
+	d := p.Frontend().Router.Directory().Lookup([]byte("a"))
 	var leader, follower *testcluster.Node
 	for _, n := range e.Nodes {
 		switch {
@@ -235,7 +235,7 @@ func TestProxyReadsSerializablyBehindALostWrite(t *testing.T) {
 	lost, cancel := context.WithCancel(ctx)
 	defer cancel()
 	go c.Put(lost, "a", "lost") //nolint:errcheck // it cannot commit
-	testcluster.Wait(t, func() string { return "the lost write's grant" }, func() bool { return p.Core().Frontier.Complete(nil, nil) > before.Header.Revision })
+	testcluster.Wait(t, func() string { return "the lost write's grant" }, func() bool { return p.Frontend().Frontier.Complete(nil, nil) > before.Header.Revision })
 	r, err := c.Get(ctx, "a", clientv3.WithSerializable())
 	if err != nil || r.Count != 1 || r.Kvs[0].ModRevision != before.Header.Revision {
 		t.Errorf("serializable read: %v, %v", r, err)

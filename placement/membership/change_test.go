@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"errors"
@@ -20,9 +20,8 @@ func TestLoneNodeGrowsOnlyIfPeersCanReachIt(t *testing.T) {
 		{"https://[::1]:2380", "https://192.0.2.1:2380", nil, "etcdctl member update 2a"},
 		{"http://localhost:2380", "http://localhost:2390", errors.New("address in use"), "address in use"},
 	} {
-		m := newMembers(42, nil, &placementpb.NodeList{Nodes: []*placementpb.Node{{NodeId: 42, PeerUrls: []string{tt.own}}}})
-		m.canListen = func() error { return tt.listen }
-		err := m.prepareToGrow([]string{tt.added})
+		m := NewView(42, nil, &placementpb.NodeList{Nodes: []*placementpb.Node{{NodeId: 42, PeerUrls: []string{tt.own}}}})
+		err := m.prepareToGrow([]string{tt.added}, func() error { return tt.listen })
 		if (err == nil) != (tt.want == "") || err != nil && !strings.Contains(err.Error(), tt.want) {
 			t.Errorf("%s adds %s: %v, want %q", tt.own, tt.added, err, tt.want)
 		}

@@ -1,14 +1,17 @@
-package node
+package membership
 
 import (
 	"bytes"
 	"fmt"
 	"slices"
 	"sync"
+	"time"
 
+	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -33,10 +36,24 @@ import (
 // connection. Any other node waits for its registration, so that two empty disks never vote
 // under one id.
 
-// Admission decides when a node may take part, and which peers it may talk to. It does no I/O
-// and reads no clock: its driver carries the introductions. It is safe for concurrent use.
+// AdmissionConfig says who a node is, and what it knows of the others.
+type AdmissionConfig struct {
+	ClusterID uint64
+	Founding  Founding
+	Members   *View
+	// Recorded returns the nodes in this node's own replica of the meta group.
+	Recorded func() meta.Nodes
+	// ElectionTimeout is how long a founder may be silent before it counts as unreachable.
+	ElectionTimeout time.Duration
+	Logger          *zap.Logger
+}
+
+// Admission decides when a node may take part, and which peers it may talk to. It is safe for
+// concurrent use.
 type Admission struct {
-	core *Core
+	cfg         AdmissionConfig
+	nodeID      uint64
+	incarnation []byte
 	// ready is closed when the node may talk to the sequencer, admitted when it may take Raft
 	// messages and requests of other nodes.
 	ready, admitted         chan struct{}
@@ -49,17 +66,18 @@ type Admission struct {
 	needed               int
 }
 
-func newAdmission(c *Core) *Admission {
-	a := &Admission{core: c, ready: make(chan struct{}), admitted: make(chan struct{})}
+// NewAdmission returns the admission of a node that has asked nobody yet.
+func NewAdmission(c AdmissionConfig) *Admission {
+	a := &Admission{cfg: c, nodeID: c.Members.nodeID, incarnation: c.Members.incarnation, ready: make(chan struct{}), admitted: make(chan struct{})}
 	a.markReady, a.markAdmitted = sync.OnceFunc(func() { close(a.ready) }), sync.OnceFunc(func() { close(a.admitted) })
-	if c.Placement.Nodes().IsOther(c.NodeID, c.incarnation) {
-		c.Members.refuse()
+	if c.Recorded().IsOther(a.nodeID, a.incarnation) {
+		c.Members.Refused()
 	}
 	// What is on record, a majority of the meta group's voters knows. This node, if it is one of
 	// them, was perhaps one of that majority. To ask more of them would keep a new cluster
 	// waiting for nodes that it does not need.
-	voters := c.founding.metaVoters()
-	a.unconvinced = without(slices.Clone(voters), c.NodeID)
+	voters := c.Founding.MetaVoters()
+	a.unconvinced = without(slices.Clone(voters), a.nodeID)
 	a.needed = len(voters)/2 + 1 - (len(voters) - len(a.unconvinced))
 	// But two that have both lost their disks do not know each other. So a node that is not on
 	// record listens to all that can be reached.
@@ -79,11 +97,11 @@ func (a *Admission) update(change func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	change()
-	c := a.core
+	c := &a.cfg
 	switch list := c.Members.List(); {
 	case c.Members.Excluded() != nil:
 	case list.Generation() > 0:
-		if bytes.Equal(list.Get(c.NodeID).GetIncarnation(), c.incarnation) {
+		if bytes.Equal(list.Get(a.nodeID).GetIncarnation(), a.incarnation) {
 			a.markAdmitted()
 		}
 		a.markReady()
@@ -105,6 +123,12 @@ func isClosed(c <-chan struct{}) bool {
 // Admitted reports whether the node takes part in the cluster.
 func (a *Admission) Admitted() bool { return isClosed(a.admitted) }
 
+// WhenAdmitted is closed once the node is admitted.
+func (a *Admission) WhenAdmitted() <-chan struct{} { return a.admitted }
+
+// WhenReady is closed once the node may talk to the sequencer.
+func (a *Admission) WhenReady() <-chan struct{} { return a.ready }
+
 // Awaited returns the nodes to introduce this one to. It is empty once no answer is needed.
 func (a *Admission) Awaited() []uint64 {
 	a.mu.Lock()
@@ -117,54 +141,54 @@ func (a *Admission) Awaited() []uint64 {
 
 // Introduction returns what this node says to another.
 func (a *Admission) Introduction(to uint64) *placementpb.IntroduceRequest {
-	c := a.core
+	c := &a.cfg
 	return &placementpb.IntroduceRequest{
-		ClusterId: c.ClusterID, NodeId: c.NodeID, Incarnation: c.incarnation, To: to, Members: c.Members.ifChanged(),
+		ClusterId: c.ClusterID, NodeId: a.nodeID, Incarnation: a.incarnation, To: to, Members: c.Members.ifChanged(),
 	}
 }
 
 // Answer answers the introduction of another node. Its errors are gRPC statuses.
 func (a *Admission) Answer(r *placementpb.IntroduceRequest) (*placementpb.IntroduceResponse, error) {
-	c := a.core
+	c := &a.cfg
 	if r.ClusterId != c.ClusterID {
 		return nil, status.Errorf(codes.FailedPrecondition, "cluster ID mismatch: node %x is of cluster %x, node %x of cluster %x: "+
 			"their data directories were made with different values of --initial-cluster or --initial-cluster-token, "+
 			"or a joining node lacked --initial-cluster-state existing; correct the new node's flags and empty its data directory",
-			r.NodeId, r.ClusterId, c.NodeID, c.ClusterID)
+			r.NodeId, r.ClusterId, a.nodeID, c.ClusterID)
 	}
-	if r.To != c.NodeID {
-		return nil, status.Errorf(codes.FailedPrecondition, "node %x means node %x, this is node %x", r.NodeId, r.To, c.NodeID)
+	if r.To != a.nodeID {
+		return nil, status.Errorf(codes.FailedPrecondition, "node %x means node %x, this is node %x", r.NodeId, r.To, a.nodeID)
 	}
-	other := c.KnowsOther(r.NodeId, r.Incarnation)
+	other := a.KnowsOther(r.NodeId, r.Incarnation)
 	if !other { // else its members may be those of another cluster with the same id
 		c.Members.Learn(r.Members)
 	}
 	return &placementpb.IntroduceResponse{
-		Other: other, Incarnation: c.incarnation, TakesPart: a.Admitted(),
-		Replicas: uint32(c.founding.replicas()), Members: c.Members.ifChanged(),
+		Other: other, Incarnation: a.incarnation, TakesPart: a.Admitted(),
+		Replicas: uint32(c.Founding.Replication()), Members: c.Members.ifChanged(),
 	}, nil
 }
 
 // Take takes a peer's answer. It returns nil if the two may talk, and otherwise why not. If the
 // answer means that this node must end, Members.Excluded says so afterwards.
 func (a *Admission) Take(node uint64, resp *placementpb.IntroduceResponse) error {
-	c := a.core
+	c := &a.cfg
 	other := a.isOther(node, resp.Incarnation)
 	if !other {
 		c.Members.Learn(resp.Members)
 	}
 	var err error
-	switch here, there := c.founding.replicas(), int(resp.Replicas); {
+	switch here, there := c.Founding.Replication(), int(resp.Replicas); {
 	case resp.Other && !a.Admitted():
-		c.Members.refuse()
+		c.Members.Refused()
 	case other && resp.TakesPart:
-		c.Members.exclude(MadeAnewError{node})
+		c.Members.Exclude(MadeAnewError{node})
 	case other:
 		err = otherDirectoryError{node}
 	case here != 0 && there != 0 && here != there:
 		err = ReplicasError{NodeID: node, Here: here, There: there}
 		if resp.TakesPart && !a.Admitted() && !a.onRecord() {
-			c.Members.exclude(fmt.Errorf("%w; if this node has never served, start it with the cluster's value and an empty --data-dir", err))
+			c.Members.Exclude(fmt.Errorf("%w; if this node has never served, start it with the cluster's value and an empty --data-dir", err))
 		}
 	}
 	if excluded := c.Members.Excluded(); excluded != nil {
@@ -188,7 +212,7 @@ func (a *Admission) Unreachable(node uint64) {
 // CheckCaller returns why a node may not open streams to this one, or nil.
 func (a *Admission) CheckCaller(node uint64, incarnation []byte) error {
 	switch {
-	case a.core.Members.List().Removed(node):
+	case a.cfg.Members.List().Removed(node):
 		return RemovedError{node}
 	case a.isOther(node, incarnation):
 		return otherDirectoryError{node}
@@ -196,21 +220,21 @@ func (a *Admission) CheckCaller(node uint64, incarnation []byte) error {
 	return nil
 }
 
+// KnowsOther reports whether this node knows another one with a different data directory. That
+// one must then take part in nothing.
+func (a *Admission) KnowsOther(node uint64, incarnation []byte) bool {
+	// What is on record here may be newer than the last cut, or older.
+	return a.isOther(node, incarnation) || meta.Nodes(a.cfg.Members.Known()).IsOther(node, incarnation)
+}
+
 // isOther says that a node had another data directory when it was put on record. The record is
 // that of this node's own data: no other node's word changes it.
 func (a *Admission) isOther(node uint64, incarnation []byte) bool {
-	return a.core.Placement.Nodes().IsOther(node, incarnation)
+	return a.cfg.Recorded().IsOther(node, incarnation)
 }
 
 // onRecord says that this node's own data shows that it has taken part in the cluster.
 func (a *Admission) onRecord() bool {
-	c := a.core
-	return bytes.Equal(c.Placement.Nodes().Get(c.NodeID).GetIncarnation(), c.incarnation)
-}
-
-// otherDirectoryError says that a peer has lost the data directory that is on record for it.
-type otherDirectoryError struct{ nodeID uint64 }
-
-func (e otherDirectoryError) Error() string {
-	return fmt.Sprintf("node %x has a different data directory than before", e.nodeID)
+	c := &a.cfg
+	return bytes.Equal(c.Recorded().Get(a.nodeID).GetIncarnation(), a.incarnation)
 }

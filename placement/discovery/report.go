@@ -1,4 +1,4 @@
-package node
+package discovery
 
 import (
 	"go.uber.org/zap"
@@ -6,9 +6,9 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// forcedAdvice is for a proxy that no member answers. It cannot tell members that are down from a
+// ForcedAdvice is for a proxy that no member answers. It cannot tell members that are down from a
 // cluster of one, which keeps its peer port closed.
-const forcedAdvice = "if the cluster was restored or forced anew with --force-new-cluster, restart the proxy, " +
+const ForcedAdvice = "if the cluster was restored or forced anew with --force-new-cluster, restart the proxy, " +
 	"and give a single member --accept-proxies"
 
 // searchReport logs what a proxy without a sequencer finds, once per outage and finding.
@@ -22,7 +22,7 @@ func (r *searchReport) found(own, other *placementpb.MemberDescription) {
 	switch {
 	case own == nil && other == nil && !r.silence:
 		r.silence = true
-		r.log.Warn("no member answers this proxy; " + forcedAdvice)
+		r.log.Warn("no member answers this proxy; " + ForcedAdvice)
 	case own != nil && other != nil && !r.replaced:
 		r.replaced = true
 		r.log.Warn("another cluster answers at a member's address; if it was forced anew from this one, stop the old members and restart the proxy",

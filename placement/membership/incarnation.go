@@ -1,4 +1,4 @@
-package node
+package membership
 
 import (
 	"errors"
@@ -11,7 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/durable"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/range/keys"
-	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
 // incarnationFormat is the version of the row with the name of the data directory.
@@ -23,20 +22,10 @@ var incarnationRows = durable.Rows{Format: incarnationFormat, BigEndian: true}
 // incarnationKey is where it is.
 var incarnationKey = keys.Node("incarnation")
 
-// Incarnation names the data directory. It is random and never changes, so a node whose
-// disk was lost is told from the one that it was: see placementpb.Node.
-func (c *Core) Incarnation() []byte { return slices.Clone(c.incarnation) }
-
-// KnowsOther says that this node knows another one with a different data directory. That
-// one must then take part in nothing.
-func (c *Core) KnowsOther(node uint64, incarnation []byte) bool {
-	// What is on record here may be newer than the last cut, or older.
-	return c.Placement.Nodes().IsOther(node, incarnation) || meta.Nodes(c.Members.Known()).IsOther(node, incarnation)
-}
-
-// openIncarnation returns the name of the data directory, or gives it one, durably, before
-// anybody hears of the node.
-func openIncarnation(db *pebble.DB, random io.Reader) ([]byte, error) {
+// OpenIncarnation returns the name of the data directory, or gives it one, durably, before
+// anybody hears of the node. The name is random and never changes, so a node that has lost its
+// disk differs from the one that it was: see placementpb.Node.
+func OpenIncarnation(db *pebble.DB, random io.Reader) ([]byte, error) {
 	row, closer, err := db.Get(incarnationKey)
 	if err == nil {
 		name, err := incarnationRows.Open("row of the incarnation", incarnationKey, row)
@@ -45,7 +34,7 @@ func openIncarnation(db *pebble.DB, random io.Reader) ([]byte, error) {
 		}
 		name = slices.Clone(name)
 		if err = errors.Join(err, closer.Close()); err != nil && !durable.IsNewer(err) {
-			err = fmt.Errorf("%w: %w", raftlog.ErrCorrupt, err)
+			err = &meta.CorruptError{What: "the stored row", Reason: err.Error()}
 		}
 		return name, err
 	}

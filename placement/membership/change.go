@@ -1,7 +1,6 @@
-package node
+package membership
 
 import (
-	"context"
 	"net/netip"
 	"net/url"
 	"slices"
@@ -11,45 +10,41 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/range/peernet"
 )
 
-// MemberPolicy says how this node has changes of members checked.
-type MemberPolicy struct {
+// Policy says how this node has changes of members checked.
+type Policy struct {
 	// Lax is --strict-reconfig-check=false, and MaxLearners is --max-learners.
 	Lax         bool
 	MaxLearners int
 }
 
-// Change implements proxy.Members.
-func (m *members) Change(ctx context.Context, r *placementpb.MemberRequest) (*placementpb.MemberResult, error) {
-	r.Strict, r.MaxLearners = !m.policy.Lax, uint32(min(m.policy.MaxLearners, 1<<16))
-	if len(r.PeerUrls) > 0 && peernet.CheckURLs(r.PeerUrls) != nil {
-		return &placementpb.MemberResult{Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_INVALID}, nil
-	}
+// Prepare adds the policy to a request that is about to go to the sequencer, and returns a gRPC
+// status if it must not. canListen returns why a lone node could not accept peers. It may be nil.
+func (m *View) Prepare(r *placementpb.MemberRequest, policy Policy, canListen func() error) error {
+	r.Strict, r.MaxLearners = !policy.Lax, uint32(min(policy.MaxLearners, 1<<16))
 	if r.Action == placementpb.MemberRequest_ACTION_ADD || r.Action == placementpb.MemberRequest_ACTION_ADD_LEARNER {
-		if err := m.prepareToGrow(r.PeerUrls); err != nil {
-			return nil, err
-		}
+		return m.prepareToGrow(r.PeerUrls, canListen)
 	}
-	// A node that is removed gets no further answer from the sequencer.
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(m.excluded, cancel)()
-	result, err := ask(ctx, func(done func(*placementpb.MemberResult, error)) func() { return m.client.Member(r, done) })
-	if err != nil && r.NodeId == m.nodeID && m.wasRemoved() {
-		others := slices.DeleteFunc(slices.Clone(m.Known()), func(n *placementpb.Node) bool { return n.NodeId == m.nodeID })
-		return &placementpb.MemberResult{
-			Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE, Nodes: &placementpb.NodeList{Nodes: others},
-		}, nil
+	return nil
+}
+
+// OwnRemoval returns the answer to a request about this node once it is removed, because the
+// sequencer then sends it none. Otherwise it returns nil.
+func (m *View) OwnRemoval(r *placementpb.MemberRequest) *placementpb.MemberResult {
+	if r.NodeId != m.nodeID || !m.WasRemoved() {
+		return nil
 	}
-	return result, err
+	others := slices.DeleteFunc(slices.Clone(m.Known()), func(n *placementpb.Node) bool { return n.NodeId == m.nodeID })
+	return &placementpb.MemberResult{
+		Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE, Nodes: &placementpb.NodeList{Nodes: others},
+	}
 }
 
 // prepareToGrow makes sure that a new member could reach a node that has been alone so far.
-func (m *members) prepareToGrow(peerURLs []string) error {
+func (m *View) prepareToGrow(peerURLs []string, canListen func() error) error {
 	nodes := m.Known()
-	if len(nodes) > 1 || m.canListen == nil {
+	if len(nodes) > 1 || canListen == nil {
 		return nil
 	}
 	if own := nodes[0].PeerUrls; len(own) > 0 && allLocal(own) && !allLocal(peerURLs) {
@@ -58,7 +53,7 @@ func (m *members) prepareToGrow(peerURLs []string) error {
 				"on a reachable address, run `etcdctl member update %x --peer-urls=URL`, then add the member",
 			strings.Join(own, ","), m.nodeID)
 	}
-	if err := m.canListen(); err != nil {
+	if err := canListen(); err != nil {
 		return status.Errorf(codes.FailedPrecondition, "hawser: this member cannot accept peers; correct its peer flags and restart it: %v", err)
 	}
 	return nil

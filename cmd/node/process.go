@@ -1,0 +1,112 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.etcd.io/etcd/client/pkg/v3/transport"
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/membership"
+	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/auth"
+)
+
+// process is what a node and a standalone proxy both run around their frontend: listeners, etcd's
+// services, background work and the fault that ends them.
+type process struct {
+	cfg   Config
+	log   *zap.Logger
+	front *Frontend
+
+	server  *proxy.Server
+	metrics *proxy.Metrics
+	// guard and passwords are of authentication, tokens what users get.
+	guard     *proxy.Guard
+	tokens    auth.Tokens
+	passwords *auth.Passwords
+	// listeners are for clients, the first is ClientAddr; webListeners and
+	// metricsListeners for HTTP alone and for metrics and health; peerListeners for the
+	// other nodes of a cluster.
+	listeners, webListeners, metricsListeners, peerListeners []net.Listener
+	// peerTLS protects the connections between them, if their URLs are https.
+	peerTLS transport.TLSInfo
+	// openFiles is how many file descriptors the engine may use for its tables.
+	openFiles int
+	// tasks is the background work, and running the goroutines that serve the network.
+	tasks   *background.Group
+	running sync.WaitGroup
+	// draining ends the Watch streams, stopping the background work.
+	draining chan struct{}
+	stopping chan struct{}
+	// giveUp ends the start, if it still goes on.
+	giveUp    context.CancelFunc
+	failed    chan error
+	failOnce  sync.Once
+	fault     atomic.Pointer[error]
+	closeOnce sync.Once
+}
+
+// newProcess returns a process of which nothing runs yet.
+func newProcess(cfg Config) (_ *process, err error) {
+	cfg.EnsureDefaults()
+	if cfg.Logger == nil {
+		cfg.Logger = zap.NewNop()
+	}
+	if cfg.FS == nil {
+		cfg.FS = vfs.Default
+	}
+	n := &process{
+		cfg: cfg, log: cfg.Logger, metrics: proxy.NewMetrics(), tasks: background.NewGroup(background.System{}),
+		draining: make(chan struct{}), stopping: make(chan struct{}), failed: make(chan error, 1),
+	}
+	// Its keys first: what is asked for and cannot be had is found before the data is
+	// touched.
+	if n.tokens, err = auth.NewTokens(cfg.AuthToken, time.Duration(cfg.AuthTokenTTLSeconds)*time.Second, n.log); err != nil {
+		return nil, fmt.Errorf("--auth-token=%s: %w", cfg.AuthToken, err)
+	}
+	if n.passwords, err = auth.NewPasswords(cfg.BcryptCost); err != nil {
+		return nil, err
+	}
+	return n, nil
+}
+
+// use makes f the frontend. Call it before the first cut.
+func (n *process) use(f *Frontend) {
+	n.front, n.guard = f, f.guard(n.tokens, n.cfg.ClientTLS.ClientCertAuth)
+}
+
+// background runs fn until the node stops.
+func (n *process) background(fn func()) { n.running.Go(fn) }
+
+// fail reports the fault that ends the node, or its start.
+func (n *process) fail(err error) {
+	n.failOnce.Do(func() {
+		if !errors.As(err, new(membership.RemovedError)) {
+			n.log.Error("fatal error; stopping the node", zap.Error(err))
+		}
+		n.fault.Store(&err)
+		n.failed <- err
+		n.giveUp()
+	})
+}
+
+// ClientAddr is the address of the first client listener, as a client dials it:
+// host and port, or unix:PATH.
+func (n *process) ClientAddr() string {
+	addr := n.listeners[0].Addr()
+	if addr.Network() == "unix" {
+		return "unix:" + addr.String()
+	}
+	return addr.String()
+}
+
+// Err delivers the fault that ended the node, if one does.
+func (n *process) Err() <-chan error { return n.failed }

@@ -1,0 +1,60 @@
+package membership
+
+import (
+	"errors"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/retry"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Carrier takes an introduction to the node that it names, and calls done with the answer. With
+// wait it waits for a connection, and without it fails if the node refuses one.
+type Carrier func(r *placementpb.IntroduceRequest, wait bool, done func(*placementpb.IntroduceResponse, error)) (cancel func())
+
+// Start introduces the node to the founders, until it needs no more answers or is excluded.
+func (a *Admission) Start(g *background.Group, carry Carrier) {
+	awaited := a.Awaited()
+	if len(awaited) > 0 {
+		a.cfg.Logger.Info("waiting for peers to verify this member's identity", zap.Int("peers", len(awaited)))
+	}
+	for _, node := range awaited {
+		// It may neither answer nor refuse a connection.
+		g.After(a.cfg.ElectionTimeout, func() { a.Unreachable(node) })
+		g.Go(func(t *background.Task) { a.keepIntroducing(t, node, carry) })
+	}
+}
+
+// keepIntroducing asks a node until it accepts this one.
+func (a *Admission) keepIntroducing(t *background.Task, node uint64, carry Carrier) {
+	log := a.cfg.Logger.With(zap.Stringer("node", placementpb.NodeID(node)))
+	var failing, wiped background.Episode
+	for first := true; ; first = false {
+		resp, err := background.Await(t, background.Forever, func(done func(*placementpb.IntroduceResponse, error)) func() {
+			return carry(a.Introduction(node), !first, done)
+		})
+		switch {
+		case t.Stopped():
+			return
+		case err != nil:
+			a.Unreachable(node)
+		default:
+			err = a.Take(node, resp)
+		}
+		switch {
+		case err == nil, isClosed(a.ready), a.cfg.Members.Excluded() != nil:
+			return
+		case errors.As(err, new(otherDirectoryError)):
+			if wiped.Begins(err) {
+				log.Warn("peer has lost its data and was rejected; waiting for another peer")
+			}
+		case !first && failing.Begins(err):
+			log.Warn("peer has not accepted this member; retrying", zap.Error(err))
+		}
+		if !t.Sleep(retry.Pause) {
+			return
+		}
+	}
+}

@@ -1,0 +1,85 @@
+package membership
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/retry"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Sequencer is a node's session with the sequencer: *client.Client.
+type Sequencer interface {
+	Query(permit uint64, ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) (withdraw func())
+	Register(node *placementpb.Node, done func(*placementpb.NodeResult, error)) (withdraw func())
+}
+
+// AwaitSequencer waits until the sequencer serves, and returns the current revision. The answer
+// follows the session's first cut.
+func AwaitSequencer(t *background.Task, s Sequencer) (revision int64, err error) {
+	for {
+		answer, err := background.Await(t, background.Forever, func(done func(*placementpb.QueryAnswer, error)) func() {
+			return s.Query(placementpb.Unchecked, nil, done)
+		})
+		switch {
+		case err == nil && !answer.Refused:
+			return answer.Revision, nil
+		case err != nil && !errors.Is(err, client.ErrOverloaded):
+			return 0, fmt.Errorf("waiting for the sequencer: %w", err)
+		}
+		t.Sleep(retry.Pause) // after a stop, Await fails
+	}
+}
+
+// Join puts this node on record, and returns when all nodes have been told and this one knows the
+// meta group's leader. As in etcd, a client of the node then finds it in MemberList, and watches
+// that require a leader are accepted. A node that was added later also waits for its
+// meta replica, whose indexes Status reports.
+func Join(t *background.Task, s Sequencer, self *placementpb.Node, founding Founding, status *MetaStatus) error {
+	res, err := retry.WhileNotServing(t, background.Forever, func(done func(*placementpb.NodeResult, error)) func() {
+		return s.Register(self, done)
+	})
+	if err == nil {
+		err = status.cfg.Members.Registered(res)
+	}
+	if err != nil {
+		return err
+	}
+	return status.AwaitLeader(t, func(node uint64) bool { return node != 0 && (founding.Joined == nil || !status.SecondHand()) })
+}
+
+// ErrRegistrationRefused is a refusal that says nothing about this node, so a later attempt may succeed.
+var ErrRegistrationRefused = errors.New("registration of the node refused")
+
+// Registered takes the sequencer's answer to this node's registration, and returns nil if the node
+// is on record.
+func (m *View) Registered(res *placementpb.NodeResult) error {
+	switch {
+	case !res.Refused:
+		return nil
+	case res.Reason == placementpb.RefusalReason_REFUSAL_REASON_OTHER_INCARNATION:
+		m.Refused()
+		return BootstrappedError{m.nodeID}
+	case res.Reason == placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_NODE:
+		return fmt.Errorf("node %x is not a member of the cluster", m.nodeID)
+	}
+	return fmt.Errorf("%w: %s", ErrRegistrationRefused, res.Reason)
+}
+
+// CheckJoin takes what a running member told a node without data, which it lists as self. It
+// reports whether the node was added later, or is a founder that starts late. flagsClusterID is
+// the cluster id that the node's --initial-* flags give.
+func CheckJoin(found *placementpb.DiscoverResponse, self *placementpb.Node, flagsClusterID uint64) (added bool, err error) {
+	switch {
+	case self.Started():
+		return false, BootstrappedError{self.NodeId}
+	case self.Role.Leaving():
+		return false, RemovedError{self.NodeId}
+	case found.Members.Generation() == 0 && found.ClusterId != flagsClusterID:
+		return false, fmt.Errorf("member %x is a founder of cluster %x: start it with the --initial-cluster and --initial-cluster-token of the others",
+			self.NodeId, found.ClusterId)
+	}
+	return found.Members.Generation() > 0, nil
+}
