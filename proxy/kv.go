@@ -217,8 +217,7 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 			return nil, nil, toGRPC(errRequestTooLarge)
 		}
 	}
-	if putsSomething(req) {
-		bytes := putBytes(req)
+	if bytes, charged := QuotaCharge(req); charged {
 		if s.warnings.rejects(ctx, bytes) {
 			return nil, nil, toGRPC(cmp.Or(ctx.Err(), router.ErrNoSpace))
 		}

@@ -23,5 +23,5 @@ func (b *Balancer) Leave(t *background.Task) bool {
 	if kept > 0 {
 		b.cfg.Logger.Warn("stopping without transferring leadership of some ranges", zap.Int("ranges", kept))
 	}
-	return err == nil
+	return err == nil && !t.Stopped()
 }

@@ -29,7 +29,7 @@ func (w *world) finish() error {
 	}
 	// A fail-over of the sequencer, or of a range's leader, may leave a gap.
 	w.run.Dense = w.stats.Crashes+w.stats.CommitCrashes+w.stats.CompactionCrashes+w.stats.InstallCrashes+
-		w.stats.Partitions+w.stats.Pauses+w.stats.Broken == 0
+		w.stats.Partitions+w.stats.Pauses+w.stats.Broken == 0 && !w.diskStalled
 	idle := func() bool {
 		if w.stats.TurnedAway < w.stats.Wiped {
 			return false

@@ -21,16 +21,21 @@ func (w *world) leaderPlan() planner.Config {
 	return planner.Config{Interval: time.Second, Pause: 200 * time.Millisecond, Calm: time.Second}
 }
 
+// stallTicks is the nodes' election timeout.
+const stallTicks = 10
+
 // probeDisk waits while the node's disk is stalled. It syncs nothing, so a crash loses no less.
 func (n *simNode) probeDisk(t *background.Task) {
-	for n.slowUntil > n.w.time.now && t.Sleep(tickInterval) {
+	for ticks := 1; n.slowUntil > n.w.time.now && t.Sleep(tickInterval); ticks++ {
+		// After an election timeout the node gives the sequencer up without a clean shutdown.
+		n.w.diskStalled = n.w.diskStalled || ticks >= stallTicks
 	}
 }
 
 // transfer has the leader of a range of the node hand it over, wherever it is.
 func (w *world) transfer(n *simNode) {
 	ranges := n.core.Ranges.Loaded()
-	if len(ranges) == 0 {
+	if len(ranges) == 0 || w.opt.NoTransfers {
 		return
 	}
 	id, to := ranges[w.rng.IntN(len(ranges))], uint64(w.rng.IntN(len(w.nodes)+1))
@@ -53,6 +58,9 @@ func (w *world) transfer(n *simNode) {
 
 // moveSequencer has the sequencer go to some node, or to the one that it chooses.
 func (w *world) moveSequencer() {
+	if w.opt.NoTransfers {
+		return
+	}
 	to := uint64(w.rng.IntN(len(w.nodes) + 1))
 	for _, at := range w.nodes {
 		if !at.up() || at.core.Meta.Leader() != at.id() {

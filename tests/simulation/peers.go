@@ -99,7 +99,7 @@ func (p *peers) hear(from int, m *placementpb.FromSequencer) {
 // Receive implements client.Link.
 func (p *peers) Receive(m *placementpb.ToSequencer) {
 	w, from := p.n.w, p.n.index
-	m = w.merger.said(p.n, m)
+	m = w.ignoreDisarm(w.merger.said(p.n, m))
 	w.sizer.said(p.n, m)
 	switch {
 	case !p.alive() || p.sequencer < 0 || !p.corruptAsked(&m):

@@ -119,6 +119,8 @@ const (
 	OldProbeCounted
 	// UnorderedLatchWaits: a latch that is requested out of key order waits for its turn (R7).
 	UnorderedLatchWaits
+	// AlarmNeverDisarmed: a request to disarm an alarm is answered and has no effect (etcd/MA1).
+	AlarmNeverDisarmed
 )
 
 // rare says that the bug takes hundreds of seeds to be found.
@@ -159,6 +161,7 @@ func (p Plant) String() string {
 		ConfirmedByOldRound: "confirmed by an old round", TermNotChecked: "term not checked", LeaderNotForgotten: "a leader that is gone not forgotten",
 		ForgottenByFeed: "forgotten by remote feed", NoRelay: "no relay", MergedOnMajority: "merged on a majority", LeasePairByRangeID: "lease pair tested by range id",
 		FenceReportedEarly: "fence reported early", WitnessIgnoresTerm: "witness ignores its term", OldProbeCounted: "old probe counted",
+		AlarmNeverDisarmed:  "alarm is never disarmed",
 		UnorderedLatchWaits: "unordered latch waits"}[p]
 }
 

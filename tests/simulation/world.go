@@ -30,6 +30,10 @@ type Options struct {
 	Balance bool
 	// QuotaBytes is the quota of each node; 0: none.
 	QuotaBytes int64
+	// NoTransfers keeps the world from moving leaders and the sequencer at random.
+	NoTransfers bool
+	// script drives the world before its Steps. It may be nil.
+	script func(*world) error
 	// Clients with one request in flight each.
 	Clients int
 	// Splits is how many are asked for at most.
@@ -88,6 +92,8 @@ type world struct {
 	promises promises
 	// moment numbers what happens, for the recorded history.
 	moment int64
+	// diskStalled is set once a node may have detected a disk stall.
+	diskStalled bool
 	// restsUntil is when the clients go on.
 	restsUntil time.Duration
 	clients    []*simClient
@@ -409,6 +415,11 @@ func Simulate(opt Options) (stats Stats, err error) {
 		w.stats.FramesLate = w.net.stats.late
 		stats = w.stats
 	}()
+	if opt.script != nil {
+		if err := opt.script(w); err != nil {
+			return stats, err
+		}
+	}
 	for range opt.Steps {
 		if err := w.step(); err != nil {
 			return stats, err

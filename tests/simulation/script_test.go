@@ -1,0 +1,88 @@
+package simulation
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hawser-kv/hawser/tests/history"
+)
+
+// A stage of a script runs under faults for stageSteps at most, and must then end within stageTime.
+const (
+	stageSteps = 2500
+	stageTime  = 30 * time.Second
+)
+
+// stage steps the world until done, which is called before each step and may act. The faults
+// pause if that takes long.
+func (w *world) stage(what string, done func() bool) error {
+	defer func(faults bool) { w.opt.Faults = faults }(w.opt.Faults)
+	var healedAt time.Duration
+	for i := 0; !done() && w.fail == nil; i++ {
+		if i == stageSteps {
+			w.opt.Faults, healedAt = false, w.time.now
+			w.healed()
+		}
+		if i > stageSteps && w.time.now-healedAt > stageTime {
+			return fmt.Errorf("not within %v without faults: %s; %s", stageTime, what, w.pending())
+		}
+		if err := w.step(); err != nil {
+			return err
+		}
+	}
+	return w.fail
+}
+
+// everyNode reports whether all nodes are up, have had a cut, and satisfy is.
+func (w *world) everyNode(is func(*simNode) bool) bool {
+	for _, n := range w.nodes {
+		if n.down || n.core.Router.Directory() == nil || !is(n) {
+			return false
+		}
+	}
+	return true
+}
+
+// scriptedCalls sends a script's requests through the world's clients, one at a time, so they are
+// part of the checked history.
+type scriptedCalls struct {
+	w      *world
+	client *simClient
+	op     *history.Op
+}
+
+// poll returns the last request once it has ended. If none is in flight and a client is idle, it
+// sends next().
+func (s *scriptedCalls) poll(next func() *history.Op) (ended *history.Op) {
+	if op := s.op; op != nil {
+		if s.client.op == op {
+			return nil
+		}
+		if s.op = nil; op.Return != 0 { // otherwise no node was up
+			return op
+		}
+	}
+	for _, c := range s.w.clients {
+		if c.op == nil {
+			s.client, s.op = c, next()
+			s.op.Client = c.id
+			c.begin(s.op)
+			break
+		}
+	}
+	return nil
+}
+
+// eachSecond returns a function that calls f with some node, at most once per simulated second.
+func (w *world) eachSecond(f func(*simNode)) func() {
+	var due time.Duration
+	return func() {
+		if w.time.now < due {
+			return
+		}
+		if n := w.pick(); n != nil && n.up() {
+			due = w.time.now + time.Second
+			f(n)
+		}
+	}
+}
