@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"encoding/binary"
+	"hash/fnv"
 	"hash/maphash"
 	"math"
 	"sync"
@@ -32,6 +33,7 @@ import (
 // of it is live, so that overwrites of a few keys do not fill the whole region.
 type recent struct {
 	seed   maphash.Seed
+	fixed  bool   // the hash ignores seed
 	mask   uint64 // of hashes; a test makes them collide with it
 	shards [recentShards]recentShard
 	// cleared counts the calls of clear.
@@ -109,8 +111,17 @@ func newRecent(bytes int64) *recent {
 }
 
 func (c *recent) shard(key []byte) (*recentShard, uint64) {
-	h := maphash.Bytes(c.seed, key) & c.mask
+	h := c.hash(key) & c.mask
 	return &c.shards[h%recentShards], h
+}
+
+func (c *recent) hash(key []byte) uint64 {
+	if !c.fixed {
+		return maphash.Bytes(c.seed, key)
+	}
+	h := fnv.New64a()
+	_, _ = h.Write(key) // it never fails
+	return h.Sum64()
 }
 
 // get appends the row of the newest version of key to dst, provided that it is

@@ -39,6 +39,9 @@ type Options struct {
 	// written or read lately; 0 means DefaultRecentBytes. It is taken as it is
 	// needed.
 	RecentBytes int64
+	// FixedHash makes what stays in that memory the same in every process, for a simulation.
+	// Otherwise the hash has a random seed, so that clients cannot choose keys that collide.
+	FixedHash bool
 	// CompactionWindow is how many events a compaction puts in order at a time,
 	// each some 150 bytes of memory; 0 means DefaultCompactionWindow.
 	CompactionWindow int
@@ -78,6 +81,7 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 		opts.RecentBytes = DefaultRecentBytes
 	}
 	s := &Store{db: db, pending: &pendings{}, recent: newRecent(opts.RecentBytes)}
+	s.recent.fixed = opts.FixedHash
 	s.CompactionHashes.store = s
 	s.reader.db, s.reader.pending, s.reader.recent = db, s.pending, s.recent
 	s.counts.db, s.counts.reader = db, &s.reader

@@ -37,6 +37,7 @@ import (
 	"github.com/hawser-kv/hawser/range/metagroup"
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
 	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/range/stats"
 	"github.com/hawser-kv/hawser/range/store"
 	"github.com/hawser-kv/hawser/space/quota"
 	"github.com/hawser-kv/hawser/space/reclaim"
@@ -68,6 +69,10 @@ type CoreConfig struct {
 	Materialiser materialiser.Config
 	// Leaders says how eagerly the leaders of ranges are spread over the nodes.
 	Leaders planner.Config
+	// Usage says how busy the node is, for splits by load. nil: the CPU time of the process.
+	Usage func() stats.Usage
+	// MinOverloadWrites is that of stats.Config.
+	MinOverloadWrites int64
 	// Founding says who the nodes of a new cluster are, the same on each; nil: this one
 	// alone. A data directory with data knows its own.
 	Founding *placementpb.Founding

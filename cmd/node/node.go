@@ -130,8 +130,6 @@ func (n *Node) begin(ctx context.Context) error {
 	c.StartTasks(n.tasks, n.fail)
 	n.background(n.watchStore)
 	n.background(n.tendKnown)
-	n.background(func() { c.Ranges.Prefetch(n.stopping) })
-	n.background(func() { c.engine.Tend(n.stopping) })
 	// Probes are answered before anything that waits for other nodes.
 	ready := make(chan struct{})
 	if err := n.serve(n.services(), ready); err != nil {

@@ -22,7 +22,7 @@ type statistics struct {
 
 func (c *Core) wireStatistics() {
 	c.Statistics.Monitor = stats.New(stats.Config{
-		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log,
+		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites,
 		After: func(d time.Duration, f func()) func() { return c.cfg.Router.After(d, f) },
 	})
 }
@@ -78,6 +78,9 @@ func (n *monitoredNode) Members() int { return len(n.c.Members.Known()) }
 var processStart = time.Now()
 
 func (n *monitoredNode) Usage() stats.Usage {
+	if n.c.cfg.Usage != nil {
+		return n.c.cfg.Usage()
+	}
 	if n.c.measures == nil {
 		return stats.Usage{}
 	}

@@ -21,6 +21,8 @@ const leaseTick = 100 * time.Millisecond
 // server and the simulation both call it, before Begin, and stop the group before Close. fail is
 // told of a fault that must end the node.
 func (c *Core) StartTasks(g *background.Group, fail func(error)) {
+	c.engine.StartTending(g)
+	c.Ranges.StartPrefetch(g)
 	heartbeat := c.cfg.Store.TickInterval
 	awaitTicks := ticksOf(awaitFor, heartbeat)
 	g.Every(heartbeat, func(*background.Task) { c.Tick(awaitTicks) })

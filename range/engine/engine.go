@@ -60,6 +60,9 @@ type Config struct {
 	// Stalled is told when the engine begins to make all writers wait, again for
 	// each further reason, and when it ends. May be nil.
 	Stalled func(bool)
+	// Simulated is for a caller with a clock of its own: Pebble's goroutines do not wake Tend, and
+	// flushes and LSM compactions never rest.
+	Simulated bool
 	// Tune changes the options before the engine is opened, for tests. May be nil.
 	Tune   func(*pebble.Options)
 	Logger *zap.Logger
@@ -94,8 +97,9 @@ type Engine struct {
 	cache      *pebble.Cache
 	pressure   atomic.Int32
 	scans      scans
-	// failedAt is the time of the last failed flush or LSM compaction, in Unix nanoseconds.
-	failedAt atomic.Int64
+	simulated  bool
+	// failed is set when a flush or LSM compaction fails, until Tend has seen it.
+	failed atomic.Bool
 	// abandoned is set by Abandon.
 	abandoned atomic.Bool
 }
@@ -120,7 +124,7 @@ func Open(cfg Config) (_ *Engine, err error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir, memory: memory}
+	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir, memory: memory, simulated: cfg.Simulated}
 	e.setFormat(dir.id.Format)
 	if err := e.Fault.Write(func() error { return e.open(cfg) }); err != nil {
 		return nil, errors.Join(err, e.Close())

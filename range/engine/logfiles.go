@@ -10,6 +10,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/hawser-kv/hawser/background"
 )
 
 const (
@@ -33,7 +35,7 @@ type logFiles struct {
 	maxSpareBytes int64
 	// changed is signalled when a log begins, and when the open one reaches flushAt, unless that
 	// is 0. full says that it was the latter.
-	changed chan struct{}
+	changed background.Signal
 	flushAt atomic.Int64
 	full    atomic.Bool
 	mu      struct {
@@ -54,7 +56,7 @@ func isTable(name string) bool { return strings.HasSuffix(name, ".sst") || isBlo
 
 // newLogFiles returns fs with an eye on the logs in dir, which may not exist.
 func newLogFiles(fs vfs.FS, dir string, maxSpareBytes int64) (*logFiles, error) {
-	l := &logFiles{FS: fs, maxSpareBytes: maxSpareBytes, changed: make(chan struct{}, 1)}
+	l := &logFiles{FS: fs, maxSpareBytes: maxSpareBytes}
 	l.mu.sizes = make(map[string]*int64)
 	names, err := fs.List(dir)
 	if errors.Is(err, os.ErrNotExist) {
@@ -196,12 +198,7 @@ func (l *logFiles) began(name string, size *int64) {
 	l.signal()
 }
 
-func (l *logFiles) signal() {
-	select {
-	case l.changed <- struct{}{}:
-	default:
-	}
-}
+func (l *logFiles) signal() { l.changed.Notify() }
 
 // Remove deletes a file.
 func (l *logFiles) Remove(name string) error {

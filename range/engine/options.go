@@ -20,6 +20,9 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	}
 	e.spare = newSpareFS(fs, e.dir.path, c.Logger)
 	e.pace = newPacer()
+	if c.Simulated {
+		e.pace.sleep = func(time.Duration) {}
+	}
 	l := newLogger(c.Logger)
 	blobs := &blobFS{FS: abandonableFS{pacedFS{markerFS{e.spare}, e.pace}, &e.abandoned}, log: l}
 	fs = blobs
@@ -31,7 +34,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	o := mvcc.EngineOptions(e.logs)
 	o.Logger, o.EventListener = l, events(l, e.spare)
 	failed := o.EventListener.BackgroundError
-	o.EventListener.BackgroundError = func(err error) { e.failedAt.Store(time.Now().UnixNano()); failed(err) }
+	o.EventListener.BackgroundError = func(err error) { e.failed.Store(true); failed(err) }
 	o.EventListener.FlushEnd = func(pebble.FlushInfo) { e.logs.signal() }
 	e.separation.enabled, e.separation.files = &e.raised, blobs
 	e.separation.configure(o)

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/background"
 )
 
 const (
@@ -13,35 +15,35 @@ const (
 	withholdStep = 8 << 20
 )
 
-// Tend adapts the engine to its store and its load until stop is closed: it sizes the cache and
-// the memtables, and measures the pressure. It must have returned before Close.
-func (e *Engine) Tend(stop <-chan struct{}) {
-	t := tender{e: e, release: func() {}}
-	defer func() { t.release(); e.pressure.Store(0) }()
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for {
-		select {
-		case <-stop:
-			return
-		case <-timer.C:
-		case <-e.logs.changed:
+// StartTending adapts the engine to its store and its load: it sizes the cache and the memtables,
+// and measures the pressure. The group must have ended before Close.
+func (e *Engine) StartTending(g *background.Group) {
+	g.Go(func(task *background.Task) {
+		t := tender{e: e, release: func() {}}
+		defer func() { t.release(); e.pressure.Store(0) }()
+		changed := &e.logs.changed
+		if e.simulated {
+			changed = new(background.Signal)
 		}
-		if e.Fault.Err() != nil {
-			return
+		for !task.Stopped() && e.Fault.Err() == nil {
+			t.step(task.Now())
+			if e.Pressure() > 0 {
+				task.Wait(changed, lookInterval)
+			} else {
+				task.Wait(changed, surveyInterval)
+			}
 		}
-		t.step(time.Now())
-		if e.Pressure() > 0 {
-			timer.Reset(lookInterval)
-		} else {
-			timer.Reset(surveyInterval)
-		}
-	}
+	})
 }
+
+// Tend is StartTending on the system's runtime. It returns after stop is closed.
+func (e *Engine) Tend(stop <-chan struct{}) { background.RunUntil(stop, e.StartTending) }
 
 type tender struct {
 	e        *Engine
 	surveyed time.Time
+	// failedAt is when the last failure of a flush or LSM compaction was noticed.
+	failedAt time.Time
 	// unneeded is the part of the cache that a store of the surveyed size does not get.
 	unneeded int64
 	// withheld bytes of the cache are given back by release.
@@ -53,7 +55,10 @@ func (t *tender) step(now time.Time) {
 	e := t.e
 	m := e.DB.Metrics()
 	sublevels := int(m.Levels[0].Sublevels)
-	if now.Sub(time.Unix(0, e.failedAt.Load())) < failingPeriod {
+	if e.failed.Swap(false) {
+		t.failedAt = now
+	}
+	if now.Sub(t.failedAt) < failingPeriod {
 		sublevels = 0
 	}
 	e.pressure.Store(int32(pressureOf(sublevels, int(int64(m.MemTable.Size)/e.memory.memTable))))

@@ -3,7 +3,9 @@ package host
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -18,9 +20,14 @@ const (
 // prefetchQueue holds writes whose keys are read before they go to their range's worker, which
 // all ranges of a shard would otherwise wait for.
 type prefetchQueue struct {
-	mu sync.RWMutex
-	// jobs is nil while Prefetch does not run.
-	jobs chan prefetchJob
+	// group is nil while nothing is prefetched. It becomes nil under mu.
+	group atomic.Pointer[background.Group]
+	done  atomic.Uint64
+
+	mu   sync.Mutex
+	jobs []prefetchJob
+	// tasks counts those that take jobs. Each ends when it finds none.
+	tasks int
 }
 
 type prefetchJob struct {
@@ -29,33 +36,29 @@ type prefetchJob struct {
 	reads   []mvcc.ColdRead
 }
 
-// Prefetch does the cold reads of writes until stop is closed. Without it the workers do them.
-func (h *Host) Prefetch(stop <-chan struct{}) {
+// StartPrefetch does the cold reads of writes until the group stops. Without it the workers do them.
+func (h *Host) StartPrefetch(g *background.Group) {
 	q := &h.prefetch
-	jobs := make(chan prefetchJob, maxPrefetches)
-	var running sync.WaitGroup
-	for range prefetchers {
-		running.Go(func() {
-			for j := range jobs {
-				select {
-				case <-stop:
-				default:
-					h.readAhead(j)
-				}
-				h.Store.Post(j.rangeID, j.write)
-			}
-		})
-	}
-	q.mu.Lock()
-	q.jobs = jobs
-	q.mu.Unlock()
-	<-stop
-	q.mu.Lock()
-	q.jobs = nil
-	q.mu.Unlock()
-	close(jobs)
-	running.Wait()
+	g.Go(func(t *background.Task) {
+		q.group.Store(g)
+		t.Sleep(background.Forever)
+		// A stopped group starts no task, so the remaining writes go on from here.
+		q.mu.Lock()
+		left := q.jobs
+		q.group.Store(nil)
+		q.jobs, q.tasks = nil, 0
+		q.mu.Unlock()
+		for _, j := range left {
+			h.Store.Post(j.rangeID, j.write)
+		}
+	})
 }
+
+// Prefetch is StartPrefetch on the system's runtime. It returns after stop is closed.
+func (h *Host) Prefetch(stop <-chan struct{}) { background.RunUntil(stop, h.StartPrefetch) }
+
+// Prefetched returns the number of writes whose cold reads were done ahead.
+func (h *Host) Prefetched() uint64 { return h.prefetch.done.Load() }
 
 // postWrite never blocks.
 func (h *Host) postWrite(rangeID uint64, w *replica.Write) {
@@ -66,21 +69,49 @@ func (h *Host) postWrite(rangeID uint64, w *replica.Write) {
 
 func (h *Host) enqueueIfCold(rangeID uint64, w *replica.Write) bool {
 	q := &h.prefetch
-	q.mu.RLock()
-	defer q.mu.RUnlock()
-	if q.jobs == nil {
+	if q.group.Load() == nil {
 		return false
 	}
 	reads := h.cfg.MVCC.ColdReads(w.Req)
 	if len(reads) == 0 {
 		return false
 	}
-	select {
-	case q.jobs <- prefetchJob{rangeID, w, reads}:
-		return true
-	default:
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	g := q.group.Load()
+	if g == nil || len(q.jobs) >= maxPrefetches {
 		return false
 	}
+	q.jobs = append(q.jobs, prefetchJob{rangeID, w, reads})
+	if q.tasks < prefetchers {
+		q.tasks++
+		g.Go(h.prefetchQueued)
+	}
+	return true
+}
+
+func (h *Host) prefetchQueued(t *background.Task) {
+	for !t.Stopped() {
+		j, ok := h.prefetch.next()
+		if !ok {
+			return
+		}
+		h.readAhead(j)
+		h.Store.Post(j.rangeID, j.write)
+	}
+}
+
+// next takes the oldest job. If there is none, the caller's task must end.
+func (q *prefetchQueue) next() (j prefetchJob, ok bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.jobs) == 0 {
+		q.tasks = max(q.tasks-1, 0)
+		return j, false
+	}
+	j, q.jobs[0] = q.jobs[0], prefetchJob{}
+	q.jobs = q.jobs[1:]
+	return j, true
 }
 
 func (h *Host) readAhead(j prefetchJob) {
@@ -92,4 +123,5 @@ func (h *Host) readAhead(j prefetchJob) {
 	}
 	span := desc.Span()
 	h.cfg.MVCC.Prefetch(slices.DeleteFunc(j.reads, func(r mvcc.ColdRead) bool { return !span.Contains(r.Key) }), resolved)
+	h.prefetch.done.Add(1)
 }

@@ -368,6 +368,8 @@ type Status struct {
 	// Queued requests, latches given among them.
 	Queued, Latches int
 	Registered      bool
+	// Throttled says that requests wait because of write pressure.
+	Throttled bool
 }
 
 // Status returns a copy of the replica's status. For the worker.
@@ -377,5 +379,6 @@ func (r *Replica) Status() Status {
 	return Status{
 		Descriptor: visible.desc, Resolved: visible.resolved, Raft: r.group.Status(),
 		Queued: q.live.count, Latches: q.givenLatches(), Registered: r.leader.reg.phase == regOpen,
+		Throttled: q.free.len() > 0 && !r.leader.throttle.admits(),
 	}
 }

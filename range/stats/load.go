@@ -88,7 +88,7 @@ func pressureBetween(before, now Usage) pressure {
 // saturates reports whether a range is the main load of a saturated worker or node, and half of
 // it would have somewhere to go. spareNode is set if some member has no replica of the range.
 func (p *pressure) saturates(worker int, writes int64, spareNode bool) bool {
-	if writes < minOverloadWrites || worker >= len(p.workers) {
+	if worker >= len(p.workers) {
 		return false
 	}
 	return p.workers[worker] && 2*writes > p.workerWrites[worker] && (p.spareWorker || spareNode) ||

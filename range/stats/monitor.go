@@ -48,6 +48,8 @@ type Config struct {
 	After func(d time.Duration, f func()) (stop func())
 	// BucketBytes is the granularity of sizes. Default 2 MiB.
 	BucketBytes int64
+	// MinOverloadWrites is the rate of writes below which no range is overloaded. Default 500.
+	MinOverloadWrites int64
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -370,7 +372,8 @@ func (m *Monitor) measureLoad() {
 	members := node.Members()
 	busy = slices.DeleteFunc(busy, func(r *replica) bool {
 		id := r.desc.RangeId
-		return !p.saturates(node.WorkerOf(id), written[id].versions, members > len(r.desc.Replicas)) || !node.Leads(id)
+		return written[id].versions < cmp.Or(m.cfg.MinOverloadWrites, minOverloadWrites) ||
+			!p.saturates(node.WorkerOf(id), written[id].versions, members > len(r.desc.Replicas)) || !node.Leads(id)
 	})
 
 	m.inbox.Lock()

@@ -1,0 +1,75 @@
+package host
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// gatedRuntime holds back every task but the first until the gate is closed.
+type gatedRuntime struct {
+	background.System
+	gate    chan struct{}
+	started int // guarded by the group
+}
+
+func (r *gatedRuntime) Go(f func(background.Thread)) background.Thread {
+	r.started++
+	first := r.started == 1
+	return r.System.Go(func(thread background.Thread) {
+		if !first {
+			<-r.gate
+		}
+		f(thread)
+	})
+}
+
+func eventuallyTrue(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	tick, timeout := time.Tick(time.Millisecond), time.After(time.Minute)
+	for !holds() {
+		select {
+		case <-tick:
+		case <-timeout:
+			t.Fatal(what)
+		}
+	}
+}
+
+// Every write reaches its worker once: after its reads, past a full queue, or when the node stops.
+func TestPrefetchLosesNoWrite(t *testing.T) {
+	for _, stopEarly := range []bool{false, true} {
+		r := newReceiver(t, descriptor(1, "", ""))
+		r.Wake(1)
+		r.run()
+		runtime := &gatedRuntime{gate: make(chan struct{})}
+		g := background.NewGroup(runtime)
+		r.StartPrefetch(g)
+		eventuallyTrue(t, "prefetching does not start", func() bool { return r.prefetch.group.Load() != nil })
+
+		const writes = maxPrefetches + 10
+		var answers atomic.Int64
+		for range writes {
+			r.Write(1, 1, &mvcc.Request{Put: &pb.PutRequest{Key: []byte("cold")}}, func(*mvcc.Result, rangepb.WriteAnswer) { answers.Add(1) })
+		}
+		want := uint64(maxPrefetches)
+		if stopEarly {
+			want = 0
+			g.Stop()
+		}
+		close(runtime.gate)
+		eventuallyTrue(t, "the queue does not drain", func() bool { return r.Prefetched() == want })
+		g.Stop()
+		g.Wait()
+		r.Store.Stop() // it refuses what it has got
+		if answers.Load() != writes || r.Prefetched() != want || runtime.started != 1+prefetchers {
+			t.Errorf("early stop %v: %d of %d writes answered, %d prefetched, %d tasks", stopEarly, answers.Load(), writes, r.Prefetched(), runtime.started)
+		}
+	}
+}
