@@ -83,7 +83,7 @@ func (c *simClient) act() {
 
 func (c *simClient) value() []byte {
 	c.seq++
-	return fmt.Appendf(nil, "c%d-%d", c.id, c.seq)
+	return c.w.enlarge(fmt.Appendf(nil, "c%d-%d", c.id, c.seq))
 }
 
 func (c *simClient) key() []byte { return keyAt(c.w.rng.IntN(keyCount)) }
@@ -143,6 +143,7 @@ func (c *simClient) begin(op *history.Op) {
 
 func (c *simClient) answered(res *mvcc.Result, err error) {
 	if err != nil {
+		c.w.stats.Writes.refused(err)
 		outcome := history.Unknown
 		for _, e := range []error{mvcc.ErrCompacted, mvcc.ErrFutureRev, mvcc.ErrKeyNotFound, mvcc.ErrLeaseNotFound, router.ErrNoSpace, router.ErrTooManyRequests} {
 			if errors.Is(err, e) {

@@ -28,6 +28,7 @@ func (w *world) clusterStep() error {
 		if w.opt.Compactions {
 			return n.compactEngine()
 		}
+	case p < 611 && w.pursuing():
 	case p < 610:
 		w.transfer(n)
 	case p < 611:
@@ -48,7 +49,7 @@ func (w *world) clientStep() {
 	if w.opt.Rests && w.rng.IntN(restRate) == 0 {
 		w.restsUntil = w.time.now + w.upTo(maxRest)
 	}
-	w.clients[w.rng.IntN(len(w.clients))].act()
+	w.clients[w.rng.IntN(w.opt.Clients)].act()
 }
 
 // How often the clients rest, one of how many of their steps, and how long at most.

@@ -25,7 +25,9 @@ type disk struct {
 	mem *vfs.MemFS
 	// lies: logs say that they are synced and are not.
 	lies atomic.Bool
-	mu   struct {
+	// blobFiles counts those that were created.
+	blobFiles atomic.Int64
+	mu        struct {
 		sync.Mutex
 		// log is the newest of the engine's logs, notes the path of the notes.
 		log   *logFile
@@ -206,6 +208,9 @@ func (fs diskFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) 
 	if !isLog(name) {
 		fs.d.changes()
 	}
+	if strings.HasSuffix(name, ".blob") {
+		fs.d.blobFiles.Add(1)
+	}
 	f, err := fs.FS.Create(name, c)
 	return fs.wrap(f, name, err)
 }
@@ -277,7 +282,9 @@ type logFile struct {
 	vfs.File
 	name string
 	d    *disk
-	mu   struct {
+	// memTableBytes is guarded by the disk's lock (fill).
+	memTableBytes int
+	mu            struct {
 		sync.Mutex
 		written, synced int
 	}

@@ -123,7 +123,7 @@ func (w *world) checkHoldings(last int64) error {
 // checkRows looks for rows of ranges that the node does not hold. An uninitialized replica may
 // have left its term and vote.
 func (n *simNode) checkRows(held []*rangepb.RangeDescriptor) (err error) {
-	it, err := n.core.DB.NewIter(&pebble.IterOptions{LowerBound: keys.Group(keys.MetaGroupID+1, 0), SkipPoint: mvcc.IsHeadKey})
+	it, err := n.core.DB.NewIter(&pebble.IterOptions{LowerBound: keys.Group(keys.MetaGroupID+1, 0)})
 	if err != nil {
 		return err
 	}
@@ -136,6 +136,15 @@ func (n *simNode) checkRows(held []*rangepb.RangeDescriptor) (err error) {
 				continue
 			}
 		case mvcckeys.VersionPrefix:
+			if mvcc.IsHeadKey(row) {
+				if slices.ContainsFunc(held, func(d *rangepb.RangeDescriptor) bool {
+					lower, upper := mvcc.VersionSpan(d.Start, d.Span().End)
+					return bytes.Compare(lower, row) <= 0 && bytes.Compare(row, upper) < 0
+				}) {
+					continue
+				}
+				break
+			}
 			var v mvcc.Version
 			if err := v.DecodeRow(row, it.Value()); err != nil {
 				return err

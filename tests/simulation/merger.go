@@ -81,17 +81,13 @@ func (n *simNode) askMerge(left, right uint64) {
 // crashes draws whether a step is followed by a crash. Each seed aims at one step.
 func (g *merger) crashes(step mergeStep) bool {
 	w := g.w
-	if !w.opt.Faults || mergeStep(w.opt.Seed%uint64(mergeSteps)) != step || w.rng.IntN(mergeCrashOdds[step]) > 0 {
-		return false
-	}
-	w.stats.MergeCrashes[step]++
-	return true
+	return w.aimsAt(step) || w.opt.Faults && mergeStep(w.opt.Seed%uint64(mergeSteps)) == step && w.rng.IntN(mergeCrashOdds[step]) == 0
 }
 
 // passed may crash the node that has passed a step, or the sequencer's.
 func (g *merger) passed(n *simNode, step mergeStep) {
 	if g.crashes(step) {
-		n.crashOrSequencer()
+		n.crashAtStep(2, &g.w.stats.MergeCrashes[step])
 	}
 }
 
@@ -102,6 +98,7 @@ func (g *merger) committing(n *simNode, b *pebble.Batch) {
 	}
 	if prefix, _ := keys.Tombstones(); bytes.Contains(b.Repr(), prefix) && g.crashes(stepApplying) {
 		n.crashAfter = 1
+		g.w.stats.MergeCrashes[stepApplying]++
 	}
 }
 

@@ -16,8 +16,6 @@ import (
 const (
 	mergeSeeds          = 8
 	mergeSeedsUnderRace = 2
-	// seedsForAllSteps are enough for a crash at each step of a merge.
-	seedsForAllSteps = 100
 )
 
 // mergeOptions are those of a cluster whose ranges merge and split all the time. In a fifth of
@@ -32,19 +30,11 @@ func mergeOptions(seed uint64) Options {
 	return o
 }
 
-// TestSimulatedMerges merges busy ranges under all other faults, with crashes at each step.
+// TestSimulatedMerges merges busy ranges under all other faults, with crashes at random steps.
 func TestSimulatedMerges(t *testing.T) {
 	s, whole := simulate(t, mergeOptions, mergeSeeds, mergeSeedsUnderRace)
 	if whole && s.Merges == 0 {
 		t.Error("no seed had a merge")
-	}
-	if !whole || number(t, "HAWSER_SIM_SEEDS", 0) < seedsForAllSteps {
-		return
-	}
-	for step := range mergeSteps {
-		if s.MergeCrashes[step] == 0 {
-			t.Errorf("no seed had a crash at a merge's %s", step)
-		}
 	}
 }
 

@@ -28,7 +28,7 @@ const (
 	replicaErased
 	moveSteps
 
-	moveCancelled = iota - 1
+	moveCancelled moveEvent = iota - 1
 	nodeDrained
 	targetChanged
 	rebalanced
@@ -76,29 +76,60 @@ func newMover(w *world) *mover {
 }
 
 func (m *mover) next() {
-	w := m.w
 	if m.doing = ""; m.left == 0 {
 		return
 	}
-	m.left--
-	members := w.remaining()
+	switch goal, own := m.w.pursuit.goal.(moveEvent); {
+	case !m.w.pursuing():
+		m.left--
+		m.begin(m.draw())
+	case own && goal.count(&m.w.stats) == 0:
+		m.begin(goal)
+	default:
+		m.until("the goal", func() bool { return !m.w.pursuing() }, m.next)
+	}
+}
+
+// draw chooses the event that the next thing should end with.
+func (m *mover) draw() moveEvent {
+	members := len(m.w.remaining())
+	switch p := m.w.rng.IntN(40); {
+	case p < 15:
+		return replicaErased
+	case p < 20:
+		return moveCancelled
+	case p < 24:
+		return nodeDrained
+	case p < 28:
+		return targetChanged
+	case p < 30:
+		return rebalanced
+	case m.target < 3 || members < 3 || !m.w.opt.Faults:
+		return replicaErased
+	case p < 34 && members > m.target:
+		return nodeRepaired
+	}
+	return replicaRepaired
+}
+
+// begin starts what leads to an event.
+func (m *mover) begin(e moveEvent) {
+	w, members := m.w, m.w.remaining()
 	some := members[w.rng.IntN(len(members))]
-	switch p := w.rng.IntN(20); {
-	case p < 10:
-		m.move()
-	case p < 12:
+	switch e {
+	case nodeDrained:
 		m.drain(some)
-	case p < 14:
+	case targetChanged:
 		m.target = []int{1, 2, 3, 3, 3, 4}[w.rng.IntN(6)]
 		m.run(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET, Replicas: uint32(m.target)}, true, m.count(targetChanged))
-	case p < 15:
+	case rebalanced:
 		m.run(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_REBALANCE}, true, m.count(rebalanced))
-	case m.target < 3 || len(members) < 3 || !w.opt.Faults:
-		m.move()
-	case p < 17 && len(members) > m.target:
+	case nodeRepaired:
 		m.whenSettled(func() { m.kill(some) })
-	default:
+	case replicaRepaired:
 		m.whenSettled(func() { m.corrupt(some) })
+	default:
+		m.move(e == moveCancelled)
 	}
 }
 
@@ -170,7 +201,7 @@ func (m *mover) ranges() []*rangepb.RangeDescriptor {
 }
 
 // move asks for a move, which may be impossible, and may cancel it.
-func (m *mover) move() {
+func (m *mover) move(cancel bool) {
 	w, all := m.w, m.ranges()
 	if len(all) == 0 {
 		m.until("a directory", func() bool { return len(m.ranges()) > 0 }, m.next)
@@ -186,7 +217,7 @@ func (m *mover) move() {
 		Action: placementpb.PlacementRequest_ACTION_MOVE, RangeId: d.RangeId,
 		NodeId: d.Replicas[w.rng.IntN(len(d.Replicas))].NodeId, TargetNodeId: spare[w.rng.IntN(len(spare))].id(),
 	}
-	if w.rng.IntN(4) > 0 {
+	if !cancel {
 		m.run(r, w.rng.IntN(2) == 0, func(bool) { m.next() })
 		return
 	}
@@ -288,21 +319,10 @@ func (m *mover) saw(d *rangepb.RangeDescriptor) {
 	default:
 		return
 	}
-	if w.stats.Moves[step]++; !w.opt.Faults || w.rng.IntN(stepCrashOdds) > 0 {
-		return
+	if w.stats.Moves[step]++; w.aimsAt(step) || w.opt.Faults && w.rng.IntN(stepCrashOdds) == 0 {
+		involved := slices.Concat(old.Replicas, d.Replicas)
+		w.member(involved[w.rng.IntN(len(involved))].NodeId).crashAtStep(3, &w.stats.MoveCrashes[step])
 	}
-	involved := slices.Concat(old.Replicas, d.Replicas)
-	victim := w.member(involved[w.rng.IntN(len(involved))].NodeId)
-	if !victim.down && victim.peers != nil && victim.peers.sequencer >= 0 && w.rng.IntN(3) == 0 {
-		victim = w.nodes[victim.peers.sequencer]
-	}
-	w.time.after(0, func() {
-		if !victim.down && victim.core != nil && w.opt.Faults {
-			w.stats.Crashes++
-			w.stats.MoveCrashes[step]++
-			w.failedIf(victim.crash())
-		}
-	})
 }
 
 // observe looks at the replica sets that a node has applied or heard of.

@@ -30,20 +30,15 @@ func moveOptions(seed uint64) Options {
 }
 
 // TestSimulatedMoves mixes moves, drains, new replica targets and repairs with all other faults,
-// and with crashes at each step of a move.
+// and with crashes at random steps of a move.
 func TestSimulatedMoves(t *testing.T) {
 	s, whole := simulate(t, moveOptions, moveSeeds, moveSeedsUnderRace)
 	if !whole {
 		return
 	}
-	// The rarer events are certain only among many seeds.
-	many := s.Steps >= 50*memberSteps
-	for e, name := range moveEventNames {
-		if s.Moves[e] == 0 && (many || e < int(moveSteps)) {
-			t.Errorf("no seed had a %s", name)
-		}
-		if many && e < int(moveSteps) && s.MoveCrashes[e] == 0 {
-			t.Errorf("no seed had a crash at a %s", name)
+	for step := range moveSteps {
+		if s.Moves[step] == 0 {
+			t.Errorf("no seed had a %s", step)
 		}
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/sequencer"
@@ -67,6 +66,9 @@ type simNode struct {
 	paused map[int][]any
 	// slowUntil is when its disk ends syncs again.
 	slowUntil time.Duration
+	// behindUntil is when its LSM compactions catch up.
+	behindUntil time.Duration
+	cpu         *cpu
 	// life counts the node's starts: what belongs to an earlier one is dead.
 	life int
 	// committing shards are in a round, each before its commit within that of the one
@@ -101,6 +103,10 @@ func (n *simNode) start() error {
 	life := n.life
 	n.tasks = newTaskRuntime(n.clock, func(d time.Duration, f func()) func() { return n.afterIn(life, d, f) })
 	cfg := n.config()
+	n.w.tuneWritePath(&cfg)
+	if n.cpu = newCPU(&n.w.time, n.w.opt.Shards); n.w.sizer != nil {
+		cfg.Usage, cfg.MinOverloadWrites = n.cpu.usage, overloadWrites
+	}
 	if n.peers == nil {
 		cfg.Connect = nil // a world of one node has no network
 	}
@@ -223,8 +229,6 @@ func (n *simNode) config() node.CoreConfig {
 				o.MemTableSize = 4 << 20
 			},
 		},
-		// The default costs each start a huge page.
-		MVCC:      mvcc.Options{RecentBytes: 256 << 10},
 		Sequencer: sequencer.Config{MinRangeMaxBytes: smallRangeBytes},
 		Store: store.Config{
 			ManualSync: true, Shards: w.opt.Shards, MetaShard: true, TickInterval: tickInterval,
@@ -248,7 +252,7 @@ func (n *simNode) config() node.CoreConfig {
 						return errCrash
 					}
 				}
-				return w.beforeCommit(b)
+				return errors.Join(w.beforeCommit(b), n.committingHeads(b), n.cpu.charge(shard, b), n.makeRoom(b))
 			},
 		},
 		// Deletes of few keys are large ones here.
@@ -290,6 +294,7 @@ func (n *simNode) tickLater() {
 	n.after(tickInterval, func() {
 		n.core.Store.Tick()
 		n.w.failedIf(n.w.mover.ticked(n))
+		n.w.failedIf(n.relieve())
 		if err := n.core.Store.PollSpace(); err != nil {
 			n.w.failed(err)
 		}
@@ -305,20 +310,6 @@ func (n *simNode) crash() error {
 		return n.crashNoticed(deathNoticed)
 	}
 	return n.crashNoticed(breakNoticed)
-}
-
-// crashOrSequencer crashes the node or the sequencer's, once the current round is over.
-func (n *simNode) crashOrSequencer() {
-	w := n.w
-	if s := n.peers.sequencer; s >= 0 && w.rng.IntN(2) == 0 {
-		n = w.nodes[s]
-	}
-	w.time.after(0, func() {
-		if !n.down && w.opt.Faults {
-			w.stats.Crashes++
-			w.failedIf(n.crash())
-		}
-	})
 }
 
 // crashNoticed is a crash of which the other nodes hear within a time.
@@ -387,6 +378,7 @@ const (
 func (n *simNode) close() error {
 	n.tasks.stop()
 	n.endTransfers()
+	n.countWrites()
 	n.core.Router.Stop()
 	n.w.stats.Slept += int(n.core.Store.Stats().Unloads)
 	n.w.stats.Balanced += int(n.core.Leaders.Moves())

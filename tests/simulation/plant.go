@@ -39,6 +39,8 @@ const (
 	StaleRead
 	// RevisionTwice: 17780, a revision that goes back.
 	RevisionTwice
+	// HeadRowStale: a head row names a key's newest version and describes the one before.
+	HeadRowStale
 	// HandedOverUndrained: the leader of a range hands it over with writes in its hands, and
 	// sends them back as if nothing had come of them. etcd has but one group, and no number.
 	HandedOverUndrained
@@ -148,7 +150,7 @@ func (p Plant) String() string {
 	return [...]string{"none", "acknowledged before the sync (14370)", "applied index without effects (13766)",
 		"progress ahead of events (15220)", "future watch too early (20221)", "watch back in time (15271)",
 		"event twice (17247)", "events lost (17529)", "delete event lost (18089, 19179)", "stale read (20418)",
-		"revision twice (17780)", "range handed over undrained",
+		"revision twice (17780)", "head row is stale", "range handed over undrained",
 		"old grant used", "vote before the sync", "append acknowledged before the sync",
 		"old rows kept by a snapshot", "served before m is resolved", "proposed again", "truncated for good",
 		"renewal ignored", "range missed by a revoke", "permission checked under an old auth revision",

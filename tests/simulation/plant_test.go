@@ -17,6 +17,7 @@ var violations = map[Plant]string{
 	DeleteLost:                 `want \d+: delete`,
 	StaleRead:                  `RangeRequest.*: revision \d+, but client`,
 	RevisionTwice:              `but the events of \d+ are`,
+	HeadRowStale:               `does not follow create \d+, version|the answer is`,
 	HandedOverUndrained:        `was made by no request`,
 	OldGrantUsed:               `a granted revision does not grow`,
 	VoteBeforeSync:             `a promise is forgotten|votes twice`,
@@ -86,6 +87,7 @@ func TestCheckersFindPlantedBugs(t *testing.T) {
 				opt := options(seed)
 				opt.Plant = p
 				opt.Auth = opt.Auth || p == OldPermitUsed || p == TokenKept
+				opt.LargeValues = opt.LargeValues || p == HeadRowStale
 				if p == OldRowsKept { // It needs a compaction that a replica misses, and then a snapshot.
 					opt.Compactions, opt.Faults, opt.KeepEntries, opt.MaxLogBytes = true, true, 4, 1
 				}

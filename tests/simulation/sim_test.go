@@ -53,10 +53,20 @@ func number(t *testing.T, name string, def uint64) uint64 {
 }
 
 func options(seed uint64) Options {
-	return Options{
+	return withWriteLoad(Options{
 		Seed: seed, Steps: steps, Clients: 5, Shards: shards[seed/4%2], Faults: seed%4 != 0,
 		Compactions: seed%3 == 0, Drift: 50, Splits: 40, Patience: 3000, Leases: seed%2 == 0, Auth: seed%5 < 2,
+	})
+}
+
+// withWriteLoad adds what is too expensive for every seed to a share of them.
+func withWriteLoad(o Options) Options {
+	draw := rand.New(rand.NewPCG(o.Seed, 0x6c6f6164)).IntN
+	o.LargeValues, o.Pressure = draw(4) == 0, draw(12) == 0
+	if draw(5) == 0 {
+		o.Crowd, o.Pressure = 42, draw(2) == 0
 	}
+	return o
 }
 
 // clusterSteps are the steps of a run of several nodes.
@@ -91,7 +101,7 @@ func clusterOptions(seed uint64) Options {
 	if draw(8) == 0 {
 		o.MaxVersion = placementpb.Version2 // a cluster that has not finished its upgrade
 	}
-	return o
+	return withWriteLoad(o)
 }
 
 // TestSimulatedNode runs many seeds of one node: every fourth without faults.
@@ -145,6 +155,11 @@ func TestSimulatedCluster(t *testing.T) {
 			t.Errorf("no seed had a %s", what)
 		}
 	}
+	for e := range writeEvents {
+		if s.Writes[e] == 0 {
+			t.Errorf("no seed had a %s", e)
+		}
+	}
 }
 
 // simulate runs seeds on all cores. whole says that those of the short form, or more, have passed.
@@ -184,13 +199,19 @@ func simulate(t *testing.T, options func(seed uint64) Options, short, underRace 
 
 // TestSeedReplaysExactly: the whole run is a function of the seed.
 func TestSeedReplaysExactly(t *testing.T) {
-	for _, seed := range []uint64{3, 8} {
-		for _, opt := range []Options{options(seed), clusterOptions(seed), memberOptions(seed), sizeOptions(seed)} {
-			a, errA := Simulate(opt)
-			b, errB := Simulate(opt)
-			if a != b || (errA == nil) != (errB == nil) {
-				t.Fatalf("seed %d, %d nodes:\n%v, %v\n%v, %v", seed, opt.Nodes, a, errA, b, errB)
-			}
+	loaded := func(o Options) Options {
+		o.LargeValues, o.Pressure, o.Crowd, o.Compactions = true, true, 42, true
+		return o
+	}
+	seed := number(t, "HAWSER_SIM_SEED", 3)
+	for _, opt := range []Options{
+		options(seed), loaded(options(seed + 2)), clusterOptions(seed + 5), loaded(clusterOptions(seed)),
+		memberOptions(seed), sizeOptions(seed), directedOptions(uint64(len(goals()))),
+	} {
+		a, errA := Simulate(opt)
+		b, errB := Simulate(opt)
+		if a != b || (errA == nil) != (errB == nil) {
+			t.Errorf("%+v:\n%v, %v\n%v, %v", opt, a, errA, b, errB)
 		}
 	}
 }

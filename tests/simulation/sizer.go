@@ -49,6 +49,8 @@ type sizer struct {
 	w *world
 	// decided and published are the right halves of automatic splits that have passed these steps.
 	decided, published map[uint64]bool
+	// overloaded are the ranges whose last order was to split by load.
+	overloaded map[uint64]bool
 	// manual are the boundaries that a client was promised. released are those that a client has
 	// tried to merge away, at any time.
 	manual, released map[string]bool
@@ -58,11 +60,21 @@ type sizer struct {
 
 func newSizer(w *world) *sizer {
 	z := &sizer{
-		w: w, decided: map[uint64]bool{}, published: map[uint64]bool{},
+		w: w, decided: map[uint64]bool{}, published: map[uint64]bool{}, overloaded: map[uint64]bool{},
 		manual: map[string]bool{}, released: map[string]bool{}, mergedOnRequest: map[uint64]bool{},
 	}
-	w.time.after(0, func() { z.resize(true) })
+	if w.opt.Goal != splitByLoad {
+		w.time.after(z.firstResize(), func() { z.resize(true) })
+	}
 	return z
+}
+
+// firstResize leaves a directed run the time to write data, so that its splits come late enough.
+func (z *sizer) firstResize() time.Duration {
+	if z.w.pursuing() {
+		return 2 * time.Second
+	}
+	return 0
 }
 
 // resize sets range-max-bytes, small and large in turns, until the world has taken its steps.
@@ -96,16 +108,12 @@ func (z *sizer) resize(small bool) {
 // crashes draws whether a step is followed by a crash. Each seed aims at one step.
 func (z *sizer) crashes(step splitStep) bool {
 	w := z.w
-	if !w.opt.Faults || splitStep(w.opt.Seed%uint64(splitSteps)) != step || w.rng.IntN(splitCrashOdds[step]) > 0 {
-		return false
-	}
-	w.stats.SplitCrashes[step]++
-	return true
+	return w.aimsAt(step) || w.opt.Faults && splitStep(w.opt.Seed%uint64(splitSteps)) == step && w.rng.IntN(splitCrashOdds[step]) == 0
 }
 
 func (z *sizer) passed(n *simNode, step splitStep) {
 	if z.crashes(step) {
-		n.crashOrSequencer()
+		n.crashAtStep(2, &z.w.stats.SplitCrashes[step])
 	}
 }
 
@@ -114,10 +122,14 @@ func (z *sizer) heard(n *simNode, m *placementpb.FromSequencer) {
 	if z == nil {
 		return
 	}
-	if m.GetSplitOrder() != nil {
+	if order := m.GetSplitOrder(); order != nil {
+		z.overloaded[order.RangeId] = order.ByLoad
 		z.passed(n, splitOrdered)
 	}
 	if right := m.GetDecided().GetSplit().GetRight(); right.GetAutomaticStart() {
+		if !z.decided[right.RangeId] && z.overloaded[m.GetDecided().GetSplit().Left.RangeId] {
+			z.w.stats.LoadSplits++
+		}
 		z.decided[right.RangeId] = true
 		z.passed(n, splitDecided)
 	}
@@ -151,6 +163,7 @@ func (z *sizer) committing(n *simNode, b *pebble.Batch) {
 	for _, id := range slices.Sorted(maps.Keys(z.decided)) {
 		if bytes.Contains(b.Repr(), keys.Group(id, keys.KindDescriptor)) && n.core.Ranges.Readers.Known(id) == nil && z.crashes(splitApplying) {
 			n.crashAfter = 1
+			z.w.stats.SplitCrashes[splitApplying]++
 		}
 	}
 }

@@ -186,7 +186,9 @@ func (n *simNode) background(f func()) {
 			if err := n.core.DB.Flush(); err != nil {
 				w.failed(err)
 			}
-			if w.opt.Faults && w.rng.IntN(5) == 0 {
+			if !n.core.Ranges.Eraser.Idle() && w.aimsAt(replicaErased) {
+				n.disk.crashWithin(1 + w.rng.IntN(3))
+			} else if w.opt.Faults && w.rng.IntN(5) == 0 {
 				n.disk.crashWithin(1 + w.rng.IntN(12))
 			}
 			erased, err := w.mover.erasing(n, func() error { return n.installing(f) })

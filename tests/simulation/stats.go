@@ -60,6 +60,9 @@ type Stats struct {
 	// Moves counts the events of moves and repairs, MoveCrashes the crashes at the steps of a move.
 	Moves       [moveEvents]int
 	MoveCrashes [moveSteps]int
+	// Writes counts the events of the write path, and LoadSplits the automatic splits by load.
+	Writes     writeCounts
+	LoadSplits int
 	// Skewed clocks had another rate than the first node's.
 	Skewed int
 	// Blackouts of all nodes, and SlowDisks, which ended no sync for a while.
@@ -114,6 +117,9 @@ func (s Stats) String() string {
 			text += fmt.Sprintf(", %d with a crash", s.MoveCrashes[e])
 		}
 	}
+	if text += s.Writes.String(); s.LoadSplits > 0 {
+		text += fmt.Sprintf("; %d splits by load", s.LoadSplits)
+	}
 	if s.Leases > 0 {
 		text += fmt.Sprintf("; %d leases, of which %d ended with keys", s.Leases, s.Ended)
 	}
@@ -166,6 +172,8 @@ func (s *Stats) add(o Stats) {
 	} {
 		*f.sum += f.n
 	}
+	s.Writes.add(o.Writes)
+	s.LoadSplits += o.LoadSplits
 	s.Merges += o.Merges
 	for step, n := range o.MergeCrashes {
 		s.MergeCrashes[step] += n

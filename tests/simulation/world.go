@@ -36,6 +36,17 @@ type Options struct {
 	script func(*world) error
 	// Clients with one request in flight each.
 	Clients int
+	// Crowd is the number of further clients, which send their requests all at once. The nodes then
+	// have low limits for queues and held bytes.
+	Crowd int
+	// LargeValues makes some values large enough for blob files and head rows.
+	LargeValues bool
+	// Pressure lets LSM compactions fall behind, so that writers are throttled.
+	Pressure bool
+	// Goal makes the run a directed one: its Steps begin when the goal is reached. AimAtSequencer
+	// has the goal's crash hit the sequencer's node.
+	Goal           Goal
+	AimAtSequencer bool
 	// Splits is how many are asked for at most.
 	Splits int
 	// Merges has the clients of a cluster ask for merges.
@@ -109,7 +120,8 @@ type world struct {
 	// merger merges ranges, nil if nobody does.
 	merger *merger
 	// sizer has the planner split and merge ranges, nil if it does not.
-	sizer *sizer
+	sizer   *sizer
+	pursuit pursuit
 	// blockingReads counts remote reads by range, if it is not nil.
 	blockingReads map[uint64]int
 
@@ -121,6 +133,7 @@ type world struct {
 
 func newWorld(opt Options) (*world, error) {
 	w := &world{opt: opt, rng: rand.New(rand.NewPCG(opt.Seed, 0x68617773)), promises: newPromises(), leases: newLeases(), authority: newAuthority()}
+	w.pursuit.goal = opt.Goal
 	w.run.Leases = map[int64]bool{}
 	w.net = newNetwork(opt.Network, w.rng, &w.time, func(from, to int, msg any) { w.nodes[to].receive(from, msg) })
 	for i := range max(1, opt.Nodes) {
@@ -155,6 +168,7 @@ func newWorld(opt Options) (*world, error) {
 	for i := range opt.Clients {
 		w.clients = append(w.clients, newClient(w, i))
 	}
+	w.loadWritePath()
 	return w, nil
 }
 
@@ -241,8 +255,8 @@ func (w *world) step() error {
 			return n.compactEngine()
 		}
 	case p < 990 || !w.opt.Faults:
-		if len(w.clients) > 0 {
-			w.clients[w.rng.IntN(len(w.clients))].act()
+		if w.opt.Clients > 0 {
+			w.clients[w.rng.IntN(w.opt.Clients)].act()
 		}
 	case p < 992:
 		w.stats.Crashes++
@@ -419,6 +433,9 @@ func Simulate(opt Options) (stats Stats, err error) {
 		if err := opt.script(w); err != nil {
 			return stats, err
 		}
+	}
+	if err := w.pursue(); err != nil {
+		return stats, err
 	}
 	for range opt.Steps {
 		if err := w.step(); err != nil {

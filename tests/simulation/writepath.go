@@ -1,0 +1,116 @@
+package simulation
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/range/replica"
+)
+
+// writeEvent is something that happens on the write path.
+type writeEvent int
+
+const (
+	prefetchedWrite writeEvent = iota
+	headRow
+	blobFile
+	throttledLeader
+	highestPressure
+	queueFull
+	tooManyHeld
+	writeEvents
+)
+
+func (e writeEvent) String() string {
+	return [...]string{
+		"prefetched write", "head row", "blob file", "tick of a throttled leader", "tick at the highest pressure",
+		"write refused by a full queue", "write refused for held bytes",
+	}[e]
+}
+
+// writeCounts counts each writeEvent.
+type writeCounts [writeEvents]int
+
+func (c writeCounts) String() (text string) {
+	for e, n := range c {
+		if n > 0 {
+			text += fmt.Sprintf("; %s: %d", writeEvent(e), n)
+		}
+	}
+	return text
+}
+
+func (c *writeCounts) add(o writeCounts) {
+	for e, n := range o {
+		c[e] += n
+	}
+}
+
+// refused counts the gate that has refused a write. Errors cross the network as text.
+func (c *writeCounts) refused(err error) {
+	switch text := err.Error(); {
+	case strings.Contains(text, replica.ErrTooManyRequests.Error()):
+		c[queueFull]++
+	case strings.Contains(text, "the ranges hold too many writes"):
+		c[tooManyHeld]++
+	}
+}
+
+// The longest pauses between two bursts of the crowd, and two backlogs of LSM compactions.
+const (
+	burstPause   = 3 * time.Second
+	backlogPause = 8 * time.Second
+)
+
+// loadWritePath starts the crowd and the backlogs, if the world has them.
+func (w *world) loadWritePath() {
+	for range w.opt.Crowd {
+		w.clients = append(w.clients, newClient(w, len(w.clients)))
+	}
+	if w.opt.Crowd > 0 {
+		w.repeat(burstPause, w.burst)
+	}
+	if w.opt.Pressure {
+		w.repeat(backlogPause, func() { w.failedIf(w.fallBehind()) })
+	}
+}
+
+// repeat calls f after random pauses, until the world has taken its steps.
+func (w *world) repeat(maxPause time.Duration, f func()) {
+	w.time.after(w.upTo(maxPause), func() {
+		if w.stats.Steps < w.opt.Steps {
+			f()
+			w.repeat(maxPause, f)
+		}
+	})
+}
+
+// burst has every idle client of the crowd send a request.
+func (w *world) burst() {
+	for _, c := range w.clients[w.opt.Clients:] {
+		if c.op == nil {
+			c.request()
+		}
+	}
+}
+
+// tuneWritePath makes the write path replay, and lowers its limits to what a crowd reaches.
+func (w *world) tuneWritePath(c *node.CoreConfig) {
+	c.Engine.Simulated = true
+	c.MVCC.RecentBytes, c.MVCC.FixedHash = w.recentBytes(), true
+	if w.opt.Crowd == 0 {
+		return
+	}
+	c.Router.MaxHeldBytes = 6 << 10
+	l := &c.Limits
+	l.MaxQueued, l.MaxQueuedBytes, l.MaxInflightBytes, l.TargetEntryBytes = 10, 6<<10, 2<<10, 256
+	l.MaxEvaluationRows = 16
+}
+
+// countWrites adds what the node has counted in the life that ends.
+func (n *simNode) countWrites() {
+	n.w.stats.Writes[prefetchedWrite] += int(n.core.Ranges.Prefetched())
+	n.w.stats.Writes[blobFile] += int(n.disk.blobFiles.Swap(0))
+}
