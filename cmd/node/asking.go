@@ -4,15 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
-
-// answerTimeout bounds the wait for another node that is asked directly.
-const answerTimeout = 2 * time.Second
 
 // ask is retry.WhileNotServing for a gRPC handler. Errors are those of the router.
 func ask[T retry.Answer](ctx context.Context, send func(done func(T, error)) (withdraw func())) (answer T, err error) {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"os"
 	"time"
 
 	"go.uber.org/zap"
@@ -77,6 +78,8 @@ func (n *monitoredNode) Members() int { return len(n.c.Members.Known()) }
 
 var processStart = time.Now()
 
+var processCPU = stats.NewCPUShare(os.DirFS("/"), cpuTime)
+
 func (n *monitoredNode) Usage() stats.Usage {
 	if n.c.cfg.Usage != nil {
 		return n.c.cfg.Usage()
@@ -85,7 +88,7 @@ func (n *monitoredNode) Usage() stats.Usage {
 		return stats.Usage{}
 	}
 	return stats.Usage{
-		Elapsed: time.Since(processStart), CPU: processCPU.perCore(time.Now()), Workers: n.c.Store.Busy(),
+		Elapsed: time.Since(processStart), CPU: processCPU.PerCore(time.Now()), Workers: n.c.Store.Busy(),
 	}
 }
 

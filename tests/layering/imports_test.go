@@ -70,7 +70,7 @@ range/peernet          loglimit range/peernet/route                             
 range/transport        loglimit range/peernet/...                                   !os !github.com/cockroachdb/pebble/v2 !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/snapshot         durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/integrity        range/engine range/host range/keys range/shortage mvcc proto/...  !net !os !go.etcd.io/raft/v3
-range/stats            mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+range/stats            range/cgroup mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/compactor        range/shortage                                      !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/materialiser     mvcc range/shortage                                  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 

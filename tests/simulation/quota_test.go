@@ -27,16 +27,6 @@ const (
 	quotaSeeds = 6
 )
 
-// scriptOptions are clusterOptions without what would disturb a script's own requests.
-func scriptOptions(seed uint64, script func(*world) error) Options {
-	c := clusterOptions(seed)
-	return Options{
-		Seed: seed, Steps: 500, Nodes: c.Nodes, Replicas: c.Replicas, Clients: 4, Shards: c.Shards, Faults: c.Faults, Rare: c.Rare,
-		Drift: c.Drift, Splits: 3, Patience: c.Patience, Network: c.Network, KeepEntries: c.KeepEntries, MaxLogBytes: c.MaxLogBytes,
-		Balance: c.Balance, script: script,
-	}
-}
-
 func quotaOptions(seed uint64) Options {
 	o := scriptOptions(seed, func(w *world) error { return (&quotaScript{w: w}).run() })
 	o.QuotaBytes = smallQuota

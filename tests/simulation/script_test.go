@@ -13,6 +13,16 @@ const (
 	stageTime  = 30 * time.Second
 )
 
+// scriptOptions are clusterOptions without what would disturb a script's own requests.
+func scriptOptions(seed uint64, script func(*world) error) Options {
+	c := clusterOptions(seed)
+	return Options{
+		Seed: seed, Steps: 500, Nodes: c.Nodes, Replicas: c.Replicas, Clients: 4, Shards: c.Shards, Faults: c.Faults, Rare: c.Rare,
+		Drift: c.Drift, Splits: 3, Patience: c.Patience, Network: c.Network, KeepEntries: c.KeepEntries, MaxLogBytes: c.MaxLogBytes,
+		Balance: c.Balance, script: script,
+	}
+}
+
 // stage steps the world until done, which is called before each step and may act. The faults
 // pause if that takes long.
 func (w *world) stage(what string, done func() bool) error {

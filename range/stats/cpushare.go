@@ -1,8 +1,7 @@
-package node
+package stats
 
 import (
 	"io/fs"
-	"os"
 	"runtime"
 	"sync"
 	"time"
@@ -13,9 +12,9 @@ import (
 // cpuQuotaInterval is how often the cgroup's quota is read, since a container can be resized.
 const cpuQuotaInterval = 10 * time.Second
 
-// cpuShare measures CPU time against what the process may use. GOMAXPROCS alone overstates that:
+// CPUShare measures CPU time against what the process may use. GOMAXPROCS alone overstates that:
 // Go rounds a cgroup's quota up, to two cores at least. Safe for concurrent use.
-type cpuShare struct {
+type CPUShare struct {
 	root fs.FS
 	used func() time.Duration
 
@@ -28,11 +27,15 @@ type cpuShare struct {
 	}
 }
 
-var processCPU = &cpuShare{root: os.DirFS("/"), used: cpuTime}
+// NewCPUShare takes the root of the file system that has /proc and /sys, and a function that
+// returns the CPU time of the process.
+func NewCPUShare(root fs.FS, used func() time.Duration) *CPUShare {
+	return &CPUShare{root: root, used: used}
+}
 
-// perCore returns the CPU time so far per available core. It grows like wall time while the
+// PerCore returns the CPU time so far per available core. It grows like wall time while the
 // process uses all that it may.
-func (s *cpuShare) perCore(now time.Time) time.Duration {
+func (s *CPUShare) PerCore(now time.Time) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if now.Sub(s.mu.readAt) >= cpuQuotaInterval {
