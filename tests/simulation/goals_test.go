@@ -39,7 +39,7 @@ func directedOptions(seed uint64) Options {
 	o.Seed, o.Steps, o.Goal, o.AimAtSequencer = seed, stepsAfterGoal, d.goal, d.sequencer
 	o.Rests, o.Wipes, o.Pressure, o.Rare = false, false, false, 3
 	if d.goal == throttledLeader {
-		o.Pressure, o.Crowd, o.LargeValues = true, 42, true
+		o.Pressure, o.Crowd, o.LargeValues, o.Splits, o.Auth = true, 42, true, 0, false
 		return o
 	}
 	if _, ok := d.goal.(mergeStep); ok {

@@ -62,11 +62,14 @@ func (w *world) fallBehind() error {
 	if n == nil || !n.up() {
 		return nil
 	}
-	if s := slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.up() && len(n.core.Ranges.Leads()) > 0 }); s >= 0 && w.rng.IntN(3) > 0 {
+	if s := slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.up() && len(n.core.Ranges.Leads()) > 0 }); s >= 0 && (w.pursuing() || w.rng.IntN(3) > 0) {
 		n = w.nodes[s] // a follower's pressure counts only up to a level that these clients do not feel
 	}
 	pressure := min(lowestPressure+w.rng.IntN(4), engine.MaxPressure)
-	for range calmSublevels + pressure - int(n.core.DB.Metrics().Levels[0].Sublevels) {
+	if w.pursuing() {
+		pressure = lowestPressure // later flushes add to it
+	}
+	for int(n.core.DB.Metrics().Levels[0].Sublevels) < calmSublevels+pressure {
 		if err := n.core.DB.Delete(keys.Node("unused"), pebble.NoSync); err != nil {
 			return err
 		}
@@ -78,6 +81,9 @@ func (w *world) fallBehind() error {
 	return nil
 }
 
+// behind reports whether the node's LSM compactions stand still.
+func (n *simNode) behind() bool { return n.w.time.now < n.behindUntil }
+
 // relieve looks at a node after its tick. It counts the effects of write pressure, and compacts an
 // engine that has some, unless that is to stay behind.
 func (n *simNode) relieve() error {
@@ -85,7 +91,7 @@ func (n *simNode) relieve() error {
 	if pressure == 0 {
 		return nil
 	}
-	if w.time.now >= n.behindUntil {
+	if !n.behind() {
 		return n.core.DB.Compact(context.Background(), []byte{0}, []byte{lastPrefix + 1}, false)
 	}
 	if pressure == engine.MaxPressure {

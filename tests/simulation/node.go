@@ -465,6 +465,9 @@ const lastPrefix = 7
 // node may crash on the way.
 func (n *simNode) compactEngine() error {
 	w := n.w
+	if n.behind() {
+		return nil
+	}
 	from := 1 + w.rng.IntN(lastPrefix)
 	to := from + 1 + w.rng.IntN(lastPrefix+1-from)
 	if w.opt.Faults && w.rng.IntN(3) == 0 {

@@ -87,13 +87,18 @@ func TestCheckersFindPlantedBugs(t *testing.T) {
 				opt := options(seed)
 				opt.Plant = p
 				opt.Auth = opt.Auth || p == OldPermitUsed || p == TokenKept
-				opt.LargeValues = opt.LargeValues || p == HeadRowStale
+				if p == HeadRowStale { // It needs many large writes to one key. A split or a lease would trip over it first.
+					opt.LargeValues, opt.Faults, opt.Splits, opt.Leases = true, false, 0, false
+				}
 				if p == OldRowsKept { // It needs a compaction that a replica misses, and then a snapshot.
 					opt.Compactions, opt.Faults, opt.KeepEntries, opt.MaxLogBytes = true, true, 4, 1
 				}
 				// The bug may break something else first. Only its own violation counts.
-				if _, err := Simulate(opt); err != nil && want.MatchString(err.Error()) {
-					t.Logf("seed %d: %.300v", seed, err)
+				_, err := Simulate(opt)
+				if err == nil {
+					continue
+				}
+				if t.Logf("seed %d: %.300v", seed, err); want.MatchString(err.Error()) {
 					return
 				}
 			}

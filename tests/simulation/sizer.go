@@ -64,17 +64,9 @@ func newSizer(w *world) *sizer {
 		manual: map[string]bool{}, released: map[string]bool{}, mergedOnRequest: map[uint64]bool{},
 	}
 	if w.opt.Goal != splitByLoad {
-		w.time.after(z.firstResize(), func() { z.resize(true) })
+		w.time.after(0, func() { z.resize(true) })
 	}
 	return z
-}
-
-// firstResize leaves a directed run the time to write data, so that its splits come late enough.
-func (z *sizer) firstResize() time.Duration {
-	if z.w.pursuing() {
-		return 2 * time.Second
-	}
-	return 0
 }
 
 // resize sets range-max-bytes, small and large in turns, until the world has taken its steps.
@@ -82,6 +74,9 @@ func (z *sizer) resize(small bool) {
 	w := z.w
 	if w.stats.Steps >= w.opt.Steps {
 		return
+	}
+	if _, splits := w.pursuit.goal.(splitStep); splits {
+		small = true
 	}
 	size, lasts := largeRangeBytes, mergePhase
 	if small {

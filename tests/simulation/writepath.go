@@ -73,7 +73,11 @@ func (w *world) loadWritePath() {
 		w.repeat(burstPause, w.burst)
 	}
 	if w.opt.Pressure {
-		w.repeat(backlogPause, func() { w.failedIf(w.fallBehind()) })
+		pause := backlogPause
+		if w.pursuing() {
+			pause = time.Second
+		}
+		w.repeat(pause, func() { w.failedIf(w.fallBehind()) })
 	}
 }
 
