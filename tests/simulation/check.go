@@ -168,7 +168,7 @@ func (c *checker) sameReads(w *world) error {
 	rev, forgotten := int64(1<<62), int64(0)
 	var nodes []*simNode
 	for _, n := range w.nodes {
-		if n.down || c.whole(n) != nil {
+		if n.down || c.whole(n) != nil || w.diverger.taints(n) {
 			continue
 		}
 		if damaged, _ := n.core.Ranges.Damaged.List(); len(damaged) > 0 {

@@ -110,6 +110,9 @@ func (w *world) finish() error {
 	if err := w.sizer.checkManualBoundaries(); err != nil {
 		return err
 	}
+	if err := w.disasters.finish(); err != nil {
+		return err
+	}
 	return w.checker.replicasEqual(w)
 }
 

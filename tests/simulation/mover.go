@@ -80,6 +80,9 @@ func (m *mover) next() {
 		return
 	}
 	switch goal, own := m.w.pursuit.goal.(moveEvent); {
+	case m.w.diverger != nil:
+		m.left--
+		m.w.diverger.next()
 	case !m.w.pursuing():
 		m.left--
 		m.begin(m.draw())
@@ -351,7 +354,7 @@ func (m *mover) ticked(n *simNode) error {
 	if len(m.w.clients) == 0 || m.w.rng.IntN(5) > 0 {
 		return nil
 	}
-	return errors.Join(n.checkCounts(), n.checkGarbage())
+	return errors.Join(n.checkCounts(), n.checkGarbage(), m.w.diverger.checkAlarms(n))
 }
 
 // expects reports whether an error that a node logs comes from a replica that the mover has stopped.

@@ -213,6 +213,8 @@ func (n *simNode) connect(*node.Core) (*node.Peers, error) {
 func (n *simNode) config() node.CoreConfig {
 	w, life := n.w, n.life
 	return node.CoreConfig{
+		CorruptCheckTime: w.diverger.rest(),
+
 		Seed:   w.opt.Seed,
 		Logger: zap.New(reports{n, n.life}),
 		Random: rand.NewChaCha8([32]byte{byte(w.opt.Seed), byte(n.index), byte(n.life)}),

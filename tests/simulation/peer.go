@@ -174,6 +174,7 @@ func (p *peer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, 
 
 // Call implements remote.Peer.
 func (p *peer) Call(method string, in, out proto.Message, done func(error)) (cancel func()) {
+	p.to.w.diverger.sent(in)
 	return p.start(done, func(x *exchange) {
 		switch core := p.to.core; m := in.(type) {
 		case *rangepb.AwaitRequest:
@@ -182,6 +183,10 @@ func (p *peer) Call(method string, in, out proto.Message, done func(error)) (can
 			x.refuse(core.Remote.StartTransfer(m, func(r *rangepb.TransferLeaderResponse) { x.answer(out, r, nil) }))
 		case *placementpb.LoadRequest:
 			x.answer(out, core.NodeLoad(), nil)
+		case *placementpb.HashReplicaRequest:
+			p.to.serveHash(x, m, out)
+		case *placementpb.MarkCorruptRequest:
+			x.answer(out, &placementpb.MarkCorruptResponse{}, core.Integrity.Hasher.MarkCorrupt(m))
 		default:
 			result, err := p.to.handle(method, in)
 			x.answer(out, result, err)

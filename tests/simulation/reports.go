@@ -33,7 +33,7 @@ func (r reports) Write(e zapcore.Entry, fields []zapcore.Field) error {
 	if r.n.life != r.life || r.n.crashed {
 		return nil
 	}
-	if r.n.w.mover.expects(r.n, fields) {
+	if r.n.w.mover.expects(r.n, fields) || r.n.w.diverger.expects(e.Message, fields) {
 		return nil
 	}
 	said := zapcore.NewMapObjectEncoder()

@@ -36,7 +36,7 @@ var errDown = errors.New("simulation: the node is down")
 func (n *simNode) sendSnapshot(o *host.OutgoingSnapshot) {
 	w := n.w
 	to := n.nodeOf(o.Group, o.Replica)
-	if w.opt.Plant == TruncatedForGood || to < 0 {
+	if w.opt.Plant == TruncatedForGood || to < 0 || w.diverger.blocksSnapshot(n, o.Group) {
 		w.time.after(0, func() { o.Done(errDown) })
 		return
 	}

@@ -63,6 +63,8 @@ type Stats struct {
 	// Writes counts the events of the write path, and LoadSplits the automatic splits by load.
 	Writes     writeCounts
 	LoadSplits int
+	Divergence DivergenceStats
+	Disasters  DisasterStats
 	// Skewed clocks had another rate than the first node's.
 	Skewed int
 	// Blackouts of all nodes, and SlowDisks, which ended no sync for a while.
@@ -175,6 +177,8 @@ func (s *Stats) add(o Stats) {
 	s.Writes.add(o.Writes)
 	s.LoadSplits += o.LoadSplits
 	s.Merges += o.Merges
+	s.Divergence.add(o.Divergence)
+	s.Disasters.add(o.Disasters)
 	for step, n := range o.MergeCrashes {
 		s.MergeCrashes[step] += n
 	}

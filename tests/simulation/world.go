@@ -34,6 +34,10 @@ type Options struct {
 	NoTransfers bool
 	// script drives the world before its Steps. It may be nil.
 	script func(*world) error
+	// Diverge runs the periodic check, and has the mover change data on single nodes. It needs Moves.
+	Diverge bool
+	// Disasters is about how often a new cluster is recovered from some disks. It excludes Moves.
+	Disasters int
 	// Clients with one request in flight each.
 	Clients int
 	// Crowd is the number of further clients, which send their requests all at once. The nodes then
@@ -117,6 +121,9 @@ type world struct {
 	operator *operator
 	// mover gives the planner work, nil if nobody does.
 	mover *mover
+	// diverger and disasters are nil unless the options ask for them.
+	diverger  *diverger
+	disasters *disasters
 	// merger merges ranges, nil if nobody does.
 	merger *merger
 	// sizer has the planner split and merge ranges, nil if it does not.
@@ -154,6 +161,12 @@ func newWorld(opt Options) (*world, error) {
 	}
 	if opt.MemberChanges+opt.Moves > 0 {
 		w.operator = newOperator(w)
+	}
+	if opt.Diverge {
+		w.diverger = newDiverger(w)
+	}
+	if opt.Disasters > 0 {
+		w.disasters = newDisasters(w)
 	}
 	if opt.Moves > 0 {
 		w.mover = newMover(w)

@@ -1,0 +1,317 @@
+package simulation
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/backup/datadir"
+	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/store"
+	"github.com/hawser-kv/hawser/tests/history"
+)
+
+// errBadRecovery marks a recovered state that the history does not allow.
+var errBadRecovery = errors.New("the recovered state is wrong")
+
+// DisasterStats counts recoveries.
+type DisasterStats struct {
+	// FromMajority and FromMinority recoveries built a cluster. Refused ones asked for consent.
+	FromMajority, FromMinority, Refused int
+	// Unproven recoveries warned of torn transactions. Uncommitted keys came from a write that the
+	// original cluster went on to discard.
+	Unproven, Uncommitted int
+}
+
+func (s *DisasterStats) add(o DisasterStats) {
+	s.FromMajority += o.FromMajority
+	s.FromMinority += o.FromMinority
+	s.Refused += o.Refused
+	s.Unproven += o.Unproven
+	s.Uncommitted += o.Uncommitted
+}
+
+// disasters loses the cluster now and then: it takes the disks of some nodes as a power failure
+// would leave them, and recovers a new cluster from these. The world itself goes on, so that its
+// history shows which of the writes in flight were committed. It needs fixed replica sets.
+type disasters struct {
+	w         *world
+	recovered []*recovered
+}
+
+// recovered is the result of one disaster.
+type recovered struct {
+	// moment is when the cluster was lost, and watched how far the history had been delivered.
+	moment, watched int64
+	// majority says that the survivors are one of every group.
+	survivors []int
+	majority  bool
+	// kept and proven are those of the plan, and revision is the new cluster's.
+	kept, proven, revision int64
+	kvs                    map[string]*mvccpb.KeyValue
+}
+
+func newDisasters(w *world) *disasters {
+	d := &disasters{w: w}
+	d.later()
+	return d
+}
+
+// later strikes about Options.Disasters times per run.
+func (d *disasters) later() {
+	w := d.w
+	due := w.stats.Steps + 1 + w.rng.IntN(2*w.opt.Steps/w.opt.Disasters)
+	var poll func()
+	poll = func() {
+		switch {
+		case w.stats.Steps >= w.opt.Steps:
+		case w.stats.Steps < due || w.stats.Answered == 0:
+			w.time.after(w.upTo(20*time.Millisecond), poll)
+		default:
+			nodes := w.remaining()
+			w.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+			_, err := d.strike(nodes[:1+w.rng.IntN(len(nodes)-1)])
+			w.failedIf(err)
+			d.later()
+		}
+	}
+	w.time.after(0, poll)
+}
+
+// strike recovers a cluster from some nodes. It returns nil if the recovery rightly asks for consent.
+func (d *disasters) strike(survivors []*simNode) (_ *recovered, err error) {
+	w, fs := d.w, vfs.NewMem()
+	r := &recovered{moment: w.tick(), watched: w.clients[0].lastRevision()}
+	var dirs []string
+	holders := 0
+	for _, n := range survivors {
+		dir := fmt.Sprint("node", n.index)
+		if err := n.copyDisk(fs, dir); err != nil {
+			return nil, err
+		}
+		if dirs, r.survivors = append(dirs, dir), append(r.survivors, n.index); n.index < w.replicas() {
+			holders++
+		}
+	}
+	r.majority = 2*holders > w.replicas() && 2*len(survivors) > len(w.nodes)
+	switch err := r.build(fs, dirs); {
+	case errors.Is(err, recovery.ErrNeedsConsent) && !r.majority:
+		w.stats.Disasters.Refused++
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("recovery from nodes %v: %w", r.survivors, err)
+	case holders == 0:
+		return nil, fmt.Errorf("%w: nodes %v have no replicas, and the loss was not reported", errBadRecovery, r.survivors)
+	case r.majority:
+		w.stats.Disasters.FromMajority++
+	default:
+		w.stats.Disasters.FromMinority++
+	}
+	if r.proven < r.kept {
+		w.stats.Disasters.Unproven++
+	}
+	w.note("recovered revision %d from %v", r.kept, r.survivors)
+	d.recovered = append(d.recovered, r)
+	return r, nil
+}
+
+// copyDisk copies the data directory as a power failure would leave it.
+func (n *simNode) copyDisk(to vfs.FS, dir string) (err error) {
+	image := n.disk.mem
+	if !n.down {
+		if image, _, err = n.disk.crashed(n.w.rng, func() error { return n.core.DB.LogData(nil, pebble.Sync) }); err != nil {
+			return err
+		}
+	}
+	_, err = vfs.Clone(image, to, "data", dir)
+	return err
+}
+
+// build creates a cluster of one node from the directories, opens it and reads its keys.
+func (r *recovered) build(fs vfs.FS, dirs []string) error {
+	ctx := context.Background()
+	plan, err := datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{})
+	if err != nil {
+		return err
+	}
+	target := datadir.Target{FS: fs, Dir: "new", Founder: node.NewFounder(1, nil), FreeBytes: func() (uint64, error) { return 1 << 40, nil }}
+	target.BumpRevision = 1
+	created, err := plan.Apply(ctx, target)
+	if err = errors.Join(err, plan.Close()); err != nil {
+		return err
+	}
+	r.kept, r.proven, r.revision = plan.Revision, min(plan.Proven, plan.Revision), created.Revision
+	core, err := node.OpenCore(node.CoreConfig{
+		Engine: engine.Config{FS: fs, Dir: target.Dir, MustExist: true, CacheBytes: 32 << 20, MemTableBytes: 4 << 20},
+		MVCC:   mvcc.Options{RecentBytes: 256 << 10}, Store: store.Config{ManualSync: true},
+	})
+	if err != nil {
+		return err
+	}
+	kvs, err := stateAt(core.MVCC, math.MaxInt64)
+	r.kvs = map[string]*mvccpb.KeyValue{}
+	for _, kv := range kvs {
+		r.kvs[string(kv.Key)] = kv
+	}
+	core.Router.Stop()
+	core.Store.Stop()
+	core.Client.Stop()
+	return errors.Join(err, core.Close())
+}
+
+// finish loses the cluster once more, at rest, and compares all recoveries with the history.
+func (d *disasters) finish() error {
+	if d == nil {
+		return nil
+	}
+	w := d.w
+	stored := w.time.now + 3*tickInterval
+	if err := w.quiesce(func() bool { return w.time.now >= stored }); err != nil {
+		return err
+	}
+	// One node must be enough now. Only its marks tell it that its idle ranges do not lag.
+	n := w.nodes[w.rng.IntN(w.replicas())]
+	if err := n.core.DB.LogData(nil, pebble.Sync); err != nil {
+		return err
+	}
+	last, err := d.strike([]*simNode{n})
+	if err != nil {
+		return err
+	}
+	var changedAt int64
+	if truth := w.run.Truth; len(truth) > 0 {
+		changedAt = truth[len(truth)-1].Kv.ModRevision
+	}
+	if last == nil || last.proven < changedAt {
+		return fmt.Errorf("%w: node %d is at rest at revision %d, but cannot prove that: %+v", errBadRecovery, n.index, changedAt, last)
+	}
+	for _, r := range d.recovered {
+		if err := d.check(r); err != nil {
+			return fmt.Errorf("%w: nodes %v at moment %d keep revision %d and prove %d: %w", errBadRecovery, r.survivors, r.moment, r.kept, r.proven, err)
+		}
+	}
+	return nil
+}
+
+// check requires every key to be as in the history at the kept revision or, if less is proven, at
+// some revision in between. A majority must have kept every write that a client knew of. It may lack
+// another one as a whole, since the original cluster may have committed that after the disaster.
+func (d *disasters) check(r *recovered) error {
+	run := &d.w.run
+	known, present := map[int64]bool{}, map[int64]bool{}
+	for _, op := range run.Ops {
+		if op.Outcome != history.OK || op.Return > r.moment {
+			continue
+		}
+		if r.majority && revisionOf(op) >= r.revision {
+			return fmt.Errorf("the new cluster starts at revision %d, which a client has seen: %v", r.revision, op)
+		}
+		if changed(op.Answer) {
+			known[revisionOf(op)] = true
+		}
+	}
+	for _, kv := range r.kvs { // in any order: it fills a set
+		present[kv.ModRevision] = true
+	}
+	// atProven has the last event of each key that must be there. matched keys have a later one.
+	atProven, matched, used := map[string]history.Event{}, map[string]bool{}, map[int64]bool{}
+	for _, e := range run.Truth {
+		key, rev := string(e.Kv.Key), e.Kv.ModRevision
+		used[rev] = true
+		switch seen := known[rev] || rev <= r.watched; {
+		case r.majority && seen && rev > r.proven:
+			return fmt.Errorf("a write that a client has seen is lost: %v", e)
+		case rev <= r.proven && (!r.majority || seen || present[rev]):
+			atProven[key], matched[key] = e, false
+		case rev <= r.kept && proto.Equal(r.kvs[key], liveAfter(e)):
+			matched[key] = true
+		}
+	}
+	for key := range r.kvs {
+		if _, ok := atProven[key]; !ok {
+			atProven[key] = history.Event{Delete: true, Kv: &mvccpb.KeyValue{ModRevision: 1}}
+		}
+	}
+	for key, e := range atProven { // in any order: all must pass
+		switch got := r.kvs[key]; {
+		case matched[key], proto.Equal(got, liveAfter(e)):
+		case d.uncommitted(r, []byte(key), e.Kv, used):
+			d.w.stats.Disasters.Uncommitted++
+		default:
+			return fmt.Errorf("key %q is {%v}, and the history has %v", key, got, e)
+		}
+	}
+	return nil
+}
+
+// uncommitted reports whether a recovered key comes from the end of a log that the original cluster
+// discarded. The write then follows the key's last version, has a revision that the history skips,
+// and belongs to a request that was not answered within the kept revisions.
+func (d *disasters) uncommitted(r *recovered, key []byte, last *mvccpb.KeyValue, used map[int64]bool) bool {
+	got, skipped := r.kvs[string(key)], false
+	for rev := last.ModRevision + 1; rev <= r.kept && !skipped; rev++ {
+		skipped = !used[rev] && (got == nil || got.ModRevision == rev)
+	}
+	if !skipped {
+		return false
+	}
+	if got == nil && last.Lease != 0 {
+		return true // The end of a lease is no request of the history.
+	}
+	return slices.ContainsFunc(d.w.run.Ops, func(op *history.Op) bool {
+		if op.Call > r.moment || op.Outcome == history.OK && revisionOf(op) <= r.kept {
+			return false
+		}
+		puts, deletes := []*pb.PutRequest{op.Put}, []*pb.DeleteRangeRequest{op.Delete}
+		for _, part := range slices.Concat(op.Txn.GetSuccess(), op.Txn.GetFailure()) {
+			puts, deletes = append(puts, part.GetRequestPut()), append(deletes, part.GetRequestDeleteRange())
+		}
+		if got != nil {
+			return slices.ContainsFunc(puts, func(p *pb.PutRequest) bool {
+				return bytes.Equal(p.GetKey(), key) && bytes.Equal(p.GetValue(), got.Value)
+			})
+		}
+		return slices.ContainsFunc(deletes, func(x *pb.DeleteRangeRequest) bool {
+			return bytes.Equal(x.GetKey(), key) || bytes.Compare(x.GetKey(), key) < 0 && bytes.Compare(key, x.GetRangeEnd()) < 0
+		})
+	})
+}
+
+// changed reports whether an answer is that of a request which made a revision.
+func changed(answer proto.Message) bool {
+	switch a := answer.(type) {
+	case *pb.PutResponse:
+		return true
+	case *pb.DeleteRangeResponse:
+		return a.Deleted > 0
+	case *pb.TxnResponse:
+		return slices.ContainsFunc(a.Responses, func(r *pb.ResponseOp) bool {
+			return r.GetResponsePut() != nil || r.GetResponseDeleteRange().GetDeleted() > 0
+		})
+	}
+	return false
+}
+
+func liveAfter(e history.Event) *mvccpb.KeyValue {
+	if e.Delete {
+		return nil
+	}
+	return e.Kv
+}
+
+func revisionOf(op *history.Op) int64 {
+	return op.Answer.(interface{ GetHeader() *pb.ResponseHeader }).GetHeader().GetRevision()
+}
