@@ -85,7 +85,7 @@ func (n *simNode) leave() {
 		n.w.failedIf(n.crashNoticed(deathNoticed))
 	}
 	n.tasks.group.Go(func(t *background.Task) {
-		if n.core.Leaders.Leave(t) {
+		if n.core.Leaders.Leave(t) && !t.Stopped() {
 			n.w.stats.Left++
 			n.after(0, restart) // a task cannot stop its own runtime
 		}
