@@ -8,12 +8,12 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -35,10 +35,6 @@ type Force struct {
 	DataDir string
 	// Requested is the flag.
 	Requested bool
-	// FirstMembers reads the members that a node started from.
-	FirstMembers func(db pebble.Reader, nodeID uint64) (*placementpb.NodeList, error)
-	// Alone returns a node as the only member of a new cluster.
-	Alone func(nodeID uint64) Founder
 	// Connect prepares the calls to other members.
 	Connect                            func() (Discover, error)
 	HeartbeatInterval, ElectionTimeout time.Duration
@@ -103,7 +99,7 @@ func createDurably(path string) error {
 
 // leaveOthers makes the data that of a cluster of this node alone, unless its cluster is alive.
 func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error {
-	members, err := f.storedMembers(stopped)
+	members, err := storedMembers(stopped)
 	if err != nil {
 		return err
 	}
@@ -139,7 +135,7 @@ func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error 
 		zap.Int64("last-kept-revision", plan.Revision), zap.Int64("proven-revision", plan.Proven), zap.Int64("newest-revision", plan.Newest),
 		zap.Int64("dropped-changes", plan.Dropped), zap.Int64("keys", plan.Keys), zap.Strings("warnings", plan.Warnings))
 	job := restoreJob{state: &state}
-	job.Founder, job.BumpRevision = f.Alone(stopped.Identity.NodeID), recovery.DefaultBump
+	job.Founder, job.BumpRevision = Founder{NodeID: stopped.Identity.NodeID}, recovery.DefaultBump
 	var restored Restored
 	kept, err := stopped.Replace(func(dir string) (err error) {
 		restored, err = job.build(ctx, dir)
@@ -155,8 +151,8 @@ func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error 
 }
 
 // storedMembers returns the newest member list in a stopped node's data.
-func (f *Force) storedMembers(s *engine.Stopped) (*placementpb.NodeList, error) {
-	first, err := f.FirstMembers(s.DB, s.Identity.NodeID)
+func storedMembers(s *engine.Stopped) (*placementpb.NodeList, error) {
+	f, _, err := membership.ReadFounding(s.DB, s.Identity.NodeID)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.Dir(), err)
 	}
@@ -164,8 +160,8 @@ func (f *Force) storedMembers(s *engine.Stopped) (*placementpb.NodeList, error) 
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.Dir(), err)
 	}
-	if list := state.Members(); len(list.Nodes) > 0 && list.Generation() >= first.Generation() {
+	if list := state.Members(); len(list.Nodes) > 0 && list.Generation() >= f.List().Generation() {
 		return list, nil
 	}
-	return first, nil
+	return f.List(), nil
 }

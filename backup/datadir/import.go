@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 )
 
@@ -30,9 +31,9 @@ func HasData(dir string) bool { return engine.HasData(vfs.Default, dir) || hasEt
 // Import takes over the data directory of an etcd member.
 type Import struct {
 	DataDir string
-	// Founder returns the member that replaces etcd's. As in etcd, the directory decides who the
-	// members are, and the --initial-* flags do not.
-	Founder func(self uint64, members []etcdfile.Member) (Founder, error)
+	// Cluster returns the new cluster of etcd's members, nil for one. As in etcd, the directory
+	// decides who they are, and the --initial-* flags do not.
+	Cluster func([]etcdfile.Member) (*placementpb.Founding, error)
 	// Name, InitialCluster and PeerURLs are the server's flags, which an error repeats as advice.
 	Name, InitialCluster string
 	PeerURLs             []string
@@ -78,8 +79,9 @@ func (c *Import) build(ctx context.Context) error {
 		return err
 	}
 	job := restoreJob{snapshot: dir.Reader}
+	job.Founder.NodeID = membership.Self
 	job.RestoreOptions = backup.RestoreOptions{SkipHashCheck: true, Progress: logProgress(c.Logger)}
-	if job.Founder, err = c.Founder(membership.Self, membership.Members); err != nil {
+	if job.Founder.Cluster, err = c.Cluster(membership.Members); err != nil {
 		return err
 	}
 	if job.source, err = dir.Signature(); err != nil {

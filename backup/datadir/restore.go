@@ -8,8 +8,6 @@ package datadir
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -32,19 +30,6 @@ const (
 	// scratchMarginBytes of the disk stay free of scratch files.
 	scratchMarginBytes = 64 << 20
 )
-
-// Founder is a member of a new cluster.
-type Founder interface {
-	NodeID() uint64
-	// Check returns an error if the cluster is invalid or lacks the member.
-	Check() error
-	// Cluster returns the ids of all members, and how many of them hold each range.
-	Cluster() (nodeIDs []uint64, replicas int)
-	// HasReplicas reports whether the member holds the first ranges.
-	HasReplicas() bool
-	// Stage writes the member's first rows, for a cluster that starts with restored data.
-	Stage(e *engine.Engine, b *pebble.Batch, r *backup.Restore) error
-}
 
 // Target describes the data directory that a restore creates.
 type Target struct {
@@ -133,7 +118,7 @@ func (j *restoreJob) run(ctx context.Context, staging *engine.Staging) (Restored
 }
 
 func (j *restoreJob) build(ctx context.Context, dir string) (Restored, error) {
-	if err := j.Founder.Check(); err != nil {
+	if err := j.Founder.founding().Check(j.Founder.NodeID); err != nil {
 		return Restored{}, fmt.Errorf("a new cluster: %w", err)
 	}
 	space := ScratchSpace(j.fs(), dir, j.FreeBytes)
@@ -145,7 +130,7 @@ func (j *restoreJob) build(ctx context.Context, dir string) (Restored, error) {
 		return Restored{}, err
 	}
 	defer r.Close()
-	clusterID, nodeID := restoredClusterID(j.Founder, r.Fingerprint), j.Founder.NodeID()
+	clusterID, nodeID := j.Founder.clusterID(r.Fingerprint), j.Founder.NodeID
 	e, err := engine.Open(engine.Config{
 		FS: j.fs(), Dir: dir, CacheBytes: restoreCacheBytes, Logger: zap.NewNop(),
 		NewIDs: func() (uint64, uint64) { return clusterID, nodeID },
@@ -182,18 +167,6 @@ func (j *restoreJob) read(ctx context.Context, space scratch.Space) (*backup.Res
 	return backup.NewRestore(ctx, j.snapshot, space, j.RestoreOptions)
 }
 
-// restoredClusterID depends on the members and on the data. All founders start at the same Raft
-// index, so members with different data must not take each other for one cluster.
-func restoredClusterID(f Founder, fingerprint [sha256.Size]byte) uint64 {
-	b := fingerprint[:]
-	ids, replicas := f.Cluster()
-	for _, n := range append(ids, uint64(replicas)) {
-		b = binary.BigEndian.AppendUint64(b, n)
-	}
-	sum := sha256.Sum256(b)
-	return max(binary.BigEndian.Uint64(sum[:])>>1, 1)
-}
-
 // fill loads the data into a new engine, writes the rows of the founder and completes it.
 func (j *restoreJob) fill(ctx context.Context, e *engine.Engine, r *backup.Restore) error {
 	store, err := mvcc.Open(e.DB, mvcc.Options{SeparatesValues: e.SeparatesValues})
@@ -201,7 +174,7 @@ func (j *restoreJob) fill(ctx context.Context, e *engine.Engine, r *backup.Resto
 		return err
 	}
 	var target *backup.Target
-	if j.Founder.HasReplicas() {
+	if j.Founder.hasReplicas() {
 		target = &backup.Target{DB: e.DB, Options: e.Options, Store: store, FS: j.fs(), Dir: e.Dir()}
 	}
 	if err := cmp.Or(r.Load(ctx, target), store.Close()); err != nil {
@@ -209,7 +182,7 @@ func (j *restoreJob) fill(ctx context.Context, e *engine.Engine, r *backup.Resto
 	}
 	b := e.DB.NewBatch()
 	defer b.Close()
-	if err := j.Founder.Stage(e, b, r); err != nil {
+	if err := j.Founder.stage(e, b, r); err != nil {
 		return err
 	}
 	if err := b.Commit(pebble.Sync); err != nil {

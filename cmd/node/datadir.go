@@ -6,13 +6,10 @@ import (
 	"net/url"
 	"sync"
 
-	"github.com/cockroachdb/pebble/v2"
-
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/cmd/config"
-	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -34,7 +31,7 @@ func (c RestoreConfig) Target() (datadir.Target, error) {
 	}
 	_, nodeID := idsOf(cluster, c.Name)()
 	return datadir.Target{
-		Dir: c.DataDir, Founder: NewFounder(nodeID, foundingOf(cluster, c.Replicas)),
+		Dir: c.DataDir, Founder: datadir.Founder{NodeID: nodeID, Cluster: foundingOf(cluster, c.Replicas)},
 		RestoreOptions: c.RestoreOptions, FreeBytes: c.FreeBytes,
 	}, nil
 }
@@ -42,7 +39,7 @@ func (c RestoreConfig) Target() (datadir.Target, error) {
 func importOf(c *Config) *datadir.Import {
 	return &datadir.Import{
 		DataDir: c.DataDir, Name: c.Name, InitialCluster: c.InitialCluster, PeerURLs: urlStrings(c.InitialAdvertisePeerURLs), Logger: c.Logger,
-		Founder: func(self uint64, members []etcdfile.Member) (datadir.Founder, error) {
+		Cluster: func(members []etcdfile.Member) (*placementpb.Founding, error) {
 			var cluster config.Cluster
 			for _, m := range members {
 				member := config.Member{ID: m.ID, Name: m.Name}
@@ -55,7 +52,7 @@ func importOf(c *Config) *datadir.Import {
 				}
 				cluster.Members = append(cluster.Members, member)
 			}
-			return NewFounder(self, foundingOf(cluster, c.Replicas)), nil
+			return foundingOf(cluster, c.Replicas), nil
 		},
 	}
 }
@@ -70,14 +67,6 @@ func forceOf(n *Node) *datadir.Force {
 	}
 	return &datadir.Force{
 		DataDir: c.DataDir, Requested: c.ForceNewCluster, HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout, Logger: n.log,
-		Alone: func(nodeID uint64) datadir.Founder { return NewFounder(nodeID, nil) },
-		FirstMembers: func(db pebble.Reader, nodeID uint64) (*placementpb.NodeList, error) {
-			f, _, err := membership.ReadFounding(db, nodeID)
-			if err != nil {
-				return nil, err
-			}
-			return f.List(), nil
-		},
 		Connect: func() (_ datadir.Discover, err error) {
 			n.peerTLS, err = n.certificates("peer", c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs)
 			return discover, err

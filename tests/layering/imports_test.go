@@ -118,7 +118,7 @@ backup/scratch                                                             !time
 backup/recovery        backup backup/etcdfile durable mvcc placement/meta range/keys range/raftlog range/replica range/shortage proto/placementpb proto/rangepb  !time !net !os !google.golang.org/grpc
 backup/etcdfile        backup/scratch mvcc                                 !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/archive         durable mvcc                                        !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-backup/datadir         backup/... mvcc placement/meta range/engine proto/placementpb  !net !go.etcd.io/raft/v3
+backup/datadir         backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/...  !net !go.etcd.io/raft/v3
 backup/export          backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
 backup/online          backup/... mvcc proto/adminpb                       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup                 backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc

@@ -147,7 +147,7 @@ func (r *recovered) build(fs vfs.FS, dirs []string) error {
 	if err != nil {
 		return err
 	}
-	target := datadir.Target{FS: fs, Dir: "new", Founder: node.NewFounder(1, nil), FreeBytes: func() (uint64, error) { return 1 << 40, nil }}
+	target := datadir.Target{FS: fs, Dir: "new", Founder: datadir.Founder{NodeID: 1}, FreeBytes: func() (uint64, error) { return 1 << 40, nil }}
 	target.BumpRevision = 1
 	created, err := plan.Apply(ctx, target)
 	if err = errors.Join(err, plan.Close()); err != nil {

@@ -1,0 +1,75 @@
+package datadir
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/placement/membership"
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/raftlog"
+	"github.com/hawser-kv/hawser/range/replica"
+)
+
+// Founder is a member of a new cluster.
+type Founder struct {
+	NodeID uint64
+	// Cluster is nil if it is the only member.
+	Cluster *placementpb.Founding
+}
+
+func (m Founder) founding() membership.Founding {
+	if m.Cluster == nil {
+		return membership.Alone(m.NodeID)
+	}
+	return membership.Founding{Founding: m.Cluster}
+}
+
+// hasReplicas reports whether the member holds the first ranges.
+func (m Founder) hasReplicas() bool {
+	return slices.ContainsFunc(m.founding().FirstReplicas(), func(r *rangepb.Replica) bool { return r.NodeId == m.NodeID })
+}
+
+// clusterID depends on the members and on the data. All founders start at the same Raft index, so
+// members with different data must not take each other for one cluster.
+func (m Founder) clusterID(fingerprint [sha256.Size]byte) uint64 {
+	f, b := m.founding(), fingerprint[:]
+	for _, n := range append(f.IDs(), uint64(f.Replication())) {
+		b = binary.BigEndian.AppendUint64(b, n)
+	}
+	sum := sha256.Sum256(b)
+	return max(binary.BigEndian.Uint64(sum[:])>>1, 1)
+}
+
+// stage writes what a bootstrap does, for a cluster that starts at a snapshot's revision.
+func (m Founder) stage(e *engine.Engine, b *pebble.Batch, r *backup.Restore) error {
+	f := m.founding()
+	first := f.FirstRanges(e.Identity.ClusterID, r.Boundaries)
+	for _, d := range first.Ranges[1:] {
+		d.AutomaticStart = true
+	}
+	if f.BootstrapsMeta(m.NodeID) {
+		if err := errors.Join(raftlog.Bootstrap(e.DB, b, keys.MetaGroupID, f.MetaReplicas(), nil), meta.StageRestored(b, first, &r.Meta)); err != nil {
+			return err
+		}
+	}
+	if f.Several() {
+		if err := f.Stage(b); err != nil {
+			return err
+		}
+	}
+	for _, d := range first.Ranges {
+		if _, err := replica.Stage(e.DB, b, m.NodeID, d, r.Meta.Revision); err != nil {
+			return err
+		}
+	}
+	return nil
+}
