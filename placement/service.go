@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3/raftpb"
@@ -37,6 +38,9 @@ type Config struct {
 	// NodeID names the node in those answers. With nil the node answers no probes.
 	Follows func() (epoch uint64)
 	NodeID  uint64
+	// TaskDelay, if not nil, says how long each task of Start waits after its snapshot. In the
+	// simulation, where computing takes no time, it stands for the task's duration.
+	TaskDelay func() time.Duration
 	// Logger gets transitions. Default: none.
 	Logger *zap.Logger
 }

@@ -50,6 +50,8 @@ type CoreConfig struct {
 	Store     store.Config // DB, Loader, Fault are filled in
 	Sequencer sequencer.Config
 	Limits    replica.Limits
+	// PlanningDelay is placement.Config.TaskDelay.
+	PlanningDelay func() time.Duration
 	// KeepEntries and MaxLogBytes bound what the Raft groups keep of their logs: see
 	// raftgroup.Config. 0: its defaults.
 	KeepEntries, MaxLogBytes uint64

@@ -27,6 +27,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	awaitTicks := ticksOf(awaitFor, heartbeat)
 	g.Every(heartbeat, func(*background.Task) { c.Tick(awaitTicks) })
 	c.Members.Start(g, fail)
+	c.Placement.Start(g)
 	c.expirer.Start(g)
 	if c.cfg.Sequencer.SeparateLeaseTicks {
 		g.Every(leaseTick, func(*background.Task) { c.Placement.TickLeases() })

@@ -105,10 +105,12 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 
 	case *placementpb.MetaCommand_RegisterNode:
 		s.membership.applied(&p, c.RegisterNode, &s.changes, &s.speech)
-		s.reconciler.due = true
+		s.control.ReconcileSoon()
 
 	case *placementpb.MetaCommand_FastRanges:
-		s.reconciler.due = s.reconciler.due || s.fast.suspended
+		if s.fast.suspended {
+			s.control.ReconcileSoon()
+		}
 
 	case *placementpb.MetaCommand_ChangeMembers:
 		s.membersApplied(c.ChangeMembers)

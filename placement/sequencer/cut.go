@@ -26,8 +26,7 @@ func (s *Sequencer) flushCuts() {
 			cut := &placementpb.Cut{Revision: s.bound.revision(), Compacted: s.compaction.committed}
 			c.fill(cut, n.cut)
 			s.authentication.fill(cut, n.cut)
-			s.version.fill(cut, n.cut)
-			s.upgrade.fill(cut, n.cut)
+			s.version.fill(cut, n.cut, s.control.Upgrade.Step())
 			s.alarms.fill(cut, n.cut)
 			s.membership.fill(cut, n.cut)
 			s.speech.cut(n, cut)
@@ -53,8 +52,7 @@ func (s *Sequencer) firstCut(n *node) {
 	cut := &placementpb.Cut{First: true, Revision: s.bound.revision(), Compacted: s.compaction.committed}
 	s.directory.fill(cut)
 	cut.Auth = s.authentication.committed.Snapshot()
-	s.version.fill(cut, 0)
-	s.upgrade.fill(cut, 0)
+	s.version.fill(cut, 0, s.control.Upgrade.Step())
 	cut.Alarms = s.alarms.committed.List()
 	cut.Nodes = s.membership.committedList()
 	s.speech.cut(n, cut)

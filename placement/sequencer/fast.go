@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -16,6 +17,7 @@ const maxFastRanges = 128
 type fastRanges struct {
 	proposals *proposals
 	speech    *speech
+	ranges    *control.Directory
 
 	// marks are those of the proposed state, by range id.
 	marks map[uint64]fastMark
@@ -46,7 +48,7 @@ func (f *fastRanges) covers(x *ledger) bool {
 // eligible reports whether the range is led here, and has a quorum without this node.
 func (f *fastRanges) eligible(x *ledger) bool {
 	v := &f.speech.voters
-	return !f.suspended && x.open && x.reg.node == v.self && !x.replicas.busy() && len(x.replicas.corrupt) == 0 && v.holds(x.desc)
+	return !f.suspended && x.open && x.reg.node == v.self && v.holds(x.desc) && f.ranges.Sound(x.id)
 }
 
 // unmark removes the range's mark, if it has one.

@@ -33,7 +33,7 @@ func newFastCluster(t *testing.T, version placementpb.Version, replicas int) *fa
 		return bytes.Repeat([]byte{1}, placementpb.TokenSecretBytes)
 	}})}
 	c.lead()
-	c.seq.proposeVersion(version)
+	clusterHost{c.seq}.ProposeVersion(version)
 	c.commit()
 	c.subscribe(1, c.term)
 	c.reconcile()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -42,7 +43,10 @@ type ledger struct {
 	// listedSplits: the ledger is in splitting.
 	listedSplits bool
 
-	replicas replicaState
+	// intent is the open change of replicas, proposed or committed (R12). intentBarrier is the
+	// proposal that began it.
+	intent        *placementpb.ReplicaIntent
+	intentBarrier uint64
 	// merge is the one that the range takes part in, until its entry is applied.
 	merge *merge
 	// startPinned overrides desc.AutomaticStart, in the proposed state.
@@ -85,6 +89,17 @@ func (x *ledger) mark(revision int64) {
 // unreported says whether a decided entry of the range waits for its report.
 func (x *ledger) unreported() bool {
 	return slices.ContainsFunc(x.decided, func(d decided) bool { return !d.reporting })
+}
+
+// splitPending reports whether the range's log may still lack a decided split.
+func (x *ledger) splitPending() bool {
+	return slices.ContainsFunc(x.decided, func(d decided) bool { return d.entry.GetSplit() != nil && !d.reporting })
+}
+
+// forControl returns the controller's copy of the range. Whoever changes what it holds passes it
+// to control.Directory.
+func (x *ledger) forControl() control.Range {
+	return control.Range{Desc: x.desc, Intent: x.intent, Merging: x.merging(), StartPinned: x.startPinned}
 }
 
 // registration is who leads a range: (e, T, session) of R3, e being S's own.

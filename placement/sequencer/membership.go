@@ -75,6 +75,25 @@ func (m *membership) applied(p *proposal, record *placementpb.Node, changes *cha
 	speech.replyInOrder(p.node, answer, speech.rounds.needed())
 }
 
+func (m *membership) propose(next *placementpb.NodeList, proposals *proposals) {
+	m.proposed, m.proposedHeader = next.Nodes, next.Header
+	m.barrier = proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_ChangeMembers{ChangeMembers: next}}, proposal{})
+}
+
+// membersApplied tells all nodes of a committed change, and ends the session of a removed one.
+func (s *Sequencer) membersApplied(next *placementpb.NodeList) {
+	m := &s.membership
+	for _, before := range m.committed {
+		if n := s.sessions.get(before.NodeId); n != nil && next.Removed(n.id) {
+			s.endSession(n, n.session)
+		}
+	}
+	m.committed, m.committedHeader = next.Nodes, next.Header
+	s.changes.elsewhere()
+	m.changed, s.changes.now = s.changes.newest, true
+	s.control.ReconcileSoon()
+}
+
 // refuseNode refuses a session to a node that was removed or has another incarnation. Nothing
 // holds this back: what is committed about it never changes.
 func (p *speech) refuseNode(nodeID, session uint64, reason placementpb.RefusalReason) {

@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/placement/meta"
-	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -19,16 +18,6 @@ import (
 
 // mergeTicks bounds each of the two phases, and so how long writes to the right range wait.
 const mergeTicks = 20
-
-// After a thaw the planner leaves the pair alone, because an attempt excludes splits and moves.
-// The pause doubles with each thaw.
-const (
-	firstMergePause = planner.Second
-	maxMergePause   = 32 * planner.Second
-)
-
-// mergeBackoff delays the next attempt to merge a range with its right neighbour.
-type mergeBackoff struct{ pause, until planner.Millis }
 
 // merge is an attempt to merge two ranges, until its entry is applied or it is given up.
 type merge struct {
@@ -58,7 +47,7 @@ func (x *ledger) frozen() bool { return x.merge != nil && x.merge.frozen && x.me
 
 // mergeable reports whether the range's descriptor is committed, stable, and has only voters.
 func (x *ledger) mergeable() bool {
-	return x.desc == x.committed && x.replicas.intent == nil && !x.splitPending() && !x.merging() &&
+	return x.desc == x.committed && x.intent == nil && !x.splitPending() && !x.merging() &&
 		len(x.desc.Voters()) == len(x.desc.Replicas)
 }
 
@@ -82,7 +71,9 @@ func (s *Sequencer) startMerge(x *ledger) bool {
 	}
 	m := &merge{left: x, right: y, activation: x.outbox.barrier}
 	x.merge, y.merge = m, m
-	s.reconciler.merges = append(s.reconciler.merges, m)
+	s.control.Directory.Put(x.forControl())
+	s.control.Directory.Put(y.forControl())
+	s.merges = append(s.merges, m)
 	// The left replicas need only their current span: they apply the merge in log order.
 	m.await(x, 0)
 	m.await(y, y.last)
@@ -140,7 +131,7 @@ func (s *Sequencer) advanceMerge(m *merge) {
 
 // tickMerges repeats the polls, and thaws what has taken too long.
 func (s *Sequencer) tickMerges() {
-	for _, m := range slices.Clone(s.reconciler.merges) {
+	for _, m := range slices.Clone(s.merges) {
 		if m.ticks++; m.ticks >= mergeTicks {
 			s.thaw(m)
 			continue
@@ -154,13 +145,13 @@ func (s *Sequencer) tickMerges() {
 func (s *Sequencer) thaw(m *merge) {
 	s.stopPolling(m)
 	m.left.merge, m.right.merge = nil, nil
-	b := &m.left.replicas.mergeBackoff
-	b.pause = min(max(2*b.pause, firstMergePause), maxMergePause)
-	b.until = s.planning.now + b.pause
+	s.control.Directory.Put(m.left.forControl())
+	s.control.Directory.Put(m.right.forControl())
+	s.control.Directory.Thawed(m.left.id)
 }
 
 func (s *Sequencer) stopPolling(m *merge) {
-	s.reconciler.merges = slices.DeleteFunc(s.reconciler.merges, func(other *merge) bool { return other == m })
+	s.merges = slices.DeleteFunc(s.merges, func(other *merge) bool { return other == m })
 }
 
 // proposeMerge decides the merge. From here on requests that name either old range are rejected.
@@ -188,7 +179,7 @@ func (s *Sequencer) proposeMerge(m *merge) {
 	for _, r := range s.splitting.take(y) {
 		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, barrier)
 	}
-	s.rangeMerged(x, y)
+	s.control.Directory.Merged(x.forControl(), y.id)
 }
 
 // merge gives x the keys of y, in the proposed state.
@@ -206,6 +197,7 @@ func (d *directory) merge(x, y *ledger, merged *rangepb.RangeDescriptor) {
 func (s *Sequencer) mergeApplied(x *ledger, cmd *placementpb.Merge) {
 	y := x.merge.right
 	x.merge, x.committed = nil, cmd.Merged
+	s.control.Directory.Put(x.forControl())
 	s.changes.remove(y)
 	s.changes.describe(x)
 	s.changes.now = true

@@ -81,6 +81,7 @@ func (w *mergeWorld) settle() {
 			}
 		}
 		if out.Empty() && (w.holding || len(w.uncommitted) == 0) {
+			checkControlsDirectory(w.t, w.seq)
 			return
 		}
 		for ; !w.holding && len(w.uncommitted) > 0; w.uncommitted = w.uncommitted[1:] {
@@ -261,7 +262,7 @@ func TestMergeNeedsTheSameVotersAndNoOtherChange(t *testing.T) {
 		"other nodes": func(_, y *ledger) { y.desc.Replicas[0].NodeId = 4 },
 		"fewer nodes": func(_, y *ledger) { y.desc.Replicas = y.desc.Replicas[1:] },
 		"a learner":   func(x, _ *ledger) { x.desc.Replicas[0].Learner = true },
-		"an intent":   func(_, y *ledger) { y.replicas.intent = &placementpb.ReplicaIntent{} },
+		"an intent":   func(_, y *ledger) { y.intent = &placementpb.ReplicaIntent{} },
 		"a merge":     func(_, y *ledger) { y.merge = &merge{} },
 		"a split": func(x, _ *ledger) {
 			x.decided = []decided{{entry: &placementpb.Decided{Entry: &placementpb.Decided_Split{Split: &placementpb.DecidedSplit{}}}}}

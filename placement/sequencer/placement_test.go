@@ -14,6 +14,14 @@ const (
 	actionMove   = placementpb.PlacementRequest_ACTION_MOVE
 	actionDrain  = placementpb.PlacementRequest_ACTION_DRAIN
 	actionCancel = placementpb.PlacementRequest_ACTION_CANCEL
+
+	outcomeDone       = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE
+	outcomePending    = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_PENDING
+	outcomeNotFound   = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_NOT_FOUND
+	outcomeInvalid    = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_INVALID
+	outcomeImpossible = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_IMPOSSIBLE
+	outcomeCancelled  = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_CANCELLED
+	outcomeUnknown    = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_UNKNOWN
 )
 
 // askPlacement repeats a request until a sequencer considers it.
@@ -83,6 +91,9 @@ func TestPlannerJobsFinishThroughFailoversAndSplits(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := newElasticModel(t, seed, 6, 3, 4)
 			m.failEvery = 25
+			if seed%2 == 1 {
+				m.slowDownTasks()
+			}
 			m.wantOutcome(outcomeDone, "", m.run(&placementpb.PlacementRequest{Action: actionMove, RangeId: 2, NodeId: 2, TargetNodeId: 5}))
 			m.wantOutcome(outcomeDone, "", m.run(&placementpb.PlacementRequest{Action: actionDrain, NodeId: 3}))
 			if n := m.replicasOn(3); n > 0 {

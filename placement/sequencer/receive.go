@@ -83,7 +83,7 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 	case *placementpb.ToSequencer_Auth:
 		s.changeAuth(n, b.Auth)
 	case *placementpb.ToSequencer_Upgrade:
-		s.askUpgrade(n, b.Upgrade)
+		s.speech.upgradeResult(n, s.control.Upgrade.Ask(b.Upgrade))
 	case *placementpb.ToSequencer_VersionReport:
 		s.versionReported(n, b.VersionReport)
 	case *placementpb.ToSequencer_Alarm:
@@ -99,7 +99,7 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 	case *placementpb.ToSequencer_Placement:
 		s.askPlacement(n, b.Placement)
 	case *placementpb.ToSequencer_StoreReport:
-		s.storeReported(n, b.StoreReport)
+		s.control.Directory.StoreReported(n.id, b.StoreReport)
 	default:
 		s.leasing.receive(n, m)
 	}
@@ -181,7 +181,7 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 		return
 	}
 	support := supportOf(m.GetSubscribe())
-	if support.max < s.version.committed.Number() {
+	if support.Max < s.version.committed.Number() {
 		s.speech.refuseNode(m.NodeId, m.Session, placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION)
 		return
 	}
@@ -190,7 +190,7 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 		return
 	}
 	n.support = support
-	s.raiseIfPrepared()
+	s.control.Upgrade.RaiseIfPrepared()
 	n.revokes = m.GetSubscribe().GetRevokesLeases()
 	s.sessions.setReplica(n, m.GetSubscribe().GetMetaReplica())
 	s.closeRanges(n)

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -25,6 +26,9 @@ type elasticModel struct {
 	index uint64
 	// failEvery is the mean number of commits between failovers, 0 for none.
 	failEvery int
+	// task has its snapshot and has not run. slowTasks: tick and ask run them, at random times.
+	task      *control.Task
+	slowTasks bool
 
 	metaGroup *rangepb.RangeDescriptor
 	ranges    map[uint64]*rangepb.RangeDescriptor
@@ -120,11 +124,15 @@ func (m *elasticModel) settle() {
 		}
 		out := m.seq.Ready()
 		if out.Empty() && len(m.inbox) == 0 && !m.seq.ReconcileDue() {
+			if len(m.ranges) < 100 {
+				checkControlsDirectory(m.t, m.seq)
+			}
 			return
 		}
 		proposals := slices.Clone(out.Proposals)
 		for _, e := range out.Messages {
-			if e.NodeID == 1 {
+			// Node 1 also stands in for the leader of a range that the planner has moved off it.
+			if d := m.ranges[e.Message.GetWake().GetRangeId()]; e.NodeID == 1 || d != nil && d.ReplicaOn(1) == nil {
 				m.inbox = append(m.inbox, e.Message)
 			}
 		}
@@ -213,6 +221,9 @@ func (m *elasticModel) split(decided *placementpb.Decided) {
 func (m *elasticModel) tick() {
 	m.seq.Tick()
 	m.settle()
+	for m.slowTasks && m.beginTask() && m.rng.IntN(2) == 0 {
+		m.finishTask()
+	}
 }
 
 // ask sends a request of node 1 and returns the answer, nil if a failover lost it.
@@ -220,6 +231,9 @@ func (m *elasticModel) ask(msg *placementpb.ToSequencer) *placementpb.FromSequen
 	m.last = nil
 	m.send(1, msg)
 	m.settle()
+	for m.slowTasks && m.last == nil && m.beginTask() {
+		m.finishTask()
+	}
 	return m.last
 }
 
@@ -267,7 +281,7 @@ func (m *elasticModel) grow(node uint64) {
 	m.addLearner(node)
 	m.until("promote", func() bool {
 		m.askMember(placementpb.MemberRequest_ACTION_PROMOTE, node)
-		return m.state.Nodes().Get(node).Role == roleVoter
+		return m.state.Nodes().Get(node).Role == placementpb.MemberRole_MEMBER_ROLE_VOTER
 	})
 }
 
@@ -305,6 +319,9 @@ func TestJobsFinishThroughFailoversAndSplits(t *testing.T) {
 			replicas := []int{3, 5}[seed%2]
 			m := newElasticModel(t, seed, 1, replicas, 4)
 			m.failEvery = 12
+			if seed%4 >= 2 {
+				m.slowDownTasks()
+			}
 			for node := 2; node <= 7; node++ {
 				m.grow(uint64(node))
 				m.wantVoters(min(node, replicas), min(node, 5))

@@ -76,7 +76,7 @@ func (s *Sequencer) maybeOpen(x *ledger) {
 	for _, r := range s.splitting.take(x) {
 		s.split(x, r)
 	}
-	s.advance(x)
+	s.control.Directory.Ready(x.id)
 }
 
 // refuseAsking refuses the registration that waits: a newer one is known.
@@ -123,6 +123,9 @@ func (s *Sequencer) report(r *placementpb.Report) {
 			continue
 		}
 		d.reporting = true
+		if d.entry.GetMerge() != nil {
+			s.control.Directory.Put(x.forControl())
+		}
 		// Nothing that S says of the range rests on the report, so its outbox
 		// does not wait for it.
 		s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Reported{
@@ -135,7 +138,7 @@ func (s *Sequencer) report(r *placementpb.Report) {
 func (s *Sequencer) deactivate(n *node, d *placementpb.Deactivate) {
 	x := s.directory.get(d.RangeId)
 	if x == nil || !x.openFor(n, n.session, d.Term) || x.last != d.Resolved ||
-		x.unreported() || !s.speech.settled(x.outbox.barrier) || x.asking != nil || len(x.splits) > 0 || x.replicas.busy() ||
+		x.unreported() || !s.speech.settled(x.outbox.barrier) || x.asking != nil || len(x.splits) > 0 || s.control.Directory.Busy(x.id) ||
 		x.merge != nil && x.merge.left == x {
 		s.speech.deactivated(x, n, d, true)
 		return

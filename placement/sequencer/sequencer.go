@@ -13,6 +13,7 @@ import (
 	"fmt"
 
 	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -34,11 +35,8 @@ type Sequencer struct {
 	compaction     compaction
 	authentication authentication
 	version        clusterVersion
-	upgrade        upgrade
 	alarms         alarms
 	membership     membership
-	reconciler     reconciler
-	planning       planning
 	directory      directory
 	sessions       sessions
 	proposals      proposals
@@ -48,12 +46,18 @@ type Sequencer struct {
 	fast           fastRanges
 	fence          fence
 
+	// control decides on members, placement and upgrades. Each term has its own.
+	control        *control.Controller
+	wakeTaskRunner func()
+
 	// owners of transactions that are proposed and not applied.
 	owners map[ownerID]struct{}
 	// held messages wait for S to serve, or for the bound.
 	held      []*placementpb.ToSequencer
 	wakes     wakes
 	splitting splitting
+	// merges are those that still collect reports.
+	merges []*merge
 	// opening are ranges with a registration, or a split, that waits for an entry to be
 	// applied which may be about something else.
 	opening []*ledger
@@ -99,15 +103,19 @@ func (s *Sequencer) reset() {
 		sessions:       newSessions(s.cfg.MaxAborted),
 		speech:         speech{rounds: newRounds(s.speech.rounds.sole)},
 		owners:         map[ownerID]struct{}{},
-		reconciler:     reconciler{due: true, promotionAge: map[uint64]int{}, stores: map[uint64]*store{}},
-		planning:       planning{rebalance: outcomeUnknown},
+		wakeTaskRunner: s.wakeTaskRunner,
 		wakes:          newWakes(s.cfg.WakeTicks),
 		splitting:      splitting{after: s.cfg.SplitTicks},
 	}
 	s.directory.init()
 	s.changes.init()
 	s.leasing.init(s)
-	s.fast = fastRanges{proposals: &s.proposals, speech: &s.speech, marks: map[uint64]fastMark{}}
+	s.control = control.New(control.Config{
+		Replicas: s.cfg.Replicas, PromoteTicks: s.cfg.PromoteTicks, UpgradeTicks: s.cfg.UpgradeTicks,
+		MinRangeMaxBytes: s.cfg.MinRangeMaxBytes, TickMillis: s.cfg.TickMillis,
+	}, clusterHost{s}, rangeHost{s})
+	s.control.Tasks.SetRunner(s.wakeTaskRunner)
+	s.fast = fastRanges{proposals: &s.proposals, speech: &s.speech, ranges: s.control.Directory, marks: map[uint64]fastMark{}}
 }
 
 // SetVoters says who can lead the meta group. sole: only this node; then every round is
@@ -155,7 +163,7 @@ func (s *Sequencer) load(st *meta.State) {
 	for _, r := range st.Ranges() {
 		x := newLedger(r.Desc)
 		x.committed = r.Desc
-		x.active, x.replicas.intent, x.startPinned = r.Active, r.Intent, r.StartPinned
+		x.active, x.intent, x.startPinned = r.Active, r.Intent, r.StartPinned
 		// R2, section 3: an active range may have been granted anything up to
 		// the old bound.
 		x.last = r.Mark
@@ -167,6 +175,7 @@ func (s *Sequencer) load(st *meta.State) {
 			x.decided = append(x.decided, decided{entry: d})
 		}
 		s.directory.insert(x)
+		s.control.Directory.Put(x.forControl())
 		x.ends = r.Ends
 		s.changes.touch(x)
 	}
@@ -183,7 +192,7 @@ func (s *Sequencer) maybeServe() {
 	s.phase = serving
 	// First cuts go before answers.
 	s.flushCuts()
-	s.raiseIfPrepared()
+	s.control.Upgrade.RaiseIfPrepared()
 	s.release()
 	// A range that opens may be split at once, which changes the directory.
 	var ranges []*ledger
@@ -231,6 +240,7 @@ func (s *Sequencer) HandOver() {
 		// What waits is refused first: answers about a range keep the order of
 		// its requests (R4).
 		s.release()
+		s.control.Tasks.Abandon()
 		s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_HandOver{
 			HandOver: &placementpb.HandOver{Last: s.bound.handOver()}}}, proposal{})
 	}
@@ -275,8 +285,8 @@ func (s *Sequencer) Tick() {
 		return
 	}
 	s.tickCuts()
-	s.upgrade.tick(s.cfg.UpgradeTicks)
-	s.tickReconciler()
+	s.control.Tick()
+	s.tickMerges()
 	if !s.cfg.SeparateLeaseTicks {
 		s.TickLeases()
 	}

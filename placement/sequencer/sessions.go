@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -33,7 +34,7 @@ type node struct {
 	// revokes: it revokes leases when it is asked to.
 	revokes bool
 	// support is what it has said of cluster versions.
-	support versionSupport
+	support control.Support
 	// replica of the meta group that the node has and that looks at check_term, 0: none.
 	// partner: with S it is a majority of the group.
 	replica uint64

@@ -106,8 +106,9 @@ func TestRepairDoesNotWaitForBalancing(t *testing.T) {
 func TestRebalanceWaitsForEveryLiveNodeToReport(t *testing.T) {
 	m := newElasticModel(t, 1, 4, 3, 4)
 	m.set(0, &placementpb.Settings{PlannerOff: proto.Bool(true)})
+	m.down[4] = true
 	m.reportStores(100 * mib)
-	m.seq.reconciler.store(4).report = nil
+	m.down[4] = false
 	rebalance := &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_REBALANCE}
 	m.askPlacement(rebalance)
 	for range 50 {

@@ -45,13 +45,13 @@ func (s *Sequencer) split(x *ledger, r *splitRequest) {
 		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, s.directory.barrier)
 		return
 	}
-	if x.splitPending() || x.replicas.intent != nil || x.merging() {
+	if x.splitPending() || x.intent != nil || x.merging() {
 		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, s.directory.barrier)
 		return
 	}
 	y := s.directory.split(x, r.key)
 	y.desc.AutomaticStart = r.automatic
-	s.rangeSplit(x, y)
+	s.control.Directory.Split(x.forControl(), y.forControl())
 	left, right := x.desc, y.desc
 	entry := &placementpb.Decided{
 		RangeId: x.id, Revision: x.last,
@@ -72,10 +72,11 @@ func (s *Sequencer) split(x *ledger, r *splitRequest) {
 func (s *Sequencer) boundaryExists(x *ledger, r *splitRequest) {
 	if !r.automatic && x.desc.AutomaticStart && !x.startPinned && s.version.committed.Number() >= placementpb.Version2 {
 		x.startPinned = true
+		s.control.Directory.Put(x.forControl())
 		s.directory.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_PinBoundary{
 			PinBoundary: &placementpb.PinBoundary{RangeId: x.id}}}, proposal{})
 		// x is in the directory, so a merge that would absorb it is not proposed yet.
-		if m := x.merge; m != nil && m.right == x && m.left.replicas.mergeWith != x.id {
+		if m := x.merge; m != nil && m.right == x && !s.control.Directory.MergeRequested(m.left.id, x.id) {
 			s.thaw(m)
 		}
 	}

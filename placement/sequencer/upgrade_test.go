@@ -116,12 +116,12 @@ func (c *upgradeCluster) deliver(id uint64, m *placementpb.FromSequencer) {
 	}
 }
 
-// require repeats requireVersion once a tick, and returns "ok" or the blockers.
+// require repeats Upgrade.Require once a tick, and returns "ok" or the blockers.
 func (c *upgradeCluster) require(except uint64) string { return c.raise(placementpb.Version2, except) }
 
 func (c *upgradeCluster) raise(version placementpb.Version, except uint64) string {
 	for range 100 {
-		ok, blockers := c.seq.requireVersion(version, except)
+		ok, blockers := c.seq.control.Upgrade.Require(version, except)
 		c.settle()
 		if ok {
 			return "ok"
@@ -201,7 +201,7 @@ func TestSupportMustBeFresh(t *testing.T) {
 
 func TestAbandonedUpgradeChangesNothing(t *testing.T) {
 	c := newUpgradeCluster(t, upgraded(), upgraded(), upgraded())
-	c.seq.requireVersion(placementpb.Version2, 0)
+	c.seq.control.Upgrade.Require(placementpb.Version2, 0)
 	for range 100 {
 		c.settle()
 		c.seq.Tick()
@@ -243,12 +243,12 @@ func TestOldReleaseGetsNoSessionAfterTheRaise(t *testing.T) {
 
 func TestTokenSecretIsRotatedAndOutlivesTheSequencer(t *testing.T) {
 	c := newUpgradeCluster(t, upgraded(), upgraded())
-	c.seq.rotateTokenSecret()
+	c.seq.version.rotateSecret(c.seq.cfg.NewSecret, &c.seq.proposals)
 	c.settle()
 	c.want("1 [1 1]")
 	c.require(0)
 	first := c.nodes[1].told.TokenSecret
-	c.seq.rotateTokenSecret()
+	c.seq.version.rotateSecret(c.seq.cfg.NewSecret, &c.seq.proposals)
 	c.settle()
 	second := c.nodes[1].told.TokenSecret
 	if len(first) == 0 || bytes.Equal(first, second) {

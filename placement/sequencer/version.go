@@ -1,6 +1,7 @@
 package sequencer
 
 import (
+	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -11,13 +12,17 @@ type clusterVersion struct {
 	proposed, committed *placementpb.ClusterVersion
 	// barrier is the number of the newest proposal that changes it.
 	barrier uint64
-	// changed numbers the newest committed change among all changes.
-	changed uint64
+	// changed numbers the newest committed change among all changes, and stepChanged the newest
+	// step of an upgrade.
+	changed, stepChanged uint64
 }
 
-// fill puts the version into a first cut, and into another if it changed after the number.
+// fill puts the version and the step into a first cut, and into another if they changed after the number.
 // Version 1 is stated too: a first cut without a version comes from an earlier release.
-func (v *clusterVersion) fill(cut *placementpb.Cut, after uint64) {
+func (v *clusterVersion) fill(cut *placementpb.Cut, after uint64, step *placementpb.UpgradeStep) {
+	if cut.First || v.stepChanged > after {
+		cut.Upgrade = step
+	}
 	switch {
 	case !cut.First && v.changed <= after:
 	case v.committed == nil:
@@ -35,27 +40,54 @@ func (v *clusterVersion) applied(record *placementpb.ClusterVersion, changes *ch
 	changes.now = true
 }
 
-// proposeVersion proposes a higher version. An existing token secret stays, and so do all logins.
-func (s *Sequencer) proposeVersion(version placementpb.Version) {
-	secret := s.version.proposed.GetTokenSecret()
+// announceStep tells all nodes of a new step of an upgrade.
+func (v *clusterVersion) announceStep(changes *changes) {
+	changes.elsewhere()
+	v.stepChanged = changes.newest
+	changes.now = true
+}
+
+// raise proposes a higher version. An existing token secret stays, and so do all logins.
+func (v *clusterVersion) raise(version placementpb.Version, newSecret func() []byte, proposals *proposals) {
+	secret := v.proposed.GetTokenSecret()
 	if secret == nil {
-		secret = s.cfg.NewSecret()
+		secret = newSecret()
 	}
-	s.proposeVersionRecord(version, secret)
+	v.propose(version, secret, proposals)
 }
 
-func (s *Sequencer) proposeVersionRecord(version placementpb.Version, secret []byte) {
-	record := &placementpb.ClusterVersion{Version: uint32(version), TokenSecret: secret}
-	s.version.proposed = record
-	s.version.barrier = s.proposals.propose(
-		&placementpb.MetaCommand{Command: &placementpb.MetaCommand_ClusterVersion{ClusterVersion: record}}, proposal{})
-	s.upgrade.end()
-}
-
-// rotateTokenSecret proposes a new token secret. Below version 2 there is none to replace.
+// rotateSecret proposes a new token secret. Below version 2 there is none to replace.
 // Every node with a session or a meta replica learns the new one.
-func (s *Sequencer) rotateTokenSecret() {
-	if current := s.version.proposed.Number(); current >= placementpb.Version2 {
-		s.proposeVersionRecord(current, s.cfg.NewSecret())
+func (v *clusterVersion) rotateSecret(newSecret func() []byte, proposals *proposals) {
+	if current := v.proposed.Number(); current >= placementpb.Version2 {
+		v.propose(current, newSecret(), proposals)
+	}
+}
+
+func (v *clusterVersion) propose(version placementpb.Version, secret []byte, proposals *proposals) {
+	v.proposed = &placementpb.ClusterVersion{Version: uint32(version), TokenSecret: secret}
+	v.barrier = proposals.propose(
+		&placementpb.MetaCommand{Command: &placementpb.MetaCommand_ClusterVersion{ClusterVersion: v.proposed}}, proposal{})
+}
+
+func supportOf(s *placementpb.Subscribe) control.Support {
+	supported := placementpb.VersionOf(s.GetMaxVersion())
+	return control.Support{Max: supported, Stored: min(placementpb.VersionOf(s.GetStoredVersion()), supported)}
+}
+
+// versionReported takes a node's answer to a step.
+func (s *Sequencer) versionReported(n *node, r *placementpb.VersionReport) {
+	n.support.Attempt = r.Attempt
+	n.support.Stored = min(placementpb.VersionOf(r.StoredVersion), n.support.Max)
+	s.control.Upgrade.RaiseIfPrepared()
+}
+
+// endOutdatedSessions ends the sessions that a committed version does not allow, such as that
+// of a proxy which connected during the raise. Their next Subscribe is refused.
+func (s *Sequencer) endOutdatedSessions(version placementpb.Version) {
+	for _, n := range s.sessions.order {
+		if !n.ended && n.support.Lacks(version) {
+			s.endSession(n, n.session)
+		}
 	}
 }

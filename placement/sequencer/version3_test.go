@@ -52,7 +52,7 @@ func TestOldProxyBlocksTheRaiseOrIsRefused(t *testing.T) {
 	proxy := &upgradeNode{max: 2, stored: 2}
 	c.nodes = append(c.nodes, proxy)
 	c.subscribe(3)
-	_, blockers := c.seq.requireVersion(placementpb.Version3, 0)
+	_, blockers := c.seq.control.Upgrade.Require(placementpb.Version3, 0)
 	if err := (&placementpb.UpgradeError{Version: 3, Blockers: blockers}); !strings.Contains(err.Error(), "standalone proxy 3 runs an older release") {
 		t.Errorf("got %q", err)
 	}

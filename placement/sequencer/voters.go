@@ -29,7 +29,7 @@ func metaVotersOf(members *placementpb.NodeList, progress []*rangepb.ReplicaProg
 		}
 	}
 	if v.self != 0 && len(others) > 0 {
-		v.quorum = &placementpb.Quorum{Nodes: others, Needed: uint32(quorum(len(others)+1) - 1)}
+		v.quorum = &placementpb.Quorum{Nodes: others, Needed: uint32((len(others) + 1) / 2)}
 	}
 	return v
 }

@@ -14,7 +14,7 @@ import (
 // that the simulation runs it as a server does.
 var components = []string{
 	"backup/datadir", "proxy/check", "range/integrity",
-	"placement/discovery", "placement/membership", "range/metagroup",
+	"placement", "placement/discovery", "placement/membership", "range/metagroup",
 	"placement/autocompact", "placement/catchup", "placement/contact", "placement/expiry", "proxy/stall",
 	"placement/leaders", "placement/retry", "space/alarm", "space/quota", "space/reclaim",
 }

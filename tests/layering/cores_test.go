@@ -25,7 +25,7 @@ import (
 var cores = []string{
 	"mvcc", "mvcc/counts",
 	"range/raftlog", "range/raftgroup", "range/replica", "range/peernet/route",
-	"placement/meta", "placement/sequencer",
+	"placement/control", "placement/meta", "placement/sequencer",
 	"proxy/txn",
 }
 

@@ -231,7 +231,7 @@ func (n *simNode) config() node.CoreConfig {
 				o.MemTableSize = 4 << 20
 			},
 		},
-		Sequencer: sequencer.Config{MinRangeMaxBytes: smallRangeBytes},
+		Sequencer: sequencer.Config{MinRangeMaxBytes: smallRangeBytes}, PlanningDelay: w.planningDelay,
 		Store: store.Config{
 			ManualSync: true, Shards: w.opt.Shards, MetaShard: true, TickInterval: tickInterval,
 			FreeBytes: func() (uint64, error) {

@@ -57,6 +57,8 @@ type Options struct {
 	Merges bool
 	// Sizes has the planner split and merge ranges by their size. It needs Moves.
 	Sizes bool
+	// SlowPlanning makes every task of the sequencer last up to several ticks.
+	SlowPlanning bool
 	// Patience is after how many steps a client may give a request up.
 	Patience int
 	// Shards is the number of workers for the ranges; the meta group has one more.

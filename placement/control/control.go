@@ -1,0 +1,137 @@
+// Package control manages a cluster's members, the placement of its replicas, its settings and
+// its version, for one term of the sequencer. It decides what should change. The sequencer makes
+// the changes safe, behind the interfaces [Cluster] and [Ranges].
+//
+// Like the sequencer it is a pure state machine, and its methods run under the lock that every
+// grant takes. So none of them visits all ranges: that is done on a snapshot, in a [Task].
+package control
+
+import (
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// Config has the fields of sequencer.Config with the same names. All are required.
+type Config struct {
+	Replicas, PromoteTicks, UpgradeTicks int
+	MinRangeMaxBytes                     uint64
+	TickMillis                           int64
+}
+
+// Records are the members and the cluster version, with and without the entries that are only
+// proposed. The lists are immutable.
+type Records struct {
+	Proposed, Committed               *placementpb.NodeList
+	ProposedVersion, CommittedVersion placementpb.Version
+}
+
+// Cluster is the sequencer's side of the cluster-wide state.
+type Cluster interface {
+	Records() Records
+	// Serving reports whether anything may be proposed.
+	Serving() bool
+	// Permits reports whether a request was authorized under the committed auth revision.
+	Permits(permit uint64) bool
+	// Sessions returns the known nodes and proxies, by id.
+	Sessions() []Session
+	ProposeMembers(next *placementpb.NodeList)
+	// ProposeRemoval proposes members that lack a node, and ends what that node has raised or
+	// may know.
+	ProposeRemoval(next *placementpb.NodeList, nodeID uint64)
+	ProposeVersion(placementpb.Version)
+	// AnnounceUpgrade sends Upgrade.Step to all nodes.
+	AnnounceUpgrade()
+}
+
+// Ranges is the sequencer's side of the proposed directory. Except in Absorbed, an id must be that
+// of a range in it. The sequencer reports every change to the [Directory] before a call returns.
+type Ranges interface {
+	// Leader returns the node for which a range is open, or 0.
+	Leader(id uint64) uint64
+	// Right returns a range's right neighbour, or 0.
+	Right(id uint64) uint64
+	// Absorbed reports whether a merge has removed the range.
+	Absorbed(id uint64) bool
+	// Activate makes an inactive range elect a leader.
+	Activate(id uint64)
+	// BeginIntent proposes a change of replicas (R12), unless the range cannot take one now.
+	BeginIntent(id uint64, change *rangepb.ReplicaChange) bool
+	// PollReplicas sends the leader the committed intent, if any, and asks for a report.
+	PollReplicas(id uint64)
+	// OrderSplit asks one of the nodes for a boundary, the leader if possible, and reports
+	// whether any could be asked.
+	OrderSplit(id uint64, nodes []uint64, byLoad bool) bool
+	// StartMerge begins to merge a range with its right neighbour (R11), if both are fit for it.
+	StartMerge(id uint64)
+	// MergeDecided reports whether the range is part of a merge that cannot be given up.
+	MergeDecided(id uint64) bool
+	// CancelMerge gives up an undecided merge with the right neighbour, if there is one.
+	CancelMerge(id uint64)
+}
+
+// Controller wires the package's types. It keeps nothing durable: roles, descriptors and intents
+// are in the meta state, so any later sequencer derives the same jobs and finishes them.
+type Controller struct {
+	Directory *Directory
+	Members   *Members
+	Operator  *Operator
+	Upgrade   *Upgrade
+	Tasks     *Tasks
+
+	view       *view
+	reconciler *reconciler
+}
+
+// New returns a controller that knows no range yet.
+func New(cfg Config, cluster Cluster, host Ranges) *Controller {
+	v := &view{cfg: cfg, records: cluster.Records, stores: map[uint64]store{}, rebalance: rebalance{outcome: outcomeUnknown}}
+	table := newRangeTable()
+	tasks := &Tasks{view: v, table: table, cluster: cluster, host: host}
+	r := &reconciler{view: v, table: table, cluster: cluster, host: host, changed: true}
+	p := &scheduler{view: v, table: table, host: host, reconciler: r, tasks: tasks}
+	tasks.recurring = []recurring{r, p}
+	upgrade := &Upgrade{view: v, cluster: cluster}
+	return &Controller{
+		Directory: &Directory{view: v, table: table, reconciler: r},
+		Members:   &Members{view: v, cluster: cluster, reconciler: r, upgrade: upgrade, tasks: tasks, promotionAge: map[uint64]int{}},
+		Operator:  &Operator{view: v, table: table, cluster: cluster, host: host, reconciler: r, scheduler: p, upgrade: upgrade, tasks: tasks},
+		Upgrade:   upgrade, Tasks: tasks, view: v, reconciler: r,
+	}
+}
+
+// Tick advances the clock, polls the ranges that are being reconfigured, and undoes promotions
+// that nobody asks for any more.
+func (c *Controller) Tick() {
+	c.view.now += planner.Millis(c.view.cfg.TickMillis)
+	c.Upgrade.tick()
+	c.reconciler.tick()
+	c.Members.tick()
+}
+
+// ReconcileDue reports whether Reconcile should be called.
+func (c *Controller) ReconcileDue() bool { return c.reconciler.changed }
+
+// ReconcileSoon says that the members or the meta group have changed.
+func (c *Controller) ReconcileSoon() { c.reconciler.changed = true }
+
+// Reconcile takes the meta group's progress, works on the ranges, and returns the next step for
+// the meta group. busy says that an earlier step is not applied yet.
+func (c *Controller) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) MetaStep {
+	v, r := c.view, c.reconciler
+	r.changed = false
+	records := v.records()
+	if len(records.Committed.Nodes) == 0 || len(progress) == 0 {
+		return MetaStep{}
+	}
+	if v.observe(records.Committed, progress, busy) {
+		r.restart()
+	}
+	c.Tasks.dispatch()
+	if records.CommittedVersion < placementpb.Version2 {
+		return MetaStep{}
+	}
+	r.startRanges()
+	c.Members.finishRemovals()
+	return r.nextMetaStep(records.Committed, progress)
+}

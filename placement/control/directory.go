@@ -1,0 +1,150 @@
+package control
+
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// After a thaw the planner leaves the pair alone, because an attempt excludes splits and moves.
+// The pause doubles with each thaw.
+const (
+	firstMergePause = planner.Second
+	maxMergePause   = 32 * planner.Second
+)
+
+// Directory takes the changes of the sequencer's proposed directory, and the nodes' reports on it.
+type Directory struct {
+	view       *view
+	table      *rangeTable
+	reconciler *reconciler
+}
+
+// Get returns a range as it was last reported, or the zero value.
+func (d *Directory) Get(id uint64) Range {
+	if x := d.table.get(id); x != nil {
+		return x.Range
+	}
+	return Range{}
+}
+
+// Put adds a range, or takes any change to it but a split or a merge.
+func (d *Directory) Put(r Range) {
+	switch x := d.table.get(r.Desc.RangeId); {
+	case x == nil:
+		d.table.insert(rangeState{Range: r})
+	case x.Range != r:
+		ended := x.Intent != nil && r.Intent == nil
+		row := d.table.edit(x)
+		if row.Range = r; ended {
+			row.forgetObsolete()
+			d.reconciler.stale = true
+		}
+	}
+}
+
+// forgetObsolete drops what a new set of replicas has made obsolete.
+func (x *rangeState) forgetObsolete() {
+	incoming, _ := x.Desc.Move()
+	if x.order != nil && incoming.GetNodeId() == x.order.To {
+		x.order = nil
+	}
+	x.abort = x.abort && incoming != nil
+	x.corrupt = slices.DeleteFunc(slices.Clone(x.corrupt), func(id uint64) bool { return x.Desc.Replica(id) == nil })
+}
+
+// Split divides what is known of a range between it and its new right half.
+func (d *Directory) Split(left, right Range) {
+	x := d.table.edit(d.table.get(left.Desc.RangeId))
+	x.Range, x.figures, x.splitOrders = left, x.figures.halved(d.view.now), splitOrders{}
+	delete(d.table.overloadedOn, x.id())
+	d.reconciler.splitOff(d.table.insert(rangeState{
+		Range: right, caughtUp: x.caughtUp, figures: x.figures, order: x.order, abort: x.abort, pinnedUntil: x.pinnedUntil,
+	}))
+}
+
+// Merged joins what is known of a range and of its former right neighbour.
+func (d *Directory) Merged(merged Range, rightID uint64) {
+	x, y := d.table.edit(d.table.get(merged.Desc.RangeId)), d.table.get(rightID)
+	x.Range, x.figures, x.splitOrders = merged, x.figures.joined(y.figures, d.view.now), splitOrders{}
+	x.mergeWith, x.mergeBackoff = y.mergeWith, y.mergeBackoff
+	delete(d.table.overloadedOn, x.id())
+	d.reconciler.forget(y)
+	d.table.remove(y)
+}
+
+// Thawed says that an attempt to merge a range with its right neighbour was given up.
+func (d *Directory) Thawed(id uint64) {
+	b := &d.table.edit(d.table.get(id)).mergeBackoff
+	b.pause = min(max(2*b.pause, firstMergePause), maxMergePause)
+	b.until = d.view.now + b.pause
+}
+
+// Ready says that a range has opened, or that its intent is committed.
+func (d *Directory) Ready(id uint64) { d.reconciler.advance(d.table.get(id)) }
+
+// MergeRequested reports whether an operator wants two ranges merged.
+func (d *Directory) MergeRequested(leftID, rightID uint64) bool {
+	return d.table.get(leftID).mergeWith == rightID
+}
+
+// Busy reports whether a range is being reconfigured, and so must stay active.
+func (d *Directory) Busy(id uint64) bool { return d.table.get(id).busy() }
+
+// Sound reports whether a range is not being reconfigured, and has no corrupt replica.
+func (d *Directory) Sound(id uint64) bool {
+	x := d.table.get(id)
+	return !x.busy() && len(x.corrupt) == 0
+}
+
+// ReplicasReported takes the progress of a range's replicas, as its leader sees it.
+func (d *Directory) ReplicasReported(id uint64, progress []*rangepb.ReplicaProgress) {
+	x := d.table.get(id)
+	var caughtUp []uint64
+	for _, replica := range x.Desc.Replicas {
+		if replica.Learner && slices.ContainsFunc(progress, func(p *rangepb.ReplicaProgress) bool {
+			return p.ReplicaId == replica.ReplicaId && p.Heard && p.CaughtUp
+		}) {
+			caughtUp = append(caughtUp, replica.NodeId)
+		}
+	}
+	if !slices.Equal(caughtUp, x.caughtUp) {
+		d.table.edit(x).caughtUp = caughtUp
+	}
+	d.reconciler.plan(x)
+}
+
+// StoreReported takes a member's report.
+func (d *Directory) StoreReported(nodeID uint64, report *placementpb.StoreReport) {
+	if d.view.records().Committed.Get(nodeID) == nil {
+		return
+	}
+	for _, st := range report.Ranges {
+		x := d.table.get(st.RangeId)
+		if x == nil || x.Desc.Epoch != st.Epoch || x.Desc.ReplicaOn(nodeID) == nil {
+			continue
+		}
+		if !x.figures.has(nodeID, st) {
+			d.table.measure(x).take(nodeID, st, d.view.now)
+		}
+		if st.Overloaded {
+			d.table.overloadedOn[st.RangeId] = nodeID
+		} else if d.table.overloadedOn[st.RangeId] == nodeID {
+			delete(d.table.overloadedOn, st.RangeId)
+		}
+	}
+	// A replica stays corrupt for as long as it is listed, whatever later reports say.
+	for _, ref := range report.Corrupt {
+		x := d.table.get(ref.RangeId)
+		if x != nil && x.Desc.Replica(ref.ReplicaId).GetNodeId() == nodeID && !slices.Contains(x.corrupt, ref.ReplicaId) {
+			corrupt := append(slices.Clip(x.corrupt), ref.ReplicaId)
+			d.table.edit(x).corrupt = corrupt
+			d.reconciler.enqueue(x)
+		}
+	}
+	st := d.view.stores[nodeID]
+	st.report = &placementpb.StoreReport{DiskUsed: report.DiskUsed, DiskFree: report.DiskFree, Quota: report.Quota}
+	d.view.stores[nodeID] = st
+}

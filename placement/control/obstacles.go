@@ -1,0 +1,143 @@
+package control
+
+import (
+	"fmt"
+
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// This file says why a request cannot be carried out.
+
+// unfit says why a member cannot receive a replica of a range, or returns "".
+func (v *view) unfit(nodeID uint64, x *rangeState) string {
+	switch m := v.member(nodeID); {
+	case m.Role != roleVoter:
+		return "is a learner or is being removed"
+	case m.Draining:
+		return "is draining; undrain it first"
+	case !m.Heard:
+		return "is down"
+	case v.stores[nodeID].space().Room < x.figures.bytes:
+		return "has too little free space"
+	}
+	return ""
+}
+
+// obstacle says why no move or merge of a range can begin now, or returns "".
+func (v *view) obstacle(x *rangeState) string {
+	switch from, _ := new(x.group(false)).PendingMove(); {
+	case !v.hasQuorum(x.Desc):
+		return "has lost its quorum"
+	case from != 0:
+		return fmt.Sprintf("is already moving; wait for job %s or cancel it", moveJobID(x))
+	case x.Merging:
+		return "is being merged; try again"
+	}
+	return ""
+}
+
+// mergeObstacle says why two neighbours cannot be merged until something changes, or returns "".
+func (v *view) mergeObstacle(x, y *rangeState) string {
+	layout := v.layout
+	for _, z := range []*rangeState{x, y} {
+		for _, replica := range z.Desc.Replicas {
+			switch m := v.member(replica.NodeId); {
+			case !m.Heard:
+				return fmt.Sprintf("a merge needs every replica, and node %s of range %d is down", v.label(m.NodeID), z.id())
+			case m.Role != roleVoter:
+				return fmt.Sprintf("range %d has a replica on node %s, which is a learner or is being removed", z.id(), v.label(m.NodeID))
+			case m.Draining:
+				return fmt.Sprintf("range %d has a replica on node %s, which is draining", z.id(), v.label(m.NodeID))
+			}
+		}
+		g := z.group(true) // A corrupt replica never reports, whether or not it will be repaired.
+		if from, _ := g.PendingMove(); from == 0 && !z.busy() && !layout.Steady(&g) {
+			return fmt.Sprintf("range %d lacks a replica or has a corrupt one; see `hawser cluster status`", z.id())
+		}
+	}
+	if !layout.CanJoin(new(x.group(false)), y.Desc) && !layout.CanJoin(new(y.group(false)), x.Desc) {
+		return fmt.Sprintf("ranges %d and %d must be on the same nodes, and these have too little free space", x.id(), y.id())
+	}
+	return ""
+}
+
+// moveIsFinal says why a move cannot be cancelled, or returns "".
+func (v *view) moveIsFinal(x *rangeState, job *placementpb.PlacementJob) string {
+	incoming, _ := x.Desc.Move()
+	switch {
+	case incoming != nil && !incoming.Learner, x.Intent.GetChange().GetKind() == rangepb.ReplicaChange_KIND_PROMOTE:
+		return "the new replica is already voting, so the move is about to finish"
+	case job.Reason == rangepb.MoveReason_MOVE_REASON_DRAIN && v.records().Proposed.Get(job.NodeId).GetDraining():
+		return fmt.Sprintf("the move would begin again; cancel job %s first", nodeJobID("drain", job.NodeId))
+	case !v.paused() && (v.overdue(job.NodeId) || len(x.corrupt) > 0):
+		return "the move is a repair and would begin again; run `hawser cluster set planner=off` first"
+	}
+	return ""
+}
+
+// drainObstacle places a node's replicas elsewhere on paper, and says what fails, or returns "".
+func drainObstacle(s *snapshot, nodeID uint64) string {
+	c := s.cluster(false)
+	layout := planner.RangeLayout(c.Members, c.Replicas)
+	staying := 0
+	for i := range c.Members {
+		m := &c.Members[i]
+		if m.Draining = m.Draining || m.NodeID == nodeID; m.Role == roleVoter && !m.Draining {
+			staying++
+		}
+	}
+	if staying < layout.Voters() {
+		return fmt.Sprintf("each range needs %d replicas, and only %d nodes would remain; add a node, or lower `replicas` with `hawser cluster set`", layout.Voters(), staying)
+	}
+	for i := range c.Ranges {
+		layout.Count(&c.Ranges[i].Group, 0)
+	}
+	for i := range c.Ranges {
+		g := &c.Ranges[i].Group
+		// A range that is moving frees a node when it has moved.
+		if from, _ := g.PendingMove(); !g.Desc.HasVoterOn(nodeID) || from != 0 || len(g.Desc.Voters()) > layout.Voters() {
+			continue
+		}
+		to := layout.Destination(g, nodeID)
+		switch {
+		case !s.hasQuorum(g.Desc):
+			return fmt.Sprintf("range %d has lost its quorum", g.Desc.RangeId)
+		case to == nil:
+			return fmt.Sprintf("no live node has room for range %d", g.Desc.RangeId)
+		}
+		layout.Order(&planner.Group{Desc: g.Desc, Bytes: g.Bytes, Order: &planner.Order{From: nodeID, To: to.NodeID}}, 0)
+	}
+	return ""
+}
+
+// rebalanceObstacle names a range that cannot move because of an outage, or returns "". A node
+// that is being emptied is no obstacle while its replicas have somewhere to go.
+func rebalanceObstacle(s *snapshot) string {
+	for _, m := range s.members {
+		if !m.Down {
+			continue
+		}
+		emptied := m.Draining || m.Role.Leaving() || s.overdue(m.NodeID)
+		for _, x := range s.ranges {
+			switch {
+			case !x.Desc.HasVoterOn(m.NodeID):
+			case !s.hasQuorum(x.Desc):
+				return fmt.Sprintf("range %d has lost its quorum; start its nodes, or see `hawser recover plan`", x.id())
+			case !emptied || !x.busy() && s.layout.Destination(new(x.group(false)), m.NodeID) == nil:
+				return fmt.Sprintf("node %s is down and holds range %d; start, drain or remove it", s.label(m.NodeID), x.id())
+			}
+		}
+	}
+	return ""
+}
+
+// survivesWithout reports whether every Raft group keeps a live quorum without a member.
+func survivesWithout(s *snapshot, nodeID uint64) bool {
+	survives := planner.MetaLayout(s.members).SurvivesWithout(s.meta.Desc, nodeID)
+	for _, x := range s.ranges {
+		survives = survives && s.layout.SurvivesWithout(x.Desc, nodeID)
+	}
+	return survives
+}

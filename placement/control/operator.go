@@ -1,0 +1,389 @@
+package control
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+const (
+	outcomeDone       = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE
+	outcomePending    = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_PENDING
+	outcomeNotFound   = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_NOT_FOUND
+	outcomeInvalid    = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_INVALID
+	outcomeImpossible = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_IMPOSSIBLE
+	outcomeCancelled  = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_CANCELLED
+	outcomeUnknown    = placementpb.PlacementOutcome_PLACEMENT_OUTCOME_UNKNOWN
+
+	reasonRequested = rangepb.MoveReason_MOVE_REASON_REQUESTED
+
+	maxReplicas      = 7
+	maxRangeMaxBytes = 1 << 50
+
+	// pinFor is how long the planner leaves a range where an operator wanted it.
+	pinFor = 10 * planner.Minute
+)
+
+// ruling is what a request comes to. Nothing changes unless apply is set; it is called once
+// the cluster version allows it, and returns the job that it has started, if any.
+type ruling struct {
+	outcome placementpb.PlacementOutcome
+	message string
+	job     *placementpb.PlacementJob
+	apply   func() *placementpb.PlacementJob
+	// survey, if not nil, finds what the ruling needs to know about all ranges.
+	survey func(*snapshot) findings
+	// report, if not nil, completes the result from a snapshot that is taken after apply.
+	report func(*snapshot, *placementpb.PlacementResult)
+}
+
+func rejection(outcome placementpb.PlacementOutcome, format string, args ...any) ruling {
+	return ruling{outcome: outcome, message: fmt.Sprintf(format, args...)}
+}
+
+func pending(job *placementpb.PlacementJob) ruling { return ruling{outcome: outcomePending, job: job} }
+
+// Operator validates the requests of operators to the planner.
+type Operator struct {
+	view       *view
+	table      *rangeTable
+	cluster    Cluster
+	host       Ranges
+	reconciler *reconciler
+	scheduler  *scheduler
+	upgrade    *Upgrade
+	tasks      *Tasks
+}
+
+// Ask calls reply at most once, now or when a task finishes. The result rests on everything that is
+// proposed by then.
+func (o *Operator) Ask(r *placementpb.PlacementRequest, reply func(*placementpb.PlacementResult)) {
+	o.decide(r, nil, reply)
+	o.tasks.dispatch()
+}
+
+func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, reply func(*placementpb.PlacementResult)) {
+	refuse := func(reason placementpb.RefusalReason, blockers []*placementpb.UpgradeBlocker) {
+		reply(&placementpb.PlacementResult{Id: r.Id, Refused: true, Reason: reason, Blockers: blockers})
+	}
+	retry := func() { refuse(placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, nil) }
+	switch {
+	case !o.cluster.Permits(r.Permit):
+		refuse(placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, nil)
+		return
+	case !o.membersKnown(r.Action == placementpb.PlacementRequest_ACTION_STATUS), found == nil && o.tasks.full():
+		retry()
+		return
+	}
+	v := o.rule(r, found)
+	if v.survey != nil {
+		o.tasks.survey(v.survey, func(found *findings) { o.decide(r, found, reply) }, retry)
+		return
+	}
+	if v.apply != nil {
+		if reason, blockers := o.admit(r); reason != 0 {
+			refuse(reason, blockers)
+			return
+		}
+		if v.job = v.apply(); v.job != nil {
+			v.outcome = outcomePending
+		}
+		o.scheduler.urgent, o.reconciler.changed = true, true
+	}
+	result := &placementpb.PlacementResult{Id: r.Id, Outcome: v.outcome, Message: v.message, Job: v.job}
+	if v.report == nil {
+		reply(result)
+		return
+	}
+	// Every action may be repeated, so a retry is safe even after apply.
+	o.tasks.add(work{abandon: retry, run: func(s *snapshot) func() {
+		v.report(s, result)
+		return func() { reply(result) }
+	}})
+}
+
+// membersKnown reports whether the view of the members can decide a request. A change of members
+// must be applied and its ranges counted first, and a new sequencer must know who is alive.
+func (o *Operator) membersKnown(roughly bool) bool {
+	v := o.view
+	return v.meta.Desc != nil && (roughly || v.generation == v.records().Proposed.Generation() && !o.reconciler.awaitsScan() &&
+		!slices.ContainsFunc(v.members, func(m planner.Member) bool { return !m.Heard && !m.Down && v.meta.Desc.ReplicaOn(m.NodeID) != nil }))
+}
+
+// admit says why a valid request cannot change anything yet, or returns 0.
+func (o *Operator) admit(r *placementpb.PlacementRequest) (placementpb.RefusalReason, []*placementpb.UpgradeBlocker) {
+	changesMembers := r.Action == placementpb.PlacementRequest_ACTION_SET || r.Action == placementpb.PlacementRequest_ACTION_DRAIN
+	if changesMembers && !quorumRegistered(o.view.meta.Desc, o.view.records().Proposed) {
+		return placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, nil
+	}
+	switch ok, blockers := o.upgrade.Require(placementpb.Version2, 0); {
+	case ok:
+		return 0, nil
+	case len(blockers) > 0:
+		return placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION, blockers
+	}
+	return placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, nil
+}
+
+func (o *Operator) rule(r *placementpb.PlacementRequest, found *findings) ruling {
+	status := func(s *snapshot, result *placementpb.PlacementResult) { result.Status = s.status(r.WithRanges) }
+	switch r.Action {
+	case placementpb.PlacementRequest_ACTION_STATUS:
+		return ruling{report: status}
+	case placementpb.PlacementRequest_ACTION_PLAN:
+		return ruling{report: func(s *snapshot, result *placementpb.PlacementResult) {
+			result.Plan = planner.Forecast(s.cluster(true))
+		}}
+	case placementpb.PlacementRequest_ACTION_SET:
+		v := o.ruleOnSettings(r)
+		v.report = status
+		return v
+	case placementpb.PlacementRequest_ACTION_MOVE:
+		return o.ruleOnMove(r)
+	case placementpb.PlacementRequest_ACTION_MERGE:
+		return o.ruleOnMerge(r)
+	case placementpb.PlacementRequest_ACTION_DRAIN:
+		return o.ruleOnDrain(r, found)
+	case placementpb.PlacementRequest_ACTION_UNDRAIN:
+		return o.ruleOnUndrain(r.NodeId)
+	case placementpb.PlacementRequest_ACTION_REBALANCE:
+		return o.ruleOnRebalance(r.Poll, found)
+	case placementpb.PlacementRequest_ACTION_CANCEL:
+		return o.ruleOnCancel(r.JobId, found)
+	}
+	return rejection(outcomeInvalid, "the sequencer does not know this request; upgrade all members")
+}
+
+func noSuchNode(nodeID uint64) ruling {
+	return rejection(outcomeNotFound, "node %x is not a member", nodeID)
+}
+
+func noSuchRange(rangeID uint64) ruling {
+	return rejection(outcomeNotFound, "range %d does not exist", rangeID)
+}
+
+func (o *Operator) ruleOnSettings(r *placementpb.PlacementRequest) ruling {
+	if r.Replicas > maxReplicas {
+		return rejection(outcomeInvalid, "replicas must be between 1 and %d, or auto", maxReplicas)
+	}
+	if size := r.Settings.WithDefaults().GetRangeMaxBytes(); size < o.view.cfg.MinRangeMaxBytes || size > maxRangeMaxBytes {
+		return rejection(outcomeInvalid, "range-max-bytes must be between %d KiB and 1 PiB", o.view.cfg.MinRangeMaxBytes>>10)
+	}
+	return ruling{apply: func() *placementpb.PlacementJob {
+		next := nextMembers(o.view)
+		if r.Replicas > 0 {
+			next.Header.Replicas = r.Replicas
+		}
+		if next.Header.Settings == nil {
+			next.Header.Settings = &placementpb.Settings{}
+		}
+		proto.Merge(next.Header.Settings, r.Settings)
+		o.cluster.ProposeMembers(next)
+		return nil
+	}}
+}
+
+func (o *Operator) ruleOnMove(r *placementpb.PlacementRequest) ruling {
+	x := o.table.get(r.RangeId)
+	if x == nil {
+		return noSuchRange(r.RangeId)
+	}
+	if job := o.view.moveJob(x.rangeState); job != nil && job.NodeId == r.NodeId && job.TargetNodeId == r.TargetNodeId && !x.abort {
+		return pending(job)
+	}
+	for _, id := range []uint64{r.NodeId, r.TargetNodeId} {
+		if !r.Poll && o.view.records().Proposed.Get(id) == nil {
+			return noSuchNode(id)
+		}
+	}
+	switch {
+	case r.Poll && x.Desc.ReplicaOn(r.NodeId) == nil && x.Desc.HasVoterOn(r.TargetNodeId):
+		return ruling{}
+	case r.Poll && x.cancelled:
+		return rejection(outcomeCancelled, "the move was cancelled")
+	case r.Poll:
+		return ruling{outcome: outcomeUnknown}
+	case o.view.obstacle(x.rangeState) != "":
+		return rejection(outcomeImpossible, "range %d %s", x.id(), o.view.obstacle(x.rangeState))
+	case !x.Desc.HasVoterOn(r.NodeId):
+		return rejection(outcomeImpossible, "node %s has no voting replica of range %d", o.view.label(r.NodeId), x.id())
+	case x.Desc.ReplicaOn(r.TargetNodeId) != nil:
+		return rejection(outcomeImpossible, "node %s already has a replica of range %d", o.view.label(r.TargetNodeId), x.id())
+	case o.view.unfit(r.TargetNodeId, x.rangeState) != "":
+		return rejection(outcomeImpossible, "node %s %s", o.view.label(r.TargetNodeId), o.view.unfit(r.TargetNodeId, x.rangeState))
+	}
+	return ruling{apply: func() *placementpb.PlacementJob {
+		o.reconciler.orderMove(x, planner.Order{From: r.NodeId, To: r.TargetNodeId, Reason: reasonRequested})
+		o.table.edit(x).pinnedUntil = o.view.now + pinFor
+		return o.view.moveJob(x.rangeState)
+	}}
+}
+
+func (o *Operator) ruleOnMerge(r *placementpb.PlacementRequest) ruling {
+	x := o.table.get(r.RangeId)
+	merged := o.host.Absorbed(r.RightRangeId)
+	switch {
+	case merged && x != nil && x.Merging && r.Poll:
+		return pending(&placementpb.PlacementJob{Id: mergeJobID(x.rangeState), Kind: placementpb.PlacementJob_KIND_MERGE, RangeId: x.id(), RemainingRanges: 1})
+	case merged && (x != nil || r.Poll):
+		return ruling{}
+	case x == nil:
+		return noSuchRange(r.RangeId)
+	}
+	y := o.table.get(o.host.Right(x.id()))
+	switch {
+	case y == nil:
+		return rejection(outcomeImpossible, "range %d is the last range and has no right neighbour", x.id())
+	case r.RightRangeId != 0 && r.RightRangeId != y.id():
+		return rejection(outcomeImpossible, "range %d is no longer next to range %d, because it was split", x.id(), r.RightRangeId)
+	case x.mergeWith == y.id():
+		return pending(o.view.mergeJob(x.rangeState, y.rangeState))
+	case r.Poll && x.cancelled:
+		return rejection(outcomeCancelled, "the merge was cancelled")
+	case r.Poll:
+		return ruling{outcome: outcomeUnknown}
+	}
+	if why := o.view.mergeObstacle(x.rangeState, y.rangeState); why != "" {
+		return ruling{outcome: outcomeImpossible, message: why}
+	}
+	if size, limit := x.figures.bytes+y.figures.bytes, o.view.settings().GetRangeMaxBytes(); uint64(size) > limit && !o.view.paused() {
+		return rejection(outcomeImpossible, "the merged range would have %d bytes and be split again; raise range-max-bytes (%d) or turn the planner off", size, limit)
+	}
+	return ruling{apply: func() *placementpb.PlacementJob {
+		row := o.table.edit(x)
+		row.mergeWith, row.cancelled, row.mergeBackoff = y.id(), false, mergeBackoff{}
+		return o.view.mergeJob(x.rangeState, y.rangeState)
+	}}
+}
+
+func (o *Operator) ruleOnDrain(r *placementpb.PlacementRequest, found *findings) ruling {
+	progress := func(s *snapshot, result *placementpb.PlacementResult) {
+		if result.Job = s.drainJob(r.NodeId); result.Job != nil {
+			result.Outcome = outcomePending
+		}
+	}
+	switch m := o.view.records().Proposed.Get(r.NodeId); {
+	case m == nil:
+		return noSuchNode(r.NodeId)
+	case m.Draining:
+		return ruling{report: progress}
+	case r.Poll:
+		return rejection(outcomeCancelled, "the drain was cancelled")
+	case m.Role != roleVoter:
+		return rejection(outcomeImpossible, "node %s is a learner or is being removed", o.view.label(r.NodeId))
+	case found == nil:
+		return ruling{survey: func(s *snapshot) findings { return findings{obstacle: drainObstacle(s, r.NodeId)} }}
+	case found.obstacle != "":
+		return rejection(outcomeImpossible, "node %s cannot be drained: %s", o.view.label(r.NodeId), found.obstacle)
+	}
+	return ruling{report: progress, apply: func() *placementpb.PlacementJob {
+		o.proposeDraining(r.NodeId, true)
+		return nil
+	}}
+}
+
+func (o *Operator) ruleOnUndrain(nodeID uint64) ruling {
+	switch m := o.view.records().Proposed.Get(nodeID); {
+	case m == nil:
+		return noSuchNode(nodeID)
+	case !m.Draining:
+		return ruling{}
+	}
+	return ruling{apply: func() *placementpb.PlacementJob {
+		o.proposeDraining(nodeID, false)
+		return nil
+	}}
+}
+
+func (o *Operator) proposeDraining(nodeID uint64, draining bool) {
+	next := nextMembers(o.view)
+	next.Get(nodeID).Draining = draining
+	o.cluster.ProposeMembers(next)
+}
+
+func (o *Operator) ruleOnRebalance(poll bool, found *findings) ruling {
+	progress := func(s *snapshot, result *placementpb.PlacementResult) {
+		left := s.rebalance.remaining
+		if left == nil {
+			left = s.forecast()
+		}
+		result.Outcome, result.Job = outcomePending, s.rebalanceJob(left)
+	}
+	switch last := o.view.rebalance; {
+	case o.view.rebalancing():
+		return ruling{report: progress}
+	case poll && last.outcome == outcomeCancelled:
+		return rejection(outcomeCancelled, "the rebalance was cancelled")
+	case poll && last.outcome == outcomeImpossible:
+		return rejection(outcomeImpossible, "the rebalance has stopped: %s", last.stoppedBy)
+	case poll:
+		return ruling{outcome: last.outcome}
+	case found == nil:
+		return ruling{survey: func(s *snapshot) findings { return findings{obstacle: rebalanceObstacle(s)} }}
+	case found.obstacle != "":
+		return ruling{outcome: outcomeImpossible, message: found.obstacle}
+	}
+	return ruling{report: progress, apply: func() *placementpb.PlacementJob {
+		o.view.setRebalance(rebalance{outcome: outcomePending})
+		o.reconciler.stale = true
+		return nil
+	}}
+}
+
+func cancellation(undo func()) ruling {
+	return ruling{apply: func() *placementpb.PlacementJob { undo(); return nil }}
+}
+
+func (o *Operator) ruleOnCancel(jobID string, found *findings) ruling {
+	if found == nil {
+		return ruling{survey: func(s *snapshot) findings { return findings{jobs: s.jobs()} }}
+	}
+	// The job of a range may have ended since the snapshot.
+	job := found.jobs.get(jobID)
+	x := o.table.get(job.GetRangeId())
+	switch kind := job.GetKind(); {
+	case kind == placementpb.PlacementJob_KIND_DRAIN:
+		return o.ruleOnUndrain(job.NodeId)
+	case kind == placementpb.PlacementJob_KIND_REBALANCE:
+		return cancellation(func() { o.view.setRebalance(rebalance{outcome: outcomeCancelled}) })
+	case kind == placementpb.PlacementJob_KIND_REPAIR:
+		return rejection(outcomeImpossible, "a repair would begin again; to stop it, run `hawser cluster set repair-after=off`")
+	case kind == placementpb.PlacementJob_KIND_RESIZE:
+		return rejection(outcomeImpossible, "the job follows the setting `replicas`; change that with `hawser cluster set`")
+	case x == nil:
+	case kind == placementpb.PlacementJob_KIND_MERGE && o.host.MergeDecided(x.id()):
+		return rejection(outcomeImpossible, "the merge has begun and ends within seconds")
+	case kind == placementpb.PlacementJob_KIND_MERGE && x.mergeWith != 0:
+		return cancellation(func() {
+			o.host.CancelMerge(x.id())
+			row := o.table.edit(x)
+			row.mergeWith, row.cancelled = 0, true
+		})
+	case kind == placementpb.PlacementJob_KIND_MOVE && o.view.moveJob(x.rangeState) != nil:
+		return o.ruleOnCancelledMove(x, found.jobs)
+	}
+	return rejection(outcomeNotFound, "job %q does not exist; it may have finished", strings.ToValidUTF8(jobID, "?"))
+}
+
+func (o *Operator) ruleOnCancelledMove(x *rangeEntry, jobs jobList) ruling {
+	if slices.ContainsFunc(jobs, func(merge *placementpb.PlacementJob) bool {
+		left := o.table.get(merge.RangeId)
+		return merge.Kind == placementpb.PlacementJob_KIND_MERGE && left != nil && (left == x || left.mergeWith == x.id())
+	}) {
+		return rejection(outcomeImpossible, "the move prepares a merge and would begin again; cancel the merge first")
+	}
+	if why := o.view.moveIsFinal(x.rangeState, o.view.moveJob(x.rangeState)); why != "" {
+		return ruling{outcome: outcomeImpossible, message: why}
+	}
+	return cancellation(func() {
+		row := o.table.edit(x)
+		row.cancelled, row.pinnedUntil = true, o.view.now+pinFor
+		o.reconciler.abandonMove(x)
+	})
+}

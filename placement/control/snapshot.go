@@ -1,0 +1,80 @@
+package control
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+
+	"github.com/hawser-kv/hawser/placement/planner"
+)
+
+// snapshot is the controller's state at one moment. It belongs to one task.
+type snapshot struct {
+	view
+	// ranges are in key order after prepare.
+	ranges []*rangeState
+	// overloaded are the ranges whose leaders have reported so.
+	overloaded map[uint64]bool
+}
+
+// newSnapshot runs under the lock. It copies the members, and a pointer for each range.
+func newSnapshot(v *view, table *rangeTable, host Ranges) *snapshot {
+	s := &snapshot{view: *v, ranges: table.snapshot(), overloaded: map[uint64]bool{}}
+	records := v.records()
+	s.records = func() Records { return records }
+	s.members, s.stores, s.layout = slices.Clone(v.members), maps.Clone(v.stores), planner.Layout{}
+	// In any order: it fills a set.
+	for id, nodeID := range table.overloadedOn {
+		s.overloaded[id] = host.Leader(id) == nodeID
+	}
+	return s
+}
+
+// prepare does the part of taking a snapshot that needs no lock.
+func (s *snapshot) prepare() {
+	s.layout = planner.RangeLayout(s.members, s.replicas)
+	slices.SortFunc(s.ranges, func(x, y *rangeState) int { return bytes.Compare(x.Desc.Start, y.Desc.Start) })
+}
+
+// mergeRequested reports whether an operator wants the range at an index merged with the next.
+func (s *snapshot) mergeRequested(i int) bool {
+	return i+1 < len(s.ranges) && s.ranges[i].mergeWith == s.ranges[i+1].id()
+}
+
+// cluster describes the snapshot to the planner, with the ranges at the same indexes. thorough
+// asks for the view of a rebalance.
+func (s *snapshot) cluster(thorough bool) *planner.Cluster {
+	settings := s.settings()
+	c := &planner.Cluster{
+		Members: slices.Clone(s.members), Replicas: s.replicaTarget(s.records().Committed), Ranges: make([]planner.Range, len(s.ranges)),
+		MaxBytes: int64(settings.GetRangeMaxBytes()), MergeAfter: milliseconds(settings.GetMergeAfterMs()),
+		Paused: s.paused() && !thorough, Thorough: thorough,
+	}
+	for i := range c.Members {
+		m := &c.Members[i]
+		m.Usage, m.Lost = s.stores[m.NodeID].space(), !c.Paused && s.overdue(m.NodeID)
+	}
+	for i, x := range s.ranges {
+		f := x.figures.at(s.now)
+		c.Ranges[i] = planner.Range{
+			Group: x.group(!c.Paused), Load: f.load, Calm: s.now - f.busyAt, Sized: f.sized, Measured: f.epoch == x.Desc.Epoch,
+			Overloaded: s.overloaded[x.id()], SplitOrdered: s.now < x.splitOrders.again, Pinned: s.now < x.pinnedUntil, StartPinned: x.StartPinned,
+			MergeRequested: s.mergeRequested(i), Merging: x.Merging, MergeDeferred: s.now < x.mergeBackoff.until,
+		}
+	}
+	return c
+}
+
+// remainder is the work that a rebalance has left.
+type remainder struct{ ranges, bytes uint64 }
+
+func (s *snapshot) forecast() *remainder {
+	left := &remainder{}
+	for _, job := range planner.Forecast(s.cluster(true)) {
+		left.ranges++
+		if job.TargetNodeId != 0 {
+			left.bytes += job.RemainingBytes
+		}
+	}
+	return left
+}

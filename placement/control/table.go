@@ -1,0 +1,146 @@
+package control
+
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// Range is what the sequencer tells the controller about a range, in the proposed state. The
+// messages are immutable.
+type Range struct {
+	Desc *rangepb.RangeDescriptor
+	// Intent is the open one, or nil.
+	Intent *placementpb.ReplicaIntent
+	// Merging: the range takes part in a merge that is neither reported nor thawed.
+	Merging bool
+	// StartPinned overrides Desc.AutomaticStart.
+	StartPinned bool
+}
+
+// rangeState is a row of the table. Snapshots share it, so it is written only through
+// rangeTable.edit and rangeTable.measure, and what it points to is never written.
+type rangeState struct {
+	Range
+	// edits counts the changes to anything but figures.
+	edits uint64
+	// snapshots is the table's count when this copy was made.
+	snapshots uint64
+
+	figures rangeFigures
+	// active: the range is in reconciler.active.
+	active bool
+	// caughtUp are the nodes whose learners had caught up at the last report.
+	caughtUp []uint64
+	// corrupt are the ids of listed replicas that their nodes have reported corrupt.
+	corrupt []uint64
+	// order is a move that the descriptor does not show yet, and abort gives up the one that
+	// it shows. mergeWith is the right neighbour that an operator wants merged into the range.
+	order     *planner.Order
+	abort     bool
+	mergeWith uint64
+	// cancelled: an operator cancelled the last move or merge.
+	cancelled    bool
+	pinnedUntil  planner.Millis
+	splitOrders  splitOrders
+	mergeBackoff mergeBackoff
+}
+
+// splitOrders records the orders to split a range at its current epoch.
+type splitOrders struct {
+	count int
+	again planner.Millis
+}
+
+// mergeBackoff delays the next attempt to merge a range with its right neighbour.
+type mergeBackoff struct{ pause, until planner.Millis }
+
+func (x *rangeState) id() uint64 { return x.Desc.RangeId }
+
+// busy reports that the range is being reconfigured.
+func (x *rangeState) busy() bool { return x.active || x.Intent != nil }
+
+// group describes the range to the planner. Corrupt replicas are named only for a repair.
+func (x *rangeState) group(repair bool) planner.Group {
+	g := planner.Group{Desc: x.Desc, CaughtUp: x.caughtUp, Bytes: x.figures.bytes, Order: x.order, Abort: x.abort}
+	if repair {
+		g.Corrupt = x.corrupt
+	}
+	return g
+}
+
+// rangeEntry is a range's place in the table, with what no snapshot needs.
+type rangeEntry struct {
+	*rangeState
+	slot int
+	// queued: the range is in reconciler.queue. ticks is how long it has been active.
+	queued bool
+	ticks  int
+}
+
+// rangeTable holds all ranges. Its rows are copied on write, so a snapshot costs one pointer per
+// range, and later one copy of each row that changes.
+type rangeTable struct {
+	byID map[uint64]*rangeEntry
+	// rows are in no particular order.
+	rows      []*rangeState
+	snapshots uint64
+	// overloadedOn is the node that finds a range overloaded, for the few ranges that have one.
+	overloadedOn map[uint64]uint64
+}
+
+func newRangeTable() *rangeTable {
+	return &rangeTable{byID: map[uint64]*rangeEntry{}, overloadedOn: map[uint64]uint64{}}
+}
+
+// get returns a range, or nil.
+func (t *rangeTable) get(id uint64) *rangeEntry { return t.byID[id] }
+
+func (t *rangeTable) insert(row rangeState) *rangeEntry {
+	row.snapshots = t.snapshots
+	x := &rangeEntry{rangeState: &row, slot: len(t.rows)}
+	t.byID[x.id()], t.rows = x, append(t.rows, x.rangeState)
+	return x
+}
+
+func (t *rangeTable) remove(x *rangeEntry) {
+	last := len(t.rows) - 1
+	moved := t.get(t.rows[last].id())
+	moved.slot, t.rows[x.slot] = x.slot, moved.rangeState
+	t.rows = slices.Delete(t.rows, last, last+1)
+	delete(t.byID, x.id())
+	delete(t.overloadedOn, x.id())
+}
+
+// measure returns a range's figures for writing.
+func (t *rangeTable) measure(x *rangeEntry) *rangeFigures {
+	if x.snapshots != t.snapshots {
+		row := *x.rangeState
+		row.snapshots = t.snapshots
+		x.rangeState, t.rows[x.slot] = &row, &row
+	}
+	return &x.figures
+}
+
+// edit returns a range's row for writing. What was planned for the range is stale from then on.
+func (t *rangeTable) edit(x *rangeEntry) *rangeState {
+	t.measure(x)
+	x.edits++
+	return x.rangeState
+}
+
+// unedited returns the range of a snapshot's row, or nil if it has been edited or removed since.
+func (t *rangeTable) unedited(row *rangeState) *rangeEntry {
+	if x := t.get(row.id()); x != nil && x.edits == row.edits {
+		return x
+	}
+	return nil
+}
+
+// snapshot returns rows that will not change.
+func (t *rangeTable) snapshot() []*rangeState {
+	t.snapshots++
+	return slices.Clone(t.rows)
+}

@@ -1,0 +1,157 @@
+package control
+
+// maxQueued bounds the requests that wait for a task. Beyond it they are refused as NOT_SERVING,
+// and their nodes retry.
+const maxQueued = 256
+
+// work is something that visits all ranges.
+type work struct {
+	// run reads nothing but the snapshot. It returns what is left to do under the lock, which
+	// must first check that the result still holds.
+	run func(*snapshot) (finish func())
+	// abandon, if not nil, is called under the lock when finish never will be.
+	abandon func()
+}
+
+// recurring is work that falls due by itself.
+type recurring interface {
+	due() bool
+	// begin is called together with the taking of the snapshot.
+	begin() work
+}
+
+// Task is work on a snapshot. The driver takes it with Tasks.Next, runs it without the lock, and
+// returns it with Tasks.Finish.
+type Task struct {
+	work     work
+	snapshot *snapshot
+	finish   func()
+}
+
+// Run does the work. It is safe beside any call of the sequencer.
+func (t *Task) Run() {
+	t.snapshot.prepare()
+	t.finish = t.work.run(t.snapshot)
+}
+
+// Tasks hands out one task at a time: scans first, then planner steps, then requests in their order.
+type Tasks struct {
+	view    *view
+	table   *rangeTable
+	cluster Cluster
+	host    Ranges
+
+	recurring []recurring
+	queue     []work
+	running   *Task
+	wake      func()
+}
+
+// SetRunner has wake called whenever Next has a task. With nil, each task runs inside the call
+// that makes it due. A task that the earlier runner has not finished is abandoned.
+func (q *Tasks) SetRunner(wake func()) {
+	q.abandonRunning()
+	q.wake = wake
+}
+
+// Next returns a task, or nil if none is due or the last one is not finished.
+func (q *Tasks) Next() *Task {
+	if !q.due() {
+		return nil
+	}
+	t := &Task{snapshot: newSnapshot(q.view, q.table, q.host)}
+	if r := q.firstRecurring(); r != nil {
+		t.work = r.begin()
+	} else {
+		t.work, q.queue[0] = q.queue[0], work{}
+		q.queue = q.queue[1:]
+	}
+	q.running = t
+	return t
+}
+
+// Finish uses the result of a task that has run. It ignores a task that was abandoned, or that is
+// from another term.
+func (q *Tasks) Finish(t *Task) {
+	if t == q.running {
+		q.running = nil
+		t.finish()
+	}
+}
+
+// Abandon refuses the requests that wait, and discards the running task's result.
+func (q *Tasks) Abandon() {
+	q.abandonRunning()
+	for _, w := range q.queue {
+		w.giveUp()
+	}
+	q.queue = nil
+}
+
+func (q *Tasks) abandonRunning() {
+	if t := q.running; t != nil {
+		q.running = nil
+		t.work.giveUp()
+	}
+}
+
+func (w work) giveUp() {
+	if w.abandon != nil {
+		w.abandon()
+	}
+}
+
+func (q *Tasks) due() bool {
+	return q.running == nil && q.cluster.Serving() && (len(q.queue) > 0 || q.firstRecurring() != nil)
+}
+
+func (q *Tasks) firstRecurring() recurring {
+	for _, r := range q.recurring {
+		if r.due() {
+			return r
+		}
+	}
+	return nil
+}
+
+func (q *Tasks) full() bool { return len(q.queue) >= maxQueued }
+
+func (q *Tasks) add(w work) { q.queue = append(q.queue, w) }
+
+// dispatch wakes the runner, or stands in for it.
+func (q *Tasks) dispatch() {
+	if q.wake != nil {
+		if q.due() {
+			q.wake()
+		}
+		return
+	}
+	for t := q.Next(); t != nil; t = q.Next() {
+		t.Run()
+		q.Finish(t)
+	}
+}
+
+// findings are what a request needs to know about all ranges before it can be decided.
+type findings struct {
+	// obstacle says why the request is impossible, or is "".
+	obstacle string
+	// jobs are the planner's.
+	jobs jobList
+	// quorumLost: some Raft group would have no live quorum.
+	quorumLost bool
+}
+
+// survey has a request decided again with its findings, or with nil if they are out of date by then.
+func (q *Tasks) survey(find func(*snapshot) findings, decide func(*findings), abandon func()) {
+	q.add(work{abandon: abandon, run: func(s *snapshot) func() {
+		found := find(s)
+		return func() {
+			if q.view.unchangedSince(s) {
+				decide(&found)
+			} else {
+				decide(nil)
+			}
+		}
+	}})
+}

@@ -1,0 +1,194 @@
+package control
+
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Upgrade raises the cluster version. An attempt has three steps:
+//
+//  1. Every member answers a probe. Nothing has changed yet, so an attempt that meets a dead
+//     or old member leaves all nodes able to roll back.
+//  2. Every member raises its data directory, which an older release then refuses to open.
+//  3. The version is proposed. No member can have rolled back since it stated its support.
+//
+// Only a repeated request begins step 2, so an abandoned attempt changes nothing.
+type Upgrade struct {
+	view    *view
+	cluster Cluster
+
+	// step is what cuts ask of the nodes, nil without an attempt. It is immutable.
+	step *placementpb.UpgradeStep
+	// attempts counts those of this term; age is the ticks since the step began.
+	attempts uint64
+	age      int
+}
+
+// Support is what a node has said of versions in its newest session; zero without one.
+type Support struct {
+	Max, Stored placementpb.Version
+	// Attempt is the newest one that it has answered.
+	Attempt uint64
+}
+
+// Lacks reports whether the node is known not to support a version.
+func (v Support) Lacks(version placementpb.Version) bool { return v.Max != 0 && v.Max < version }
+
+// Session is the newest session of a node or of a standalone proxy.
+type Session struct {
+	NodeID       uint64
+	Proxy, Ended bool
+	Support
+}
+
+// Step returns what cuts ask of the nodes, or nil.
+func (u *Upgrade) Step() *placementpb.UpgradeStep { return u.step }
+
+// ask sends all nodes a step of the newest attempt.
+func (u *Upgrade) ask(prepare placementpb.Version) {
+	u.step, u.age = &placementpb.UpgradeStep{Attempt: u.attempts, Prepare: uint32(prepare)}, 0
+	u.cluster.AnnounceUpgrade()
+}
+
+func (u *Upgrade) propose(version placementpb.Version) {
+	u.cluster.ProposeVersion(version)
+	u.step = nil
+}
+
+// tick ages the attempt. One that has timed out stays for as long again, so that all who
+// repeat their requests hear why.
+func (u *Upgrade) tick() {
+	if u.age++; u.age >= 2*u.view.cfg.UpgradeTicks {
+		u.step = nil
+	}
+}
+
+// Require raises the cluster version to at least version, if all members but except
+// support it. except is a member that is being removed, or 0.
+//
+// With ok the version is proposed or committed, and entries that need it may follow. Otherwise
+// blockers are the members that prevent it. Without blockers the raise is under way, and the
+// caller refuses its request as NOT_SERVING so that it is repeated.
+func (u *Upgrade) Require(version placementpb.Version, except uint64) (ok bool, blockers []*placementpb.UpgradeBlocker) {
+	if u.view.records().ProposedVersion >= version {
+		return true, nil
+	}
+	old := u.blockers(except, placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_OLD_RELEASE,
+		func(v Support) bool { return v.Lacks(version) })
+	if old = append(old, u.outdatedProxies(version)...); len(old) > 0 {
+		u.step = nil
+		return false, old
+	}
+	waiting := u.unprepared(version, except)
+	if len(waiting) == 0 {
+		u.propose(version)
+		return true, nil
+	}
+	if u.step == nil {
+		u.attempts++
+		u.ask(0)
+	}
+	silent := u.blockers(except, placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_UNREACHABLE,
+		func(v Support) bool { return v.Attempt != u.attempts })
+	switch {
+	case len(silent) > 0:
+		waiting = silent
+	case placementpb.Version(u.step.Prepare) < version:
+		u.ask(version)
+	}
+	if u.age >= u.view.cfg.UpgradeTicks {
+		return false, waiting
+	}
+	return false, nil
+}
+
+// outdatedProxies returns the standalone proxies that the version would shut out.
+func (u *Upgrade) outdatedProxies(version placementpb.Version) (blockers []*placementpb.UpgradeBlocker) {
+	for _, n := range u.cluster.Sessions() {
+		if n.Proxy && !n.Ended && n.Lacks(version) {
+			blockers = append(blockers, &placementpb.UpgradeBlocker{
+				NodeId: n.NodeID, Obstacle: placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_OLD_RELEASE, Proxy: true})
+		}
+	}
+	return blockers
+}
+
+// unprepared returns the members whose data directories are not known to be at the version.
+func (u *Upgrade) unprepared(version placementpb.Version, except uint64) []*placementpb.UpgradeBlocker {
+	return u.blockers(except, placementpb.UpgradeObstacle_UPGRADE_OBSTACLE_NOT_PREPARED,
+		func(v Support) bool { return v.Stored < version })
+}
+
+// exempt returns the members that a removal need not wait for: the one that is removed and, if
+// that one is down, all others that are down, or two lost members would block each other's
+// removal. The rest must be a majority, because an old release stops at the entry that raises
+// the version.
+func (u *Upgrade) exempt(removed uint64) (ids []uint64) {
+	members := u.view.records().Proposed.Nodes
+	for _, m := range members {
+		if m.NodeId == removed || u.view.member(removed).Down && u.view.member(m.NodeId).Down {
+			ids = append(ids, m.NodeId)
+		}
+	}
+	if len(members)-len(ids) < quorum(len(members)) {
+		return nil
+	}
+	return ids
+}
+
+// blockers returns the members that have the obstacle, unless the removal of except exempts them.
+func (u *Upgrade) blockers(except uint64, obstacle placementpb.UpgradeObstacle, has func(Support) bool) (blockers []*placementpb.UpgradeBlocker) {
+	exempt, sessions := u.exempt(except), u.cluster.Sessions()
+	for _, m := range u.view.records().Proposed.Nodes {
+		var support Support
+		if i := slices.IndexFunc(sessions, func(n Session) bool { return n.NodeID == m.NodeId }); i >= 0 {
+			support = sessions[i].Support
+		}
+		if has(support) && !slices.Contains(exempt, m.NodeId) {
+			blockers = append(blockers, &placementpb.UpgradeBlocker{NodeId: m.NodeId, Name: m.Name, Obstacle: obstacle})
+		}
+	}
+	return blockers
+}
+
+// RaiseIfPrepared raises the version unasked as far as no member can roll back anyway. New data
+// directories begin raised, so this starts new clusters at the newest version. It also
+// completes an attempt whose caller or sequencer has gone.
+func (u *Upgrade) RaiseIfPrepared() {
+	if !u.cluster.Serving() {
+		return
+	}
+	for version := placementpb.MaxVersion; version > u.view.records().ProposedVersion; version-- {
+		if u.prepared(version) {
+			u.propose(version)
+			return
+		}
+	}
+}
+
+// prepared reports whether every member's data directory is at the version.
+func (u *Upgrade) prepared(version placementpb.Version) bool {
+	if len(u.view.records().Proposed.Nodes) == 0 {
+		// A node that began alone is not on record before it registers.
+		sessions := u.cluster.Sessions()
+		return slices.ContainsFunc(sessions, func(n Session) bool { return !n.Proxy }) &&
+			!slices.ContainsFunc(sessions, func(n Session) bool { return n.Stored < version })
+	}
+	return len(u.unprepared(version, 0)) == 0
+}
+
+// Ask raises the version on request. It succeeds once the version is committed.
+func (u *Upgrade) Ask(r *placementpb.UpgradeRequest) *placementpb.UpgradeResult {
+	result := &placementpb.UpgradeResult{Id: r.Id}
+	switch version := placementpb.Version(r.Version); {
+	case version > placementpb.MaxVersion:
+		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_INVALID
+	case version > u.view.records().CommittedVersion:
+		result.Refused, result.Reason = true, placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING
+		if _, result.Blockers = u.Require(version, 0); len(result.Blockers) > 0 {
+			result.Reason = placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION
+		}
+	}
+	return result
+}

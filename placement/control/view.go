@@ -1,0 +1,171 @@
+package control
+
+import (
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// stallAfter is how long a move waits for a destination that is down.
+const stallAfter = planner.Minute
+
+// view is everything that the controller knows, apart from the ranges. A snapshot has a copy.
+type view struct {
+	cfg     Config
+	records func() Records
+	// now is the time since the sequencer began to serve.
+	now planner.Millis
+	// changes counts those of the members, their liveness, the settings and the rebalance.
+	changes uint64
+
+	// members are the committed members and their liveness, as of the last Reconcile.
+	// Liveness is what the meta group's leader hears, since every member has a meta replica.
+	members []planner.Member
+	layout  planner.Layout
+	// generation, replicas and wasPaused are as of that Reconcile too.
+	generation uint64
+	replicas   int
+	wasPaused  bool
+	stores     map[uint64]store
+	// meta describes the meta group like a range. Its Desc is nil before the first Reconcile.
+	meta     planner.Group
+	metaBusy bool
+
+	rebalance rebalance
+}
+
+// rebalance is the state of the newest request to rebalance.
+type rebalance struct {
+	outcome placementpb.PlacementOutcome
+	// stoppedBy is the obstacle, if the outcome is outcomeImpossible.
+	stoppedBy string
+	// remaining is the newest forecast, or nil.
+	remaining *remainder
+}
+
+func (v *view) rebalancing() bool { return v.rebalance.outcome == outcomePending }
+
+func (v *view) setRebalance(r rebalance) {
+	v.rebalance = r
+	v.changes++
+}
+
+func (v *view) settings() *placementpb.Settings {
+	return v.records().Committed.GetHeader().GetSettings().WithDefaults()
+}
+
+func milliseconds(n uint64) planner.Millis {
+	return planner.Millis(min(n, math.MaxInt64))
+}
+
+// paused reports whether only requested work may begin.
+func (v *view) paused() bool {
+	return v.records().Committed.GetHeader().GetSettings().GetPlannerOff() && !v.rebalancing()
+}
+
+// replicaTarget returns the most voters that a range gets under a member list.
+func (v *view) replicaTarget(list *placementpb.NodeList) int {
+	if n := list.GetHeader().GetReplicas(); n > 0 {
+		return int(n)
+	}
+	return v.cfg.Replicas
+}
+
+// overdue reports whether a member has been down for longer than repair-after.
+func (v *view) overdue(nodeID uint64) bool {
+	st := v.stores[nodeID]
+	if !st.down {
+		return false
+	}
+	after := milliseconds(v.settings().GetRepairAfterMs())
+	return after > 0 && v.now-st.downSince >= after
+}
+
+// observe updates the members and the meta group, and reports whether the members have changed.
+func (v *view) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaProgress, busy bool) (changed bool) {
+	paused := v.paused()
+	v.meta, v.metaBusy = planner.Group{Desc: &rangepb.RangeDescriptor{}}, busy
+	members := make([]planner.Member, len(list.Nodes))
+	for i, n := range list.Nodes {
+		m := &members[i]
+		*m = planner.Member{NodeID: n.NodeId, Role: n.Role, Zone: n.Zone, Draining: n.Draining, Down: !n.Started()}
+		id := list.MetaReplica(n.NodeId)
+		at := slices.IndexFunc(progress, func(p *rangepb.ReplicaProgress) bool { return p.ReplicaId == id })
+		if at < 0 {
+			continue
+		}
+		p := progress[at]
+		m.Heard, m.Down = p.Heard, p.Down || m.Down && !p.Heard
+		v.meta.Desc.Replicas = append(v.meta.Desc.Replicas, &rangepb.Replica{NodeId: n.NodeId, ReplicaId: id, Learner: p.Learner})
+		if p.CaughtUp {
+			v.meta.CaughtUp = append(v.meta.CaughtUp, n.NodeId)
+		}
+	}
+	for i := range members {
+		m := &members[i]
+		st := v.stores[m.NodeID]
+		if m.Down && !st.down || m.Heard {
+			st.down, st.downSince = m.Down, v.now
+			v.stores[m.NodeID] = st
+		}
+		m.Lost = !paused && v.overdue(m.NodeID)
+		m.Stalled = m.Lost || st.down && v.now-st.downSince >= stallAfter
+	}
+	same := slices.EqualFunc(members, v.members, func(a, b planner.Member) bool { b.Usage = a.Usage; return a == b })
+	if same && v.current() {
+		return false
+	}
+	v.generation, v.replicas, v.wasPaused = list.Generation(), v.replicaTarget(list), paused
+	v.members, v.layout = members, planner.RangeLayout(members, v.replicas)
+	v.changes++
+	return true
+}
+
+// current reports whether the last Reconcile saw the committed members and settings.
+func (v *view) current() bool {
+	return v.generation == v.records().Committed.Generation() && v.wasPaused == v.paused()
+}
+
+// unchangedSince reports whether what was derived from a snapshot's members and settings still holds.
+func (v *view) unchangedSince(s *snapshot) bool {
+	now, then := v.records(), s.records()
+	return v.changes == s.changes &&
+		now.Committed.Generation() == then.Committed.Generation() && now.Proposed.Generation() == then.Proposed.Generation()
+}
+
+func (v *view) index(nodeID uint64) int {
+	return slices.IndexFunc(v.members, func(m planner.Member) bool { return m.NodeID == nodeID })
+}
+
+// member returns a member, or the zero value.
+func (v *view) member(nodeID uint64) planner.Member {
+	if i := v.index(nodeID); i >= 0 {
+		return v.members[i]
+	}
+	return planner.Member{}
+}
+
+// hasQuorum reports whether a majority of a range's voters may be alive.
+func (v *view) hasQuorum(d *rangepb.RangeDescriptor) bool {
+	voters, live := d.Voters(), 0
+	for _, replica := range voters {
+		if i := v.index(replica.NodeId); i >= 0 && !v.members[i].Down {
+			live++
+		}
+	}
+	return live >= quorum(len(voters))
+}
+
+func quorum(voters int) int { return voters/2 + 1 }
+
+// label names a member in a message.
+func (v *view) label(nodeID uint64) string {
+	if name := v.records().Proposed.Get(nodeID).GetName(); name != "" {
+		return strconv.Quote(name)
+	}
+	return placementpb.NodeID(nodeID).String()
+}

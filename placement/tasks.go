@@ -1,0 +1,46 @@
+package placement
+
+import (
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/control"
+)
+
+// Start runs the sequencer's work on all ranges, such as planner steps and status reports, in a
+// task of the group. The lock is then held only to take a snapshot and to use the result. Before
+// Start, and once the group has stopped, that work runs under the lock.
+func (s *Service) Start(g *background.Group) {
+	g.Go(func(t *background.Task) {
+		var due background.Signal
+		s.setTaskRunner(due.Notify)
+		defer s.setTaskRunner(nil)
+		for t.Wait(&due, background.Forever) {
+			for task := s.nextTask(); task != nil; task = s.nextTask() {
+				if t.Stopped() || s.cfg.TaskDelay != nil && !t.Sleep(s.cfg.TaskDelay()) {
+					return
+				}
+				task.Run()
+				s.finishTask(task)
+			}
+		}
+	})
+}
+
+func (s *Service) setTaskRunner(wake func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.seq.SetTaskRunner(wake)
+}
+
+func (s *Service) nextTask() *control.Task {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.seq.NextTask()
+}
+
+func (s *Service) finishTask(task *control.Task) {
+	s.mu.Lock()
+	s.mu.seq.FinishTask(task)
+	s.mu.wanted = s.mu.wanted || s.mu.seq.ReconcileDue()
+	s.readyLocked()
+	s.unlockAndDeliver()
+}
