@@ -8,6 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
+	"github.com/hawser-kv/hawser/proxy/remote"
 )
 
 // ProxyIdentity says which cluster a standalone proxy serves.
@@ -36,7 +37,7 @@ func OpenProxyFrontend(cfg CoreConfig, id ProxyIdentity, peers *Peers) (*Fronten
 		return nil, err
 	}
 	f.Alarms = proxyAlarms(f.NodeID, f.Client)
-	if err := f.openKeyspace(proxy.KeyspaceConfig{}); err != nil {
+	if err := f.openKeyspace(proxy.KeyspaceConfig{History: &remote.History{}}); err != nil {
 		return nil, err
 	}
 	return f, nil

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/placement/membership"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/transport"
 )
 
-// This file carries what nodes say to decide who takes part. The decisions are the product's.
-// Where the members are fixed, only a node with a wiped disk is introduced.
+// This file carries what nodes say to decide who takes part. The decisions and the tasks are
+// the product's.
 
 // electionTicks is the default of the nodes.
 const electionTicks = 10
@@ -19,39 +21,79 @@ func (n *simNode) introduceTo(other *simNode) bool {
 	return err == nil && n.core.Admission.Take(other.id(), answer) == nil
 }
 
-// introduce asks the nodes whose answer the node waits for, some ticks after its start.
-func (n *simNode) introduce(ticks int) {
-	for _, id := range n.core.Admission.Awaited() {
-		switch other := n.w.nodes[id-1]; {
-		case other.up() && !n.w.stream(n.index, other.index).blocked():
-			n.introduceTo(other)
-		case other.down || ticks >= electionTicks:
-			n.core.Admission.Unreachable(id)
+// reaches reports whether another node would answer this one now.
+func (n *simNode) reaches(other *simNode) bool {
+	s := n.w.stream(n.index, other.index) // nil before a new member starts
+	return s != nil && other.up() && !s.blocked()
+}
+
+// carry implements membership.Carrier.
+func (n *simNode) carry(r *placementpb.IntroduceRequest, wait bool, done func(*placementpb.IntroduceResponse, error)) (cancel func()) {
+	other := n.w.member(r.To)
+	var arrive func()
+	arrive = func() {
+		switch {
+		case n.reaches(other):
+			answer, err := other.core.Admission.Answer(r)
+			n.after(n.w.net.delay(), func() { done(answer, err) })
+		case other.down && !wait, len(n.core.Admission.Awaited()) == 0:
+			done(nil, errBroken)
+		default:
+			n.after(tickInterval, arrive)
+		}
+	}
+	n.after(n.w.net.delay(), arrive)
+	return nil
+}
+
+// startMembership starts the node's introductions and its registration. Other messages do not wait
+// for them, except that Raft messages wait for admission in a world whose members change.
+func (n *simNode) startMembership() {
+	w := n.w
+	if w.clustered() {
+		n.core.Admission.Start(n.tasks.group, n.carry)
+	}
+	if w.operator != nil {
+		n.addresses = transport.NewAddresses(n.core.Locate)
+	}
+	if w.opt.KeepRemoved {
+		n.core.Members.Observe(n.disconnectRemoved)
+	}
+	if w.opt.Wipes || w.operator != nil || w.opt.Proxies > 0 {
+		n.register()
+	}
+}
+
+// disconnectRemoved closes the connections to removed members, as a server's transport does.
+func (n *simNode) disconnectRemoved(members *placementpb.NodeList) {
+	for _, other := range n.w.nodes {
+		if s := n.w.stream(n.index, other.index); s != nil && members.Removed(other.id()) {
+			s.breakOff()
 		}
 	}
 }
 
-// seekAdmission introduces the node on every tick while it needs that, and ends it when it
-// learns of its removal.
-func (n *simNode) seekAdmission(ticks int) {
-	n.after(tickInterval, func() {
-		n.introduce(ticks)
-		switch err := n.core.Members.Excluded(); {
-		case err == nil:
-			n.seekAdmission(ticks + 1)
-		case errors.As(err, new(node.RemovedError)) && n.w.operator.removes(n):
-			n.w.failedIf(n.stopForGood())
-		default:
-			n.w.failed(fmt.Errorf("node %d is excluded: %w", n.index, err))
-		}
+// ended takes the fault with which a task ends the node. Only its removal may do that.
+func (n *simNode) ended(err error) {
+	if !errors.As(err, new(membership.RemovedError)) || !n.w.operator.removes(n) {
+		n.w.failed(fmt.Errorf("node %d ends: %w", n.index, err))
+		return
+	}
+	n.after(0, func() { // a task cannot stop its own runtime
+		n.w.stats.Noticed++
+		n.w.failedIf(n.stopForGood())
 	})
 }
 
 // knows reports whether the node has another among its members.
-func (n *simNode) knows(other *simNode) bool { return n.core.Members.List().Get(other.id()) != nil }
+func (n *simNode) knows(other *simNode) bool { return n.front().Members.List().Get(other.id()) != nil }
 
-// meets reports whether two nodes connect. Either dials the other if it knows it.
+// meets reports whether two nodes connect. Either dials the other if it knows it. Only other may
+// be a proxy.
 func (n *simNode) meets(other *simNode) bool {
+	if other.proxy != nil {
+		return n.admits(other)
+	}
 	if n.w.operator == nil {
 		return true
 	}

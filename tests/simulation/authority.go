@@ -61,7 +61,7 @@ func (a *authority) saw(v *auth.View) {
 
 // change has the administrator change something, or ask for the revision.
 func (w *world) changeAuthority() {
-	a, n := &w.authority, w.pick()
+	a, n := &w.authority, w.pickServer()
 	if n == nil || a.asked != nil && a.asked.life == a.life && !a.asked.down {
 		return
 	}
@@ -72,7 +72,7 @@ func (w *world) changeAuthority() {
 	}
 	a.asked, a.life = n, n.life
 	life, before, answered := n.life, a.acknowledged, n.asks()
-	n.core.Client.ChangeAuth("root", change, func(res *placementpb.AuthResult, err error) {
+	n.front().Client.ChangeAuth("root", change, func(res *placementpb.AuthResult, err error) {
 		answered()
 		if n.life != life {
 			return
@@ -158,6 +158,19 @@ func (as *asking) mayDo(v *auth.View, req *mvcc.Request) bool {
 	return true
 }
 
+// keepTokens starts the node without tokens, and has them end with their users and passwords.
+func (n *simNode) keepTokens() {
+	n.tokens = map[string]string{}
+	n.front().Auth.Ended = func(user string, all bool) {
+		if n.w.opt.Plant == TokenKept {
+			return
+		}
+		if delete(n.tokens, user); all {
+			clear(n.tokens)
+		}
+	}
+}
+
 // errDenied is what a guard answers.
 var errDenied = errors.New("simulation: permission denied")
 
@@ -174,7 +187,7 @@ func (c *simClient) send(op *history.Op, req *mvcc.Request) {
 			}
 		})
 	}
-	v := n.core.Auth.View()
+	v := n.front().Auth.View()
 	w.authority.saw(v)
 	if v.Enabled() && c.as.user != "" {
 		var known bool
@@ -182,7 +195,7 @@ func (c *simClient) send(op *history.Op, req *mvcc.Request) {
 			c.as.password = w.authority.passwords[c.as.user]
 		}
 		if !known && !c.as.proves(v) || !c.as.mayDo(v, req) {
-			n.core.Client.ChangeAuth("", nil, func(res *placementpb.AuthResult, err error) {
+			n.front().Client.ChangeAuth("", nil, func(res *placementpb.AuthResult, err error) {
 				switch {
 				case !mine():
 				case err != nil || res.Refused || res.AuthRevision > v.Revision():

@@ -126,7 +126,7 @@ func (c *simClient) begin(op *history.Op) {
 	w := c.w
 	op.Call = w.tick()
 	c.op, c.started = op, w.stats.Steps
-	n := w.pick()
+	n := w.pickServer()
 	if n == nil {
 		c.op = nil
 		return
@@ -181,7 +181,9 @@ func (c *simClient) end(outcome history.Outcome, answer proto.Message, err error
 	}
 	switch outcome {
 	case history.OK:
-		w.stats.Answered++
+		if w.stats.Answered++; c.node.proxy != nil {
+			w.stats.Proxies.Answered++
+		}
 	case history.Refused:
 		w.stats.Refused++
 	default:
@@ -210,7 +212,7 @@ func (c *simClient) serverGone(n *simNode) {
 
 func (c *simClient) split() {
 	w := c.w
-	if n := w.pick(); n != nil {
+	if n := w.pickServer(); n != nil {
 		w.stats.Splits++
 		answered, key := n.asks(), c.key()
 		done := func(res *placementpb.SplitResult, err error) {
@@ -218,10 +220,10 @@ func (c *simClient) split() {
 			w.sizer.splitAnswered(key, res, err)
 		}
 		if w.opt.Plant == ManualSplitAsAutomatic {
-			n.core.Router.StartSplitWith(n.core.Client.SplitAutomatically, key, done)
+			n.front().Router.StartSplitWith(n.front().Client.SplitAutomatically, key, done)
 			return
 		}
-		n.core.Router.StartSplit(placementpb.Unchecked, key, done)
+		n.front().Router.StartSplit(placementpb.Unchecked, key, done)
 	}
 }
 
@@ -229,10 +231,10 @@ func (c *simClient) split() {
 func (c *simClient) compact() {
 	w := c.w
 	rev := c.lastRevision() - 10 - w.rng.Int64N(20)
-	if n := w.pick(); n != nil && rev > 1 {
+	if n := w.pickServer(); n != nil && rev > 1 {
 		w.stats.Compactions++
 		answered := n.asks()
-		n.core.Router.StartCompact(placementpb.Unchecked, rev, func(*placementpb.CompactResult, error) { answered() })
+		n.front().Router.StartCompact(placementpb.Unchecked, rev, func(*placementpb.CompactResult, error) { answered() })
 	}
 }
 
@@ -288,7 +290,7 @@ func (c *simClient) watch() {
 // current asks for the current revision, as the node is told it; 0: it is not.
 func (n *simNode) current(answered func(revision, compacted int64)) {
 	life := n.life
-	n.core.Client.Query(placementpb.Unchecked, nil, func(a *placementpb.QueryAnswer, err error) {
+	n.front().Client.Query(placementpb.Unchecked, nil, func(a *placementpb.QueryAnswer, err error) {
 		switch {
 		case n.life != life:
 		case err != nil || a.Refused:
@@ -303,7 +305,7 @@ func (wt *simWatch) connect() {
 	if wt.over || wt.conn != nil || wt.node != nil {
 		return
 	}
-	n := wt.c.w.pick()
+	n := wt.c.w.pickServer()
 	if n == nil {
 		return
 	}
@@ -323,7 +325,7 @@ func (wt *simWatch) open(rev, compacted int64) {
 	if wt.From == 0 {
 		wt.From = wt.next
 	}
-	wt.conn, wt.promised = wt.node.core.Watch.Open(), 0
+	wt.conn, wt.promised = wt.node.front().Watch.Open(), 0
 	var end []byte
 	if wt.End != "" {
 		end = []byte(wt.End)
@@ -369,7 +371,7 @@ func (wt *simWatch) take() {
 		w.fail = fmt.Errorf("watch %s: %w", wt.Name, err)
 		return
 	}
-	h := wt.node.core.Cluster.History
+	h := wt.node.front().Keyspace.History
 	ahead := watch.ReadAhead{Many: h.PreviousVersions, One: func(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 		kv, err := watch.ReadPrevious(h.Previous)(key, rev)
 		if re := new(rangepb.Error); errors.As(err, &re) && (re.Kind == rangepb.Unresolved || re.Kind == rangepb.Stale) {
@@ -419,6 +421,9 @@ func (wt *simWatch) got(resp *pb.WatchResponse) {
 				w.run.Truth = append(w.run.Truth, ev)
 				w.leases.changed(ev, w.time.now)
 			}
+		}
+		if wt.node.proxy != nil {
+			w.stats.Proxies.Events += len(r.Events)
 		}
 		w.note("%s %d %d", wt.Name, r.Revision, len(r.Events))
 		wt.Responses = append(wt.Responses, r)

@@ -4,6 +4,10 @@ import "time"
 
 // clusterStep does one thing in a world of several nodes.
 func (w *world) clusterStep() error {
+	if len(w.proxies) > 0 && w.rng.IntN(20) == 0 {
+		w.proxyStep()
+		return nil
+	}
 	p := w.rng.IntN(1000)
 	if p < 500 {
 		return w.turn()

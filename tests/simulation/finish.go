@@ -31,7 +31,7 @@ func (w *world) finish() error {
 	w.run.Dense = w.stats.Crashes+w.stats.CommitCrashes+w.stats.CompactionCrashes+w.stats.InstallCrashes+
 		w.stats.Partitions+w.stats.Pauses+w.stats.Broken == 0 && !w.diskStalled
 	idle := func() bool {
-		if w.stats.TurnedAway < w.stats.Wiped {
+		if w.stats.TurnedAway < w.stats.Wiped || !w.proxiesIdle() {
 			return false
 		}
 		for _, n := range w.remaining() {
@@ -94,6 +94,9 @@ func (w *world) finish() error {
 		if err := n.finish(last, compacted); err != nil {
 			return fmt.Errorf("node %d: %w", n.index, err)
 		}
+	}
+	if err := w.finishProxies(); err != nil {
+		return err
 	}
 	if err := w.merger.finish(); err != nil {
 		return err

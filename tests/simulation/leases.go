@@ -58,7 +58,7 @@ func (w *world) living() *simLease {
 // lease grants, renews or revokes a lease.
 func (c *simClient) lease() {
 	w := c.w
-	n := w.pick()
+	n := w.pickServer()
 	if n == nil {
 		return
 	}
@@ -71,7 +71,7 @@ func (c *simClient) lease() {
 		for range left {
 			w.leases.last++
 			l := &simLease{id: w.leases.last}
-			n.core.Client.GrantLease(l.id, ttl, func(a *placementpb.LeaseAnswer, err error) {
+			n.front().Client.GrantLease(l.id, ttl, func(a *placementpb.LeaseAnswer, err error) {
 				if left--; left == 0 {
 					answered()
 				}
@@ -84,7 +84,7 @@ func (c *simClient) lease() {
 			})
 		}
 	case what < 8:
-		n.core.Client.KeepLeaseAlive(l.id, func(a *placementpb.LeaseAnswer, err error) {
+		n.front().Client.KeepLeaseAlive(l.id, func(a *placementpb.LeaseAnswer, err error) {
 			answered()
 			switch {
 			case err != nil || n.life != life:
@@ -99,7 +99,7 @@ func (c *simClient) lease() {
 		})
 	default:
 		l.revoked = true
-		n.core.Router.Leasing().StartRevoke(placementpb.Unchecked, l.id, func(f func()) { f() }, func(err error) {
+		n.front().Router.Leasing().StartRevoke(placementpb.Unchecked, l.id, func(f func()) { f() }, func(err error) {
 			answered()
 			l.over = l.over || n.life == life && (err == nil || errors.Is(err, mvcc.ErrLeaseNotFound))
 		})

@@ -22,7 +22,7 @@ func memberOptions(seed uint64) Options {
 
 // TestSimulatedMemberChanges grows and shrinks clusters under all other faults.
 func TestSimulatedMemberChanges(t *testing.T) {
-	s, whole := simulate(t, memberOptions, memberSeeds, memberSeedsUnderRace)
+	s, whole := simulate(t, withProxies(memberOptions), memberSeeds, memberSeedsUnderRace)
 	if whole && (s.Promoted == 0 || s.Added == s.Promoted || s.Lost == 0 || s.Removed == s.Lost) {
 		t.Error("some kind of change never happened")
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -40,6 +41,8 @@ type simNode struct {
 	disk  *disk
 	clock clock
 	core  *node.Core
+	// proxy takes the place of core in a standalone proxy, and is nil in a member.
+	proxy *simProxy
 	// tasks runs the background work of its current life.
 	tasks *taskRuntime
 	// peers is the way to the other nodes, nil if there are none.
@@ -114,31 +117,18 @@ func (n *simNode) start() error {
 	if err != nil {
 		return fmt.Errorf("start %d of node %d: %w", n.life, n.index, err)
 	}
-	n.core, n.tokens = core, map[string]string{}
-	core.Auth.Ended = func(user string, all bool) {
-		if n.w.opt.Plant == TokenKept {
-			return
-		}
-		if delete(n.tokens, user); all {
-			clear(n.tokens)
-		}
-	}
+	n.core = core
+	n.keepTokens()
 	if err := n.w.promises.kept(n); err != nil {
 		return err
 	}
 	if n.peers != nil {
 		n.peers.begin()
 	}
-	core.StartTasks(n.tasks.group, n.w.failed)
+	core.StartTasks(n.tasks.group, n.ended)
 	core.Begin()
 	core.StartMemberTasks(n.tasks.group)
-	if n.w.operator != nil {
-		n.addresses = transport.NewAddresses(core.Locate)
-		n.seekAdmission(0)
-	}
-	if n.w.opt.Wipes || n.w.operator != nil {
-		n.register()
-	}
+	n.startMembership()
 	if n.w.mover != nil {
 		core.ReportStatistics() // it ends with the node's timers
 		n.eraseListed()
@@ -165,7 +155,12 @@ func (n *simNode) asks() (answered func()) {
 }
 
 // id is the node's id in a cluster.
-func (n *simNode) id() uint64 { return uint64(n.index + 1) }
+func (n *simNode) id() uint64 {
+	if n.proxy != nil {
+		return n.proxy.id
+	}
+	return uint64(n.index + 1)
+}
 
 // newIDs gives the nodes of a cluster their ids, and one that is alone any.
 func (n *simNode) newIDs() func() (clusterID, nodeID uint64) {
@@ -186,7 +181,7 @@ func (n *simNode) founding() *placementpb.Founding {
 	}
 	f := &placementpb.Founding{Replicas: uint32(min(n.w.replicas(), n.w.opt.Nodes))}
 	for _, other := range n.w.nodes[:n.w.opt.Nodes] {
-		f.Members = append(f.Members, &placementpb.FoundingMember{NodeId: other.id()})
+		f.Members = append(f.Members, &placementpb.FoundingMember{NodeId: other.id(), PeerUrls: []string{peerURL(other.id())}})
 	}
 	return f
 }
@@ -358,7 +353,7 @@ func (n *simNode) crashFor(down, noticed time.Duration) error {
 		return n.start()
 	}
 	n.down = true
-	for _, other := range w.nodes {
+	for _, other := range slices.Concat(w.nodes, w.proxies) {
 		if other != n {
 			w.stream(n.index, other.index).breakWithin(noticed)
 		}

@@ -75,7 +75,7 @@ func (o *operator) ask(action placementpb.MemberRequest_Action, id uint64, done 
 	}
 	over, life := false, n.life
 	withdraw := n.core.Client.Member(&placementpb.MemberRequest{
-		Action: action, NodeId: id, PeerUrls: []string{fmt.Sprint("sim://", id)}, Strict: true, MaxLearners: 1, Permit: placementpb.Unchecked,
+		Action: action, NodeId: id, PeerUrls: []string{peerURL(id)}, Strict: true, MaxLearners: 1, Permit: placementpb.Unchecked,
 	}, func(r *placementpb.MemberResult, err error) {
 		if over || n.life != life {
 			return
@@ -140,10 +140,21 @@ func (o *operator) remove(n *simNode) {
 			return false
 		}
 		o.w.stats.Removed++
-		o.w.failedIf(n.stopForGood())
-		o.awaitJobs()
+		if !o.w.opt.KeepRemoved {
+			o.w.failedIf(n.stopForGood())
+		}
+		o.awaitStop(n)
 		return true
 	})
+}
+
+func (o *operator) awaitStop(n *simNode) {
+	if n.gone {
+		o.awaitJobs()
+		return
+	}
+	o.doing = fmt.Sprintf("the stop of the removed node %d", n.index)
+	o.w.time.after(tickInterval, func() { o.awaitStop(n) })
 }
 
 func (o *operator) awaitJobs() {
@@ -180,8 +191,8 @@ func (w *world) member(id uint64) *simNode {
 func (w *world) join(n *simNode, members *placementpb.NodeList) {
 	n.joined = members
 	w.nodes = append(w.nodes, n)
-	for other := range n.index {
-		w.newStream(other, n.index).reconnectLater()
+	for _, other := range slices.Concat(w.nodes[:n.index], w.proxies) {
+		w.newStream(other.index, n.index).reconnectLater()
 	}
 	w.failedIf(n.start())
 }

@@ -53,23 +53,36 @@ func (p *peers) connected(peer int) {
 		return
 	}
 	n := p.n
-	n.core.Ranges.NodeBack(n.w.nodes[peer].id())
-	p.detach[peer] = n.core.Placement.Attach(n.w.nodes[peer].id(), func(m *placementpb.FromSequencer) {
+	if n.proxy != nil {
+		p.detach[peer] = func() {}
+	} else {
+		p.attach(peer)
+	}
+	if p.sequencer == peer {
+		n.front().Client.Start()
+	}
+}
+
+func (p *peers) attach(peer int) {
+	n, other := p.n, p.n.w.at(peer)
+	if other.proxy == nil {
+		n.core.Ranges.NodeBack(other.id())
+	}
+	p.detach[peer] = n.core.Placement.Attach(other.id(), func(m *placementpb.FromSequencer) {
 		m = proto.CloneOf(m)
 		n.w.stream(n.index, peer).send(n.index, func() {
-			if to := n.w.nodes[peer].peers; to.alive() {
+			if to := other.peers; to.alive() {
 				to.hear(n.index, m)
 			}
 		})
 	})
-	if p.sequencer == peer {
-		n.core.Client.Start()
-	}
 }
 
 // lost ends what was under way with another node.
 func (p *peers) lost(peer int) {
-	p.n.core.Ranges.NodeGone(p.n.w.nodes[peer].id())
+	if other := p.n.w.at(peer); p.n.proxy == nil && other.proxy == nil {
+		p.n.core.Ranges.NodeGone(other.id())
+	}
 	if detach := p.detach[peer]; detach != nil {
 		detach()
 		delete(p.detach, peer)
@@ -81,7 +94,7 @@ func (p *peers) lost(peer int) {
 		}
 	}
 	if p.sequencer == peer {
-		p.n.core.Client.Start()
+		p.n.front().Client.Start()
 	}
 }
 
@@ -90,10 +103,12 @@ func (p *peers) hear(from int, m *placementpb.FromSequencer) {
 	if m.Epoch > p.epoch {
 		p.epoch, p.sequencer = m.Epoch, from
 	}
-	p.n.w.merger.heard(p.n, m)
-	p.n.w.sizer.heard(p.n, m)
+	if p.n.proxy == nil {
+		p.n.w.merger.heard(p.n, m)
+		p.n.w.sizer.heard(p.n, m)
+	}
 	p.countConfirmation(m)
-	p.n.core.Client.Deliver(p.corruptConfirmation(p.n.corruptHeard(m)))
+	p.n.front().Client.Deliver(p.corruptConfirmation(p.n.corruptHeard(m)))
 }
 
 // Receive implements client.Link.

@@ -94,7 +94,7 @@ func (n *simNode) replayStale() error {
 // the range: without events (HistoryAfterErase).
 func (n *simNode) readErasedHistory(in, out proto.Message) {
 	r, ok := in.(*rangepb.EventsRequest)
-	if !ok || n.w.opt.Plant != HistoryAfterErase {
+	if !ok || n.w.opt.Plant != HistoryAfterErase || n.proxy != nil {
 		return
 	}
 	if t, err := replica.ReadTombstone(n.core.DB, r.Pieces[0].RangeId); err == nil && t.MinReplicaID > 0 {

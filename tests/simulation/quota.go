@@ -21,8 +21,12 @@ const quotaTimeout = 7 * time.Second
 func (n *simNode) serve(req *mvcc.Request, done func(*mvcc.Result, error)) (cancel func()) {
 	core, inline := n.core, func(f func()) { f() }
 	bytes, charged := proxy.QuotaCharge(req)
-	if n.w.opt.QuotaBytes == 0 || !charged {
-		return core.Router.Start(req, inline, done)
+	if n.proxy != nil && charged && n.front().Alarms.NoSpace() { // it has no disk and no quota
+		done(nil, router.ErrNoSpace)
+		return func() {}
+	}
+	if n.w.opt.QuotaBytes == 0 || !charged || n.proxy != nil {
+		return n.front().Router.Start(req, inline, done)
 	}
 	cancelled, end := false, func() {}
 	n.tasks.group.Go(func(t *background.Task) {

@@ -18,6 +18,9 @@ const roundTrip = 10 * time.Millisecond
 // budgetRanges is the number of ranges. Range i holds the keys that start with the letter i.
 const budgetRanges = 8
 
+// viaProxy is the client of a layout that uses a standalone proxy.
+const viaProxy = -1
+
 // layout places the sequencer, the range leaders and the client, by node index.
 type layout struct {
 	nodes, replicas int
@@ -52,9 +55,8 @@ func TestRoundTripBudget(t *testing.T) {
 		{"5 nodes, gathered, on a follower", layout{5, 5, 0, []int{0}, 1}, budget{2, 1, 2, 2, 2, 2, 3, 3, 2}},
 		{"3 nodes, spread, on the leader", layout{3, 3, 0, []int{1, 2, 0}, 1}, budget{2, 1, 1, 3, 3, 2, 3, 4, 2}},
 		{"5 nodes, spread, on a follower", layout{5, 5, 0, []int{1, 2, 3}, 4}, budget{3, 1, 2, 3, 3, 2, 4, 4, 3}},
-		// The sixth node has no replica and no vote, like a standalone proxy.
-		{"6 nodes, gathered, without a replica", layout{6, 3, 0, []int{0}, 5}, budget{3, 2, 2, 2, 2, 2, 3, 3, 3}},
-		{"6 nodes, spread, without a replica", layout{6, 3, 3, []int{0, 1, 2}, 5}, budget{3, 2, 2, 4, 4, 2, 4, 7, 3}},
+		{"5 nodes, gathered, on a proxy", layout{5, 3, 0, []int{0}, viaProxy}, budget{3, 2, 2, 2, 2, 2, 3, 3, 3}},
+		{"5 nodes, spread, on a proxy", layout{5, 3, 3, []int{0, 1, 2}, viaProxy}, budget{3, 2, 2, 4, 4, 2, 4, 7, 3}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
@@ -84,6 +86,9 @@ func newMeter(t *testing.T, l layout) *meter {
 	for i := range budgetRanges {
 		w.put(t, w.nodes[0], keyIn(i, "key"))
 		w.placeLeader(t, uint64(i+1), w.nodes[l.leaders[i%len(l.leaders)]])
+	}
+	if l.client == viaProxy {
+		return &meter{t: t, w: w, node: w.awaitProxy(t)}
 	}
 	return &meter{t: t, w: w, node: w.nodes[l.client]}
 }
@@ -130,10 +135,10 @@ func (m *meter) measure() (b budget) {
 			get:           m.requests(&mvcc.Request{Range: &pb.RangeRequest{Key: []byte(keyIn(0, "key"))}}),
 			failedCompare: m.requests(failingCompare(keyIn(0, "key"))),
 			grant: m.time(func(done func(error)) {
-				m.node.core.Client.GrantLease(lease, 3600, func(_ *placementpb.LeaseAnswer, err error) { done(err) })
+				m.node.front().Client.GrantLease(lease, 3600, func(_ *placementpb.LeaseAnswer, err error) { done(err) })
 			}),
 			leasedPut: m.requests(putOf(keyIn(0, "leased"), lease)),
-			revoke:    m.time(func(done func(error)) { m.node.core.Router.Leasing().StartRevoke(0, lease, inline, done) }),
+			revoke:    m.time(func(done func(error)) { m.node.front().Router.Leasing().StartRevoke(0, lease, inline, done) }),
 			hotKey:    m.requests(slices.Repeat([]*mvcc.Request{putOf(keyIn(0, "hot"), 0)}, 24)...),
 		}
 	}
@@ -147,7 +152,7 @@ func (m *meter) requests(all ...*mvcc.Request) float64 {
 	return m.time(func(done func(error)) {
 		left := len(all)
 		for _, req := range all {
-			m.node.core.Router.Start(req, inline, func(_ *mvcc.Result, err error) {
+			m.node.front().Router.Start(req, inline, func(_ *mvcc.Result, err error) {
 				if left--; left == 0 || err != nil {
 					done(err)
 				}

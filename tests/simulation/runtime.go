@@ -1,7 +1,9 @@
 package simulation
 
 import (
+	"fmt"
 	"iter"
+	"runtime/debug"
 	"slices"
 	"time"
 
@@ -36,6 +38,12 @@ func (r *taskRuntime) After(d time.Duration, f func()) (stop func()) { return r.
 func (r *taskRuntime) Go(f func(background.Thread)) background.Thread {
 	c := &coroutine{runtime: r}
 	c.next, _ = iter.Pull(func(yield func(struct{}) bool) {
+		defer func() {
+			// The panic continues in resume, whose stack does not show the task.
+			if p := recover(); p != nil {
+				panic(fmt.Sprintf("%v\n\nin a task:\n%s", p, debug.Stack()))
+			}
+		}()
 		c.yield = yield
 		f(c)
 	})

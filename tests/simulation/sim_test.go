@@ -110,7 +110,7 @@ func TestSimulatedNode(t *testing.T) { simulate(t, options, seeds, seedsUnderRac
 // TestSimulatedCluster runs many seeds of three nodes, and of five with five or three replicas.
 // Each kind of fault must occur in them.
 func TestSimulatedCluster(t *testing.T) {
-	s, whole := simulate(t, clusterOptions, clusterSeeds, clusterSeedsUnderRace)
+	s, whole := simulate(t, withProxies(clusterOptions), clusterSeeds, clusterSeedsUnderRace)
 	if !whole {
 		return
 	}
@@ -139,6 +139,11 @@ func TestSimulatedCluster(t *testing.T) {
 		"crash of a range's leader":    s.LeaderCrashes,
 		"crash of the sequencer":       s.SequencerCrashes,
 		"leader moved by the balancer": s.Balanced,
+		"request through a proxy":      s.Proxies.Answered,
+		"watch through a proxy":        s.Proxies.Events,
+		"crash of a proxy":             s.Proxies.Crashes,
+		"partition of a proxy":         s.Proxies.Partitions,
+		"pause of a proxy":             s.Proxies.Pauses,
 		"planned stop":                 s.Left,
 		"remote read":                  s.RemoteReads,
 		"remote read of history":       s.RemoteHistory,

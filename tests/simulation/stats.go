@@ -50,6 +50,9 @@ type Stats struct {
 	Wiped, TurnedAway int
 	// Members were Added, Promoted and Removed. Lost ones died for good before their removal.
 	Added, Promoted, Removed, Lost int
+	// Noticed counts the removed members that stopped by themselves.
+	Noticed int
+	Proxies ProxyStats
 	// Merges were announced by cuts. MergeCrashes came at the steps of one.
 	Merges       int
 	MergeCrashes [mergeSteps]int
@@ -102,7 +105,10 @@ func (s Stats) String() string {
 		text += fmt.Sprintf("; %d wiped disks, %d refused", s.Wiped, s.TurnedAway)
 	}
 	if s.Added+s.Removed > 0 {
-		text += fmt.Sprintf("; %d members added, %d promoted, %d removed, %d of them lost", s.Added, s.Promoted, s.Removed, s.Lost)
+		text += fmt.Sprintf("; %d members added, %d promoted, %d removed, %d of them lost, %d stopped by themselves", s.Added, s.Promoted, s.Removed, s.Lost, s.Noticed)
+	}
+	if s.Proxies.Starts > 0 {
+		text += fmt.Sprintf("; proxies: %+v", s.Proxies)
 	}
 	if s.Merges > 0 {
 		text += fmt.Sprintf("; %d merges, with %v crashes at their steps", s.Merges, s.MergeCrashes)
@@ -166,7 +172,7 @@ func (s *Stats) add(o Stats) {
 		{&s.FramesLate, o.FramesLate}, {&s.Skewed, o.Skewed}, {&s.Wiped, o.Wiped}, {&s.TurnedAway, o.TurnedAway},
 		{&s.Balanced, o.Balanced}, {&s.Left, o.Left}, {&s.RemoteReads, o.RemoteReads}, {&s.RemoteHistory, o.RemoteHistory}, {&s.Fed, o.Fed},
 		{&s.FedPrevious, o.FedPrevious}, {&s.HistoryPrevious, o.HistoryPrevious},
-		{&s.Added, o.Added}, {&s.Promoted, o.Promoted}, {&s.Removed, o.Removed}, {&s.Lost, o.Lost},
+		{&s.Added, o.Added}, {&s.Promoted, o.Promoted}, {&s.Removed, o.Removed}, {&s.Lost, o.Lost}, {&s.Noticed, o.Noticed},
 		{&s.AutomaticSplits, o.AutomaticSplits}, {&s.AutomaticSplitsUnderFaults, o.AutomaticSplitsUnderFaults},
 		{&s.AutomaticMerges, o.AutomaticMerges}, {&s.ManualBoundaries, o.ManualBoundaries},
 		{&s.Fenced, o.Fenced}, {&s.Witnessed, o.Witnessed}, {&s.Delegated, o.Delegated}, {&s.Unordered, o.Unordered},
@@ -176,6 +182,7 @@ func (s *Stats) add(o Stats) {
 	}
 	s.Writes.add(o.Writes)
 	s.LoadSplits += o.LoadSplits
+	s.Proxies.add(o.Proxies)
 	s.Merges += o.Merges
 	s.Divergence.add(o.Divergence)
 	s.Disasters.add(o.Disasters)

@@ -92,7 +92,7 @@ func (s *stream) breakWithin(noticed time.Duration) {
 	w.stats.Broken++
 	told := 0
 	for i, at := range s.ends {
-		n, peer, life := w.nodes[at], s.ends[1-i], w.nodes[at].life
+		n, peer, life := w.at(at), s.ends[1-i], w.at(at).life
 		w.arriveAt(at, w.time.now+w.upTo(noticed), func() {
 			if n.life == life && !n.down {
 				n.peers.lost(peer)
@@ -115,7 +115,7 @@ const (
 
 func (s *stream) reconnectLater() {
 	s.w.time.after(s.w.upTo(reconnectWithin), func() {
-		a, b := s.w.nodes[s.ends[0]], s.w.nodes[s.ends[1]]
+		a, b := s.w.at(s.ends[0]), s.w.at(s.ends[1])
 		if a.gone || b.gone {
 			return
 		}
@@ -132,7 +132,7 @@ func (s *stream) connect() {
 	s.up = true
 	s.life++
 	for i, at := range s.ends {
-		s.w.nodes[at].peers.connected(s.ends[1-i])
+		s.w.at(at).peers.connected(s.ends[1-i])
 	}
 }
 
@@ -146,7 +146,7 @@ func (w *world) arriveAt(node int, at time.Duration, f func()) {
 
 // whenUp calls f, or has it called when the node is not paused any more.
 func (w *world) whenUp(node int, f func()) {
-	if until := w.nodes[node].pausedUntil; until > w.time.now {
+	if until := w.at(node).pausedUntil; until > w.time.now {
 		w.arriveAt(node, until, f)
 		return
 	}

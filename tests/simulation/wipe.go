@@ -4,24 +4,21 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // register puts the node on record with the name of its data directory, as a server does
 // at each start.
 func (n *simNode) register() {
-	life := n.life
-	self := &placementpb.Node{NodeId: n.id(), Name: fmt.Sprint("n", n.index), Incarnation: n.core.Incarnation()}
-	n.core.Client.Register(self, func(res *placementpb.NodeResult, err error) {
-		switch {
-		case n.life != life || err != nil || !res.Refused:
-		case res.Reason == placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING:
-			n.after(tickInterval, n.register)
-		case n.w.operator.removes(n):
-		default:
-			n.w.failed(fmt.Errorf("node %d is refused with its own disk: %v", n.index, res.Reason))
+	self := &placementpb.Node{NodeId: n.id(), Name: fmt.Sprint("n", n.index), PeerUrls: []string{peerURL(n.id())}, Incarnation: n.core.Incarnation()}
+	n.tasks.group.Go(func(t *background.Task) {
+		if err := n.core.Join(t, self); err != nil && !t.Stopped() && !n.w.operator.removes(n) {
+			n.w.failed(fmt.Errorf("node %d is refused with its own disk: %w", n.index, err))
 		}
 	})
 }
@@ -51,28 +48,28 @@ func (w *world) wipe(n *simNode) error {
 func (n *simNode) startWiped() error {
 	n.life++
 	n.disk, n.peers = newDisk(), newPeers(n)
+	life := n.life
+	n.tasks = newTaskRuntime(n.clock, func(d time.Duration, f func()) func() { return n.afterIn(life, d, f) })
 	core, err := node.OpenCore(n.config())
 	if err != nil {
 		return fmt.Errorf("start of node %d on an empty disk: %w", n.index, err)
 	}
 	n.core = core
-	n.introduceWiped(0)
+	w, g := n.w, n.tasks.group
+	core.Admission.Start(g, n.carry)
+	g.Every(tickInterval, func(*background.Task) {
+		if core.Admission.Admitted() {
+			w.failed(fmt.Errorf("node %d has lost its disk and is let in", n.index))
+		}
+	})
+	core.Members.Start(g, func(why error) {
+		if core.Admission.Admitted() || !errors.As(why, new(membership.BootstrappedError)) {
+			w.failed(fmt.Errorf("node %d has lost its disk, and ends late or for another reason: %w", n.index, why))
+		}
+		n.after(0, func() {
+			w.stats.TurnedAway++
+			w.failedIf(n.close())
+		})
+	})
 	return nil
-}
-
-// introduceWiped introduces the node to those that can be reached, on every tick until it is
-// turned away. It is an error if it would begin to vote instead.
-func (n *simNode) introduceWiped(ticks int) {
-	w := n.w
-	n.introduce(ticks)
-	switch {
-	case n.core.Admission.Admitted():
-		w.failed(fmt.Errorf("node %d has lost its disk and is let in", n.index))
-	case errors.As(n.core.Members.Excluded(), new(node.BootstrappedError)):
-		w.stats.TurnedAway++
-	default:
-		w.time.after(tickInterval, func() { n.introduceWiped(ticks + 1) })
-		return
-	}
-	w.failedIf(n.close())
 }

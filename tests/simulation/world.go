@@ -24,6 +24,10 @@ type Options struct {
 	// MemberChanges is how many times an operator adds or removes a member at most. Nodes are then
 	// the founders, and Replicas is --replicas.
 	MemberChanges int
+	// KeepRemoved has the operator leave a removed member running, until it stops by itself.
+	KeepRemoved bool
+	// Proxies is the number of standalone proxies of a cluster. Clients use them half the time.
+	Proxies int
 	// Moves is how many moves, drains, repairs and the like are asked for at most. It needs Replicas.
 	Moves int
 	// Balance has the balancer plan every second. Without, it plans once a day.
@@ -102,6 +106,8 @@ type world struct {
 	time  timeline
 	net   *network
 	nodes []*simNode
+	// proxies are the standalone ones, which are not among nodes.
+	proxies []*simNode
 	// streams are the connections between the nodes, by their pairs.
 	streams map[[2]int]*stream
 	checker checker
@@ -179,6 +185,9 @@ func newWorld(opt Options) (*world, error) {
 		}
 	}
 	w.openStreams()
+	for range opt.Proxies {
+		w.addProxy()
+	}
 	w.checker.calm = !opt.Faults && w.operator == nil && opt.Network.Lost+opt.Network.Broken == 0
 	for i := range opt.Clients {
 		w.clients = append(w.clients, newClient(w, i))
@@ -320,6 +329,12 @@ func (w *world) quiesce(done func() bool) error {
 				return err
 			}
 		}
+		for _, n := range w.proxies {
+			if i%8 == 5 && n.up() {
+				n.front().Watch.Step()
+				n.front().Watch.ReadHistory()
+			}
+		}
 		if i%8 == 7 {
 			for _, c := range w.clients {
 				c.take()
@@ -380,6 +395,9 @@ func (w *world) pending() string {
 			}
 			s += fmt.Sprintf("watch %s of %q-%q from %d: next %d, promised %d, over %v, connected %v to node %d; ", wt.Name, wt.Start, wt.End, wt.From, wt.next, wt.promised, wt.over, wt.conn != nil, at)
 		}
+	}
+	for _, n := range w.proxies {
+		s += fmt.Sprintf("proxy %d: down %v, ready %v, %d unanswered; ", n.index, n.down, n.proxy.ready, n.asked)
 	}
 	for _, n := range w.nodes {
 		if n.down {
@@ -470,6 +488,9 @@ func Simulate(opt Options) (stats Stats, err error) {
 
 func (w *world) close() error {
 	var errs []error
+	for _, n := range w.proxies {
+		n.closeProxy()
+	}
 	for _, n := range w.nodes {
 		if !n.down {
 			errs = append(errs, n.close())
