@@ -69,6 +69,13 @@ func (cs *contacts) setMembers(nodes []*placementpb.Node) {
 	}
 }
 
+// isStranger reports whether a node has no contact and is missing from a known member list.
+func (cs *contacts) isStranger(node uint64) bool {
+	cs.mu.RLock()
+	defer cs.mu.RUnlock()
+	return cs.byNode[node] == nil && len(cs.members) > 0 && !slices.Contains(cs.members, node)
+}
+
 func (cs *contacts) close() {
 	cs.mu.Lock()
 	cs.closed = true
@@ -110,8 +117,12 @@ func newContact(r *Ranges, node uint64) *contact {
 }
 
 // Silent reports whether a node has left a ping unanswered for Config.SilentAfter, or is no longer
-// a member. It does not block. A node that was not pinged so far is from now on.
+// a member. It does not block. A member that was not pinged so far is from now on. A standalone
+// proxy never is: nobody can dial it, and its contact would outlive it.
 func (r *Ranges) Silent(nodeID uint64) bool {
+	if r.contacts.isStranger(nodeID) {
+		return false
+	}
 	_, err := r.contacts.get(nodeID).peer()
 	return errors.Is(err, errSilent) || errors.Is(err, errRemoved)
 }
