@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/store"
 	"github.com/hawser-kv/hawser/tests/history"
@@ -34,6 +35,8 @@ type DisasterStats struct {
 	// Unproven recoveries warned of torn transactions. Uncommitted keys came from a write that the
 	// original cluster went on to discard.
 	Unproven, Uncommitted int
+	// Shortened recoveries dropped changes to reach a consistent state.
+	Shortened int
 }
 
 func (s *DisasterStats) add(o DisasterStats) {
@@ -41,6 +44,7 @@ func (s *DisasterStats) add(o DisasterStats) {
 	s.FromMinority += o.FromMinority
 	s.Refused += o.Refused
 	s.Unproven += o.Unproven
+	s.Shortened += o.Shortened
 	s.Uncommitted += o.Uncommitted
 }
 
@@ -59,9 +63,9 @@ type recovered struct {
 	// majority says that the survivors are one of every group.
 	survivors []int
 	majority  bool
-	// kept and proven are those of the plan, and revision is the new cluster's.
-	kept, proven, revision int64
-	kvs                    map[string]*mvccpb.KeyValue
+	// kept, proven and dropped are those of the plan, and revision is the new cluster's.
+	kept, proven, dropped, revision int64
+	kvs                             map[string]*mvccpb.KeyValue
 }
 
 func newDisasters(w *world) *disasters {
@@ -73,22 +77,56 @@ func newDisasters(w *world) *disasters {
 // later strikes about Options.Disasters times per run.
 func (d *disasters) later() {
 	w := d.w
-	due := w.stats.Steps + 1 + w.rng.IntN(2*w.opt.Steps/w.opt.Disasters)
+	between := w.opt.Steps / w.opt.Disasters
+	due := w.stats.Steps + 1 + w.rng.IntN(between)
+	// Every other disaster waits a while for the hardest case: a lone survivor whose ranges are uneven.
+	patient := w.rng.IntN(2) == 0
 	var poll func()
 	poll = func() {
-		switch {
-		case w.stats.Steps >= w.opt.Steps:
-		case w.stats.Steps < due || w.stats.Answered == 0:
-			w.time.after(w.upTo(20*time.Millisecond), poll)
-		default:
-			nodes := w.remaining()
-			w.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-			_, err := d.strike(nodes[:1+w.rng.IntN(len(nodes)-1)])
-			w.failedIf(err)
-			d.later()
+		if w.stats.Steps >= w.opt.Steps {
+			return
 		}
+		var survivors []*simNode
+		switch nodes := w.remaining(); {
+		case w.stats.Steps < due || w.stats.Answered == 0:
+		case patient && w.stats.Steps < due+2*between:
+			if i := slices.IndexFunc(nodes, (*simNode).uneven); i >= 0 {
+				survivors = nodes[i : i+1]
+			}
+		default:
+			w.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
+			survivors = nodes[:1+w.rng.IntN(len(nodes)-1)]
+		}
+		if survivors == nil {
+			w.time.after(w.upTo(20*time.Millisecond), poll)
+			return
+		}
+		_, err := d.strike(survivors)
+		w.failedIf(err)
+		d.later()
 	}
 	w.time.after(0, poll)
+}
+
+// uneven reports whether one of the node's replicas has a change that another has not caught up with.
+func (n *simNode) uneven() bool {
+	if n.down || n.core.Router.Directory() == nil {
+		return false
+	}
+	all := n.core.Router.Directory().All()
+	resolved := func(at *simNode, d *rangepb.RangeDescriptor) int64 {
+		revision, _ := at.core.Ranges.Readers.Resolved(d.RangeId)
+		return revision
+	}
+	var newest int64
+	for _, d := range all {
+		newest = max(newest, resolved(n, d))
+	}
+	return slices.ContainsFunc(all, func(d *rangepb.RangeDescriptor) bool {
+		return slices.ContainsFunc(n.w.nodes, func(other *simNode) bool {
+			return !other.down && resolved(n, d) < resolved(other, d) && resolved(other, d) <= newest
+		})
+	})
 }
 
 // strike recovers a cluster from some nodes. It returns nil if the recovery rightly asks for consent.
@@ -119,6 +157,9 @@ func (d *disasters) strike(survivors []*simNode) (_ *recovered, err error) {
 		w.stats.Disasters.FromMajority++
 	default:
 		w.stats.Disasters.FromMinority++
+	}
+	if r.dropped > 0 {
+		w.stats.Disasters.Shortened++
 	}
 	if r.proven < r.kept {
 		w.stats.Disasters.Unproven++
@@ -153,7 +194,7 @@ func (r *recovered) build(fs vfs.FS, dirs []string) error {
 	if err = errors.Join(err, plan.Close()); err != nil {
 		return err
 	}
-	r.kept, r.proven, r.revision = plan.Revision, min(plan.Proven, plan.Revision), created.Revision
+	r.kept, r.proven, r.dropped, r.revision = plan.Revision, min(plan.Proven, plan.Revision), plan.Dropped, created.Revision
 	core, err := node.OpenCore(node.CoreConfig{
 		Engine: engine.Config{FS: fs, Dir: target.Dir, MustExist: true, CacheBytes: 32 << 20, MemTableBytes: 4 << 20},
 		MVCC:   mvcc.Options{RecentBytes: 256 << 10}, Store: store.Config{ManualSync: true},

@@ -9,7 +9,10 @@ const (
 
 func disasterOptions(seed uint64) Options {
 	o := clusterOptions(seed)
-	o.Disasters, o.Wipes, o.Merges = 5, false, seed%2 == 0
+	o.Disasters, o.Wipes, o.Merges = 10, false, seed%2 == 0
+	// Nobody writes to the last range, and logs are short. So only the marks show that it does not lag.
+	o.Boundaries, o.KeepEntries, o.MaxLogBytes = [][]byte{keyAt(8), keyAt(16), []byte("m")}, 4, 1
+	o.Rare *= 2
 	return o
 }
 
