@@ -277,14 +277,18 @@ func (e *evidence) countQuorums() {
 				present++
 			}
 		}
-		if voters, _ := r.Desc.ReplicaIDs(); 2*present <= len(voters) {
-			continue
-		}
-		for _, p := range e.pieces.of(r.Desc) {
-			if p.source == nil || p.source.reconfigures {
-				continue
+		voters, _ := r.Desc.ReplicaIDs()
+		current := func(p *piece) bool {
+			if 2*present <= len(voters) || p.source == nil || p.source.reconfigures {
+				return false
 			}
-			if d := p.source.applied; d.RangeId == r.Desc.RangeId && d.Epoch == r.Desc.Epoch && d.ReplicaSetVersion == r.Desc.ReplicaSetVersion {
+			d := p.source.applied
+			return d.RangeId == r.Desc.RangeId && d.Epoch == r.Desc.Epoch && d.ReplicaSetVersion == r.Desc.ReplicaSetVersion
+		}
+		pieces := e.pieces.of(r.Desc)
+		whole := slices.ContainsFunc(pieces, func(p *piece) bool { return !current(p) }) && e.keysHaveQuorum(r.Desc)
+		for _, p := range pieces {
+			if whole || current(p) {
 				p.proven = append(p.proven, quiet{p.resolved, math.MaxInt64})
 			}
 		}

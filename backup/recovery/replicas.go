@@ -38,6 +38,8 @@ type survivor struct {
 	marks []mark
 	// partialIndex is true if the revision index may lack any revision.
 	partialIndex bool
+	// lacksReplicas is true if some were too damaged to be listed in replicas.
+	lacksReplicas bool
 }
 
 // heldReplica is a replica with its whole log taken as committed. The commit index is not stored, so
@@ -54,8 +56,9 @@ type heldReplica struct {
 	writes   []int64
 	txns     []loggedTxn
 	lastTerm uint64
-	// reconfigures is true if the tail changes the span or the replicas.
-	reconfigures bool
+	// reconfigures is true if the tail changes the span or the replicas, and changesReplicas in
+	// the second case.
+	reconfigures, changesReplicas bool
 	// unreadable is true once a read of the versions has failed.
 	unreadable bool
 }
@@ -102,6 +105,7 @@ func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err er
 		case err == nil:
 			s.replicas = append(s.replicas, r)
 		case s.isDamage(err):
+			s.lacksReplicas = true
 			warn("%s: the replica of range %d is damaged and is not used: %v", s.Dir, id, err)
 		default:
 			return nil, fmt.Errorf("%s: %w", s.Dir, err)
@@ -131,7 +135,7 @@ func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
 	_, r.lastTerm = lastPosition(log)
 	err = eachEntry(log, func(e *raftpb.Entry, applied bool) error {
 		if e.GetType() != raftpb.EntryNormal {
-			r.reconfigures = r.reconfigures || !applied
+			r.reconfigures, r.changesReplicas = r.reconfigures || !applied, r.changesReplicas || !applied
 			return nil
 		}
 		commands, err := replica.DecodeEntry(e.GetTerm(), e.GetData())

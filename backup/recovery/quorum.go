@@ -1,0 +1,47 @@
+package recovery
+
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// keysHaveQuorum reports whether a majority survives of every Raft group that can have committed a
+// change to the keys of d. The survivors need not have heard of the split or merge that made d: a
+// committed change is in the log of one of them, whichever range took it.
+func (e *evidence) keysHaveQuorum(d *rangepb.RangeDescriptor) bool {
+	voters := slices.DeleteFunc(slices.Clone(e.survivors), func(s *survivor) bool { return !d.HasVoterOn(s.NodeID) })
+	if 2*len(voters) <= len(d.Voters()) {
+		return false
+	}
+	voters = slices.DeleteFunc(voters, func(s *survivor) bool { return !s.holdsWithVoters(d, e.pieces) })
+	return 2*len(voters) > len(d.Voters())
+}
+
+// holdsWithVoters reports whether the survivor has all keys of d, in replicas that have the voters
+// of d and are not changing them. A damaged replica may have held such keys, whatever its span.
+func (s *survivor) holdsWithVoters(d *rangepb.RangeDescriptor, all pieces) bool {
+	if s.lacksReplicas {
+		return false
+	}
+	missing := len(all.of(d))
+	for _, r := range s.replicas {
+		if !slices.ContainsFunc(r.stages, func(st stage) bool { return st.desc.Span().Overlaps(d.Span()) }) {
+			continue
+		}
+		if r.unreadable || r.changesReplicas || !sameVoters(r.applied, d) {
+			return false
+		}
+		for _, p := range all.of(d) {
+			if r.applied.Span().Covers(p.Span) {
+				missing--
+			}
+		}
+	}
+	return missing == 0
+}
+
+func sameVoters(a, b *rangepb.RangeDescriptor) bool {
+	return len(a.Voters()) == len(b.Voters()) &&
+		!slices.ContainsFunc(a.Voters(), func(r *rangepb.Replica) bool { return !b.HasVoterOn(r.NodeId) })
+}

@@ -1,0 +1,61 @@
+package recovery
+
+import (
+	"testing"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/replica"
+)
+
+// Three of five members survive. The directory has a split or a merge that no log has yet, and
+// another range has a write after a gap in the revisions.
+func TestMajorityKeepsWritesBesideAPendingSplitOrMerge(t *testing.T) {
+	const idle, written = 10, 50
+	var voters []*rangepb.Replica
+	var nodes []*placementpb.Node
+	for id := uint64(1); id <= 5; id++ {
+		voters, nodes = append(voters, &rangepb.Replica{NodeId: id, ReplicaId: id}), append(nodes, &placementpb.Node{NodeId: id})
+	}
+	old := func(id uint64, start, end string) *rangepb.RangeDescriptor {
+		return &rangepb.RangeDescriptor{RangeId: id, Epoch: 9, Start: []byte(start), End: []byte(end), Replicas: voters}
+	}
+	for change, held := range map[string][]*rangepb.RangeDescriptor{
+		"split": {old(2, "c", "")},
+		"merge": {old(2, "c", "f"), old(8, "f", "m"), old(3, "m", "")},
+	} {
+		for name, c := range map[string]struct {
+			alter func(*survivor)
+			want  int64
+		}{
+			"intact":           {func(*survivor) {}, written},
+			"unreadable":       {func(s *survivor) { s.replicas[1].unreadable = true }, idle},
+			"damaged":          {func(s *survivor) { s.lacksReplicas = true }, idle},
+			"missing":          {func(s *survivor) { s.replicas = append(s.replicas[:1], s.replicas[2:]...) }, idle},
+			"changes replicas": {func(s *survivor) { s.replicas[1].changesReplicas = true }, idle},
+			"other voters": {func(s *survivor) {
+				d := s.replicas[1].applied
+				s.replicas[1].applied = &rangepb.RangeDescriptor{RangeId: d.RangeId, Epoch: d.Epoch, Start: d.Start, End: d.End, Replicas: voters[:3]}
+			}, idle},
+		} {
+			cluster := meta.NewBootstrap(7, [][]byte{[]byte("c"), []byte("m")}, voters)
+			cluster.Nodes = nodes
+			first := cluster.Ranges[0]
+			var survivors []*survivor
+			for id := uint64(1); id <= 3; id++ {
+				s := survivorAt(t, id, cluster, idle, append([]*rangepb.RangeDescriptor{first}, held...)...)
+				put := mvcc.AppendEffects(nil, []mvcc.Effect{{Key: []byte("a"), Version: 1}})
+				check(t, s.replicas[0].take(&replica.LoggedCommand{Epoch: first.Epoch, Revision: written, Effects: put}, false))
+				survivors = append(survivors, s)
+			}
+			c.alter(survivors[2])
+			e, err := gather(survivors, t.Errorf)
+			check(t, err)
+			if _, proven, err := e.prefix(); proven != c.want || err != nil {
+				t.Errorf("%s, third survivor %s: proven to %d, want %d (%v)", change, name, proven, c.want, err)
+			}
+		}
+	}
+}
