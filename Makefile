@@ -144,6 +144,13 @@ upgrade-latest: build bin/releases/$(lastword $(RELEASES))/hawser ## one rolling
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
 		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestRollingUpgrade$$/^$(lastword $(RELEASES))-3$$' $(TESTFLAGS) ./tests/upgrade
 
+.PHONY: api
+api: bin/releases/$(lastword $(RELEASES))/src ## check that the latest release's exported Go names still work
+	cd .ci/tools && go test ./apicheck && go run ./apicheck $(CURDIR)/$< $(CURDIR)
+
+bin/releases/%/src:
+	set -eo pipefail; rm -rf $@.tmp; mkdir -p $@.tmp; git archive $* | tar -x -C $@.tmp; mv $@.tmp $@
+
 bin/releases/%/hawser:
 	@git cat-file -e '$*^{commit}' 2>/dev/null || { \
 		echo "Release $* is not in this checkout's history. Use a full clone, or run 'git fetch --unshallow'." >&2; exit 1; }
@@ -213,7 +220,7 @@ kube-churn: build ## the same through `hawser proxy`, while the ranges of four n
 lint: $(TOOLS)/.lint ## go vet and staticcheck
 	go vet ./...
 	$(TOOLS)/staticcheck ./...
-	cd .ci/tools && go vet ./protogen && $(TOOLS)/staticcheck ./protogen
+	cd .ci/tools && go vet ./... && $(TOOLS)/staticcheck ./...
 	cd tests/ui && go vet ./... && $(TOOLS)/staticcheck ./...
 
 .PHONY: fmt
