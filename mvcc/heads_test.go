@@ -148,9 +148,6 @@ func TestPrefetchSparesTheEvaluationItsReads(t *testing.T) {
 		h.s.reader.db = db
 		must(t, err)
 	}
-	if cold := h.s.ColdReads(&Request{Put: &pb.PutRequest{Key: []byte("new")}}); len(cold) > 0 {
-		t.Errorf("a new key is cold")
-	}
 }
 
 func TestHeadRowsBeginWithTheFirstSeparatedValue(t *testing.T) {

@@ -28,9 +28,6 @@ func (l *Latest) Get(key []byte) (*mvccpb.KeyValue, error) {
 	if kv, ok, err := l.s.reader.recentGet(key, l.rev); ok || err != nil {
 		return kv, errors.Join(err, l.s.reader.checkReadable(l.rev))
 	}
-	if l.s.known.never(key) {
-		return nil, l.s.reader.checkReadable(l.rev)
-	}
 	c, err := l.s.reader.openAt(l.rev, nil, nil, true)
 	if err != nil {
 		return nil, err
@@ -42,9 +39,6 @@ func (l *Latest) Get(key []byte) (*mvccpb.KeyValue, error) {
 func (l *Latest) head(key []byte) (head, error) {
 	if h, ok := l.s.reader.recentHead(key, l.rev); ok {
 		return h, l.s.reader.checkReadable(l.rev)
-	}
-	if l.s.known.never(key) {
-		return head{}, l.s.reader.checkReadable(l.rev)
 	}
 	c, err := l.s.reader.openAt(l.rev, nil, nil, true)
 	if err != nil {

@@ -62,7 +62,7 @@ func (c *coldReads) add(key, rangeEnd []byte, value bool) {
 	if value {
 		need = withValue
 	}
-	if len(rangeEnd) > 0 || len(c.reads) == maxColdReads || c.s.known.never(key) || c.s.recent.has(key, need) {
+	if len(rangeEnd) > 0 || len(c.reads) == maxColdReads || c.s.recent.has(key, need) {
 		return
 	}
 	if n := len(c.reads); n > 0 && bytes.Equal(c.reads[n-1].Key, key) {

@@ -472,12 +472,6 @@ func (u *storeUnderTest) applySome() {
 	u.pending = u.pending[n:]
 	u.materialise(u.rng.IntN(2))
 	u.overlay.Applied(u.applied)
-	if u.rng.IntN(100) == 0 {
-		u.s.known.restart()
-	}
-	if _, err := u.s.TendKnown(1 + u.rng.IntN(5)); err != nil {
-		u.t.Fatal(err)
-	}
 	if u.s.counts.index.NeedsMaintenance() {
 		if err := u.s.counts.index.Maintain(u.s.counts.keys(), 1); err != nil {
 			u.t.Fatal(err)

@@ -6,8 +6,6 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 // Replacement is what must happen around a replacement of the versions of a span by those
@@ -101,8 +99,7 @@ func (s restingScanner) History(start, end []byte, after int64, fn func(key []by
 	})
 }
 
-// deriveRows writes the events and the lease index of the versions, and adds their keys to the
-// key filter.
+// deriveRows writes the events and the lease index of the versions.
 func (r *Replacement) deriveRows() (err error) {
 	lower, upper := VersionSpan(r.start, r.end)
 	it, err := r.s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: IsHeadKey})
@@ -112,12 +109,7 @@ func (r *Replacement) deriveRows() (err error) {
 	b := r.s.db.NewBatch()
 	defer func() { err = errors.Join(err, it.Close(), b.Close()) }()
 	d := r.s.NewDeriver()
-	set := func(key, value []byte) error {
-		if key[0] == keys.EventPrefix {
-			r.s.known.add(key[eventKeyHeaderLen:])
-		}
-		return b.Set(key, value, nil)
-	}
+	set := func(key, value []byte) error { return b.Set(key, value, nil) }
 	for ok := it.First(); ok; ok = it.Next() {
 		row, err := it.ValueAndErr()
 		if err != nil {

@@ -46,13 +46,6 @@ func TestViewOfReplacedVersions(t *testing.T) {
 	if err := late.Scan(nil, nil, ScanOptions{}, func(*mvccpb.KeyValue) (bool, error) { return true, nil }); !errors.Is(err, ErrReplaced) {
 		t.Errorf("scan: %v", err)
 	}
-	// As soon as the filter of known keys is filled again it would answer without the engine.
-	if done, err := h.s.TendKnown(math.MaxInt); !done || err != nil {
-		t.Fatal(done, err)
-	}
-	if kv, err := late.Get([]byte("a")); !errors.Is(err, ErrReplaced) {
-		t.Errorf("get of a key that is not known: %v, %v", kv, err)
-	}
 	n := int64(0)
 	if err := pinned.Scan(nil, nil, ScanOptions{}, func(*mvccpb.KeyValue) (bool, error) { n++; return true, nil }); err != nil || n != 1 {
 		t.Errorf("scan of a view that was open: %d keys, %v", n, err)

@@ -124,9 +124,6 @@ func (n *StateView) usesRecent() bool { return n.base.rev != latestRevision }
 // If it is the newest of all, the recent versions learn it.
 func (n *StateView) seek(key []byte, need detail) (v version, modRevision int64, found bool, err error) {
 	b := n.base
-	if n.s.known.never(key) {
-		return v, 0, false, n.steady()
-	}
 	if err := b.pin(); err != nil {
 		return v, 0, false, err
 	}

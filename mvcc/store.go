@@ -69,7 +69,6 @@ type Store struct {
 	compaction compaction
 	pending    *pendings // deletions of spans that are not written out
 	recent     *recent   // versions in memory
-	known      *known    // filter of keys
 	// replacements counts those that began.
 	replacements atomic.Int64
 }
@@ -114,15 +113,6 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 		return nil, err
 	}
 	s.counts.skipEventsUpTo(s.recent.known)
-	live, err := s.counts.count(nil, nil, latestRevision)
-	if err != nil {
-		return nil, err
-	}
-	s.known = newKnown(2 * live)
-	// All of a small store; some milliseconds.
-	if _, err := s.TendKnown(openKnownKeys); err != nil {
-		return nil, err
-	}
 	if format < storeFormat {
 		// Last: what cannot be opened stays as it was.
 		if err := s.db.Set(storeFormatKey, []byte{storeFormat}, pebble.Sync); err != nil {

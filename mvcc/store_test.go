@@ -205,7 +205,6 @@ func TestCorruptRowsAreErrors(t *testing.T) {
 	if err := db.Set(key, []byte{0x7f, 1, 1}, pebble.NoSync); err != nil {
 		t.Fatal(err)
 	}
-	s.known.restart() // it came by other means than Apply
 	if _, err := s.Latest().Get([]byte("k")); !errors.Is(err, errCorruptRow) {
 		t.Errorf("get: %v", err)
 	}

@@ -1,9 +1,7 @@
 package node
 
 import (
-	"errors"
 	"fmt"
-	"slices"
 	"testing"
 
 	"go.uber.org/zap"
@@ -68,18 +66,5 @@ func TestLogDoesNotGrowWithTheRanges(t *testing.T) {
 	found := logs.FilterMessage("loaded local replicas").All()
 	if len(found) != 1 || found[0].ContextMap()["served"] != int64(ranges) || found[0].ContextMap()["not-served"] != int64(0) {
 		t.Errorf("summary of the start: %v", found)
-	}
-}
-
-// TestEpisodeIsLoggedOnce: of attempts that fail one after the other the first is.
-func TestEpisodeIsLoggedOnce(t *testing.T) {
-	failed := errors.New("failed")
-	var e episode
-	var got []bool
-	for _, err := range []error{nil, failed, failed, failed, nil, nil, failed, failed} {
-		got = append(got, e.begins(err))
-	}
-	if want := []bool{false, true, false, false, false, false, true, false}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
 	}
 }

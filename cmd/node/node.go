@@ -129,7 +129,6 @@ func (n *Node) begin(ctx context.Context) error {
 	c.Materialiser.Start(faulted("a large deletion, which has stopped"))
 	c.StartTasks(n.tasks, n.fail)
 	n.background(n.watchStore)
-	n.background(n.tendKnown)
 	// Probes are answered before anything that waits for other nodes.
 	ready := make(chan struct{})
 	if err := n.serve(n.services(), ready); err != nil {
@@ -146,47 +145,6 @@ func (n *Node) begin(ctx context.Context) error {
 	n.background(n.reportStatistics)
 	close(ready)
 	return nil
-}
-
-// tendKnown takes the keys that were there at the start into the filter of known
-// keys, 200,000 a second, and looks now and then whether there is more to do.
-func (n *Node) tendKnown() {
-	const stepKeys, pause, rest = 2000, 10 * time.Millisecond, 10 * time.Second
-	t := time.NewTicker(pause)
-	defer t.Stop()
-	var failing episode
-	for {
-		select {
-		case <-n.stopping:
-			return
-		case <-t.C:
-		}
-		done, err := n.core.MVCC.TendKnown(stepKeys)
-		if failing.begins(err) {
-			// The node is only slower without the filter; damage is reported by the reads
-			// of the same rows.
-			n.log.Warn("failed to build the key filter; retrying", zap.Error(err))
-		}
-		switch {
-		case err != nil:
-			t.Reset(rest)
-		case done:
-			t.Reset(rest)
-		default:
-			t.Reset(pause)
-		}
-	}
-}
-
-// episode is a row of attempts that fail, of which the first is logged. It belongs to
-// one goroutine.
-type episode struct{ failing bool }
-
-// begins takes how an attempt ended, and reports whether it begins an episode.
-func (e *episode) begins(err error) bool {
-	begins := err != nil && !e.failing
-	e.failing = err != nil
-	return begins
 }
 
 func (n *Node) watchStore() {
