@@ -10,8 +10,17 @@ import (
 
 // This file keeps the released names of what is in backup/datadir.
 
-// Restored is datadir.Restored.
-type Restored = datadir.Restored
+// Restored is the comparable part of datadir.Restored.
+type Restored struct {
+	ClusterID, NodeID  uint64
+	Revision           int64
+	Ranges, Leases     int
+	Keys, UnleasedKeys int64
+}
+
+func restored(r datadir.Restored, err error) (Restored, error) {
+	return Restored{r.ClusterID, r.NodeID, r.Revision, r.Ranges, r.Leases, r.Keys, r.UnleasedKeys}, err
+}
 
 // ErrDataDirNotEmpty is datadir.ErrNotEmpty.
 var ErrDataDirNotEmpty = datadir.ErrNotEmpty
@@ -25,7 +34,7 @@ func Restore(ctx context.Context, path string, cfg RestoreConfig) (Restored, err
 	if err != nil {
 		return Restored{}, err
 	}
-	return datadir.Restore(ctx, path, target)
+	return restored(datadir.Restore(ctx, path, target))
 }
 
 // RestoreBackup is datadir.RestoreBackup for the member that cfg describes.
@@ -34,7 +43,7 @@ func RestoreBackup(ctx context.Context, point *archive.Point, cfg RestoreConfig)
 	if err != nil {
 		return Restored{}, err
 	}
-	return datadir.RestoreBackup(ctx, point, target)
+	return restored(datadir.RestoreBackup(ctx, point, target))
 }
 
 // Recovery is datadir.Recovery with an Apply that takes flags.
@@ -55,5 +64,5 @@ func (r *Recovery) Apply(ctx context.Context, cfg RestoreConfig) (Restored, erro
 	if err != nil {
 		return Restored{}, err
 	}
-	return (*datadir.Recovery)(r).Apply(ctx, target)
+	return restored((*datadir.Recovery)(r).Apply(ctx, target))
 }

@@ -92,6 +92,8 @@ type Host struct {
 	Eraser *Eraser
 	// Leaders hands over the ranges that this node leads.
 	Leaders Leaders
+	// Waves does nothing.
+	Waves *replica.Waves
 
 	cfg Config
 	log *zap.Logger
@@ -123,6 +125,7 @@ func New(cfg Config) *Host {
 		Readers: replica.NewReaders(cfg.DB, cfg.MVCC), Damaged: newDamagedRanges(),
 		cfg: cfg, log: cfg.Logger, logBudget: replica.NewLogBudget(), roster: newRoster(),
 	}
+	h.Waves = &replica.Waves{}
 	h.History = History{h}
 	h.Leaders = Leaders{h}
 	h.merges = &merges{h: h, stopping: map[uint64]bool{}}

@@ -23,6 +23,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/tests/compat"
@@ -164,12 +165,12 @@ func (h *hawser) restoreConfig(i int) node.RestoreConfig {
 	return cfg
 }
 
-func (h *hawser) restore(path string, bump uint64) (r node.Restored) {
+func (h *hawser) restore(path string, bump uint64) (r datadir.Restored) {
 	h.t.Helper()
 	for i := range h.Nodes {
 		cfg := h.restoreConfig(i)
 		cfg.BumpRevision = bump
-		r = must(node.Restore(h.t.Context(), path, cfg))(h.t)
+		r = must(datadir.Restore(h.t.Context(), path, must(cfg.Target())(h.t)))(h.t)
 	}
 	return r
 }

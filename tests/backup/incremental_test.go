@@ -19,6 +19,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
@@ -81,11 +82,11 @@ func find(t testing.TB, dir string, s archive.Selector) *archive.Point {
 	return must(must(archive.List(dir))(t).Find(s))(t)
 }
 
-func (h *hawser) restorePoint(p *archive.Point) (r node.Restored) {
+func (h *hawser) restorePoint(p *archive.Point) (r datadir.Restored) {
 	h.t.Helper()
 	for i := range h.Nodes {
-		before := r.ClusterID
-		if r = must(node.RestoreBackup(h.t.Context(), p, h.restoreConfig(i)))(h.t); i > 0 && r.ClusterID != before {
+		before, cfg := r.ClusterID, h.restoreConfig(i)
+		if r = must(datadir.RestoreBackup(h.t.Context(), p, must(cfg.Target())(h.t)))(h.t); i > 0 && r.ClusterID != before {
 			h.t.Fatalf("members have the cluster IDs %x and %x", before, r.ClusterID)
 		}
 	}
