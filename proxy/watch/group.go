@@ -30,7 +30,7 @@ type group struct {
 	blockedAt int
 	threshold int64
 	visiting  bool
-	// complete is that of the view of this version.
+	// complete is the highest of the views up to this version.
 	complete        int64
 	completeVersion uint64
 }
@@ -107,10 +107,11 @@ func (h *Hub) leave(w *watcher) {
 	h.groups = h.groups[:end]
 }
 
-// complete is up to where the span of a group is complete, as of the last step.
+// complete is up to where the span of a group is complete, as of the last step. It never falls,
+// although the view's does when a range is merged with one that lags.
 func (h *Hub) complete(g *group) int64 {
 	if v := h.view.version + 1; g.completeVersion != v {
-		g.complete, g.completeVersion = h.view.complete(g.start, g.end), v
+		g.complete, g.completeVersion = max(g.complete, h.view.complete(g.start, g.end)), v
 	}
 	return g.complete
 }
