@@ -61,13 +61,19 @@ func (m Founder) stage(e *engine.Engine, b *pebble.Batch, r *backup.Restore) err
 			return err
 		}
 	}
-	if f.Several() {
+	return m.stageRanges(e, b, first, r.Meta.Revision)
+}
+
+// stageRanges writes the founders, and the member's replicas of the first ranges. A node that
+// joins is in none of these, and gets all its replicas as snapshots.
+func (m Founder) stageRanges(e *engine.Engine, b *pebble.Batch, first *placementpb.Bootstrap, revision int64) error {
+	if f := m.founding(); f.Several() {
 		if err := f.Stage(b); err != nil {
 			return err
 		}
 	}
 	for _, d := range first.Ranges {
-		if _, err := replica.Stage(e.DB, b, m.NodeID, d, r.Meta.Revision); err != nil {
+		if _, err := replica.Stage(e.DB, b, m.NodeID, d, revision); err != nil {
 			return err
 		}
 	}

@@ -1,8 +1,8 @@
 // Package datadir builds a member's data directory from other data: a snapshot, a backup, etcd's
 // directory, or the directories that survive the loss of a cluster. It also stores the marks that
-// such a recovery needs.
+// such a recovery needs, and writes the first rows of an empty directory ([Bootstrap]).
 //
-// It never changes a directory in place: the new one is built aside and then renamed.
+// It never replaces data in place: the new directory is built aside and then renamed.
 package datadir
 
 import (

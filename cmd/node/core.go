@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -78,7 +79,7 @@ type CoreConfig struct {
 	// Founding says who the nodes of a new cluster are, the same on each; nil: this one
 	// alone. A data directory with data knows its own.
 	Founding *placementpb.Founding
-	// Replicas is --replicas, 0 for auto. See founding.replicaTarget for when it counts.
+	// Replicas is --replicas, 0 for auto. See membership.Founding.ReplicaTarget for when it counts.
 	Replicas     int
 	MemberPolicy MemberPolicy
 	// Boundaries are the keys at which a new cluster begins with further ranges, in order and
@@ -199,7 +200,11 @@ func (c *Core) open() (err error) {
 	if c.MVCC, err = c.Integrity.Index.OpenStore(c.cfg.MVCC); err != nil {
 		return c.explain("open the engine", err)
 	}
-	if err := c.bootstrap(); err != nil {
+	c.founding, err = datadir.Bootstrap{
+		Engine: c.engine, Cluster: c.cfg.Founding, Boundaries: c.cfg.Boundaries, Explain: c.explain, Logger: c.log,
+		FlagsNodeID: func() uint64 { _, id := c.cfg.Engine.NewIDs(); return id },
+	}.Run()
+	if err != nil {
 		return err
 	}
 	if c.incarnation, err = membership.OpenIncarnation(c.DB, c.cfg.Random); err != nil {

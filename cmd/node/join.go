@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/discovery"
 	"github.com/hawser-kv/hawser/placement/membership"
@@ -51,61 +51,47 @@ func (n *Node) configureJoin(ctx context.Context, cluster config.Cluster, cc *Co
 	if n.cfg.InitialClusterState != config.ClusterExisting || len(cluster.Members) < 2 || engine.HasData(n.cfg.FS, n.cfg.DataDir) {
 		return nil
 	}
-	found, self, err := n.discover(ctx, cluster)
+	found, err := n.discover(ctx, cluster)
 	if err != nil {
 		return err
 	}
 	cc.Engine.MustExist = false
 	// The node can roll back as far as the others, and replacing members does not raise the version.
 	cc.Engine.ClusterVersion = uint32(discoveredVersion(found.StoredVersion))
-	if added, err := membership.CheckJoin(found, self, cluster.ID); !added {
+	if added, err := membership.CheckJoin(found.DiscoverResponse, found.Self, cluster.ID); !added {
 		return err
 	}
 	n.log.Info("joining an existing cluster",
-		zap.Stringer("cluster-id", placementpb.NodeID(found.ClusterId)), zap.Stringer("member-id", placementpb.NodeID(self.NodeId)))
-	cc.Engine.NewIDs = func() (uint64, uint64) { return found.ClusterId, self.NodeId }
+		zap.Stringer("cluster-id", placementpb.NodeID(found.ClusterId)), zap.Stringer("member-id", placementpb.NodeID(found.Self.NodeId)))
+	cc.Engine.NewIDs = func() (uint64, uint64) { return found.ClusterId, found.Self.NodeId }
 	cc.Founding = &placementpb.Founding{Joined: found.Members}
 	return nil
 }
 
-// discover asks the other nodes of --initial-cluster until one lists a member with this
-// node's peer URLs. A node that lags may not list it yet.
-func (n *Node) discover(ctx context.Context, cluster config.Cluster) (*placementpb.DiscoverResponse, *placementpb.Node, error) {
-	own := urlStrings(n.cfg.InitialAdvertisePeerURLs)
-	slices.Sort(own)
-	deadline := time.Now().Add(discovery.Timeouts * n.cfg.ElectionTimeout)
-	for {
-		var unreachable []error
-		var answered *placementpb.DiscoverResponse
-		for _, m := range cluster.Members {
-			if m.Name == n.cfg.Name {
-				continue
-			}
-			found, err := n.askPeer(ctx, urlStrings(m.PeerURLs))
-			if err != nil {
-				unreachable = append(unreachable, fmt.Errorf("%s: %w", m.Name, err))
-				continue
-			}
-			answered = found
-			if self := memberAt(ctx, found.Members, own); self != nil {
-				return found, self, nil
-			}
-		}
-		select {
-		case <-ctx.Done():
-			return nil, nil, ctx.Err()
-		case <-time.After(n.cfg.HeartbeatInterval):
-		}
-		switch {
-		case time.Now().Before(deadline):
-		case answered != nil:
-			return nil, nil, fmt.Errorf("cluster %x has no member with the peer URLs %s: run `etcdctl member add %s --peer-urls=%[2]s` first",
-				answered.ClusterId, strings.Join(own, ","), n.cfg.Name)
-		default:
-			return nil, nil, fmt.Errorf("cannot fetch cluster info from peer urls; check --initial-cluster and the peer TLS flags: %w",
-				errors.Join(unreachable...))
+// discover asks the other nodes of --initial-cluster which member this node is.
+func (n *process) discover(ctx context.Context, cluster config.Cluster) (found discovery.Listing, err error) {
+	own := slices.Sorted(slices.Values(urlStrings(n.cfg.InitialAdvertisePeerURLs)))
+	j := discovery.Joiner{Self: discovery.Peer{Name: n.cfg.Name, URLs: own}, Heartbeat: n.cfg.HeartbeatInterval, ElectionTimeout: n.cfg.ElectionTimeout}
+	for _, m := range cluster.Members {
+		if m.Name != n.cfg.Name {
+			j.Others = append(j.Others, discovery.Peer{Name: m.Name, URLs: urlStrings(m.PeerURLs)})
 		}
 	}
+	err = runTask(ctx, func(t *background.Task) (err error) {
+		j.Ask = func(urls []string, done func(discovery.Listing, error)) {
+			t.Group().Go(func(*background.Task) {
+				answer, err := n.askPeer(ctx, urls)
+				if err != nil {
+					done(discovery.Listing{}, err)
+					return
+				}
+				done(discovery.Listing{DiscoverResponse: answer, Self: memberAt(ctx, answer.Members, own)}, nil)
+			})
+		}
+		found, err = j.Find(t)
+		return err
+	})
+	return found, err
 }
 
 // memberAt returns the member with the peer URLs. As in etcd, a host name also matches the
@@ -153,7 +139,7 @@ func resolved(ctx context.Context, texts []string) (out []string) {
 }
 
 // askPeer asks the node at the peer URLs which cluster it belongs to.
-func (n *Node) askPeer(ctx context.Context, urls []string) (*placementpb.DiscoverResponse, error) {
+func (n *process) askPeer(ctx context.Context, urls []string) (*placementpb.DiscoverResponse, error) {
 	const peer = 1 // its real id is not known yet
 	network := peernet.New(n.peerNetwork())
 	defer network.Stop()

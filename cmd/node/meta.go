@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/contact"
 	"github.com/hawser-kv/hawser/placement/membership"
@@ -14,9 +15,6 @@ import (
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/raftlog"
 )
-
-// metaPart names the meta group's rows in errors.
-const metaPart = "meta group"
 
 // openMeta opens the meta group before the store does: without it nothing can
 // be ordered, and the node does not start.
@@ -38,7 +36,7 @@ func (c *Core) openMeta() (*metagroup.Replica, error) {
 		Changed: func() { c.Meta.Set(g) }, LeaderCommitted: c.Meta.SawCommitted,
 		ReplicaOf:   func(node uint64) uint64 { return c.Members.List().MetaReplica(node) },
 		DiskStalled: func() bool { return c.pulse.Stalled() },
-		Explain:     func(err error) error { return c.explain(metaPart, err) },
+		Explain:     func(err error) error { return c.explain(datadir.MetaPart, err) },
 	}), nil
 }
 

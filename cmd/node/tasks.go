@@ -54,11 +54,11 @@ func (c *Core) StartMemberTasks(g *background.Group) {
 	c.pulse.Start(g)
 }
 
-// runTask is background.Run for a task that can fail. If ctx ends the task, the error is that of ctx.
+// runTask is background.Run for a task that can fail. It tells a deadline from a cancellation.
 func runTask(ctx context.Context, f func(*background.Task) error) error {
 	err := context.Canceled // unless the task runs
 	background.Run(ctx, func(t *background.Task) { err = f(t) })
-	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+	if errors.Is(err, context.Canceled) && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return ctx.Err()
 	}
 	return err

@@ -5,6 +5,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/catchup"
@@ -83,7 +84,7 @@ func (c *Core) wirePlacement() (err error) {
 		NodeID:      c.NodeID, Follows: func() uint64 { return c.Client.Follows() },
 	})
 	if err != nil {
-		return c.explain(metaPart, err)
+		return c.explain(datadir.MetaPart, err)
 	}
 	if id := c.Placement.ClusterID(); id != 0 && id != c.ClusterID {
 		return fmt.Errorf("the meta group is of cluster %x, the directory of %x: %w", id, c.ClusterID, engine.ErrOtherCluster)
@@ -96,7 +97,7 @@ func (c *Core) wirePlacement() (err error) {
 	c.followMeta()
 	c.Meta.transfer = c.Placement.Transfer
 	if c.metaMember, err = c.openMeta(); err != nil {
-		return c.explain(metaPart, err)
+		return c.explain(datadir.MetaPart, err)
 	}
 	first, err := c.nextSession()
 	if err != nil {

@@ -1,5 +1,6 @@
-// Package discovery is how a standalone proxy finds its cluster, finds it again when it has lost
-// the sequencer, and notices that another cluster has taken its place.
+// Package discovery is how a process without data finds its cluster: a new member ([Joiner]), or a
+// standalone proxy ([Find]). A proxy also finds it again when it has lost the sequencer, and
+// notices that another cluster has taken its place.
 package discovery
 
 import (
@@ -18,8 +19,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// Timeouts is for how many election timeouts a new node or proxy looks for its cluster.
-const Timeouts = 5
+// timeouts is for how many election timeouts a new node or proxy looks for its cluster.
+const timeouts = 5
 
 // Described takes a member's description of its cluster, or why there is none.
 type Described = func(*placementpb.MemberDescription, error)
@@ -52,7 +53,7 @@ type Cluster struct {
 // Find asks the seeds until one describes a cluster that accepts proxies.
 func Find(t *background.Task, cfg Config) (*Cluster, error) {
 	c := &Cluster{cfg: cfg, report: searchReport{log: cfg.Logger}}
-	deadline := t.Now().Add(Timeouts * cfg.ElectionTimeout)
+	deadline := t.Now().Add(timeouts * cfg.ElectionTimeout)
 	for {
 		found, failures := c.askAll(t, nil)
 		var best *placementpb.MemberDescription

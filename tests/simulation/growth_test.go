@@ -59,7 +59,8 @@ func readsStaleAfterGrowth(t *testing.T, seed uint64, founders int, oldQuorum bo
 		t.Fatal("the old sequencer knows that it is deposed")
 	}
 	found := w.read(t, minority[len(minority)-1], "after")
-	w.pass(t, 20*time.Millisecond)
+	// A follower first probes the other voters. The sequencer then falls back to a round of its own.
+	w.pass(t, 3*tickInterval)
 
 	w.net.deliver = deliver
 	for _, a := range minority {

@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 
@@ -29,6 +30,9 @@ type peer struct {
 
 // dial implements remote.Config.Dial.
 func (p *peers) dial(nodeID uint64) remote.Peer {
+	if nodeID >= firstProxy {
+		panic(fmt.Sprintf("node %d dials the proxy %x, which has no peer port", p.n.index, nodeID))
+	}
 	return &peer{from: p, to: p.n.w.member(nodeID), open: map[int]*exchange{}}
 }
 

@@ -1,0 +1,125 @@
+package discovery
+
+import (
+	"errors"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/membership"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// run runs a task on a fake clock.
+func run(t *testing.T, test func(*testing.T, *background.Task)) {
+	synctest.Test(t, func(t *testing.T) {
+		background.Run(t.Context(), func(task *background.Task) {
+			defer task.Group().Stop()
+			test(t, task)
+		})
+	})
+}
+
+// described is a cluster of one member, at the URL "a".
+func described(clusterID uint64, version placementpb.Version, incarnation string) *placementpb.MemberDescription {
+	return &placementpb.MemberDescription{ClusterId: clusterID, ClusterVersion: uint32(version), Members: &placementpb.NodeList{
+		Nodes: []*placementpb.Node{{NodeId: 1, PeerUrls: []string{"a"}, Incarnation: []byte(incarnation)}}}}
+}
+
+// servers are the nodes that answer, by URL.
+type servers map[string]*placementpb.MemberDescription
+
+func (s servers) config() Config {
+	return Config{
+		Seeds: []string{"a", "b"}, Heartbeat: 100 * time.Millisecond, ElectionTimeout: time.Second, Logger: zap.NewNop(),
+		DescribeAt: func(urls []string, done Described) {
+			if d := s[urls[0]]; d != nil {
+				done(d, nil)
+			} else {
+				done(nil, errors.New("refused"))
+			}
+		},
+	}
+}
+
+func TestFindJoinsOneClusterThatAcceptsProxies(t *testing.T) {
+	v1, v2 := described(7, placementpb.Version1, "x"), described(7, placementpb.Version2, "x")
+	for _, tc := range []struct {
+		servers servers
+		want    string
+	}{
+		{servers{"b": v2}, ""},
+		{servers{"a": v1, "b": v2}, ""},
+		{servers{"a": v1}, "proxies need version 2"},
+		{servers{"a": v2, "b": described(8, placementpb.Version2, "y")}, "two clusters, 7 and 8"},
+		{servers{}, "b: refused"},
+	} {
+		run(t, func(t *testing.T, task *background.Task) {
+			c, err := Find(task, tc.servers.config())
+			if (err == nil) != (tc.want == "") || err == nil && c.Description() != v2 || err != nil && !strings.Contains(err.Error(), tc.want) {
+				t.Errorf("%v: %v, want %q", tc.servers, err, tc.want)
+			}
+		})
+	}
+}
+
+// A cluster that is bootstrapped again with the same flags has the same id, and other incarnations.
+func TestProxyOutlastsAnOutageAndEndsOnceWhenItsClusterIsReplaced(t *testing.T) {
+	run(t, func(t *testing.T, task *background.Task) {
+		s := servers{"a": described(7, placementpb.Version2, "x")}
+		c, err := Find(task, s.config())
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		var failures atomic.Int32
+		var now atomic.Pointer[servers]
+		now.Store(&servers{})
+		c.cfg.DescribeAt = func(urls []string, done Described) { now.Load().config().DescribeAt(urls, done) }
+		c.Start(task.Group(), membership.NewView(99, nil, c.Description().Members), func() uint64 { return 0 }, func(error) { failures.Add(1) })
+		if task.Sleep(10 * time.Minute); failures.Load() != 0 {
+			t.Error("the proxy ends while no member answers")
+		}
+		now.Store(&servers{"a": described(7, placementpb.Version2, "y")})
+		if task.Sleep(time.Minute); failures.Load() != 1 {
+			t.Errorf("%d failures after the cluster was replaced, want 1", failures.Load())
+		}
+	})
+}
+
+func TestJoinerWaitsForAMemberThatListsIt(t *testing.T) {
+	const never = time.Hour
+	for _, tc := range []struct {
+		answers, lists time.Duration
+		want           string
+	}{
+		{time.Second, 3 * time.Second, ""},
+		{0, never, "run `etcdctl member add new --peer-urls=c` first"},
+		{never, never, "old: refused"},
+	} {
+		run(t, func(t *testing.T, task *background.Task) {
+			began, self := task.Now(), &placementpb.Node{NodeId: 3}
+			found, err := Joiner{
+				Self: Peer{"new", []string{"c"}}, Others: []Peer{{"old", []string{"a"}}}, Heartbeat: 100 * time.Millisecond, ElectionTimeout: time.Second,
+				Ask: func(_ []string, done func(Listing, error)) {
+					switch passed := task.Now().Sub(began); {
+					case passed < tc.answers:
+						done(Listing{}, errors.New("refused"))
+					case passed < tc.lists:
+						done(Listing{DiscoverResponse: &placementpb.DiscoverResponse{}}, nil)
+					default:
+						done(Listing{&placementpb.DiscoverResponse{}, self}, nil)
+					}
+				},
+			}.Find(task)
+			if (err == nil) != (tc.want == "") || err == nil && found.Self != self || err != nil && !strings.Contains(err.Error(), tc.want) {
+				t.Errorf("%+v: %v", tc, err)
+			}
+		})
+	}
+}
