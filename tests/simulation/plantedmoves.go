@@ -34,6 +34,8 @@ func (n *simNode) eraseListed() {
 			n.core.Ranges.Snapshots.RemoveReplica(id, r.ReplicaId, d.Start, d.Epoch, func(err error) {
 				if err == nil && plant == ReplicaIDReused {
 					n.w.failedIf(db.Delete(keys.Tombstone(id), pebble.Sync))
+					// The checker looks at a start. Raft itself may notice the loss before the next one.
+					n.after(0, func() { n.w.failedIf(n.crash()) })
 				}
 			})
 			return
