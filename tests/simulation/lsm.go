@@ -65,7 +65,10 @@ func (w *world) fallBehind() error {
 	if s := slices.IndexFunc(w.nodes, func(n *simNode) bool { return n.up() && len(n.core.Ranges.Leads()) > 0 }); s >= 0 && (w.pursuing() || w.rng.IntN(3) > 0) {
 		n = w.nodes[s] // a follower's pressure counts only up to a level that these clients do not feel
 	}
-	pressure := min(lowestPressure+w.rng.IntN(4), engine.MaxPressure)
+	if n.behind() {
+		return nil
+	}
+	pressure := lowestPressure + [...]int{0, 1, 1, 2}[w.rng.IntN(4)]
 	if w.pursuing() {
 		pressure = lowestPressure // later flushes add to it
 	}

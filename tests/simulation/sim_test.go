@@ -161,7 +161,7 @@ func TestSimulatedCluster(t *testing.T) {
 		}
 	}
 	for e := range writeEvents {
-		if s.Writes[e] == 0 {
+		if s.Writes[e] == 0 && e != throttledLeader { // that one is a goal of TestDirectedRuns
 			t.Errorf("no seed had a %s", e)
 		}
 	}
