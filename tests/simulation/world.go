@@ -462,28 +462,36 @@ func Simulate(opt Options) (stats Stats, err error) {
 		w.stats.FramesLate = w.net.stats.late
 		stats = w.stats
 	}()
-	if opt.script != nil {
-		if err := opt.script(w); err != nil {
-			return stats, err
-		}
-	}
-	if err := w.pursue(); err != nil {
-		return stats, err
-	}
-	for range opt.Steps {
-		if err := w.step(); err != nil {
-			return stats, err
-		}
-		if w.fail != nil {
-			return stats, w.fail
-		}
-	}
-	if err := errors.Join(w.finish(), w.close()); err != nil {
+	// A failed run is closed too. Its goroutines would keep the whole world in memory, and
+	// collecting garbage would take most of the time of later tests.
+	if err := errors.Join(w.play(), w.close()); err != nil {
 		return stats, err
 	}
 	ended, errs := history.CheckLeases(&w.run)
 	w.stats.Ended = len(ended)
 	return stats, errors.Join(append(errs, w.leases.check(ended))...)
+}
+
+// play takes the world from its start to rest.
+func (w *world) play() error {
+	steps := w.opt.Steps
+	if w.opt.script != nil {
+		if err := w.opt.script(w); err != nil {
+			return err
+		}
+	}
+	if err := w.pursue(); err != nil {
+		return err
+	}
+	for range steps {
+		if err := w.step(); err != nil {
+			return err
+		}
+		if w.fail != nil {
+			return w.fail
+		}
+	}
+	return w.finish()
 }
 
 func (w *world) close() error {
