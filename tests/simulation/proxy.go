@@ -191,9 +191,9 @@ func (w *world) proxyStep() {
 	case !n.up():
 	case p < 70:
 		n.front().Watch.Step()
-	case p < 97 || !w.opt.Faults:
+	case p < 99 || !w.opt.Faults:
 		n.front().Watch.ReadHistory()
-	case w.rng.IntN(max(1, w.opt.Rare)) == 0:
+	default:
 		w.proxyFault(n)
 	}
 }
