@@ -24,7 +24,7 @@ func (c *Frontend) watchdog() stall.Watchdog {
 // errContactLost interrupts a request that can be answered locally.
 var errContactLost = errors.New("no contact with the sequencer")
 
-// currentOrLocal is current, but answers with what this node knows while it has no contact
+// currentOrLocal is currentUnless, but answers with what this node knows while it has no contact
 // with the sequencer.
 func (c *Frontend) currentOrLocal(ctx context.Context, permit uint64) (revision, compacted int64, err error) {
 	revision, compacted, err = c.currentUnless(ctx, permit, c.Meta.contact.WhenLost().Done())

@@ -158,14 +158,9 @@ func (n *Node) watchStore() {
 // askAgainAfter is the pause before S is asked again when it does not serve.
 const askAgainAfter = retry.Pause
 
-// current asks S for the current revision and the compacted one, under a permit (R9);
-// while S does not serve (no leader, a hand-over) it is asked again.
-// router.ErrStalePermit.
-func (c *Frontend) current(ctx context.Context, permit uint64) (revision, compacted int64, err error) {
-	return c.currentUnless(ctx, permit, nil)
-}
-
-// currentUnless is current, but returns errContactLost when lost is closed.
+// currentUnless asks the sequencer for the current revision and the compacted one, under a permit
+// (R9), and retries while none serves. It returns router.ErrStalePermit for an old permit, and
+// errContactLost when lost is closed.
 func (c *Frontend) currentUnless(ctx context.Context, permit uint64, lost <-chan struct{}) (revision, compacted int64, err error) {
 	type answer struct {
 		a   *placementpb.QueryAnswer
