@@ -33,7 +33,7 @@ func TestSimulatedProxies(t *testing.T) {
 
 func proxyOptions(seed uint64) Options {
 	o := clusterOptions(seed + (seed-1)/3) // skips every fourth, which has no faults
-	o.Proxies, o.Rare = 2, 8 // the members fail rarely, so that the proxies have work
+	o.Proxies, o.Rare = 2, 8               // the members fail rarely, so that the proxies have work
 	return o
 }
 
