@@ -526,7 +526,11 @@ func (p *authPair) run(steps int) {
 // nobody, with old and with wrong tokens, while users, roles and permissions change:
 // responses and error texts are etcd's.
 func TestAuthenticationAnswersTheSame(t *testing.T) {
+	t.Parallel()
 	settings := ReadSettings(t)
+	if testing.Short() {
+		settings = settings.quick()
+	}
 	if _, ok := settings.Target.(Hawser); !ok {
 		t.Skip("it starts servers with flags of its own")
 	}

@@ -41,7 +41,7 @@ type Settings struct {
 	All int
 }
 
-// defaultSteps is the length of a run in `make test`.
+// defaultSteps is the length of a run in `make test-long`.
 const defaultSteps = 3000
 
 // ReadSettings reads the environment. A run that is not longer than the default has a fixed seed unless one is given, so that it

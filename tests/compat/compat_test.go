@@ -12,8 +12,17 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
+// quick returns the settings of `make test`: a third of the steps, on one layout.
+func (s Settings) quick() Settings {
+	s.Steps, s.Layouts = s.Steps/3, []int{7}
+	return s
+}
+
 // TestEtcdEqualsEtcd validates the harness: two real etcds must never differ, or it compares what is a matter of time.
 func TestEtcdEqualsEtcd(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel()
 	settings := ReadSettings(t)
 	Campaign{Target: Etcd{}, Seed: settings.Seed, Steps: settings.Steps, Ranges: 1, Thorough: settings.Steps >= defaultSteps && settings.Seed == 1}.Run(t, settings)
@@ -21,7 +30,11 @@ func TestEtcdEqualsEtcd(t *testing.T) {
 
 // TestHawserEqualsEtcd is the promise: no answer tells Hawser from one etcd, whatever the number of ranges and while they are split.
 func TestHawserEqualsEtcd(t *testing.T) {
+	t.Parallel()
 	settings := ReadSettings(t)
+	if testing.Short() {
+		settings = settings.quick()
+	}
 	for _, ranges := range settings.Layouts {
 		t.Run(fmt.Sprintf("ranges=%d", ranges), func(t *testing.T) {
 			t.Parallel()
@@ -30,11 +43,23 @@ func TestHawserEqualsEtcd(t *testing.T) {
 	}
 }
 
+// TestShippedServerEqualsEtcd has the shipped large-delete threshold, so its deletes write a tombstone for each key.
+func TestShippedServerEqualsEtcd(t *testing.T) {
+	t.Parallel()
+	settings := ReadSettings(t)
+	Campaign{Target: Hawser{Shipped: true}, Seed: settings.Seed + 4000, Steps: settings.Steps / 4, Ranges: 7}.Run(t, settings)
+}
+
 // TestProxyWithoutDataEqualsEtcd is the same promise for a server that reaches every range on another node: shorter, for only the way
 // to the ranges is another.
 func TestProxyWithoutDataEqualsEtcd(t *testing.T) {
+	t.Parallel()
 	settings := ReadSettings(t)
-	for _, ranges := range []int{1, 20} {
+	settings.Layouts = []int{1, 20}
+	if testing.Short() {
+		settings = settings.quick()
+	}
+	for _, ranges := range settings.Layouts {
 		t.Run(fmt.Sprintf("ranges=%d", ranges), func(t *testing.T) {
 			t.Parallel()
 			Campaign{Target: DatalessProxy{}, Seed: settings.Seed + 1000 + uint64(ranges), Steps: settings.Steps / 3, Ranges: ranges}.Run(t, settings)
@@ -46,7 +71,11 @@ func TestProxyWithoutDataEqualsEtcd(t *testing.T) {
 // members, too, and its clients stay with one: an etcd whose clients change members answers as Hawser's clients must not be answered
 // (a watch begins at what the member knows, which may be old).
 func TestClusterEqualsEtcd(t *testing.T) {
+	t.Parallel()
 	settings := ReadSettings(t)
+	if testing.Short() {
+		settings = settings.quick()
+	}
 	if settings.Target.Name() == (Etcd{}).Name() {
 		t.Skip("it is about Hawser alone")
 	}

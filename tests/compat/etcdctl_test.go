@@ -194,13 +194,18 @@ func TestEtcdctlPrintsTheSame(t *testing.T) {
 
 // TestEtcdctlPrintsTheSameOfACluster gives each command to the next of three nodes, while ranges split and their leaders move.
 func TestEtcdctlPrintsTheSameOfACluster(t *testing.T) {
+	t.Parallel()
 	// One etcd answers these otherwise: they describe members, or may be answered from an older state.
 	ofOneMember := func(command ctlCommand) bool {
 		return slices.ContainsFunc(command.args, func(arg string) bool {
 			return slices.Contains([]string{"endpoint", "member", "alarm", "defrag", "--consistency=s"}, arg)
 		})
 	}
-	for _, ranges := range ReadSettings(t).Layouts {
+	settings := ReadSettings(t)
+	if testing.Short() {
+		settings = settings.quick()
+	}
+	for _, ranges := range settings.Layouts {
 		t.Run(fmt.Sprintf("ranges=%d", ranges), func(t *testing.T) {
 			t.Parallel()
 			reference, cluster := newCtl(t, Etcd{}.Start(t)), HawserCluster{}.Start(t)

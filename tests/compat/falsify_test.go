@@ -202,6 +202,9 @@ func (s *lyingStream) RecvMsg(m any) error {
 
 // TestEveryLieIsFound runs two real etcds, the second one with one fault in what it says.
 func TestEveryLieIsFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	for name, lie := range lies {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

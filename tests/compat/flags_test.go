@@ -35,6 +35,7 @@ var helpLine = regexp.MustCompile(`^  --([a-z0-9-]+)(?: '?(.*?)'?)?$`)
 // TestListOfEtcdsDefaultsIsEtcds compares the list with etcd's help, and starts
 // etcd, and Hawser, with all of it.
 func TestListOfEtcdsDefaultsIsEtcds(t *testing.T) {
+	t.Parallel()
 	content, err := os.ReadFile(defaultsFile)
 	if err != nil {
 		t.Fatal(err)

@@ -248,7 +248,7 @@ func TestClusterOverFaults(t *testing.T) {
 // and follow feeds of nodes that fail.
 func TestFiveNodesOverFaults(t *testing.T) {
 	times := int(fromEnv(t, "HAWSER_CRASH_FAULTS", 4))
-	runCampaign(t, processes.Options{Binary: compat.HawserBinary(t), Members: 5}, true, faults, times)
+	runCampaign(t, processes.Options{Binary: compat.ShippedBinary(t), Members: 5}, true, faults, times)
 }
 
 // TestEtcdOverFaults validates the test: real etcd passes it.

@@ -126,7 +126,7 @@ func newReadmeRun(t *testing.T) *readmeRun {
 	}
 	for name, target := range map[string]string{
 		"README.md": "../../README.md", "Makefile": "../../Makefile", ".ci": "../../.ci",
-		"bin/hawser": compat.HawserBinary(t), "bin/etcdctl": etcdtools.Etcdctl.Path(t),
+		"bin/hawser": compat.ShippedBinary(t), "bin/etcdctl": etcdtools.Etcdctl.Path(t),
 	} {
 		target, err := filepath.Abs(target)
 		if err == nil {
