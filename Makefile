@@ -76,13 +76,13 @@ test-servers: build
 
 # -count=1: some tests run the built server, which the test cache does not see.
 # -p, -parallel: the tests that start clusters spend much of their time waiting.
-SUITE_FLAGS = -count=1 -p 4 -parallel 4 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+SUITE_FLAGS = -count=1 -p 4 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 # go test starts packages in the order given, and these take longest.
 SLOWEST := $(addprefix ./tests/,simulation integration crash compat backup)
 
 .PHONY: test
 test: test-servers ## the tests of every package, without the long runs (under five minutes)
-	$(TEST_SERVERS) go test -short $(SUITE_FLAGS) $(SLOWEST) ./...
+	$(TEST_SERVERS) go test -short -parallel 3 $(SUITE_FLAGS) $(SLOWEST) ./...
 
 .PHONY: test-long
 test-long: test-servers ## the long runs that `make test` skips or shortens
@@ -106,8 +106,8 @@ race-unit: ## the tests beside the code under the race detector
 	go test -race -count=1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(UNIT_TESTS)
 
 .PHONY: race-cluster
-race-cluster: ## one test of a cluster under the race detector
-	go test -race -count=1 -timeout $(TEST_TIMEOUT) -run '^TestThreeNodesAreOneEtcd$$' $(TESTFLAGS) ./tests/integration
+race-cluster: ## concurrent clients of three nodes, during splits and leader transfers, under the race detector
+	go test -race -short -count=1 -timeout $(TEST_TIMEOUT) -run '^TestConcurrentHistories$$' $(TESTFLAGS) ./tests/integration
 
 .PHONY: race
 race: ## every test, the long runs included, under the race detector

@@ -254,6 +254,9 @@ func (s *streamCounter) NewStream(ctx context.Context, d *grpc.StreamDesc, metho
 }
 
 func TestFullBackupThatOutlastsCompactionsAndMovesCanBeContinued(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel() // It mostly waits for moves.
 	cluster, dir := startCluster(t, 2, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 1 }}), t.TempDir()
 	n := cluster.Nodes[0]

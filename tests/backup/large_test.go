@@ -17,6 +17,9 @@ import (
 // The data spans several sorted runs, bbolt transactions and messages, all of which reuse buffers,
 // and gives the snapshot its largest page size.
 func TestLargeValuesSurviveASnapshotAndABackup(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel()
 	n, random, dir := testcluster.Start(t, testcluster.Options{}), rand.NewChaCha8([32]byte{}), t.TempDir()
 	c, total := n.Client(), 0

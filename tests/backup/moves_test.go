@@ -65,6 +65,9 @@ func mergeFirstRanges(ctx context.Context, c *clientv3.Client) error {
 
 // With one replica, each move takes the data away from the node that was being read.
 func TestSnapshotsAndBackupsWhileRangesMoveAndMerge(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel() // It mostly waits for moves.
 	cluster := startCluster(t, 3, testcluster.Options{
 		Splits: []string{account(10), account(20)}, Configure: func(c *config.Config) { c.Replicas = 1 },

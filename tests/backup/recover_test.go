@@ -130,6 +130,9 @@ func (d *disaster) wantRecovered(m *processes.Member, acknowledged int64, member
 }
 
 func TestForceNewCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel()
 	d := startDisaster(t, 3)
 	last := d.Members[2]
@@ -198,6 +201,9 @@ func recoverJSON(t *testing.T, wantCode int, args ...string) (out recoverOutput)
 }
 
 func TestRecoverCommands(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel()
 	d := startDisaster(t, 4, "--replicas", "3")
 	// The three members with the lowest IDs have all ranges, until the first gives one to the fourth.

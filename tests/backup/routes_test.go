@@ -316,6 +316,9 @@ func sendAll(t *testing.T, endpoint string, seed uint64, between func()) (compac
 }
 
 func TestWhatEtcdAcceptsSurvivesEveryRoute(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel()
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		for _, binary := range etcdBinaries(t) {
@@ -337,6 +340,9 @@ func TestWhatEtcdAcceptsSurvivesEveryRoute(t *testing.T) {
 }
 
 func TestWhatHawserAcceptsSurvivesEveryRoute(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel()
 	eachSeed(t, func(t *testing.T, seed uint64) {
 		n, full, increments := newHawser(t, 1, 0).start().Nodes[0], t.TempDir(), t.TempDir()

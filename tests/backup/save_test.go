@@ -47,6 +47,9 @@ func transfer(ctx context.Context, c *clientv3.Client, from, to int) error {
 
 // Two of the five nodes have no replicas, so their snapshots come from other nodes.
 func TestSnapshotsDuringTransfersSplitsAndCompactions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel()
 	cluster := startCluster(t, 5, testcluster.Options{
 		Splits: []string{account(10), account(20), account(30)}, Configure: func(c *config.Config) { c.Replicas = 3 },

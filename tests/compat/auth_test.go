@@ -543,6 +543,9 @@ func TestAuthenticationAnswersTheSame(t *testing.T) {
 		})
 	}
 	t.Run("jwt", func(t *testing.T) {
+		if testing.Short() {
+			t.Skip("make test-long runs it")
+		}
 		t.Parallel()
 		key := filepath.Join(t.TempDir(), "key")
 		if err := os.WriteFile(key, []byte("a shared secret of some length"), 0o600); err != nil {

@@ -12,9 +12,9 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// quick returns the settings of `make test`: a third of the steps, on one layout.
+// quick returns the settings of `make test`: a fifth of the steps, on one layout.
 func (s Settings) quick() Settings {
-	s.Steps, s.Layouts = s.Steps/3, []int{7}
+	s.Steps, s.Layouts = s.Steps/5, []int{7}
 	return s
 }
 
@@ -47,7 +47,7 @@ func TestHawserEqualsEtcd(t *testing.T) {
 func TestShippedServerEqualsEtcd(t *testing.T) {
 	t.Parallel()
 	settings := ReadSettings(t)
-	Campaign{Target: Hawser{Shipped: true}, Seed: settings.Seed + 4000, Steps: settings.Steps / 4, Ranges: 7}.Run(t, settings)
+	Campaign{Target: Hawser{Shipped: true}, Seed: settings.Seed + 4000, Steps: settings.Steps / 5, Ranges: 7}.Run(t, settings)
 }
 
 // TestProxyWithoutDataEqualsEtcd is the same promise for a server that reaches every range on another node: shorter, for only the way

@@ -165,7 +165,11 @@ func TestEtcdctlPrintsTheSame(t *testing.T) {
 		t.Fatal(err)
 	}
 	pair := ctlPair{newCtl(t, a), newCtl(t, b)}
-	for _, format := range ctlFormats {
+	formats := ctlFormats
+	if testing.Short() {
+		formats = []string{"simple"}
+	}
+	for _, format := range formats {
 		t.Run(format, func(t *testing.T) {
 			if format == "json" {
 				revision := pair.revision(t)
@@ -194,6 +198,9 @@ func TestEtcdctlPrintsTheSame(t *testing.T) {
 
 // TestEtcdctlPrintsTheSameOfACluster gives each command to the next of three nodes, while ranges split and their leaders move.
 func TestEtcdctlPrintsTheSameOfACluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel()
 	// One etcd answers these otherwise: they describe members, or may be answered from an older state.
 	ofOneMember := func(command ctlCommand) bool {
@@ -201,11 +208,7 @@ func TestEtcdctlPrintsTheSameOfACluster(t *testing.T) {
 			return slices.Contains([]string{"endpoint", "member", "alarm", "defrag", "--consistency=s"}, arg)
 		})
 	}
-	settings := ReadSettings(t)
-	if testing.Short() {
-		settings = settings.quick()
-	}
-	for _, ranges := range settings.Layouts {
+	for _, ranges := range ReadSettings(t).Layouts {
 		t.Run(fmt.Sprintf("ranges=%d", ranges), func(t *testing.T) {
 			t.Parallel()
 			reference, cluster := newCtl(t, Etcd{}.Start(t)), HawserCluster{}.Start(t)
@@ -243,7 +246,11 @@ func TestEtcdctlAlarms(t *testing.T) {
 	settings := ReadSettings(t)
 	a, b := Etcd{}.Start(t), settings.Target.Start(t)
 	pair := ctlPair{newCtl(t, a), newCtl(t, b)}
-	for _, format := range ctlFormats {
+	formats := ctlFormats
+	if testing.Short() {
+		formats = []string{"simple"}
+	}
+	for _, format := range formats {
 		t.Run(format, func(t *testing.T) {
 			for _, server := range []Server{a, b} {
 				conn, err := grpc.NewClient(server.Endpoint(), grpc.WithTransportCredentials(insecure.NewCredentials()))

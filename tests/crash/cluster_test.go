@@ -241,12 +241,18 @@ func runCampaign(t *testing.T, opt processes.Options, splits bool, faults []faul
 // stopped.
 func TestClusterOverFaults(t *testing.T) {
 	times := int(fromEnv(t, "HAWSER_CRASH_FAULTS", 8))
+	if testing.Short() {
+		times = 1
+	}
 	runCampaign(t, processes.Options{Binary: compat.HawserBinary(t)}, true, faults, times)
 }
 
 // TestFiveNodesOverFaults: so are five, of which two hold no replica. These two read pieces
 // and follow feeds of nodes that fail.
 func TestFiveNodesOverFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	times := int(fromEnv(t, "HAWSER_CRASH_FAULTS", 4))
 	runCampaign(t, processes.Options{Binary: compat.ShippedBinary(t), Members: 5}, true, faults, times)
 }

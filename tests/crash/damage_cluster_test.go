@@ -21,6 +21,7 @@ import (
 // watches and hashes. The damaged replica does not lead, and the node shows the damage.
 // Once the planner is on, the replica is rebuilt on the same node.
 func TestDamageOfOneReplica(t *testing.T) {
+	t.Parallel()
 	const keys, ranges = 2000, 4
 	c := testcluster.StartCluster(t, 3, testcluster.Options{
 		Splits: []string{keyName(keys / 4), keyName(keys / 2), keyName(3 * keys / 4)},

@@ -188,6 +188,7 @@ func readable(t *testing.T, address string, n int) (damaged int) {
 }
 
 func TestDataDirectoryInUse(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(testcluster.Dir(t), "data")
 	p := start(t, dir)
 	fill(t, p.address, 10)
@@ -199,6 +200,7 @@ func TestDataDirectoryInUse(t *testing.T) {
 }
 
 func TestDataDirectoryOfANewerFormat(t *testing.T) {
+	t.Parallel()
 	dir := made(t)
 	name := filepath.Join(dir, "HAWSER")
 	b, err := os.ReadFile(name)
@@ -214,6 +216,7 @@ func TestDataDirectoryOfANewerFormat(t *testing.T) {
 }
 
 func TestDataDirectoryOfEtcd(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(testcluster.Dir(t), "data")
 	for _, name := range []string{"member/snap/db", "member/wal/0000000000000000-0000000000000000.wal"} {
 		name = filepath.Join(dir, filepath.FromSlash(name))
@@ -232,6 +235,7 @@ func TestDataDirectoryOfEtcd(t *testing.T) {
 // TestDataDirectoryOnAFreshVolume: what a file system puts there is no reason not to
 // serve, and is left alone.
 func TestDataDirectoryOnAFreshVolume(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(testcluster.Dir(t), "data")
 	if err := os.MkdirAll(filepath.Join(dir, "lost+found"), 0o700); err != nil {
 		t.Fatal(err)
@@ -252,6 +256,7 @@ func TestDataDirectoryOnAFreshVolume(t *testing.T) {
 // TestDataDirectoryOfTwoClusters: the engine of one cluster below the identity
 // of another.
 func TestDataDirectoryOfTwoClusters(t *testing.T) {
+	t.Parallel()
 	dir, other := made(t), made(t)
 	if err := os.RemoveAll(filepath.Join(dir, "engine")); err != nil {
 		t.Fatal(err)
@@ -315,6 +320,10 @@ func newest(t *testing.T, dir, pattern string) string {
 
 // TestDamagedDataDirectory: a flipped byte in what is read at the start.
 func TestDamagedDataDirectory(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	wantRefused := func(t *testing.T, dir string) {
 		before := contents(t, dir)
 		refused(t, dir, dir, "corrupt", "restore it from a copy")

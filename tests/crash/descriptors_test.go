@@ -52,6 +52,7 @@ func idle(t *testing.T, address string, n int) {
 // TestIdleConnectionsLeaveTheEngineItsDescriptors: clients cannot take the file
 // descriptors that the engine needs to begin logs and to open tables.
 func TestIdleConnectionsLeaveTheEngineItsDescriptors(t *testing.T) {
+	t.Parallel()
 	p := launchLimited(t, 256, 256, filepath.Join(testcluster.Dir(t), "data"))
 	p.awaitReady(t)
 	const writers, writes = 8, 100
@@ -85,12 +86,14 @@ func TestIdleConnectionsLeaveTheEngineItsDescriptors(t *testing.T) {
 // TestTooFewDescriptors: with less than the server keeps for itself it does not
 // start, as etcd.
 func TestTooFewDescriptors(t *testing.T) {
+	t.Parallel()
 	launchLimited(t, 150, 150, filepath.Join(testcluster.Dir(t), "data")).awaitFailure(t, "limit of file descriptors is 150")
 }
 
 // TestSoftLimitIsRaised: as every Go program the server takes the hard limit; what a
 // shell or a unit sets as the soft one does not stop it.
 func TestSoftLimitIsRaised(t *testing.T) {
+	t.Parallel()
 	p := launchLimited(t, 100, 400, filepath.Join(testcluster.Dir(t), "data"))
 	p.awaitReady(t)
 	if l := p.descriptors(t, nil); l.Cur < 399 { // the runtime takes one less
@@ -114,6 +117,7 @@ func (p *process) descriptors(t *testing.T, to *syscall.Rlimit) (before syscall.
 // TestMetricsHaveConnectionsOfTheirOwn: clients that hold all connections do not keep
 // the health checks of --listen-metrics-urls waiting.
 func TestMetricsHaveConnectionsOfTheirOwn(t *testing.T) {
+	t.Parallel()
 	address := ports.Loopback(t)
 	p := launchLimited(t, 170, 170, filepath.Join(testcluster.Dir(t), "data"), "--listen-metrics-urls", "http://"+address)
 	p.awaitReady(t)
@@ -137,6 +141,9 @@ func TestMetricsHaveConnectionsOfTheirOwn(t *testing.T) {
 // or late, and nothing else, the process lives, and with the shortage all of it ends;
 // what was acknowledged is there.
 func TestServerWithoutDescriptors(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel() // it mostly waits for timeouts
 	t.Run("but for those it gives back", func(t *testing.T) {
 		t.Parallel()

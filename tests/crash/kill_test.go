@@ -44,6 +44,9 @@ type life struct {
 // at most and never repeat (revisions.md section 1, R2).
 func TestKilledServerLosesNothing(t *testing.T) {
 	kills := int(fromEnv(t, "HAWSER_CRASH_KILLS", 10))
+	if testing.Short() {
+		kills = 3
+	}
 	seed := fromEnv(t, "HAWSER_CRASH_SEED", rand.Uint64())
 	t.Logf("HAWSER_CRASH_SEED=%d HAWSER_CRASH_KILLS=%d", seed, kills)
 	const clients = 6

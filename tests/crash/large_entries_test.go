@@ -166,7 +166,12 @@ func (c *largeEntries) noStreamBroke() {
 func TestLeaseWithManyLongKeysExpires(t *testing.T) { expireLongKeys(t, 500) }
 
 // Runs of 125 are too short for spans, so the Raft entry names every key.
-func TestScatteredLeaseWithManyLongKeysExpires(t *testing.T) { expireLongKeys(t, 125) }
+func TestScatteredLeaseWithManyLongKeysExpires(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
+	expireLongKeys(t, 125)
+}
 
 func expireLongKeys(t *testing.T, run int) {
 	c := startLargeEntries(t, compat.HawserBinary(t))
@@ -179,6 +184,9 @@ func expireLongKeys(t *testing.T, run int) {
 
 // A small request can have large effects: ignore_value copies each value.
 func TestTransactionWithLargeEffectsReplicates(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	puts := 6
 	if fullSize {
 		puts = 100

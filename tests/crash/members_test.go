@@ -153,6 +153,9 @@ func (e *elastic) lead(m *processes.Member) {
 // TestGrowAndShrinkUnderLoad goes from one member to five and back to one that is no founder.
 // HAWSER_CRASH_KEYS sets the size. The pauses are logged and not judged: they depend on the machine.
 func TestGrowAndShrinkUnderLoad(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	keys, ranges := 2000, 4
 	if text := os.Getenv("HAWSER_CRASH_KEYS"); text != "" {
 		var err error
@@ -198,6 +201,9 @@ func TestGrowAndShrinkUnderLoad(t *testing.T) {
 // TestPeerURLsChangeToHTTPS switches one member at a time. Between the update and the restart, a
 // member listens at a URL that its peers no longer know.
 func TestPeerURLsChangeToHTTPS(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	start := func(t *testing.T) *elastic {
 		ca := certificates.NewAuthority(t)
 		pair := ca.Issue(t, "peer", nil)

@@ -33,6 +33,7 @@ func (f *shortForSnapshots) Create(name string, c vfs.DiskWriteCategory) (vfs.Fi
 // TestShortageDuringASnapshotOfTheMetaGroup: a node that was away needs a snapshot of the meta
 // group, and has no file descriptor for it. It waits for one, and does not end.
 func TestShortageDuringASnapshotOfTheMetaGroup(t *testing.T) {
+	t.Parallel()
 	disk := &shortForSnapshots{FS: vfs.Default}
 	c := testcluster.StartCluster(t, 3, testcluster.Options{
 		FS:   disk,

@@ -72,6 +72,9 @@ var partitions = []fault{
 // TestClusterOverPartitions: three or five processes are one etcd while the ways between them are cut,
 // both ways or one. Clients reach all of them all the time.
 func TestClusterOverPartitions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Run("three nodes", func(t *testing.T) { runPartitions(t, 3, 4) })
 	t.Run("five nodes", func(t *testing.T) { runPartitions(t, 5, 2) })
 }

@@ -15,6 +15,7 @@ import (
 
 // A TLS peer port that could not accept a connection logs that, and accepts again afterwards.
 func TestPeerPortSurvivesALackOfFileDescriptors(t *testing.T) {
+	t.Parallel()
 	c := processes.Run(t, processes.Options{Binary: compat.HawserBinary(t), Dir: testcluster.Dir(t), PeerTLS: true, Flags: []string{"--peer-auto-tls"}})
 	m := c.Members[0]
 	var limit unix.Rlimit

@@ -60,10 +60,15 @@ type logLine struct {
 // chooses, and returns at once.
 func launch(tb testing.TB, dir string, flags ...string) *process {
 	tb.Helper()
+	return launchBinary(tb, compat.HawserBinary(tb), dir, flags...)
+}
+
+func launchBinary(tb testing.TB, binary, dir string, flags ...string) *process {
+	tb.Helper()
 	args := append([]string{
 		"--data-dir", dir, "--listen-client-urls", "http://127.0.0.1:0", "--advertise-client-urls", "http://127.0.0.1:0",
 	}, flags...)
-	return launchCommand(tb, exec.Command(compat.HawserBinary(tb), args...))
+	return launchCommand(tb, exec.Command(binary, args...))
 }
 
 // launchCommand launches what becomes the binary.

@@ -24,6 +24,7 @@ import (
 // TestCertificateRecipe runs the commands and flags of docs/security.md on the loopback
 // address. The client's certificate must open the client port and not the peer port.
 func TestCertificateRecipe(t *testing.T) {
+	t.Parallel()
 	for _, program := range []string{"bash", "openssl"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skip("the recipe needs", program)

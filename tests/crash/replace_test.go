@@ -25,7 +25,7 @@ type operator struct {
 
 func newOperator(t *testing.T, m *processes.Member) *operator {
 	o := &operator{t: t, bin: t.TempDir(), endpoint: m.Client}
-	check(t, os.Symlink(compat.HawserBinary(t), filepath.Join(o.bin, "hawser")))
+	check(t, os.Symlink(compat.ShippedBinary(t), filepath.Join(o.bin, "hawser")))
 	check(t, os.Symlink(etcdtools.Etcdctl.Path(t), filepath.Join(o.bin, "etcdctl")))
 	return o
 }
@@ -70,6 +70,7 @@ func (o *operator) find(output, pattern string) string {
 // TestReplaceANodeAsTheManualSays runs the commands of docs/operations.md, with reserved ports in
 // place of the documented address.
 func TestReplaceANodeAsTheManualSays(t *testing.T) {
+	t.Parallel()
 	_, section, _ := strings.Cut(readText(t, "../../docs/operations.md"), "### Replace a node\n")
 	section, _, _ = strings.Cut(section, "\n#")
 	commands := readmeCommands(section)
@@ -83,7 +84,7 @@ func TestReplaceANodeAsTheManualSays(t *testing.T) {
 		return strings.NewReplacer(replace...).Replace(script)
 	}
 
-	c := processes.Run(t, processes.Options{Binary: compat.HawserBinary(t), Dir: testcluster.Dir(t)})
+	c := processes.Run(t, processes.Options{Binary: compat.ShippedBinary(t), Dir: testcluster.Dir(t)})
 	n1, n2, n3 := c.Members[0], c.Members[1], c.Members[2]
 	o := newOperator(t, n1)
 	o.run("hawser range split m")

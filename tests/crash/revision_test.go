@@ -18,6 +18,7 @@ import (
 // what carries its revision without asking the sequencer: from its first answer on
 // none is below one that was given before, by this process or by an earlier one.
 func TestRevisionNeverFallsOverKills(t *testing.T) {
+	t.Parallel()
 	const kills = 8
 	dir := filepath.Join(testcluster.Dir(t), "data")
 	high := int64(0)

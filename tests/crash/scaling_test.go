@@ -101,6 +101,9 @@ func (c commandLine) until(what string, reached func() bool) {
 
 // TestClusterGrowsDrainsAndRepairs takes a cluster through its life with the commands alone.
 func TestClusterGrowsDrainsAndRepairs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	c := processes.Run(t, processes.Options{Binary: compat.HawserBinary(t), Dir: testcluster.Dir(t), Flags: []string{"--replicas", "3"}})
 	cli := commandLine{t, c.Members}
 	client := c.Client(t)

@@ -173,6 +173,7 @@ func fillUntilFull(t *testing.T, address string) {
 
 // TestQuotaRefusesPutsUntilItIsDisarmed: --quota-backend-bytes.
 func TestQuotaRefusesPutsUntilItIsDisarmed(t *testing.T) {
+	t.Parallel()
 	const quota = 48 << 20
 	dir := filepath.Join(testcluster.Dir(t), "data")
 	p := start(t, dir, "--quota-backend-bytes", fmt.Sprint(quota))
@@ -237,6 +238,9 @@ func awaitInUse(t *testing.T, conn *grpc.ClientConn, bytes int64) {
 // values, and has in its logs what is in its tables, too. Neither keeps the server
 // full, without a defragmentation.
 func TestSmallValuesLeaveTheQuota(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	const quota = 200 << 20
 	p := start(t, filepath.Join(testcluster.Dir(t), "data"), "--quota-backend-bytes", fmt.Sprint(quota))
 	conn := at(p.address).conn(t)
@@ -452,6 +456,9 @@ func TestFullFileSystem(t *testing.T) {
 // TestStopOnAFullFileSystem: the engine cannot be flushed, and tries for ever if
 // it is told to. A stop in order goes without.
 func TestStopOnAFullFileSystem(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	mount := mountSmall(t, 768<<20)
 	dir := filepath.Join(mount, "data")
 	p := start(t, dir)
@@ -476,6 +483,9 @@ func TestStopOnAFullFileSystem(t *testing.T) {
 // last of its bytes. The server ends with the disk's error, not with a panic, and
 // nothing acknowledged is lost.
 func TestEndOfTheDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	const keys, keyBytes = 16, 256 << 10
 	mount := mountSmall(t, 768<<20)
 	dir := filepath.Join(mount, "data")

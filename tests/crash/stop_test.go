@@ -24,6 +24,7 @@ import (
 // with code 0 and leaves no gap in the revisions; clients that wait for the next
 // process and watchers that resume do not notice.
 func TestCleanStopsUnderLoadAreNotNoticed(t *testing.T) {
+	t.Parallel()
 	seed := fromEnv(t, "HAWSER_CRASH_SEED", rand.Uint64())
 	t.Logf("HAWSER_CRASH_SEED=%d", seed)
 	rng := rand.New(rand.NewPCG(seed, 1<<33))
@@ -70,6 +71,7 @@ func splitAt(t *testing.T, conn *grpc.ClientConn, keys ...string) {
 
 // TestStopWithManyRanges: a hundred ranges, all of them active, stop as one does.
 func TestStopWithManyRanges(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(testcluster.Dir(t), "data")
 	p := start(t, dir)
 	conn := at(p.address).conn(t)
@@ -115,6 +117,7 @@ func TestStopWithManyRanges(t *testing.T) {
 // TestSecondSignalEndsTheDrain: an operator who does not want to wait for a
 // request that takes long signals again.
 func TestSecondSignalEndsTheDrain(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(testcluster.Dir(t), "data")
 	p := start(t, dir, "--enable-pprof")
 	put(t, p.address, "a", "1")
@@ -177,6 +180,7 @@ func TestSecondSignalEndsTheDrain(t *testing.T) {
 // TestStopDuringStart: a signal at any moment of the start ends it, with code 0
 // and without a gap in the revisions.
 func TestStopDuringStart(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(testcluster.Dir(t), "data")
 	p := start(t, dir)
 	usual := p.readyIn

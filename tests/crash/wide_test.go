@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -21,16 +22,17 @@ import (
 // starts. After that all of it is there or nothing, by list and by count, a watcher of
 // what came since gets each event once and in order, and what is put again stays.
 func TestKilledAroundALargeDelete(t *testing.T) {
+	t.Parallel()
 	seed := fromEnv(t, "HAWSER_CRASH_SEED", rand.Uint64())
 	rounds := int(fromEnv(t, "HAWSER_CRASH_WIDE", 4))
 	t.Logf("HAWSER_CRASH_SEED=%d HAWSER_CRASH_WIDE=%d", seed, rounds)
 	rng := rand.New(rand.NewPCG(seed, 2<<32))
-	const keys = 6_000
+	const keys = 6_000 // above the shipped threshold
 	dir := filepath.Join(testcluster.Dir(t), "data")
 	key := func(i int) string { return fmt.Sprintf("w%06d", i) }
 	deleted := 0
 	for round := range rounds {
-		p := start(t, dir)
+		p := startShipped(t, dir)
 		client := at(p.address).client(t)
 		// The keys, and neighbours that stay.
 		for i := 0; i < keys; i += 100 {
@@ -76,12 +78,12 @@ func TestKilledAroundALargeDelete(t *testing.T) {
 			answer = <-answered
 		}
 		if round%4 >= 2 { // again, while they are written out after a start
-			p := start(t, dir)
+			p := startShipped(t, dir)
 			pause(time.Duration(rng.Int64N(int64(20 * time.Millisecond))))
 			p.kill()
 		}
 
-		p = start(t, dir)
+		p = startShipped(t, dir)
 		client = at(p.address).client(t)
 		count, err := client.Get(within(t), "w", clientv3.WithRange("x"), clientv3.WithCountOnly())
 		if err != nil {
@@ -134,6 +136,14 @@ func TestKilledAroundALargeDelete(t *testing.T) {
 	if deleted < (rounds+1)/2 {
 		t.Errorf("%d deletes were applied, every second of %d was answered", deleted, rounds)
 	}
+}
+
+// startShipped starts a server whose large-delete threshold is the shipped one.
+func startShipped(t *testing.T, dir string) *process {
+	t.Helper()
+	p := launchBinary(t, compat.ShippedBinary(t), dir)
+	p.awaitReady(t)
+	return p
 }
 
 // pause lets time pass for a kill at a random moment; nothing depends on how much.

@@ -13,6 +13,7 @@ import (
 
 // The test follows the service's definition, so it covers calls that are added later.
 func TestEveryUnaryAdminCallIsForRoot(t *testing.T) {
+	t.Parallel()
 	n := startWithAuth(t, testcluster.Options{})
 	conn := n.Client().ActiveConnection()
 	for want, ctx := range map[string]context.Context{"permission denied": withToken(t, n.as("u")), "user name is empty": t.Context()} {

@@ -159,7 +159,11 @@ func (a *appender) append() {
 // split, and read them, depend on each other and on real time without a
 // cycle (strict serializability).
 func TestAppendedListsHaveNoCycle(t *testing.T) {
-	for _, l := range append([]layout{{1, keyspace{ranges: 16, keysPerRange: 2}}}, clusterLayouts...) {
+	layouts := []layout{{1, keyspace{ranges: 16, keysPerRange: 2}}}
+	if !testing.Short() {
+		layouts = append(layouts, clusterLayouts...)
+	}
+	for _, l := range layouts {
 		t.Run(l.String(), func(t *testing.T) { checkAppends(t, l.nodes, l.ks) })
 	}
 }

@@ -89,6 +89,7 @@ func (n *authNode) revoke(key, end string) {
 // the permission any more, in any range, by whatever way a write goes (one range,
 // transactions over several, splits under way), and nobody is refused what is allowed.
 func TestRevokedPermissionIsNeverUsed(t *testing.T) {
+	t.Parallel()
 	n := startWithAuth(t, testcluster.Options{Splits: []string{"k2", "k4", "k6", "k8"}})
 	const start, end = "k", "l"
 	n.permit(clientv3.PermReadWrite, start, end)
@@ -191,6 +192,7 @@ func withToken(t *testing.T, c *clientv3.Client) context.Context {
 
 // TestPublishedAdvisories: what could be done in some etcd in spite of permissions.
 func TestPublishedAdvisories(t *testing.T) {
+	t.Parallel()
 	n := startWithAuth(t, testcluster.Options{Splits: []string{"b", "m"}})
 	n.permit(clientv3.PermReadWrite, "a", "")
 	n.permit(clientv3.PermWrite, "w", "")
@@ -344,6 +346,7 @@ func second[T any](_ T, err error) error { return err }
 // A token that ended because authentication was turned off is not good again after a restart,
 // though its signature is right.
 func TestVoidTokenStaysVoidOverARestart(t *testing.T) {
+	t.Parallel()
 	n := startWithAuth(t, testcluster.Options{})
 	n.permit(clientv3.PermReadWrite, "a", "b")
 	token := withToken(t, n.as("u"))
@@ -363,6 +366,7 @@ func TestVoidTokenStaysVoidOverARestart(t *testing.T) {
 
 // Users, roles, permissions, simple tokens and that it is on outlive the process.
 func TestAuthenticationOutlivesTheProcess(t *testing.T) {
+	t.Parallel()
 	n := startWithAuth(t, testcluster.Options{})
 	n.permit(clientv3.PermReadWrite, "a", "b")
 	token := withToken(t, n.as("u"))
@@ -402,6 +406,9 @@ func TestAuthenticationOutlivesTheProcess(t *testing.T) {
 // Who tries passwords costs a quarter of the cores, one at least, and no other waits
 // for him: not those with tokens, nor one who comes with the right password.
 func TestWrongPasswordsHoldNobodyUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	n := startWithAuth(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 8 }})
 	n.permit(clientv3.PermReadWrite, "a", "b")
 	u := n.as("u")

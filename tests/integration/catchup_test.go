@@ -15,6 +15,9 @@ import (
 // of 20,000 revisions, in bounded memory, and the node reads these revisions for
 // many of them at a time.
 func TestThousandsOfWatchersFromTheFirstRevision(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	const streams, each, puts, keys, keysOfPrefix = 4, 500, 20_000, 1000, 10
 	keyOf := func(i int) []byte { return fmt.Appendf(nil, "w%03d/%d", i/keysOfPrefix, i%keysOfPrefix) }
 	p := testcluster.StartProcess(t, testcluster.ProcessOptions{Splits: []string{"w020", "w040", "w060", "w080"}})

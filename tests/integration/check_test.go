@@ -45,6 +45,7 @@ func (e *elastic) awaitRepair(n *testcluster.Node, key string, oldReplica uint64
 
 // The leader's replica differs. No spare node exists, so it is rebuilt in place.
 func TestCheckReplacesTheMinority(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 3, testcluster.Options{})
 	writeEverywhere(t, e.via, "v")
 	setPlanner := func(on bool) {
@@ -76,6 +77,7 @@ func TestCheckReplacesTheMinority(t *testing.T) {
 }
 
 func TestPeriodicCheck(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.CorruptCheckTime = 20 * time.Millisecond }})
 	writeEverywhere(t, e.via, "v")
 	old := e.rangeOf("k5").ReplicaOn(idOf(e.Nodes[2])).ReplicaId
@@ -84,6 +86,7 @@ func TestPeriodicCheck(t *testing.T) {
 }
 
 func TestCheckWithoutAMajorityOnlyRaisesTheAlarm(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 3, testcluster.Options{})
 	writeEverywhere(t, e.via, "v")
 	diverge(t, e.Nodes[1], "k0-one")
@@ -103,6 +106,7 @@ func TestCheckWithoutAMajorityOnlyRaisesTheAlarm(t *testing.T) {
 
 // Nodes compact at their own pace, and ranges change under the check.
 func TestCheckBlamesNobodyWhileTheStoreChanges(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 3, testcluster.Options{})
 	done := make(chan struct{})
 	go func() {
@@ -136,6 +140,7 @@ func TestCheckBlamesNobodyWhileTheStoreChanges(t *testing.T) {
 }
 
 func TestCheckIsForRoot(t *testing.T) {
+	t.Parallel()
 	n := startWithAuth(t, testcluster.Options{})
 	stream, err := adminpb.NewAdminClient(n.Client().ActiveConnection()).CheckRanges(withToken(t, n.as("u")), &adminpb.CheckRangesRequest{})
 	must(t)(nil, err)

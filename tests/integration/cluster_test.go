@@ -18,12 +18,18 @@ import (
 
 // TestThreeNodesAreOneEtcd: what is written through one node is read and watched through
 // every other, in the same order and with the same revisions.
-func TestThreeNodesAreOneEtcd(t *testing.T) { checkOneEtcd(t, 3) }
+func TestThreeNodesAreOneEtcd(t *testing.T) {
+	t.Parallel()
+	checkOneEtcd(t, 3)
+}
 
 // TestNodesWithoutReplicasServeAll: of six nodes three have no replica of any range, and one
 // none of the meta group. They
 // read pieces of others, and their watches live of the feeds of others.
-func TestNodesWithoutReplicasServeAll(t *testing.T) { checkOneEtcd(t, 6) }
+func TestNodesWithoutReplicasServeAll(t *testing.T) {
+	t.Parallel()
+	checkOneEtcd(t, 6)
+}
 
 func checkOneEtcd(t *testing.T, nodes int) {
 	c := testcluster.StartCluster(t, nodes, testcluster.Options{Splits: []string{"b", "c"}})
@@ -79,6 +85,7 @@ func checkOneEtcd(t *testing.T, nodes int) {
 // TestStopWithoutAMajority: where so few nodes are left that nobody can lead, one that stops
 // does not wait for another to take over.
 func TestStopWithoutAMajority(t *testing.T) {
+	t.Parallel()
 	c := testcluster.StartCluster(t, 4, testcluster.Options{Configure: func(cfg *config.Config) { cfg.ElectionTimeout = 50 * time.Second }})
 	if _, err := c.Nodes[0].Client().Put(t.Context(), "k", "v"); err != nil {
 		t.Fatal(err)
@@ -104,6 +111,7 @@ func TestStopWithoutAMajority(t *testing.T) {
 // TestAnyNodeHasALeaderMoved: each node is asked in turn to have each other lead, of those
 // that have the range and of those that do not, and the new one leads when it has answered.
 func TestAnyNodeHasALeaderMoved(t *testing.T) {
+	t.Parallel()
 	c := testcluster.StartCluster(t, 4, testcluster.Options{})
 	kv := c.Nodes[0].Client()
 	for i, asked := range c.Nodes {

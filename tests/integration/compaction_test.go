@@ -34,6 +34,7 @@ func (l lateFeeds) NewStream(ctx context.Context, desc *grpc.StreamDesc, method 
 // TestPhysicalCompactionEndsWhenFeedsCatchUp: on a node without replicas a compaction waits for
 // the feeds of other nodes. They may arrive after the last cut, in a cluster that is idle since.
 func TestPhysicalCompactionEndsWhenFeedsCatchUp(t *testing.T) {
+	t.Parallel()
 	released := make(chan struct{})
 	c := testcluster.StartCluster(t, 4, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 3 }, Tune: func(cfg *node.CoreConfig) {
 		connect := cfg.Connect

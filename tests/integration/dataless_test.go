@@ -12,6 +12,7 @@ import (
 
 // A proxy without data answers as the node does, and its watchers get the same.
 func TestProxyWithoutData(t *testing.T) {
+	t.Parallel()
 	n := testcluster.Start(t, testcluster.Options{Splits: []string{"k3", "k6"}})
 	p := testcluster.StartDataless(t, n, testcluster.DatalessOptions{ChunkBytes: 100})
 	there, here := n.Client(), p.Client()

@@ -11,6 +11,7 @@ import (
 )
 
 func TestEveryStartDisarmsForceNewCluster(t *testing.T) {
+	t.Parallel()
 	force := true
 	c := testcluster.StartCluster(t, 3, testcluster.Options{Configure: func(cfg *config.Config) { cfg.ForceNewCluster = force }})
 	n := c.Nodes[2]

@@ -31,6 +31,7 @@ func startAllButLast(t *testing.T, c *testcluster.Cluster) *testcluster.Node {
 // would be two majorities of one range. The node joins when the operator does what the error says,
 // and then any two of the five may die.
 func TestNodeWithOtherReplicasIsRefused(t *testing.T) {
+	t.Parallel()
 	forgotten := "n5"
 	c := testcluster.NewCluster(t, 5, testcluster.Options{Configure: func(cfg *config.Config) {
 		if cfg.Name == forgotten {
@@ -60,6 +61,7 @@ func TestNodeWithOtherReplicasIsRefused(t *testing.T) {
 // TestNodeWithAnotherTokenStaysOut: it is of another cluster. It waits for that one, its log says
 // whom it meets instead, and the others go on.
 func TestNodeWithAnotherTokenStaysOut(t *testing.T) {
+	t.Parallel()
 	warnings, log := observer.New(zap.WarnLevel)
 	c := testcluster.NewCluster(t, 3, testcluster.Options{
 		Configure: func(cfg *config.Config) {

@@ -40,6 +40,9 @@ func watchOverGateway(t *testing.T, p *testcluster.Process) net.Conn {
 // TestSilentWatchersOverTheGateway: many that wait, and some that do not read what there is for them, take bounded memory, and none when
 // they are gone.
 func TestSilentWatchersOverTheGateway(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	const waiting, deaf, values = 1000, 20, 100
 	p := testcluster.StartProcess(t, testcluster.ProcessOptions{Splits: []string{"m"}})
 	value := string(bytes.Repeat([]byte("v"), 256*kib))

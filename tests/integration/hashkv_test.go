@@ -14,6 +14,7 @@ import (
 // after it, and after a restart, which forgets the hash as it does in etcd. A store that an
 // earlier release compacted is in the last state.
 func TestMembersAgreeOnTheHashOfACompaction(t *testing.T) {
+	t.Parallel()
 	c := testcluster.StartCluster(t, 4, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 3 }})
 	wantEverywhere := func(when, want string) {
 		t.Helper()

@@ -57,6 +57,11 @@ var clusterLayouts = []layout{
 // see one etcd: the KV history is checked by porcupine and against the watch
 // over everything, and every watch for history/W1 to history/W9.
 func TestConcurrentHistories(t *testing.T) {
+	if testing.Short() {
+		w := workload{ks: keyspace{ranges: 7, keysPerRange: 6}, clients: 9, requests: 30, watchers: 3, splits: 10, nodes: 3}
+		w.run(t).check(t)
+		return
+	}
 	t.Run("while nothing fails", func(t *testing.T) {
 		w := workload{ks: keyspace{ranges: 64, keysPerRange: 3}, clients: 16, requests: 250, watchers: 8, splits: 40}
 		rec := w.run(t)

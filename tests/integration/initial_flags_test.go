@@ -10,6 +10,7 @@ import (
 )
 
 func TestMemberWithDataIgnoresInitialFlags(t *testing.T) {
+	t.Parallel()
 	var change func(*config.Config)
 	c := testcluster.StartCluster(t, 3, testcluster.Options{Configure: func(cfg *config.Config) {
 		if change != nil {

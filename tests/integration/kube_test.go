@@ -201,6 +201,7 @@ func unknown(err error) bool {
 // TestKubernetes runs two such servers with controllers on a cluster whose ranges are split,
 // whose revisions are compacted and whose leading node is stopped under them.
 func TestKubernetes(t *testing.T) {
+	t.Parallel()
 	c := testcluster.StartCluster(t, 3, testcluster.Options{Splits: []string{eventPrefix, podPrefix}})
 	leaves := c.Leader()
 	ctx, stop := context.WithCancel(t.Context())

@@ -78,6 +78,7 @@ func headRows(t *testing.T, n *testcluster.Node) (count int) {
 }
 
 func TestLargeValuesMoveAndFreeTheirSpace(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 4, testcluster.Options{Splits: []string{"m"}, Configure: func(c *config.Config) {
 		c.Replicas, c.QuotaBackendBytes = 3, 16*mib // a sixteenth of the quota is worth reclaiming
 	}})
@@ -102,6 +103,7 @@ func TestLargeValuesMoveAndFreeTheirSpace(t *testing.T) {
 }
 
 func TestLargeValuesAreCountedDefragmentedAndRestored(t *testing.T) {
+	t.Parallel()
 	const keys = 600
 	n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.QuotaBackendBytes = 64 * mib }})
 	c, ctx := n.Client(), t.Context()
@@ -138,6 +140,7 @@ func TestLargeValuesAreCountedDefragmentedAndRestored(t *testing.T) {
 }
 
 func TestCorruptBlobFileStopsOnlyItsRange(t *testing.T) {
+	t.Parallel()
 	n := testcluster.Start(t, testcluster.Options{Splits: []string{"m"}})
 	c := n.Client()
 	putObjects(t, c, "a", 100, 0)
@@ -180,6 +183,7 @@ func (s *slowBlobFS) wait(op errorfs.Op) error {
 }
 
 func TestColdReadDoesNotHoldUpOtherWrites(t *testing.T) {
+	t.Parallel()
 	disk := &slowBlobFS{release: make(chan struct{})}
 	release := sync.OnceFunc(func() { close(disk.release) })
 	defer release()
@@ -239,6 +243,9 @@ func (f meteredFile) Write(p []byte) (int, error) {
 
 // The store is several memtables large, is overwritten three times, and is compacted meanwhile.
 func TestLargeValuesAreWrittenFewTimes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	const keys, rounds, clients = 1600, 12, 16
 	fs := meteredFS{vfs.Default, new(atomic.Int64)}
 	n := testcluster.Start(t, testcluster.Options{FS: fs, Configure: func(c *config.Config) { c.EngineMemTableBytes = 2 * mib }})

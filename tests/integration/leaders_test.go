@@ -17,11 +17,13 @@ import (
 // TestLeadersEvenOut: after a start, when a node has died, and when it is back. Clients write
 // all the time, and notice nothing of leaders that move.
 func TestLeadersEvenOut(t *testing.T) {
+	t.Parallel()
 	testLeaderPlacement(t, planner.Config{GatherRanges: 100}, []int{3, 3, 3}, []int{4, 5})
 }
 
 // TestLeadersGather is the same while the sequencer's node never counts as busy.
 func TestLeadersGather(t *testing.T) {
+	t.Parallel()
 	testLeaderPlacement(t, planner.Config{BusyPercent: 1000}, []int{0, 0, 9}, []int{0, 9})
 }
 

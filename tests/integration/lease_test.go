@@ -31,6 +31,7 @@ func keysOf(kvs []*mvccpb.KeyValue) (keys []string) {
 // nothing else; also those of ranges that were split since they were put, and not those
 // that went to another lease.
 func TestARevokeEndsTheKeysOfALeaseInOneRevision(t *testing.T) {
+	t.Parallel()
 	n := testcluster.Start(t, testcluster.Options{Splits: []string{"c", "m"}})
 	c, ctx := n.Client(), t.Context()
 	grant := func(ttl int64) clientv3.LeaseID {
@@ -202,6 +203,7 @@ func TestALeaseExpiresUnlessItIsKeptAlive(t *testing.T) {
 // that is there is attached to a lease that lives, and every put that was acknowledged
 // under a lease that was never revoked is there.
 func TestRevokesRaceWithPutsAndSplits(t *testing.T) {
+	t.Parallel()
 	n := testcluster.Start(t, testcluster.Options{Splits: []string{"k3"}})
 	ctx := t.Context()
 	const writers, rounds = 8, 60
@@ -282,6 +284,7 @@ func attachmentsAgree(t *testing.T, c *clientv3.Client) {
 // The node is killed while puts with leases, revokes and grants of the same ids race: what
 // is there afterwards agrees.
 func TestLeasesSurviveKills(t *testing.T) {
+	t.Parallel()
 	n := testcluster.Start(t, testcluster.Options{Splits: []string{"k3", "k5"}})
 	ctx := t.Context()
 	const writers, kills = 6, 4

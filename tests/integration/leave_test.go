@@ -93,6 +93,7 @@ func TestNodeLeavesUnfelt(t *testing.T) {
 
 // TestMoveLeader: etcd/MA6.
 func TestMoveLeader(t *testing.T) {
+	t.Parallel()
 	c := testcluster.StartCluster(t, 3, testcluster.Options{})
 	from := c.Leader()
 	var other *testcluster.Node
@@ -129,6 +130,7 @@ func TestMoveLeader(t *testing.T) {
 // TestShortNodeDoesNotLead: a leader whose disk is nearly full, or that has no file descriptors
 // left, would refuse what the others can do. So one of them leads soon.
 func TestShortNodeDoesNotLead(t *testing.T) {
+	t.Parallel()
 	var short atomic.Int32 // the number of the node that is short
 	isShort := func(cfg *node.CoreConfig) func() bool {
 		name := filepath.Base(cfg.Engine.Dir)
@@ -187,6 +189,7 @@ func TestShortNodeDoesNotLead(t *testing.T) {
 // TestNodeWhoseDiskStandsStillDoesNotLead: nothing is written, and the others know all the same
 // that the node with the sequencer has no disk any more.
 func TestNodeWhoseDiskStandsStillDoesNotLead(t *testing.T) {
+	t.Parallel()
 	var stalled atomic.Pointer[string]
 	released := make(chan struct{})
 	c := testcluster.StartCluster(t, 3, testcluster.Options{Tune: func(cfg *node.CoreConfig) {

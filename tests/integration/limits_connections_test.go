@@ -40,6 +40,9 @@ func inParallel(n int, fn func(i int)) {
 // TestThousandConnections: each can write, read and watch; all together they
 // take bounded memory, and none when they are closed.
 func TestThousandConnections(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	const connections = 1000
 	p := testcluster.StartProcess(t, testcluster.ProcessOptions{Splits: []string{"c0500"}})
 	if _, err := p.Client().Put(t.Context(), "first", ""); err != nil {
@@ -139,6 +142,9 @@ func (b *breakable) cut() {
 // a large list is half sent, and while requests are under way, leave nothing
 // behind.
 func TestClientsGoneInTheMiddleOfStreams(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	const clients, values = 24, 48
 	p := testcluster.StartProcess(t, testcluster.ProcessOptions{Splits: []string{"v10", "v20", "v30"}})
 	kv := pb.NewKVClient(connect(t, p, 0))

@@ -39,6 +39,9 @@ func noise(seed uint64) []byte {
 // stream and in pages, and watched from the first revision on, in memory that
 // does not depend on how many there are.
 func TestLargeValuesByTheThousand(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	n := largeValues
 	if s := os.Getenv("HAWSER_LARGE_VALUES"); s != "" {
 		var err error

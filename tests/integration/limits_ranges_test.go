@@ -22,6 +22,9 @@ import (
 // sleep: no tick, no goroutine, no object in memory, while they still answer
 // reads (R10).
 func TestThousandRanges(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	const ranges, idleTicks = 1000, 40
 	n := testcluster.Start(t, testcluster.Options{
 		Configure: func(c *config.Config) {

@@ -223,6 +223,9 @@ func TestTenThousandWatchersOnOneConnection(t *testing.T) {
 // on its own connection too, get everything. When it reads at last, it has lost
 // nothing.
 func TestWatcherThatNeverReads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	const puts, size, writers = 1536, 64 * kib, 8
 	p := testcluster.StartProcess(t, testcluster.ProcessOptions{Splits: []string{"k3", "k6"}})
 	kv := pb.NewKVClient(connect(t, p, 0))

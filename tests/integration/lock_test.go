@@ -31,6 +31,7 @@ func splitAlong(n *testcluster.Node, wg *sync.WaitGroup, keys ...string) {
 // Clients of the Lock service exclude each other, whatever is split meanwhile, and leave
 // nothing behind.
 func TestTheLockServiceExcludes(t *testing.T) {
+	t.Parallel()
 	n := testcluster.Start(t, testcluster.Options{Splits: []string{"m"}})
 	var wg sync.WaitGroup
 	var inside, times atomic.Int64
@@ -87,6 +88,7 @@ func nothingUnder(t *testing.T, c *clientv3.Client, prefix string) {
 // Who waits for a lock and leaves, leaves no key behind; who asks under a lease that is
 // not there is told so; and the end of a lease gives its lock to the next.
 func TestWhoWaitsForALockCanLeave(t *testing.T) {
+	t.Parallel()
 	n := testcluster.Start(t, testcluster.Options{})
 	c, ctx := n.Client(), t.Context()
 	locks := lpb.NewLockClient(c.ActiveConnection())
@@ -169,6 +171,7 @@ func TestWhoWaitsForALockCanLeave(t *testing.T) {
 // The Election service: one is elected at a time, observers see each, and who resigns
 // gives way.
 func TestTheElectionService(t *testing.T) {
+	t.Parallel()
 	n := testcluster.Start(t, testcluster.Options{Splits: []string{"e/", "f"}})
 	c, ctx := n.Client(), t.Context()
 	elections := epb.NewElectionClient(c.ActiveConnection())

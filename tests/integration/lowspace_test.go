@@ -39,6 +39,7 @@ func (d *smallDisks) fill(t *testing.T, n *testcluster.Node) {
 }
 
 func TestLeaderThatIsLowOnSpaceFailsOnlyItsOwnClients(t *testing.T) {
+	t.Parallel()
 	disks := &smallDisks{FS: vfs.Default}
 	c := testcluster.StartCluster(t, 3, testcluster.Options{FS: disks})
 	ctx := bounded(t)
@@ -69,6 +70,7 @@ func TestLeaderThatIsLowOnSpaceFailsOnlyItsOwnClients(t *testing.T) {
 }
 
 func TestPutsFailWhenEveryReplicaIsLowOnSpace(t *testing.T) {
+	t.Parallel()
 	disks := &smallDisks{FS: vfs.Default}
 	c := testcluster.StartCluster(t, 2, testcluster.Options{FS: disks})
 	client, ctx := testcluster.StartProxy(t, testcluster.Options{}, c.PeerURL(0)).Client(), bounded(t)
@@ -86,6 +88,7 @@ func TestPutsFailWhenEveryReplicaIsLowOnSpace(t *testing.T) {
 
 // What fits etcd's quota must fit here, although the indexes repeat each key.
 func TestQuotaCountsLongKeysOnce(t *testing.T) {
+	t.Parallel()
 	const keys, keyBytes, valueBytes = 12_800, 100, 16
 	// etcd stores a 17-byte revision, a 16-byte page element and at least 10 bytes of encoding with each.
 	const leastInEtcd = keys * (keyBytes + valueBytes + 43)

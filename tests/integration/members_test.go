@@ -25,6 +25,7 @@ import (
 // (etcd/M4, etcd/M5, etcd/M7), and so are leader and term (etcd/MA2). A client that takes its
 // endpoints from there reaches every node.
 func TestAllNodesTellTheSameMembers(t *testing.T) {
+	t.Parallel()
 	c := testcluster.StartCluster(t, 3, testcluster.Options{})
 	var addresses []string
 	for _, n := range c.Nodes {
@@ -84,6 +85,7 @@ func TestAllNodesTellTheSameMembers(t *testing.T) {
 // TestNodeThatLostItsDiskDoesNotTakePart: it would vote again where it has voted, and lack
 // what it has acknowledged (etcd/M8). So it is no majority with a node that is left alone.
 func TestNodeThatLostItsDiskDoesNotTakePart(t *testing.T) {
+	t.Parallel()
 	c := testcluster.StartCluster(t, 3, testcluster.Options{})
 	alone, lost := c.Nodes[0].Inside().Core(), c.Nodes[1]
 	id := lost.Inside().Core().NodeID
@@ -111,6 +113,9 @@ func TestNodeThatLostItsDiskDoesNotTakePart(t *testing.T) {
 // away, and make a new cluster, as in etcd. The third has the only copy of what was written. It
 // says so and ends, and its data are as they were.
 func TestOldDataStaysOutOfAClusterMadeAnew(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	c := testcluster.StartCluster(t, 3, testcluster.Options{})
 	if _, err := c.Nodes[0].Client().Put(t.Context(), "old", "1"); err != nil {
 		t.Fatal(err)
@@ -173,6 +178,7 @@ func TestOldDataStaysOutOfAClusterMadeAnew(t *testing.T) {
 // TestNodeOutOfReachLeavesAClusterMadeAnew: it runs all the time, but those that lost their data
 // cannot ask it.
 func TestNodeOutOfReachLeavesAClusterMadeAnew(t *testing.T) {
+	t.Parallel()
 	c := testcluster.StartCluster(t, 3, testcluster.Options{})
 	losers, third := &testcluster.Cluster{Nodes: c.Nodes[:2]}, c.Nodes[2].Inside()
 	list, err := c.Nodes[2].Client().MemberList(t.Context())
@@ -208,6 +214,7 @@ func TestNodeOutOfReachLeavesAClusterMadeAnew(t *testing.T) {
 // TestOneNodeWithDataRefusesAllThatLostIt: two that start empty do not make a new cluster of
 // each other's word while the third, which knows them, can be asked.
 func TestOneNodeWithDataRefusesAllThatLostIt(t *testing.T) {
+	t.Parallel()
 	c := testcluster.StartCluster(t, 3, testcluster.Options{})
 	losers := &testcluster.Cluster{Nodes: c.Nodes[:2]}
 	losers.Each(func(n *testcluster.Node) { n.Kill(); n.Lose() })
@@ -221,6 +228,7 @@ func TestOneNodeWithDataRefusesAllThatLostIt(t *testing.T) {
 
 // TestNodeListSaysWhoAnswers, and who leads what, whichever node is asked.
 func TestNodeListSaysWhoAnswers(t *testing.T) {
+	t.Parallel()
 	c := testcluster.StartCluster(t, 3, testcluster.Options{Splits: []string{"m"}})
 	for _, k := range []string{"a", "z"} { // a range that sleeps has no leader
 		if _, err := c.Nodes[0].Client().Put(t.Context(), k, "1"); err != nil {

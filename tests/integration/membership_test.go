@@ -21,6 +21,9 @@ import (
 )
 
 func TestClusterGrowsToSevenAndShrinksToAJoinerWithoutClientErrors(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	e := startElastic(t, 1, testcluster.Options{})
 	finish := steadyLoad(t, e.Nodes[0])
 	for members := 2; members <= 7; members++ {
@@ -52,6 +55,7 @@ func TestClusterGrowsToSevenAndShrinksToAJoinerWithoutClientErrors(t *testing.T)
 }
 
 func TestFiveMembersSurviveAnyTwoFailures(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 5, testcluster.Options{})
 	e.wantReplicas(5, 0)
 	ids := []uint64{idOf(e.Nodes[3]), idOf(e.Nodes[4])}
@@ -67,6 +71,7 @@ func TestFiveMembersSurviveAnyTwoFailures(t *testing.T) {
 }
 
 func TestDeadMemberIsReplaced(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 3, testcluster.Options{})
 	writeEverywhere(t, e.via, "before")
 	dead := e.Nodes[2]
@@ -95,6 +100,7 @@ func TestDeadMemberIsReplaced(t *testing.T) {
 
 // A success of MemberPromote means that the new votes count at once.
 func TestPromotedMemberCountsAtOnce(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 2, testcluster.Options{})
 	promoted := e.grow()
 	e.Nodes[0].Kill()
@@ -102,6 +108,7 @@ func TestPromotedMemberCountsAtOnce(t *testing.T) {
 }
 
 func TestMemberRemovesItself(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 2, testcluster.Options{})
 	leader := e.Leader()
 	e.via = leader.Client()
@@ -114,6 +121,9 @@ func TestMemberRemovesItself(t *testing.T) {
 }
 
 func TestMemberFindsItsClusterAfterAllThatItKnewAreGone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	e := startElastic(t, 3, testcluster.Options{})
 	absent := e.Nodes[2]
 	absent.Close()
@@ -138,6 +148,7 @@ func TestMemberFindsItsClusterAfterAllThatItKnewAreGone(t *testing.T) {
 }
 
 func TestThreeReplicasStayThree(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 3 }})
 	spare := e.grow()
 	e.wantReplicas(3, 0)
@@ -151,6 +162,7 @@ func TestThreeReplicasStayThree(t *testing.T) {
 }
 
 func TestRemovalFinishesAfterAllNodesCrash(t *testing.T) {
+	t.Parallel()
 	// Snapshots are too slow to finish, so the removal waits for its replacement.
 	e := startElastic(t, 4, testcluster.Options{Configure: func(c *config.Config) { c.Replicas, c.SnapshotRateBytes = 3, 1 }})
 	writeEverywhere(t, e.via, "before")
@@ -188,6 +200,7 @@ func TestRemovalFinishesAfterAllNodesCrash(t *testing.T) {
 }
 
 func TestLearnerServesOnlyStatusAndSerializableReads(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 1, testcluster.Options{})
 	writeEverywhere(t, e.via, "v")
 	learner := e.add(true)
@@ -230,6 +243,7 @@ func TestLearnerServesOnlyStatusAndSerializableReads(t *testing.T) {
 }
 
 func TestMemberMovesToAnotherPeerURL(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 3, testcluster.Options{})
 	moving, address := e.Nodes[2], e.PeerURL(9)
 	must(t)(e.via.MemberUpdate(t.Context(), idOf(moving), []string{address}))
@@ -243,6 +257,7 @@ func TestMemberMovesToAnotherPeerURL(t *testing.T) {
 }
 
 func TestBadMemberRequestsChangeNothing(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 3, testcluster.Options{})
 	c, ctx := pb.NewClusterClient(e.via.ActiveConnection()), t.Context()
 	var learner *clientv3.MemberAddResponse
@@ -314,6 +329,7 @@ func TestRefusedAddLeavesThePeerPortClosed(t *testing.T) {
 
 // Founders that never started keep the cluster at version 1, and the first removal raises it.
 func TestTwoLostMembersDoNotBlockEachOthersRemoval(t *testing.T) {
+	t.Parallel()
 	e := &elastic{Cluster: testcluster.NewCluster(t, 5, testcluster.Options{}), t: t}
 	e.Each(func(n *testcluster.Node) {
 		if n != e.Nodes[3] && n != e.Nodes[4] {
@@ -335,6 +351,7 @@ func TestTwoLostMembersDoNotBlockEachOthersRemoval(t *testing.T) {
 
 // A removal replaces the token secret, which must not fail the call that asked for it.
 func TestRemovalSucceedsWithAuthentication(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 3, testcluster.Options{})
 	ctx := t.Context()
 	must(t)(e.via.UserAdd(ctx, "root", "secret"))

@@ -45,6 +45,9 @@ func beginMerge(t *testing.T, n *testcluster.Node, index int) (await func()) {
 
 // Clients write, read, compact and watch through three nodes while ranges merge and leaders move.
 func TestMergesUnderLoadKeepOneHistory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	w := workload{ks: keyspace{ranges: 8, keysPerRange: 4}, clients: 9, requests: 50, watchers: 3, nodes: 3}
 	for i := range 4 {
 		w.faults = append(w.faults, func(_ *recorder, n *testcluster.Node) { beginMerge(t, n, 5*i)() })
@@ -104,6 +107,7 @@ func wantLocalRanges(t *testing.T, n *testcluster.Node, ranges int) {
 }
 
 func TestMergeKeepsHistoryAndLeasesOverARestart(t *testing.T) {
+	t.Parallel()
 	cluster := testcluster.StartCluster(t, 3, testcluster.Options{Splits: []string{"k3", "k6"}})
 	c, d := cluster.Nodes[0].Client(), &mergeData{t: t, live: map[string]bool{}}
 	var leases []clientv3.LeaseID
@@ -152,6 +156,9 @@ func (w withheld) Send(group uint64, msgs []*raftpb.Message) {
 
 // A node answers the polls, but never receives the merge entry, and is then down for a while.
 func TestNodeThatMissedAMergeCatchesUp(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	for name, test := range map[string]struct {
 		snapshot bool
 		splits   []string

@@ -151,7 +151,10 @@ func modIs(key string, rev int64) *pb.Compare {
 
 // TestTransactionOverRangesIsAtomic: compares in one range decide on writes in
 // three others, and nobody ever sees one of the writes without the others.
-func TestTransactionOverRangesIsAtomic(t *testing.T) { onNodes(t, checkAtomic) }
+func TestTransactionOverRangesIsAtomic(t *testing.T) {
+	t.Parallel()
+	onNodes(t, checkAtomic)
+}
 
 func checkAtomic(t *testing.T, nodes int) {
 	r := startSplitRun(t, nodes, []string{"b", "c", "d"})
@@ -198,6 +201,7 @@ func checkAtomic(t *testing.T, nodes int) {
 // exactly what was there at the revision before, and nothing is there at its
 // own.
 func TestDeleteOverAllRangesIsOneRevision(t *testing.T) {
+	t.Parallel()
 	ks := keyspace{ranges: 16, keysPerRange: 4}
 	r := startSplitRun(t, 1, ks.splits())
 	for id := range 8 {
@@ -244,6 +248,7 @@ func (k keyspace) odd() []string {
 // TestReadOverAllRangesIsOneRevision: money that is moved between accounts in
 // many ranges is never seen twice or not at all, whichever way it is read.
 func TestReadOverAllRangesIsOneRevision(t *testing.T) {
+	t.Parallel()
 	ks := keyspace{ranges: 16, keysPerRange: 2}
 	const each = 100
 	r := startSplitRun(t, 1, ks.splits())
@@ -354,6 +359,7 @@ func readAccounts(ctx context.Context, c *kvClient, first int64) []*mvccpb.KeyVa
 // TestWatchOverAllRangesFromAnOldRevision: watchers that begin at the first
 // revision while writes and splits go on get every event, in order, once.
 func TestWatchOverAllRangesFromAnOldRevision(t *testing.T) {
+	t.Parallel()
 	ks := keyspace{ranges: 16, keysPerRange: 4}
 	r := startSplitRun(t, 1, ks.splits())
 	for id := range 8 {

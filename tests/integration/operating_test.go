@@ -50,6 +50,7 @@ func TestStopWithWatcherThatDoesNotRead(t *testing.T) {
 }
 
 func TestDebugVars(t *testing.T) {
+	t.Parallel()
 	n := testcluster.Start(t, testcluster.Options{})
 	status, body := probe(t, "tcp", n.Inside().ClientAddr(), "GET", "/debug/vars", "")
 	var vars struct {

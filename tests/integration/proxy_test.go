@@ -53,6 +53,7 @@ func proxyHTTP(t *testing.T, p *testcluster.Proxy, path, body string) string {
 }
 
 func TestStandaloneProxy(t *testing.T) {
+	t.Parallel()
 	cheap := testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }}
 	e := startElastic(t, 3, cheap)
 	awaitVersion2(t, e.Nodes)
@@ -174,6 +175,7 @@ func TestStandaloneProxy(t *testing.T) {
 
 // The proxy outlives all the members that it began with, and reads without a quorum.
 func TestProxyFollowsMembers(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 2, testcluster.Options{})
 	awaitVersion2(t, e.Nodes)
 	p := testcluster.StartProxy(t, testcluster.Options{}, e.PeerURL(0))
@@ -199,6 +201,7 @@ func TestProxyFollowsMembers(t *testing.T) {
 
 // A write that got its revision and then lost its quorum is in the proxy's frontier, and on no replica.
 func TestProxyReadsSerializablyBehindALostWrite(t *testing.T) {
+	t.Parallel()
 	e := startElastic(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 2 }})
 	awaitVersion2(t, e.Nodes)
 	p := testcluster.StartProxy(t, testcluster.Options{}, e.PeerURL(0))

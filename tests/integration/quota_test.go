@@ -19,6 +19,7 @@ import (
 )
 
 func TestSmallQuota(t *testing.T) {
+	t.Parallel()
 	const quota, size = 13 * 4 * kib, 4 * kib
 	random := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(random) // never fails
@@ -62,6 +63,7 @@ func TestSmallQuota(t *testing.T) {
 
 // Compression does not stretch a quota that is too large for the data to be measured by reading.
 func TestQuotaCountsUncompressedBytes(t *testing.T) {
+	t.Parallel()
 	const quota, size = 8 * mib, 128 * kib
 	client := testcluster.Start(t, testcluster.Options{Configure: func(cfg *config.Config) { cfg.QuotaBackendBytes = quota }}).Client()
 	var accepted, rejected atomic.Int64
@@ -87,6 +89,7 @@ func TestQuotaCountsUncompressedBytes(t *testing.T) {
 }
 
 func TestQuotaWhenPutsEnterAtNodeWithoutReplicas(t *testing.T) {
+	t.Parallel()
 	const quota, size = 256 * kib, 16 * kib
 	c := testcluster.StartCluster(t, 4, testcluster.Options{Configure: func(cfg *config.Config) {
 		cfg.QuotaBackendBytes, cfg.Replicas = quota, 3
@@ -112,6 +115,7 @@ func TestQuotaWhenPutsEnterAtNodeWithoutReplicas(t *testing.T) {
 
 // ramfs reports a size of zero.
 func TestFileSystemWithoutSize(t *testing.T) {
+	t.Parallel()
 	fs := vfs.NewMem()
 	n := testcluster.Start(t, testcluster.Options{FS: sizeless{fs}})
 	for range 2 {

@@ -12,6 +12,7 @@ import (
 // TestLeaderKnownAtStart: a node that comes back serves when it knows the leader, so that a
 // watch that requires one, as kube-apiserver's, goes on at once.
 func TestLeaderKnownAtStart(t *testing.T) {
+	t.Parallel()
 	c := testcluster.StartCluster(t, 3, testcluster.Options{})
 	for range 5 {
 		n := c.Nodes[0]

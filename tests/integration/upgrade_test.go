@@ -146,6 +146,7 @@ func awaitVersion(t *testing.T, nodes []*testcluster.Node, version placementpb.V
 }
 
 func TestNewClustersBeginAtTheNewestVersion(t *testing.T) {
+	t.Parallel()
 	if v := testcluster.Start(t, testcluster.Options{}).Inside().Core().Version.Current(); v != placementpb.MaxVersion {
 		t.Errorf("a node alone serves at version %d", v)
 	}
@@ -153,6 +154,7 @@ func TestNewClustersBeginAtTheNewestVersion(t *testing.T) {
 }
 
 func TestFinishUpgrade(t *testing.T) {
+	t.Parallel()
 	c := startAtVersion1(t, 3)
 	wantRefusal := func(err error, code codes.Code, text string) {
 		t.Helper()
@@ -217,6 +219,7 @@ func TestFinishUpgrade(t *testing.T) {
 
 // No other node verifies its tokens, so it needs no raise to have a secret.
 func TestNodeAloneHasASecretAtVersion1(t *testing.T) {
+	t.Parallel()
 	c := startAtVersion1(t, 1)
 	c.restart(0, 2)
 	token := c.login(0, "u")
@@ -233,6 +236,7 @@ func TestNodeAloneHasASecretAtVersion1(t *testing.T) {
 
 // A removed member keeps its copy of the secret, so what it signs must no longer count.
 func TestRemovalRotatesTheTokenSecret(t *testing.T) {
+	t.Parallel()
 	c := startAtVersion1(t, 3)
 	for i := range c.Nodes {
 		c.restart(i, 2)

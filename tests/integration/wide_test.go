@@ -20,6 +20,7 @@ import (
 // splits that each meets are bounded: on a slow machine there would be ever more
 // ranges, and ever more splits while they are latched.
 func TestWideTransactionsWhileRangesAreSplit(t *testing.T) {
+	t.Parallel()
 	const (
 		ranges   = 110
 		rounds   = 6
@@ -107,6 +108,7 @@ func TestWideTransactionsWhileRangesAreSplit(t *testing.T) {
 // than the range's worker evaluates is answered as any other, and takes the way
 // of those over several ranges; one that does not read so much does not.
 func TestTransactionThatReadsAWholeRange(t *testing.T) {
+	t.Parallel()
 	const keys = 100
 	n := testcluster.Start(t, testcluster.Options{Tune: func(c *node.CoreConfig) { c.Limits.MaxEvaluationRows = keys / 2 }})
 	router := n.Inside().Core().Router
