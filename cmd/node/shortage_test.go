@@ -62,6 +62,9 @@ func (d *shortDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 // requests are refused, or answered as ever, nothing is damaged, and all is served
 // when it has ended, without a restart.
 func TestShortageIsNoDamage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	for from := int64(0); ; from += 1 + from/4 {
 		var met int64
 		t.Run(fmt.Sprint(from), func(t *testing.T) { met = duringShortage(t, from) })

@@ -288,6 +288,9 @@ func TestWhatACrashLeavesIsServed(t *testing.T) {
 // TestGarbageBehindWhatIsSyncedIsForgiven: whatever stands behind it, a torn write,
 // zeros of a preallocation or an older log, was promised to nobody.
 func TestGarbageBehindWhatIsSyncedIsForgiven(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	dir := filepath.Join(t.TempDir(), "data")
 	n, c := startNode(t, dir)
 	for i := range 6 {

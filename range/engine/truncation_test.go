@@ -123,6 +123,9 @@ func TestLogTruncatedInARecordOfSeveralBlocksOpens(t *testing.T) {
 
 // A record that starts in the last bytes of a block begins with padding or with an empty chunk.
 func TestManifestRecordsAtTheEndOfABlock(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	const header = 7
 	for _, left := range []int{0, header - 1, header, header + 1} {
 		fs := vfs.NewMem()

@@ -87,6 +87,9 @@ func TestLeaderKeepsWhatFollowersLack(t *testing.T) {
 // the node, its entries go, and it gets a snapshot when it is back. Followers keep no
 // entries in memory, and a leader none while nothing happens.
 func TestDeadFollowerFillsNoDisk(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	for _, tt := range []struct {
 		name   string
 		max    uint64

@@ -139,6 +139,9 @@ func (t *ticket) String() string {
 // clients make them wait, and leave as they became free. What the table looks at for
 // one span grows with the logarithm of how many there are, not with their number.
 func TestConflictTableLooksAtFewNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	key := func(format string, args ...any) []byte { return fmt.Appendf(nil, format, args...) }
 	read := func(start, end []byte) access { return access{start: start, end: end} }
 	for _, tc := range []struct {

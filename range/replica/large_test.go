@@ -16,6 +16,9 @@ import (
 // keeps many large values. What the leader proposes it can read again, also after
 // a start.
 func TestALargeEntryIsRead(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	const ops, valueBytes = 46, 1500 << 10 // 67 MiB
 	link := &instantLink{next: 2}
 	n := &node{tb: t, id: 1, link: link, bigMemTable: true}

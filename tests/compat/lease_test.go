@@ -60,6 +60,9 @@ func compareSides(t *testing.T, reports [2][]string) {
 // its keys in one revision, and one that is renewed after the others. Times are not
 // compared: a lease lives for its TTL at least, that is all.
 func TestLeasesExpireInEtcdsOrder(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel()
 	var reports [2][]string
 	sides := leaseSides(t)

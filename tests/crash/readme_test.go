@@ -58,6 +58,9 @@ func readmeCommands(text string) (commands []readmeCommand) {
 // of the documented ones. The binaries are prebuilt, so make targets that only build or
 // test get a dry run.
 func TestReadmeCommandsWork(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	r := newReadmeRun(t)
 	var server, watch *backgroundCommand
 	for _, c := range readmeCommands(readText(t, filepath.Join(r.dir, "README.md"))) {

@@ -18,6 +18,9 @@ import (
 // what carries its revision without asking the sequencer: from its first answer on
 // none is below one that was given before, by this process or by an earlier one.
 func TestRevisionNeverFallsOverKills(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel()
 	const kills = 8
 	dir := filepath.Join(testcluster.Dir(t), "data")

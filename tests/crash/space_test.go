@@ -391,6 +391,9 @@ func fillDisk(t *testing.T, dir string, left int64) (name string) {
 // last byte. The server refuses puts in time; should it run into the end of the
 // disk after all, it ends loudly, and nothing acknowledged is lost.
 func TestFullFileSystem(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	mount := mountSmall(t, 768<<20)
 	dir := filepath.Join(mount, "data")
 	p := start(t, dir)

@@ -83,6 +83,9 @@ func startNamedCluster(t *testing.T, nodes int) (*testcluster.Cluster, []*peerNa
 // All members restart while their names lead elsewhere. They and a proxy serve again once the
 // names are right, although the wrong processes never close a connection.
 func TestClusterRecoversFromReusedAddresses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel()
 	c, names := startNamedCluster(t, 3)
 	awaitVersion2(t, c.Nodes)

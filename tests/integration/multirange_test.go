@@ -152,6 +152,9 @@ func modIs(key string, rev int64) *pb.Compare {
 // TestTransactionOverRangesIsAtomic: compares in one range decide on writes in
 // three others, and nobody ever sees one of the writes without the others.
 func TestTransactionOverRangesIsAtomic(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	t.Parallel()
 	onNodes(t, checkAtomic)
 }
