@@ -35,6 +35,14 @@ func NewGroup(runtime Runtime) *Group {
 	return &Group{runtime: runtime, ctx: ctx, cancel: cancel}
 }
 
+// RunAlone runs one task on the system runtime, and tells failed of its error. It returns the
+// task's group.
+func RunAlone(run func(*Task) error, failed func(error)) *Group {
+	g := NewGroup(System{})
+	g.GoChecked(run, failed)
+	return g
+}
+
 // Now returns the time on the group's clock.
 func (g *Group) Now() time.Time { return g.runtime.Now() }
 
@@ -66,6 +74,16 @@ func (g *Group) Go(f func(*Task)) {
 		}()
 		f(&Task{group: g, thread: thread})
 	}))
+}
+
+// GoChecked starts a task that may fail, and tells failed of its error unless the group has
+// stopped.
+func (g *Group) GoChecked(run func(*Task) error, failed func(error)) {
+	g.Go(func(t *Task) {
+		if err := run(t); err != nil && !t.Stopped() {
+			failed(err)
+		}
+	})
 }
 
 // Exec runs f as a task that never waits. It fits the exec argument of the router's calls.

@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -21,11 +22,12 @@ type Service struct {
 	cfg      Config
 	frontier *Frontier
 	hub      *Hub
-	kick     chan struct{}
-	work     chan struct{}
-	stop     context.CancelFunc
-	done     sync.WaitGroup
-	mu       struct {
+	// kick wakes the dispatcher, and each of work a reader of history.
+	kick background.Signal
+	work []background.Signal
+	// own is the group of Start.
+	own *background.Group
+	mu  struct {
 		sync.Mutex
 		streams map[*Stream]struct{}
 	}
@@ -69,8 +71,7 @@ func NewService(frontier *Frontier, cfg Config) *Service {
 		cfg:      cfg,
 		frontier: frontier,
 		hub:      NewHub(frontier, cfg.Limits),
-		kick:     make(chan struct{}, 1),
-		work:     make(chan struct{}, cfg.Readers),
+		work:     make([]background.Signal, cfg.Readers),
 	}
 	if cfg.EventsComplete != nil {
 		s.hub.eventsComplete = cfg.EventsComplete
@@ -78,23 +79,6 @@ func NewService(frontier *Frontier, cfg Config) *Service {
 	s.hub.demandChanged = cfg.DemandChanged
 	s.mu.streams = make(map[*Stream]struct{})
 	return s
-}
-
-// Start starts the service's goroutines; Stop ends them.
-func (s *Service) Start() {
-	ctx, cancel := context.WithCancel(context.Background())
-	s.stop = cancel
-	s.done.Add(1 + s.cfg.Readers)
-	go s.run(ctx)
-	for range s.cfg.Readers {
-		go s.read(ctx)
-	}
-}
-
-// Stop ends the service's goroutines and waits for them.
-func (s *Service) Stop() {
-	s.stop()
-	s.done.Wait()
 }
 
 // Frontier returns the frontier that the service emits by.
@@ -156,35 +140,9 @@ func (s *Service) AwaitsHistory() bool {
 	return s.hub.AwaitsHistory()
 }
 
-func (s *Service) wake() {
-	select {
-	case s.kick <- struct{}{}:
-	default:
-	}
-}
+func (s *Service) wake() { s.kick.Notify() }
 
-func (s *Service) run(ctx context.Context) {
-	defer s.done.Done()
-	ticker := time.NewTicker(s.cfg.ProgressInterval)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-s.kick:
-			s.Step()
-		case <-ticker.C:
-			s.mu.Lock()
-			for st := range s.mu.streams {
-				st.ProgressTick()
-			}
-			s.mu.Unlock()
-		}
-	}
-}
-
-// Step emits what the frontier allows. Start's goroutine does it whenever there
-// is news; a simulation calls it instead of Start.
+// Step emits what the frontier allows. A task does it whenever there is news.
 func (s *Service) Step() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -193,50 +151,16 @@ func (s *Service) Step() {
 }
 
 func (s *Service) wakeReadersLocked() {
-	for range min(len(s.hub.tasks), s.cfg.Readers) {
-		select {
-		case s.work <- struct{}{}:
-		default:
-			return
-		}
+	if len(s.hub.tasks) == 0 {
+		return
+	}
+	for i := range s.work {
+		s.work[i].Notify()
 	}
 }
-
-// read carries out reads of history, one after the other.
-func (s *Service) read(ctx context.Context) {
-	defer s.done.Done()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-s.work:
-		}
-		for ctx.Err() == nil {
-			began := time.Now()
-			if !s.ReadHistory() {
-				break
-			}
-			s.rest(ctx, time.Since(began))
-		}
-	}
-}
-
-// rest lets watchers gather for the next read for as long as the last one took:
-// those of a client that creates one after the other would each find a reader
-// free, and share nothing. So trickles of them cost half of a reader's time at
-// most, and those that come when nothing is read do not wait.
-func (s *Service) rest(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(min(d, maxRest)):
-	}
-}
-
-const maxRest = 100 * time.Millisecond
 
 // ReadHistory carries out one read of history for watchers that are behind and
-// reports whether there was one. Start's goroutines do it; a simulation calls it
-// instead.
+// reports whether there was one. The tasks of the readers do it.
 func (s *Service) ReadHistory() bool {
 	s.mu.Lock()
 	task, ok := s.hub.NextTask()

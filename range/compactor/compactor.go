@@ -4,7 +4,6 @@
 package compactor
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -13,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/range/shortage"
 )
 
@@ -68,20 +68,20 @@ type Config struct {
 	// Hurry says that room is short: nothing is spread or put off. May be nil.
 	Hurry func() bool
 	// Stepped is told how long a step took, and Finished how long a compaction did,
-	// rests included. Under Start only. Both or none.
+	// rests included. Under Run only. Both or none.
 	Stepped, Finished func(time.Duration)
 	Logger            *zap.Logger
 }
 
 // Compactor is a state machine in small steps: Request names the compacted
-// revision, Step does a bounded part of what is to be done. Start drives it
-// with a goroutine; a simulation calls Step itself. Safe for concurrent use,
+// revision, Step does a bounded part of what is to be done. Run drives it.
+// Safe for concurrent use,
 // except that one caller at a time may Step.
 type Compactor struct {
 	cfg  Config
-	kick chan struct{}
-	stop context.CancelFunc
-	done chan struct{}
+	kick background.Signal
+	// own is the group of Start.
+	own *background.Group
 	// preparing is true between the steps of a Preparer, which are not spread.
 	preparing atomic.Bool
 	// stepping is held during a step.
@@ -119,7 +119,7 @@ func New(cfg Config) *Compactor {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
-	return &Compactor{cfg: cfg, kick: make(chan struct{}, 1)}
+	return &Compactor{cfg: cfg}
 }
 
 // Request tells the compacted revision. It only grows.
@@ -146,12 +146,7 @@ func (c *Compactor) Again() {
 }
 
 // Kick has the compactor look whether it can go on: the frontier moved.
-func (c *Compactor) Kick() {
-	select {
-	case c.kick <- struct{}{}:
-	default:
-	}
-}
+func (c *Compactor) Kick() { c.kick.Notify() }
 
 // Waiting says whether a compaction waits for the frontier or is under way.
 func (c *Compactor) Waiting() bool {
@@ -296,100 +291,3 @@ func (c *Compactor) Awaited() bool {
 
 // urgent says whether somebody waits for the removal, or room is short.
 func (c *Compactor) urgent() bool { return c.Awaited() || c.cfg.Hurry != nil && c.cfg.Hurry() }
-
-// shortagePause is the time between two attempts while the machine is short of
-// something.
-const shortagePause = 100 * time.Millisecond
-
-// maxPause bounds the pause between steps that are spread.
-const maxPause = 100 * time.Millisecond
-
-// pause is how long to rest after a step that took so long, if what is left of
-// the compaction should take so long.
-func (c *Compactor) pause(took, left time.Duration) time.Duration {
-	if c.cfg.Pause < 0 {
-		return 0
-	}
-	pause := max(c.cfg.Pause, 2*took)
-	if c.urgent() || c.preparing.Load() {
-		return pause
-	}
-	steps := c.cfg.Store.Backlog()/int64(c.cfg.BatchLimit) + 1
-	return max(pause, min(left/time.Duration(steps)-took, maxPause))
-}
-
-// Start drives the compactor with a goroutine until Stop. failed is called
-// with a fault of the engine.
-func (c *Compactor) Start(failed func(error)) {
-	ctx, cancel := context.WithCancel(context.Background())
-	c.stop = cancel
-	c.done = make(chan struct{})
-	go func() {
-		defer close(c.done)
-		short := false
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-c.kick:
-			}
-			var target int64
-			var since, end time.Time
-			for ctx.Err() == nil {
-				began, finished := time.Now(), c.finished()
-				if since.IsZero() {
-					since = began
-				}
-				more, err := c.Step()
-				if shortage.Is(err) {
-					if !short {
-						c.cfg.Logger.Warn("compaction paused by resource exhaustion", zap.Error(err))
-					}
-					short = true
-					select {
-					case <-ctx.Done():
-					case <-time.After(shortagePause):
-					}
-					continue
-				}
-				if err != nil {
-					failed(err)
-					return
-				}
-				short = false
-				done := c.finished() > finished
-				if c.cfg.Stepped != nil && (more || done) {
-					c.cfg.Stepped(time.Since(began))
-				}
-				if done {
-					if c.cfg.Finished != nil {
-						c.cfg.Finished(time.Since(since))
-					}
-					since = time.Time{}
-				}
-				if !more {
-					break
-				}
-				if t := c.cfg.Store.Forgotten(); t != target {
-					target, end = t, began.Add(c.cfg.Spread)
-				}
-				if pause := c.pause(time.Since(began), time.Until(end)); pause > 0 {
-					select {
-					case <-ctx.Done():
-					case <-time.After(pause):
-					}
-				}
-			}
-		}
-	}()
-}
-
-// Stop ends the goroutine and the waiting. What is not removed yet is removed
-// after the next start.
-func (c *Compactor) Stop() {
-	if c.stop != nil {
-		c.stop()
-		<-c.done
-	}
-	c.finish(0, ErrStopped)
-}

@@ -4,13 +4,13 @@
 package materialiser
 
 import (
-	"context"
 	"fmt"
 	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/shortage"
 )
@@ -45,13 +45,12 @@ type Config struct {
 	Logger  *zap.Logger
 }
 
-// Materialiser is a state machine in small steps. Start drives it with a goroutine;
-// a simulation calls Step itself. Kick is safe for concurrent use.
+// Materialiser is a state machine in small steps. Run drives it. Kick is safe for concurrent use.
 type Materialiser struct {
-	cfg    Config
-	kick   chan struct{}
-	stop   context.CancelFunc
-	done   chan struct{}
+	cfg  Config
+	kick background.Signal
+	// own is the group of Start.
+	own    *background.Group
 	failed atomic.Bool
 }
 
@@ -72,17 +71,13 @@ func New(cfg Config) *Materialiser {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
-	return &Materialiser{cfg: cfg, kick: make(chan struct{}, 1)}
+	return &Materialiser{cfg: cfg}
 }
 
 // Kick says that something may be pending. It does not block.
 func (m *Materialiser) Kick() {
-	if m.cfg.Store.Pending() == 0 {
-		return
-	}
-	select {
-	case m.kick <- struct{}{}:
-	default:
+	if m.cfg.Store.Pending() > 0 {
+		m.kick.Notify()
 	}
 }
 
@@ -123,63 +118,23 @@ func (m *Materialiser) pause(took time.Duration) time.Duration {
 	return max(m.cfg.Pause, took)
 }
 
-// shortagePause is the time between two attempts while the machine is short of
-// something.
-const shortagePause = 100 * time.Millisecond
-
-// Start drives the materialiser with a goroutine until Stop. failed is called with a
-// fault of the engine.
-func (m *Materialiser) Start(failed func(error)) {
-	ctx, cancel := context.WithCancel(context.Background())
-	m.stop = cancel
-	m.done = make(chan struct{})
-	go func() {
-		defer close(m.done)
-		short := false
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-m.kick:
-			}
-			for ctx.Err() == nil {
-				began := time.Now()
-				more, err := m.Step()
-				if shortage.Is(err) {
-					if !short {
-						m.cfg.Logger.Warn("large deletion paused by resource exhaustion", zap.Error(err))
-					}
-					short = true
-					select {
-					case <-ctx.Done():
-					case <-time.After(shortagePause):
-					}
-					continue
-				}
-				if err != nil {
-					failed(err)
-					return
-				}
-				short = false
-				if !more {
-					break
-				}
-				if pause := m.pause(time.Since(began)); pause > 0 {
-					select {
-					case <-ctx.Done():
-					case <-time.After(pause):
-					}
-				}
-			}
-		}
-	}()
+// Run writes out deletions until the task's group stops, or until the engine fails, whose fault
+// it returns.
+func (m *Materialiser) Run(t *background.Task) error {
 	m.Kick()
+	return background.Paced{
+		Wake: &m.kick, Step: m.Step, Pause: m.pause, Transient: shortage.Is,
+		Retrying: func(err error) { m.cfg.Logger.Warn("large deletion paused by resource exhaustion", zap.Error(err)) },
+	}.Run(t)
 }
 
-// Stop ends the goroutine. What is not written out is after the next start.
+// Start calls Run on a goroutine until Stop. failed is called with a fault of the engine.
+func (m *Materialiser) Start(failed func(error)) { m.own = background.RunAlone(m.Run, failed) }
+
+// Stop ends what Start began. The rest is written out after the next start.
 func (m *Materialiser) Stop() {
-	if m.stop != nil {
-		m.stop()
-		<-m.done
+	if m.own != nil {
+		m.own.Stop()
+		m.own.Wait()
 	}
 }
