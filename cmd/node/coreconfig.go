@@ -122,11 +122,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		Sequencer: sequencer.Config{
 			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: atLeast(5 * time.Second), UpgradeTicks: atLeast(3 * time.Second), PromoteTicks: ticks(time.Minute),
 			TickMillis: c.HeartbeatInterval.Milliseconds(), SeparateLeaseTicks: true,
-			Leases: lease.Config{
-				TickMillis: leaseTick.Milliseconds(), ExtensionMillis: c.ElectionTimeout.Milliseconds(),
-				// One and a half election timeouts, in whole seconds (etcd/L2).
-				MinTTL: int64((3*c.ElectionTimeout/2 + time.Second - 1) / time.Second),
-			},
+			Leases: LeaseConfig(c.ElectionTimeout),
 		},
 		Limits: replica.Limits{
 			IdleTicks: ticks(30 * time.Second), SilentTicks: atLeast(5 * time.Second), RetryTicks: ticks(500 * time.Millisecond),
@@ -136,6 +132,15 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		Compactor: compactor.Config{
 			BatchLimit: c.CompactionBatchLimit, Pause: c.CompactionSleepInterval, GraceTicks: atLeast(10 * time.Second),
 		},
+	}
+}
+
+// LeaseConfig returns the settings of the lease clock, for a sequencer with SeparateLeaseTicks.
+func LeaseConfig(electionTimeout time.Duration) lease.Config {
+	return lease.Config{
+		TickMillis: leaseTick.Milliseconds(), ExtensionMillis: electionTimeout.Milliseconds(),
+		// One and a half election timeouts, in whole seconds (etcd/L2).
+		MinTTL: int64((3*electionTimeout/2 + time.Second - 1) / time.Second),
 	}
 }
 

@@ -113,20 +113,6 @@ func (n *Node) run(ctx context.Context) error {
 func (n *Node) begin(ctx context.Context) error {
 	c := n.core
 	c.Store.Start(context.WithoutCancel(ctx))
-	c.Watch.Start()
-	faulted := func(what string) func(error) {
-		return func(err error) {
-			if isDamage(err) {
-				c.Integrity.Report(what, err)
-				return
-			}
-			if c.Err() == nil { // else watchStore tells
-				n.fail(err)
-			}
-		}
-	}
-	c.Compactor.Start(faulted("compaction, which has stopped"))
-	c.Materialiser.Start(faulted("a large deletion, which has stopped"))
 	c.StartTasks(n.tasks, n.fail)
 	n.background(n.watchStore)
 	// Probes are answered before anything that waits for other nodes.
@@ -142,7 +128,6 @@ func (n *Node) begin(ctx context.Context) error {
 		return err
 	}
 	c.StartMemberTasks(n.tasks)
-	n.background(n.reportStatistics)
 	close(ready)
 	return nil
 }

@@ -46,12 +46,6 @@ func (c *Core) ReportStatistics() (stop func()) {
 	return c.Statistics.Stop
 }
 
-// reportStatistics runs the monitor until the node stops.
-func (n *Node) reportStatistics() {
-	defer n.core.ReportStatistics()()
-	<-n.stopping
-}
-
 // monitoredNode implements stats.Node.
 type monitoredNode struct {
 	c *Core

@@ -129,12 +129,10 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	n.tasks.Stop()
 	c.Router.Stop()
 	c.Compactor.Stop()
-	c.Materialiser.Stop()
 	c.Store.Stop()
 	c.Cluster.Ranges.Close()
 	c.Client.Stop()
 	n.peering.stop()
-	c.Watch.Stop()
 	n.running.Wait()
 	n.tasks.Wait()
 	<-drainDelegated(c.Router) // they may have views of the engine

@@ -29,6 +29,18 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	c.Members.Start(g, fail)
 	c.Placement.Start(g)
 	c.expirer.Start(g)
+	c.Watch.StartTasks(g)
+	faulted := func(what string) func(error) {
+		return func(err error) {
+			if isDamage(err) {
+				c.Integrity.Report(what, err)
+			} else if c.Err() == nil { // otherwise the store reports the fault
+				fail(err)
+			}
+		}
+	}
+	g.GoChecked(c.Compactor.Run, faulted("compaction, which has stopped"))
+	g.GoChecked(c.Materialiser.Run, faulted("a large deletion, which has stopped"))
 	if c.cfg.Sequencer.SeparateLeaseTicks {
 		g.Every(leaseTick, func(*background.Task) { c.Placement.TickLeases() })
 	}
@@ -49,6 +61,10 @@ func (c *Core) StartMemberTasks(g *background.Group) {
 	periodicCheckOf(c).Start(g)
 	startAutoCompaction(g, &c.cfg, c.Router)
 	c.watchdog().Start(g)
+	g.Go(func(t *background.Task) {
+		defer c.ReportStatistics()()
+		t.Sleep(background.Forever)
+	})
 	enforceQuota(c, g)
 	c.Leaders.Start(g)
 	c.pulse.Start(g)

@@ -326,6 +326,9 @@ func (wt *simWatch) open(rev, compacted int64) {
 		wt.From = wt.next
 	}
 	wt.conn, wt.promised = wt.node.front().Watch.Open(), 0
+	if wt.c.id%2 == 1 {
+		wt.conn.RequireLeader()
+	}
 	var end []byte
 	if wt.End != "" {
 		end = []byte(wt.End)
@@ -367,6 +370,12 @@ func (wt *simWatch) take() {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	out, err := wt.conn.Next(ctx)
+	if errors.Is(err, watch.ErrStalled) && !w.checker.calm {
+		w.stats.Stalled++
+		wt.conn.Close()
+		wt.conn, wt.node, wt.asks = nil, nil, false
+		return
+	}
 	if err != nil && !errors.Is(err, context.Canceled) {
 		w.fail = fmt.Errorf("watch %s: %w", wt.Name, err)
 		return

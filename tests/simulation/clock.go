@@ -11,6 +11,8 @@ type timeline struct {
 	now    time.Duration
 	timers timers
 	seq    int
+	// resumed counts the turns of background tasks.
+	resumed int
 }
 
 type timer struct {

@@ -84,7 +84,7 @@ func (w *world) turn() error {
 		}
 	}
 	for range 1 + w.rng.IntN(maxTimers) {
-		w.time.fire()
+		w.fire()
 	}
 	return w.checkNow()
 }

@@ -105,6 +105,7 @@ func (n *simNode) start() error {
 	}
 	life := n.life
 	n.tasks = newTaskRuntime(n.clock, func(d time.Duration, f func()) func() { return n.afterIn(life, d, f) })
+	n.tasks.delay = n.w.schedulingDelay
 	cfg := n.config()
 	n.w.tuneWritePath(&cfg)
 	if n.cpu = newCPU(&n.w.time, n.w.opt.Shards); n.w.sizer != nil {
@@ -130,7 +131,6 @@ func (n *simNode) start() error {
 	core.StartMemberTasks(n.tasks.group)
 	n.startMembership()
 	if n.w.mover != nil {
-		core.ReportStatistics() // it ends with the node's timers
 		n.eraseListed()
 		if err := n.checkCounts(); err != nil {
 			return err
@@ -226,7 +226,8 @@ func (n *simNode) config() node.CoreConfig {
 				o.MemTableSize = 4 << 20
 			},
 		},
-		Sequencer: sequencer.Config{MinRangeMaxBytes: smallRangeBytes}, PlanningDelay: w.planningDelay,
+		Sequencer:     sequencer.Config{MinRangeMaxBytes: smallRangeBytes, SeparateLeaseTicks: true, Leases: node.LeaseConfig(10 * tickInterval)},
+		PlanningDelay: w.planningDelay,
 		Store: store.Config{
 			ManualSync: true, Shards: w.opt.Shards, MetaShard: true, TickInterval: tickInterval,
 			FreeBytes: func() (uint64, error) {
@@ -259,16 +260,17 @@ func (n *simNode) config() node.CoreConfig {
 			return n.afterIn(life, d, f)
 		}, Go: func(f func()) { n.afterIn(life, 0, f) }},
 		KeepEntries: w.opt.KeepEntries, MaxLogBytes: w.opt.MaxLogBytes,
-		Leaders:      w.leaderPlan(),
-		ProbeDisk:    n.probeDisk,
-		QuotaBytes:   w.opt.QuotaBytes,
-		Founding:     n.founding(),
-		Replicas:     w.opt.Replicas,
-		MaxVersion:   w.opt.MaxVersion,
-		Boundaries:   w.opt.Boundaries,
-		Connect:      n.connect,
-		Compactor:    compactor.Config{BatchLimit: 7},
-		Materialiser: materialiser.Config{StepKeys: 1},
+		Leaders:        w.leaderPlan(),
+		ProbeDisk:      n.probeDisk,
+		QuotaBytes:     w.opt.QuotaBytes,
+		Founding:       n.founding(),
+		Replicas:       w.opt.Replicas,
+		MaxVersion:     w.opt.MaxVersion,
+		Boundaries:     w.opt.Boundaries,
+		Connect:        n.connect,
+		Compactor:      compactor.Config{BatchLimit: 7},
+		Materialiser:   materialiser.Config{StepKeys: 1, Pause: 50 * time.Millisecond},
+		AutoCompaction: w.compactionPolicy(),
 	}
 }
 

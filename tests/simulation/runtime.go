@@ -18,7 +18,9 @@ var startTime = time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
 type taskRuntime struct {
 	clock clock
 	// after sets a timer that waits while the process is paused and dies with it.
-	after   func(d time.Duration, f func()) (stop func())
+	after func(d time.Duration, f func()) (stop func())
+	// delay returns how long a task that can run waits for a core. Nil: not at all.
+	delay   func() time.Duration
 	group   *background.Group
 	threads []*coroutine
 }
@@ -60,17 +62,27 @@ func (r *taskRuntime) stop() {
 	}
 }
 
+const maxSpin = 20 * time.Millisecond
+
 // coroutine implements background.Thread.
 type coroutine struct {
 	runtime          *taskRuntime
 	next             func() (struct{}, bool)
 	yield            func(struct{}) bool
 	parked, unparked bool
+	// spin is how long its next wait of zero lasts.
+	spin time.Duration
 	// cancel withdraws the pending resumption. It is nil if there is none.
 	cancel func()
 }
 
 func (c *coroutine) Park(timeout time.Duration) (timedOut bool) {
+	// Work takes no simulated time, so a task that retries without a pause would stop the clock.
+	if timeout == 0 {
+		timeout, c.spin = c.spin, min(2*c.spin+time.Microsecond, maxSpin)
+	} else {
+		c.spin = 0
+	}
 	if !c.unparked {
 		if timeout != background.Forever {
 			c.resumeAfter(timeout)
@@ -85,7 +97,11 @@ func (c *coroutine) Park(timeout time.Duration) (timedOut bool) {
 
 func (c *coroutine) Unpark() {
 	if c.parked && !c.unparked {
-		c.resumeAfter(0)
+		var delay time.Duration
+		if c.runtime.delay != nil {
+			delay = c.runtime.delay()
+		}
+		c.resumeAfter(delay)
 	}
 	c.unparked = true
 }
@@ -111,8 +127,34 @@ func (c *coroutine) withdraw() {
 
 func (c *coroutine) resume() {
 	c.withdraw()
+	c.runtime.clock.line.resumed++
 	if _, parked := c.next(); !parked {
 		r := c.runtime
 		r.threads = slices.DeleteFunc(r.threads, func(other *coroutine) bool { return other == c })
+	}
+}
+
+// schedulingDelay is how long a task waits for a core. It only waits while there are faults.
+func (w *world) schedulingDelay() time.Duration {
+	if !w.opt.Faults {
+		return 0
+	}
+	switch p := w.rng.IntN(16); {
+	case p == 0:
+		return w.upTo(300 * time.Millisecond)
+	case p < 8:
+		return w.upTo(20 * time.Millisecond)
+	}
+	return 0
+}
+
+// fire lets the next timer fire. After a task it usually goes on, so that idle tasks do not use
+// up the steps of a run.
+func (w *world) fire() {
+	for {
+		resumed := w.time.resumed
+		if w.time.fire(); w.time.resumed == resumed || w.rng.IntN(8) == 0 {
+			return
+		}
 	}
 }

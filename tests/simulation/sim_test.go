@@ -150,6 +150,7 @@ func TestSimulatedCluster(t *testing.T) {
 		"message of a remote feed":     s.Fed,
 		"previous version in a feed":   s.FedPrevious,
 		"previous version in history":  s.HistoryPrevious,
+		"stalled watch":                s.Stalled,
 		"fence":                        s.Fenced,
 		"witness":                      s.Witnessed,
 		"delegated request":            s.Delegated,

@@ -44,6 +44,8 @@ type Stats struct {
 	// Fenced counts the polls of new sequencers' fences, and Witnessed the answers to probes.
 	// Delegated requests ran on another node. Unordered latches were requested all at once.
 	Fenced, Witnessed, Delegated, Unordered int
+	// Stalled watch streams were ended by their node.
+	Stalled int
 	// SequencerCrashes hit the node of the sequencer, LeaderCrashes one that led a range.
 	SequencerCrashes, LeaderCrashes int
 	// Wiped nodes lost their disks; TurnedAway of them were refused when they came back.
@@ -175,6 +177,7 @@ func (s *Stats) add(o Stats) {
 		{&s.Added, o.Added}, {&s.Promoted, o.Promoted}, {&s.Removed, o.Removed}, {&s.Lost, o.Lost}, {&s.Noticed, o.Noticed},
 		{&s.AutomaticSplits, o.AutomaticSplits}, {&s.AutomaticSplitsUnderFaults, o.AutomaticSplitsUnderFaults},
 		{&s.AutomaticMerges, o.AutomaticMerges}, {&s.ManualBoundaries, o.ManualBoundaries},
+		{&s.Stalled, o.Stalled},
 		{&s.Fenced, o.Fenced}, {&s.Witnessed, o.Witnessed}, {&s.Delegated, o.Delegated}, {&s.Unordered, o.Unordered},
 		{&s.SequencerCrashes, o.SequencerCrashes}, {&s.LeaderCrashes, o.LeaderCrashes},
 	} {

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"github.com/hawser-kv/hawser/placement/autocompact"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/tests/history"
@@ -93,6 +94,8 @@ type Options struct {
 	Leases bool
 	// Auth has some clients be users whose permissions change.
 	Auth bool
+	// AutoCompaction is the window of periodic auto-compaction; 0: none.
+	AutoCompaction time.Duration
 	// MaxVersion is the cluster version; 0: the newest.
 	MaxVersion placementpb.Version
 	// Plant is a bug to be found by the checkers.
@@ -264,7 +267,7 @@ func (w *world) step() error {
 		_, err := n.core.Store.SyncNext(n.worker())
 		return n.faulted(err)
 	case p < 670:
-		w.time.fire()
+		w.fire()
 	case p < 740:
 		n.core.Watch.Step()
 	case p < 760:
@@ -317,9 +320,9 @@ func (w *world) quiesce(done func() bool) error {
 			if w.time.now-began > restWithin {
 				break
 			}
-			w.time.fire()
+			w.fire()
 		} else if i%8 == 6 {
-			w.time.fire()
+			w.fire()
 		}
 		for _, n := range w.nodes {
 			if n.down {
@@ -359,7 +362,8 @@ func (w *world) healed() {
 	}
 }
 
-// quiesce does the ith step towards rest.
+// quiesce does the ith step towards rest. Background work is left to the node's tasks, so a lost
+// wake-up shows.
 func (n *simNode) quiesce(i int) (err error) {
 	s := n.core.Store
 	switch i % 8 {
@@ -370,13 +374,6 @@ func (n *simNode) quiesce(i int) (err error) {
 	case 4:
 		for shard := 0; shard < s.Workers() && err == nil; shard++ {
 			_, err = s.SyncNext(shard)
-		}
-	case 5:
-		n.core.Watch.Step()
-		n.core.Watch.ReadHistory()
-	case 7:
-		if err = n.materialise(); err == nil {
-			_, err = n.core.Compactor.Step()
 		}
 	}
 	return err
@@ -505,4 +502,11 @@ func (w *world) close() error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+func (w *world) compactionPolicy() *autocompact.Policy {
+	if w.opt.AutoCompaction == 0 {
+		return nil
+	}
+	return autocompact.Periodic(w.opt.AutoCompaction)
 }
