@@ -120,10 +120,11 @@ func (e *Engine) rewriteBlobFiles(ctx context.Context, share float64) error {
 			return ctx.Err()
 		case <-poll.C:
 		}
+		// The metrics come first, because they also count a rewrite that has just failed.
+		m = e.DB.Metrics()
 		if paused, err := e.separation.paused(); paused {
 			return err
 		}
-		m = e.DB.Metrics()
 		if blobGarbageShare(m) <= share || m.Compact.BlobFileRewriteCount >= enough {
 			break
 		}
