@@ -52,8 +52,6 @@ func (n *simNode) startMembership() {
 	w := n.w
 	if w.clustered() {
 		n.core.Admission.Start(n.tasks.group, n.carry)
-	}
-	if w.operator != nil {
 		n.addresses = transport.NewAddresses(n.core.Locate)
 	}
 	if w.opt.KeepRemoved {
@@ -101,12 +99,8 @@ func (n *simNode) meets(other *simNode) bool {
 	return other.knows(n) && other.introduceTo(n) && met
 }
 
-// nodeOf returns the index of the node with a replica, or -1 if this node cannot reach it. While
-// the members are fixed, replicas are numbered as the nodes are, from 1.
+// nodeOf returns the index of the node with a replica, or -1 if this node cannot reach it.
 func (n *simNode) nodeOf(group, replica uint64) int {
-	if n.addresses == nil {
-		return int(replica) - 1
-	}
 	id := n.addresses.Node(group, replica)
 	if n.core.Members.List().Get(id) == nil || id > uint64(len(n.w.nodes)) {
 		return -1
@@ -117,5 +111,5 @@ func (n *simNode) nodeOf(group, replica uint64) int {
 // accepts reports whether the node takes a Raft message of a replica on another node.
 func (n *simNode) accepts(from int, group, replica uint64) bool {
 	sender := n.w.nodes[from]
-	return n.addresses == nil || n.core.Admission.Admitted() && n.knows(sender) && n.addresses.Heard(group, replica, sender.id())
+	return (n.w.operator == nil || n.core.Admission.Admitted() && n.knows(sender)) && n.addresses.Heard(group, replica, sender.id())
 }

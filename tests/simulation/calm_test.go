@@ -68,6 +68,9 @@ func (c *calm) quiet(t *testing.T, what string) {
 // TestTransfersAreNotFelt: when the leader of a range moves on purpose no client sees an
 // error, and none waits for long.
 func TestTransfersAreNotFelt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	c := startCalm(t)
 	c.quiet(t, "nothing happens")
 	led := c.leaders()

@@ -58,7 +58,7 @@ type simNode struct {
 	// it was removed or lost.
 	joined *placementpb.NodeList
 	gone   bool
-	// addresses say where replicas are, in a world whose members change.
+	// addresses say where replicas are, in a cluster.
 	addresses *transport.Addresses
 	// transfers are the snapshots that it sends.
 	transfers []*transfer

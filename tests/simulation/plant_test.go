@@ -56,6 +56,9 @@ const (
 // ones of several, are put into runs and must be flagged. Those that take hundreds of seeds are
 // looked for when many are asked for (make sim).
 func TestCheckersFindPlantedBugs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	for p := NoPlant + 1; p < plants; p++ {
 		t.Run(p.String(), func(t *testing.T) {
 			if violations[p] == "" {
@@ -89,6 +92,9 @@ func TestCheckersFindPlantedBugs(t *testing.T) {
 				opt.Auth = opt.Auth || p == OldPermitUsed || p == TokenKept
 				if p == HeadRowStale { // It needs many large writes to one key. A split or a lease would trip over it first.
 					opt.LargeValues, opt.Faults, opt.Splits, opt.Leases = true, false, 0, false
+				}
+				if p == AppliedIndexWithoutEffects { // A split would trip over it first.
+					opt.Splits = 0
 				}
 				if p == OldRowsKept { // It needs a compaction that a replica misses, and then a snapshot.
 					opt.Compactions, opt.Faults, opt.KeepEntries, opt.MaxLogBytes = true, true, 4, 1

@@ -25,7 +25,7 @@ func (w *world) awaitProxy(t *testing.T) *simNode {
 
 // TestSimulatedProxies has two proxies in every seed, and faults in all of them.
 func TestSimulatedProxies(t *testing.T) {
-	s, whole := simulate(t, proxyOptions, 4, 2)
+	s, whole := simulate(t, proxyOptions, 20, 2)
 	if p := s.Proxies; whole && (p.Crashes == 0 || p.Starts <= p.Crashes/2 || p.Partitions == 0 || p.Answered == 0 || p.Events == 0) {
 		t.Errorf("the proxies did too little: %+v", p)
 	}

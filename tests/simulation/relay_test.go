@@ -57,6 +57,9 @@ func (c cutWorld) terms() (sum uint64) {
 // While any one link stays cut, and when it heals, every node serves all keys without an error or an
 // election.
 func TestProgressWhileALinkIsCut(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	type cut struct {
 		nodes, from, to int
 		bothWays        bool

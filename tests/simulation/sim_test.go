@@ -174,6 +174,9 @@ func simulate(t *testing.T, options func(seed uint64) Options, short, underRace 
 	if testcluster.RaceDetector {
 		n = uint64(underRace)
 	}
+	if testing.Short() {
+		n = min(n, max(n/5, 2))
+	}
 	n = number(t, "HAWSER_SIM_SEEDS", n)
 	if one := number(t, "HAWSER_SIM_SEED", 0); one != 0 {
 		from, n = one, 1

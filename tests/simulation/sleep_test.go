@@ -115,6 +115,9 @@ func TestWatchWakesWhatItsNodeMissed(t *testing.T) {
 // when a node dies and comes back, whether the sequencer was there or not, and what one of
 // them costs is paid when it is written to.
 func TestSleepingRangesDoNotMindANodeThatDies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("make test-long runs it")
+	}
 	ranges := 10_000
 	if testcluster.RaceDetector {
 		ranges = 300

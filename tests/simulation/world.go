@@ -402,6 +402,8 @@ func (w *world) pending() string {
 			continue
 		}
 		committed, applied := n.core.Meta.Indexes()
+		s += fmt.Sprintf("node %d: compaction at %d, forgotten %d, removed %d, frontier %d, %d keys to materialise; ", n.index,
+			n.core.Compactor.Wanted(), n.core.MVCC.Forgotten(), n.core.Compactor.Removed(), n.core.Frontier.Complete(nil, nil), n.core.MVCC.Pending())
 		s += fmt.Sprintf("node %d: ranges that lag: %v; placement: %+v; meta group: leader=%d term=%d committed=%d applied=%d; replicas: %s; ", n.index, n.core.Frontier.Lagging(),
 			n.core.Placement.Stats(), n.core.Meta.Leader(), n.core.Meta.Term(), committed, applied, n.replicas())
 	}
