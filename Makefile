@@ -148,12 +148,15 @@ upgrade-latest: build bin/releases/$(lastword $(RELEASES))/hawser ## one rolling
 api: bin/releases/$(lastword $(RELEASES))/src ## check that the latest release's exported Go names still work
 	cd .ci/tools && go test ./apicheck && go run ./apicheck $(CURDIR)/$< $(CURDIR)
 
+REQUIRE_RELEASE = git cat-file -e '$*^{commit}' 2>/dev/null || { \
+	echo "Release $* is not in this checkout's history. Use a full clone, or run 'git fetch --unshallow'." >&2; exit 1; }
+
 bin/releases/%/src:
+	@$(REQUIRE_RELEASE)
 	set -eo pipefail; rm -rf $@.tmp; mkdir -p $@.tmp; git archive $* | tar -x -C $@.tmp; mv $@.tmp $@
 
 bin/releases/%/hawser:
-	@git cat-file -e '$*^{commit}' 2>/dev/null || { \
-		echo "Release $* is not in this checkout's history. Use a full clone, or run 'git fetch --unshallow'." >&2; exit 1; }
+	@$(REQUIRE_RELEASE)
 	set -eo pipefail; src=$$(mktemp -d); trap 'rm -rf "$$src"' EXIT; git archive $* | tar -x -C "$$src"; \
 		go build -C "$$src" -ldflags '-X $(VERSIONPKG).Version=$*' -o $(CURDIR)/$@ ./cmd/hawser
 

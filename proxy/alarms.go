@@ -45,7 +45,7 @@ func (w *warnings) on() []*pb.AlarmMember { return w.with(w.alarms.Raised()) }
 
 // with adds to those that are raised NOSPACE while the disk is low on space, which
 // unlike an alarm ends by itself when there is room, and CORRUPT when this node has
-// found damage, until it starts again. etcd refuses all writes under CORRUPT; here
+// found damage, until that is repaired. etcd refuses all writes under CORRUPT; here
 // those to what is not damaged go on.
 func (w *warnings) with(raised []*pb.AlarmMember) []*pb.AlarmMember {
 	on := slices.Clone(raised)

@@ -33,6 +33,7 @@ func newCluster(c *Core) (_ *Cluster, err error) {
 		},
 		History: &x.history, Deletions: c.MVCC, Damaged: c.Ranges.Damaged.Has,
 	})
+	c.copyFrontend()
 	x.Keyspace = c.Keyspace
 	return x, err
 }

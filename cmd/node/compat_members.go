@@ -56,5 +56,16 @@ func OpenProxyCore(cfg CoreConfig, id ProxyIdentity, peers *Peers) (*Core, error
 func (p *Proxy) Core() *Core { return coreAround(p.front) }
 
 func coreAround(f *Frontend) *Core {
-	return &Core{Frontend: f, Cluster: &Cluster{Keyspace: f.Keyspace}}
+	c := &Core{Frontend: f, Cluster: &Cluster{Keyspace: f.Keyspace}}
+	c.copyFrontend()
+	return c
+}
+
+// copyFrontend updates the fields that repeat the Frontend's. Wiring calls it after each step that
+// sets some of them, and they do not change later.
+func (c *Core) copyFrontend() {
+	f := c.Frontend
+	c.ClusterID, c.NodeID, c.Client, c.Auth, c.Alarms = f.ClusterID, f.NodeID, f.Client, f.Auth, f.Alarms
+	c.Version, c.Meta, c.Members = f.Version, f.Meta, f.Members
+	c.Frontier, c.Watch, c.Router = f.Frontier, f.Watch, f.Router
 }

@@ -14,7 +14,7 @@ func (c *Frontend) watchdog() stall.Watchdog {
 	return stall.Watchdog{
 		Tick: c.cfg.Store.TickInterval, ElectionTicks: c.cfg.ElectionTicks, StallTicks: contact.StallTimeouts * c.cfg.ElectionTicks,
 		Alone:   c.Members.Alone,
-		Contact: &c.Meta.contact, Stalled: c.Frontier.Stalled, End: c.Watch.EndStalled, Logger: c.log,
+		Contact: c.Meta.contact, Stalled: c.Frontier.Stalled, End: c.Watch.EndStalled, Logger: c.log,
 		Probe: func(done func(answered bool)) {
 			c.Client.Query(placementpb.Unchecked, nil, func(a *placementpb.QueryAnswer, err error) { done(err == nil && !a.Refused) })
 		},

@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/contact"
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -73,6 +74,7 @@ func (c *CoreConfig) ensureDefaults() {
 // A member opens its own parts in between. dir is nil on a proxy.
 func newFrontend(cfg CoreConfig, clusterID, nodeID uint64, dir membership.Directory) *Frontend {
 	f := &Frontend{ClusterID: clusterID, NodeID: nodeID, Auth: auth.NewCopy(), log: cfg.Logger, cfg: cfg}
+	f.Meta.contact = new(contact.Tracker)
 	f.Version.Version = membership.NewVersion(membership.VersionConfig{
 		Supported: cfg.MaxVersion, Directory: dir, Logger: f.log,
 		Send: func(m *placementpb.ToSequencer) { f.Client.Send(m) },

@@ -56,7 +56,7 @@ type metaStatus struct {
 	// transfer is placement.Service.Transfer. A standalone proxy never leads, so it has none.
 	transfer func(replica uint64, done func(error))
 	// contact tells whether the sequencer answers.
-	contact contact.Tracker
+	contact *contact.Tracker
 }
 
 // MoveLeader hands the group over to another node, with the sequencer, and returns when that

@@ -14,7 +14,8 @@ func wireSpace(c *Core) {
 		Bytes: c.cfg.QuotaBytes, InUse: func() int64 { return c.engine.Uncompressed().InUse }, Flush: c.engine.Flush,
 		Alarms: set, Logger: c.log,
 	})
-	c.Alarms = &alarms{Set: set, quota: c.Quota}
+	c.Frontend.Alarms = &alarms{Set: set, quota: c.Quota}
+	c.copyFrontend()
 	c.reclaimer = reclaim.NewDisk(reclaim.Config{
 		Engine: c.engine, QuotaBytes: c.cfg.QuotaBytes,
 		LogBytes: func() int64 { return c.Ranges.LogBytes() },

@@ -95,7 +95,8 @@ func (c *Core) wirePlacement() (err error) {
 		ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log,
 	})
 	c.followMeta()
-	c.Meta.transfer = c.Placement.Transfer
+	c.Frontend.Meta.transfer = c.Placement.Transfer
+	c.copyFrontend()
 	if c.metaMember, err = c.openMeta(); err != nil {
 		return c.explain(datadir.MetaPart, err)
 	}
@@ -107,6 +108,7 @@ func (c *Core) wirePlacement() (err error) {
 	if c.peers != nil {
 		link = c.peers.Sequencer(c.Placement)
 	}
+	defer c.copyFrontend()
 	return c.openSession(client.Config{
 		FirstSession: first, Link: link, Incarnation: c.incarnation, Refused: c.Members.Refused, Removed: c.Members.Removed,
 		MetaReplica: c.founding.MetaReplica(c.NodeID), MetaTerm: c.Meta.Term,
