@@ -17,6 +17,8 @@ type Usage struct {
 	CPU time.Duration
 	// PeakBytes is its largest resident memory. WrittenBytes is what it had written to disk.
 	PeakBytes, WrittenBytes int64
+	// ResidentBytes is its resident memory now. AnonymousBytes is that without mapped files.
+	ResidentBytes, AnonymousBytes int64
 }
 
 // Usage reads the figures of a running member from /proc.
@@ -41,6 +43,7 @@ func (m *Member) Usage() (Usage, error) {
 	u := Usage{
 		CPU:       time.Duration(field("stat", ")", utime)+field("stat", ")", stime)) * tick,
 		PeakBytes: field("status", "\nVmHWM:", 0) << 10, WrittenBytes: field("io", "\nwrite_bytes:", 0),
+		ResidentBytes: field("status", "\nVmRSS:", 0) << 10, AnonymousBytes: field("status", "\nRssAnon:", 0) << 10,
 	}
 	return u, errors.Join(errs...)
 }
