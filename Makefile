@@ -186,8 +186,8 @@ bench-roundtrips: build ## latencies and rates with 10 ms between members, on et
 	go run ./tests/bench/roundtrips $(BENCHFLAGS)
 
 .PHONY: bench-kube
-bench-kube: build ## the load of a kube-apiserver on etcd and on bin/hawser in turn (three minutes)
-	go run ./tests/bench/kube
+bench-kube: build ## the load of a large Kubernetes cluster on etcd and on bin/hawser in turn (under ten minutes; BENCHFLAGS=-h)
+	go run ./tests/bench/kube $(BENCHFLAGS)
 
 .PHONY: bench-scale
 bench-scale: build ## grow from three nodes to six with 6 GB, drain, kill; then 3, 6 and 9 nodes (needs 40 GB of disk)

@@ -1,158 +1,110 @@
 package main
 
 import (
-	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"os"
 	"slices"
-	"strconv"
-	"strings"
-	"sync"
 	"text/tabwriter"
-	"time"
-
-	"github.com/hawser-kv/hawser/tests/processes"
 )
 
-// durations are sorted.
-type durations []time.Duration
-
-func (d durations) percentile(p float64) time.Duration {
-	if len(d) == 0 {
-		return 0
-	}
-	return d[min(int(p*float64(len(d))), len(d)-1)]
+// period is a time at the fixed rate, and its cost.
+type period struct {
+	step
+	cost
 }
 
-// samples gathers durations of many goroutines.
-type samples struct {
-	mu  sync.Mutex
-	all durations
+// result is what one target has shown in one round.
+type result struct {
+	// The first six fields are those that tests/bench/report reads. Operations and Seconds give the
+	// highest rate, and ServerMicros is the CPU time per write at the fixed rate.
+	Work         string  `json:"work"`
+	Target       string  `json:"target"`
+	Round        int     `json:"round"`
+	Operations   int     `json:"operations"`
+	Seconds      float64 `json:"seconds"`
+	ServerMicros float64 `json:"serverMicros"`
+
+	Members       int     `json:"members"`
+	StoredBytes   int64   `json:"storedBytes"`
+	FillSeconds   float64 `json:"fillSeconds"`
+	Errors        int64   `json:"errors"`
+	EventsChecked int64   `json:"eventsChecked"`
+	// Failure is the error that ended the run, if any.
+	Failure string `json:"failure,omitempty"`
+
+	Fixed       *period `json:"fixed,omitempty"`
+	Steps       []step  `json:"steps,omitempty"`
+	HighestRate int     `json:"highestRate,omitempty"`
+
+	Soak           []period `json:"soak,omitempty"`
+	StopSeconds    float64  `json:"stopSeconds,omitempty"`
+	RestartSeconds float64  `json:"restartSeconds,omitempty"`
 }
 
-func (s *samples) add(d time.Duration) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.all = append(s.all, d)
-}
-
-// take returns what came since the last call.
-func (s *samples) take() durations {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all := s.all
-	s.all = nil
-	slices.Sort(all)
-	return all
-}
-
-// median of durations in any order.
-func (d durations) median() time.Duration {
-	sorted := slices.Sorted(slices.Values(d))
-	return durations(sorted).percentile(0.5)
-}
-
-// figures are a server, and what it has shown in each round.
-type figures struct {
-	name   string
-	dir    string
-	server *processes.Cluster
-	load   *load
-	// p99s of writes, by their rate.
-	p99s map[int]durations
-	// alone is the p99 of writes at the common rate, lag that of their events, and beside
-	// that of the writes while everything was listed, lists times: in pages, as a stream.
-	alone, lag durations
-	// cpus are what the server's CPU did for each of these writes, with its events.
-	cpus   durations
-	beside [2]durations
-	lists  [2]int
-}
-
-func (f *figures) took(rate int, d durations) {
-	if f.p99s == nil {
-		f.p99s = map[int]durations{}
-	}
-	f.p99s[rate] = append(f.p99s[rate], d.percentile(0.99))
-}
-
-// stop ends the server and removes its data.
-func (f *figures) stop() {
-	if f.load != nil {
-		f.load.close()
-	}
-	if f.server != nil {
-		f.server.Close()
-	}
-	_ = os.RemoveAll(f.dir) // it is in a directory for such things
-}
-
-// tooHigh says whether the writes of the i-th rate took too long, or it was not tried
-// because those of lower ones did.
-func (f *figures) tooHigh(o *options, i int) bool {
-	p99 := f.p99s[o.rates[i]].median()
-	return p99 == 0 || p99 >= o.wanted
-}
-
-// cpu is what the server's process has used so far.
-func (f *figures) cpu() (time.Duration, error) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", f.server.Members[0].Pid()))
+func writeJSON(o *options, results []*result) error {
+	text, err := json.MarshalIndent(map[string]any{"options": o, "results": results}, "", "\t")
 	if err != nil {
-		return 0, err
+		return err
 	}
-	// What follows the command, which stands in parentheses: utime and stime are the 12th and 13th.
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-	var ticks int64
-	for _, text := range fields[11:13] {
-		n, err := strconv.ParseInt(text, 10, 64)
-		if err != nil {
-			return 0, err
-		}
-		ticks += n
-	}
-	return time.Duration(ticks) * 10 * time.Millisecond, nil
+	return os.WriteFile(o.json, append(text, '\n'), 0o644)
 }
 
-// highest is the highest rate up to which writes were as fast as wanted.
-func (f *figures) highest(o *options) (highest int) {
-	for i, rate := range o.rates {
-		if f.tooHigh(o, i) {
-			break
-		}
-		highest = rate
-	}
-	return highest
-}
-
-// report prints a table of medians with the ratios to the first server.
-func report(out io.Writer, o options, all []*figures) {
+// report prints the medians over the rounds, with ratios to the first target.
+func report(out io.Writer, o *options, results []*result) {
 	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	row := func(what, unit string, value func(*figures) float64) {
-		fmt.Fprint(t, what)
-		first := value(all[0])
-		for i, f := range all {
-			v := value(f)
-			fmt.Fprintf(t, "\t%.4g%s", v, unit)
-			if i > 0 {
+	row := func(label, format string, figure func(*result) float64) {
+		fmt.Fprint(t, label)
+		var first float64
+		for i, target := range o.targets {
+			var values []float64
+			for _, r := range results {
+				if r.Target == target.name {
+					values = append(values, figure(r))
+				}
+			}
+			slices.Sort(values)
+			v := (values[(len(values)-1)/2] + values[len(values)/2]) / 2
+			fmt.Fprintf(t, "\t"+format, v)
+			if i == 0 {
+				first = v
+			} else if first != 0 {
 				fmt.Fprintf(t, " (%.2fx)", v/first)
 			}
 		}
 		fmt.Fprintln(t)
 	}
-	for _, f := range all {
-		fmt.Fprintf(t, "\t%s", f.name)
+	for _, target := range o.targets {
+		fmt.Fprintf(t, "\t%s", target.name)
 	}
 	fmt.Fprintln(t)
-	millis := func(d durations) float64 { return float64(d.median().Microseconds()) / 1000 }
-	row(fmt.Sprintf("highest rate with p99 below %v", o.wanted), "/s", func(f *figures) float64 { return float64(f.highest(&o)) })
-	row(fmt.Sprintf("at %d/s: p99 of writes", o.common), " ms", func(f *figures) float64 { return millis(f.alone) })
-	row("events after their write began, p99", " ms", func(f *figures) float64 { return millis(f.lag) })
-	row("server's CPU a write", " us", func(f *figures) float64 { return float64(f.cpus.median().Microseconds()) })
-	for i, how := range []string{"in pages", "as a stream"} {
-		row("p99 of writes beside lists "+how, " ms", func(f *figures) float64 { return millis(f.beside[i]) })
-		row("  to that without", "x", func(f *figures) float64 { return millis(f.beside[i]) / millis(f.alone) })
-		row("  lists of everything", "", func(f *figures) float64 { return float64(f.lists[i]) })
+	if o.Soak > 0 {
+		row("stop", "%.2f s", func(r *result) float64 { return r.StopSeconds })
+		row("start, to the first read", "%.2f s", func(r *result) float64 { return r.RestartSeconds })
+	} else {
+		if o.Search {
+			row(fmt.Sprintf("highest rate with p99 under %v", o.P99), "%.0f/s", func(r *result) float64 { return float64(r.HighestRate) })
+		}
+		row(fmt.Sprintf("at %d/s: p99 of writes", o.Common), "%.1f ms", func(r *result) float64 { return r.Fixed.WriteP99Millis })
+		row("  p99 of events", "%.1f ms", func(r *result) float64 { return r.Fixed.EventP99Millis })
+		row("  median list", "%.0f ms", func(r *result) float64 { return r.Fixed.ListP50Millis })
+		row("  CPU per write", "%.0f us", func(r *result) float64 { return r.Fixed.MicrosPerWrite })
+		row("    of the busiest member", "%.0f us", func(r *result) float64 { return r.Fixed.BusiestMicrosPerWrite })
+		row("  bytes written per write", "%.0f", func(r *result) float64 { return r.Fixed.WrittenBytesPerWrite })
+		row("  disk", "%.0f MB", func(r *result) float64 { return float64(r.Fixed.DiskBytes) / 1e6 })
+		row("  resident memory", "%.0f MiB", func(r *result) float64 { return float64(r.Fixed.ResidentBytes) / (1 << 20) })
+		row("    without mapped files", "%.0f MiB", func(r *result) float64 { return float64(r.Fixed.AnonymousBytes) / (1 << 20) })
+		row("  load generator's CPU per write", "%.0f us", func(r *result) float64 { return r.Fixed.GeneratorMicrosPerWrite })
 	}
+	row("watch events checked", "%.0f", func(r *result) float64 { return float64(r.EventsChecked) })
 	_ = t.Flush() // nothing can be done about it
+	for _, r := range results {
+		if r.Errors > 0 {
+			fmt.Fprintf(out, "%s had %d errors in round %d\n", r.Target, r.Errors, r.Round)
+		}
+		if r.Fixed != nil && !r.Fixed.Sustained {
+			fmt.Fprintf(out, "%s did not sustain %d/s in round %d, so its costs are not comparable; lower -common\n", r.Target, o.Common, r.Round)
+		}
+	}
 }

@@ -2,242 +2,179 @@ package main
 
 import (
 	"context"
-	"encoding/binary"
+	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 )
 
-// Where objects are, and their sizes.
-const (
-	podPrefix   = "/registry/pods/"
-	eventPrefix = "/registry/events/"
-	nodePrefix  = "/registry/minions/"
-	leasePrefix = "/registry/leases/"
+// patience bounds every call, and the wait for a backlog.
+const patience = 2 * time.Minute
 
-	podBytes, eventBytes, nodeBytes, leaseBytes = 4 << 10, 1 << 10, 20 << 10, 870
-)
-
-// mix is what a hundred writes are: five pods that are created, updated four times and
-// deleted, with five events each; the rest are nodes that say they live.
-const (
-	podWrites, podEvents, nodeWrites = 30, 25, 2
-)
-
-// object is a key that one writer has at a time.
-type object struct {
-	key   string
-	bytes int
-	// rev is its mod revision, 0: it is not there.
-	rev int64
-	// steps of its life that a pod has done.
-	steps int
-}
-
-// load is the clients of one server.
+// load is the workload on one filled cluster.
 type load struct {
-	o     *options
-	conns []*grpc.ClientConn
-	// pods that come and go, nodes, and their leases: who writes one takes it.
-	pods, nodes, leases chan *object
-	made                atomic.Int64
-	noise               []byte
-	lags                samples
-	// lease of the events, which a thousand share.
-	lease struct {
-		sync.Mutex
-		id   int64
-		uses int
-	}
-	// revision that some write was answered with.
-	revision atomic.Int64
-	// leave ends what goes on beside the writes, and failed is the first error of that.
-	leave  func()
-	failed atomic.Pointer[error]
+	o       *options
+	cluster *cluster
+	writer  *writer
+	checker *checker
+	// abort ends the run with an error.
+	abort context.CancelCauseFunc
+
+	writes, lists samples
+	errors        atomic.Int64
+	// listed counts the lists. compactNext is the revision of the next compaction, and compacted
+	// that of the last.
+	listed                 int
+	compactNext, compacted int64
 }
 
-// connections of the load; watches and lists have one of their own.
-const connections = 5
-
-func newLoad(address string, o *options) (*load, error) {
-	l := &load{o: o, pods: make(chan *object, o.clients), nodes: make(chan *object, o.nodes), leases: make(chan *object, o.nodes), noise: make([]byte, 1<<20)}
-	random := rand.NewChaCha8([32]byte{1})
-	_, _ = random.Read(l.noise) // never fails
-	for range connections {
-		c, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDisableRetry(),
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)), grpc.WithInitialWindowSize(1<<20), grpc.WithInitialConnWindowSize(4<<20))
-		if err != nil {
-			l.close()
-			return nil, err
-		}
-		l.conns = append(l.conns, c)
-	}
-	return l, nil
-}
-
-func (l *load) close() {
-	if l.leave != nil {
-		l.leave()
-	}
-	for _, c := range l.conns {
-		_ = c.Close() // only its network
-	}
-}
-
-// value begins with the time.
-func (l *load) value(size int) []byte {
-	at := rand.IntN(len(l.noise) - size)
-	v := append([]byte(nil), l.noise[at:at+size]...)
-	binary.BigEndian.PutUint64(v, uint64(time.Now().UnixNano()))
-	return v
-}
-
-// fill makes the nodes and the pods that stay.
-func (l *load) fill(ctx context.Context) error {
-	var objects []*object
-	for i := range l.o.nodes {
-		node := &object{key: fmt.Sprintf("%snode-%05d", nodePrefix, i), bytes: nodeBytes}
-		lease := &object{key: fmt.Sprintf("%skube-node-lease/node-%05d", leasePrefix, i), bytes: leaseBytes}
-		objects = append(objects, node, lease)
-		l.nodes <- node
-		l.leases <- lease
-	}
-	for i := range l.o.pods {
-		objects = append(objects, &object{key: fmt.Sprintf("%sns-%03d/stays-%06d", podPrefix, i%100, i), bytes: podBytes})
-	}
-	for range l.o.clients {
-		l.pods <- &object{}
-	}
-	var next atomic.Int64
-	return l.together(ctx, 64, func(ctx context.Context, kv pb.KVClient) error {
-		for i := next.Add(1) - 1; i < int64(len(objects)); i = next.Add(1) - 1 {
-			if err := l.set(ctx, kv, objects[i], false, 0); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-}
-
-// together has several clients do something; the first error ends all.
-func (l *load) together(ctx context.Context, clients int, do func(context.Context, pb.KVClient) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
+// watch starts the apiservers' watches, and returns a function that stops them.
+func (l *load) watch(ctx context.Context) (stop func(), err error) {
+	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
-	for i := range clients {
+	stop = func() {
+		cancel()
+		all.Wait()
+	}
+	_, revision, err := l.countEvents(ctx)
+	if err != nil {
+		stop()
+		return nil, err
+	}
+	l.writer.revision.Store(revision)
+	for i, conn := range l.cluster.watchers {
 		all.Go(func() {
-			if err := do(ctx, pb.NewKVClient(l.conns[i%(connections-1)])); err != nil {
-				cancel(err)
+			if err := watch(ctx, conn, i, revision, l.checker); ctx.Err() == nil {
+				l.abort(fmt.Errorf("watch of apiserver %d: %w", i, err))
 			}
 		})
 	}
-	all.Wait()
-	return context.Cause(ctx)
+	return stop, nil
 }
 
-// set writes an object, or deletes it, if it is as it was when it was written last: so
-// kube-apiserver does it.
-func (l *load) set(ctx context.Context, kv pb.KVClient, o *object, remove bool, lease int64) error {
-	key := []byte(o.key)
-	op := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: key}}}
-	if !remove {
-		op = &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: l.value(o.bytes), Lease: lease}}}
-	}
-	answer, err := kv.Txn(ctx, &pb.TxnRequest{
-		Compare: []*pb.Compare{{Key: key, Target: pb.Compare_MOD, Result: pb.Compare_EQUAL, TargetUnion: &pb.Compare_ModRevision{ModRevision: o.rev}}},
-		Success: []*pb.RequestOp{op},
-		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}},
-	})
-	if err != nil {
-		return err
-	}
-	if !answer.Succeeded {
-		return fmt.Errorf("%s is not at revision %d", o.key, o.rev)
-	}
-	if o.rev = answer.Header.Revision; remove {
-		o.rev = 0
-	}
-	l.revision.Store(answer.Header.Revision)
-	return nil
+func (l *load) countEvents(ctx context.Context) (keys, revision int64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return count(ctx, pb.NewKVClient(l.cluster.conns[0]), eventPrefix)
 }
 
-// writeOne does the i-th write of the mix.
-func (l *load) writeOne(ctx context.Context, kv pb.KVClient, i int) error {
-	switch n := i * 37 % 100; { // all kinds are under way at a time
-	case n < podWrites:
-		o := <-l.pods
-		defer func() { l.pods <- o }()
-		if o.steps == 0 {
-			id := l.made.Add(1)
-			*o = object{key: fmt.Sprintf("%sns-%03d/pod-%09d", podPrefix, id%100, id), bytes: podBytes}
-		}
-		o.steps = (o.steps + 1) % 6
-		return l.set(ctx, kv, o, o.steps == 0, 0)
-	case n < podWrites+podEvents:
-		lease, err := l.eventLease(ctx)
-		if err != nil {
-			return err
-		}
-		id := l.made.Add(1)
-		return l.set(ctx, kv, &object{key: fmt.Sprintf("%sns-%03d/event-%09d", eventPrefix, id%100, id), bytes: eventBytes}, false, lease)
-	case n < podWrites+podEvents+nodeWrites:
-		o := <-l.nodes
-		defer func() { l.nodes <- o }()
-		return l.set(ctx, kv, o, false, 0)
-	}
-	o := <-l.leases
-	defer func() { l.leases <- o }()
-	return l.set(ctx, kv, o, false, 0)
+// step is the outcome of a period at one rate. Latencies count from the scheduled time.
+type step struct {
+	Rate    int     `json:"rate"`
+	Seconds float64 `json:"seconds"`
+	// Writes succeeded. Unsent writes were dropped because the backlog had grown too long.
+	Writes int `json:"writes"`
+	Unsent int `json:"unsent"`
+	// Errors counts failed writes, lists and compactions.
+	Errors         int64   `json:"errors"`
+	WriteP50Millis float64 `json:"writeP50Millis"`
+	WriteP99Millis float64 `json:"writeP99Millis"`
+	EventP99Millis float64 `json:"eventP99Millis"`
+	Lists          int     `json:"lists"`
+	ListP50Millis  float64 `json:"listP50Millis"`
+	Sustained      bool    `json:"sustained"`
 }
 
-func (l *load) eventLease(ctx context.Context) (int64, error) {
-	l.lease.Lock()
-	defer l.lease.Unlock()
-	if l.lease.uses%1000 == 0 {
-		answer, err := pb.NewLeaseClient(l.conns[0]).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 3600})
-		if err != nil {
-			return 0, err
-		}
-		l.lease.id = answer.ID
+func (s step) String() string {
+	line := fmt.Sprintf("%d/s: writes p50 %.1f ms, p99 %.1f ms; events p99 %.1f ms; %d errors", s.Rate, s.WriteP50Millis, s.WriteP99Millis, s.EventP99Millis, s.Errors)
+	if !s.Sustained {
+		line += fmt.Sprintf("; NOT SUSTAINED, %d writes unsent", s.Unsent)
 	}
-	l.lease.uses++
-	return l.lease.id, nil
+	return line
 }
 
-// write writes at a rate for a time, and returns what each write took from when it was
-// due: so a stall shows in all that wait. The first quarter does not count.
-func (l *load) write(ctx context.Context, rate int, takes time.Duration) (durations, error) {
-	var taken samples
-	var next atomic.Int64
+// take summarises what has completed since the last call.
+func (l *load) take(rate int, took time.Duration, unsent int) step {
+	writes, events, lists := l.writes.take(), l.checker.lags.take(), l.lists.take()
+	s := step{
+		Rate: rate, Seconds: took.Seconds(), Writes: len(writes), Unsent: unsent, Errors: l.errors.Swap(0),
+		WriteP50Millis: millis(writes.percentile(0.5)), WriteP99Millis: millis(writes.percentile(0.99)),
+		EventP99Millis: millis(events.percentile(0.99)), Lists: len(lists), ListP50Millis: millis(lists.percentile(0.5)),
+	}
+	s.Sustained = s.Writes > 0 && unsent == 0 && s.Errors == 0 && max(s.WriteP99Millis, s.EventP99Millis) < millis(l.o.P99)
+	return s
+}
+
+// run applies the workload at a rate, drains it, and verifies the events. It gives up when a write
+// would start more than maxBacklog late.
+func (l *load) run(ctx context.Context, rate int, d, maxBacklog time.Duration) (step, error) {
 	begin := time.Now()
-	err := l.together(ctx, l.o.clients, func(ctx context.Context, kv pb.KVClient) error {
-		for {
-			i := int(next.Add(1) - 1)
-			after := time.Duration(i) * time.Second / time.Duration(rate)
-			if after > takes || time.Since(begin) > takes+takes/2 {
-				return nil
-			}
-			select {
-			case <-time.After(time.Until(begin.Add(after))):
-			case <-ctx.Done():
-				return nil
-			}
-			if err := l.writeOne(ctx, kv, i); err != nil {
-				return err
-			}
-			if after > takes/4 {
-				taken.add(time.Since(begin) - after)
+	var chores sync.WaitGroup
+	writing, stop := context.WithTimeout(ctx, d)
+	defer stop()
+	chores.Go(func() { every(writing, l.o.CompactEvery, func() { l.try(ctx, l.compact) }) })
+	chores.Go(func() { every(writing, l.o.ListEvery, func() { l.try(ctx, l.list) }) })
+	unsent := schedule(ctx, rate, d, maxBacklog, l.o.Clients, func() func(int, time.Time) {
+		buffer := make([]byte, maxPodBytes)
+		return func(i int, due time.Time) {
+			// The extra term keeps a kind of write from always going to the same members.
+			c := call{l.cluster.conns[(i+i/100)%len(l.cluster.conns)], due, buffer}
+			if l.try(ctx, func(ctx context.Context) error { return l.writer.write(ctx, c, i) }) {
+				l.writes.add(time.Since(due))
 			}
 		}
 	})
-	if failed := l.failed.Load(); err == nil && failed != nil {
-		err = *failed
+	stop()
+	took := time.Since(begin)
+	chores.Wait()
+	err := l.drain(ctx)
+	return l.take(rate, took, unsent), err
+}
+
+// try makes a call and counts its failure.
+func (l *load) try(ctx context.Context, do func(context.Context) error) (ok bool) {
+	limited, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	switch err := do(limited); {
+	case err == nil:
+		return true
+	case errors.Is(err, errWrongResult):
+		l.abort(err)
+	case ctx.Err() == nil && l.errors.Add(1) == 1:
+		say("  first error: %v", err)
 	}
-	return taken.take(), err
+	return false
+}
+
+// compact compacts to the revision of its previous call, as kube-apiserver does.
+func (l *load) compact(ctx context.Context) error {
+	revision := l.compactNext
+	l.compactNext = l.writer.revision.Load()
+	if revision <= l.compacted {
+		return nil
+	}
+	l.compacted = revision
+	_, err := pb.NewKVClient(l.cluster.conns[0]).Compact(ctx, &pb.CompactionRequest{Revision: revision})
+	return err
+}
+
+// list lists the pods of the next namespace on the next member.
+func (l *load) list(ctx context.Context) error {
+	list, begin := listPages, time.Now()
+	if l.o.StreamLists {
+		list = listStream
+	}
+	l.listed++
+	err := list(ctx, pb.NewKVClient(l.cluster.conns[l.listed%len(l.cluster.conns)]), namespace(podPrefix, l.listed%l.writer.objects.namespaces()))
+	if err == nil {
+		l.lists.add(time.Since(begin))
+	}
+	return err
+}
+
+// drain waits until the apiservers have every event, and verifies what they got.
+func (l *load) drain(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	events, revision, err := l.countEvents(ctx)
+	for err == nil && !l.checker.reached(revision) {
+		err = pause(ctx, progressEvery/4)
+	}
+	if err != nil {
+		return fmt.Errorf("waiting for the events up to revision %d: %w", revision, err)
+	}
+	return l.checker.verify(revision, events)
 }

@@ -1,0 +1,79 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+)
+
+const fillers = 16
+
+// fill stores the population, a deployment per transaction and in random order. It returns the
+// bytes of its keys and values.
+func fill(ctx context.Context, conns []*grpc.ClientConn, p *population, seed uint64) (int64, error) {
+	var batches [][]record
+	for _, records := range [][]record{p.pods, p.nodes, p.leases} {
+		batches = slices.AppendSeq(batches, slices.Chunk(records, podsPerDeployment))
+	}
+	rand.New(rand.NewPCG(seed, 1)).Shuffle(len(batches), func(i, j int) { batches[i], batches[j] = batches[j], batches[i] })
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var next, total atomic.Int64
+	var all sync.WaitGroup
+	for filler := range fillers {
+		all.Go(func() {
+			var buffers [podsPerDeployment][]byte
+			for i := int(next.Add(1)) - 1; i < len(batches) && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
+				req := &pb.TxnRequest{Failure: []*pb.RequestOp{get(p.key(&batches[i][0]))}}
+				for j := range batches[i] {
+					key := p.key(&batches[i][j])
+					buffers[j] = p.value(buffers[j], &batches[i][j])
+					req.Compare, req.Success = append(req.Compare, unchanged(key, 0)), append(req.Success, put(key, buffers[j], 0))
+					total.Add(int64(len(key) + len(buffers[j])))
+				}
+				revision, err := create(ctx, conns[filler%len(conns)], req)
+				if err != nil {
+					cancel(fmt.Errorf("fill: %w", err))
+				}
+				for j := range batches[i] {
+					batches[i][j].stored = version{revision, checksum(buffers[j])}
+				}
+				if done := i + 1; done%10_000 == 0 {
+					say("  filled %d%%", 100*done/len(batches))
+				}
+			}
+		})
+	}
+	all.Wait()
+	return total.Load(), context.Cause(ctx)
+}
+
+// create returns the revision at which a batch was stored. It retries, because filling saturates
+// the servers.
+func create(ctx context.Context, conn *grpc.ClientConn, req *pb.TxnRequest) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for retried := false; ; retried = true {
+		resp, err := pb.NewKVClient(conn).Txn(ctx, req)
+		switch {
+		case err != nil:
+			if pause(ctx, time.Second) != nil {
+				return 0, err
+			}
+			say("  retrying a write of the fill: %v", err)
+		case resp.Succeeded:
+			return resp.Header.Revision, nil
+		case retried:
+			return found(resp).revision, nil
+		default:
+			return 0, fmt.Errorf("%w: %s exists already", errWrongResult, req.Compare[0].Key)
+		}
+	}
+}

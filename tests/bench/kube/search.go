@@ -1,0 +1,45 @@
+package main
+
+import "math"
+
+// precision is the ratio of a failed rate to a sustained one at which the search ends.
+const precision = 1.05
+
+// search returns the highest sustained rate, or 0. It doubles or halves a rate whose outcome is
+// known until the outcome changes, and then bisects. It does not go below a sixteenth of that rate.
+func search(rate int, sustained bool, try func(rate int) (bool, error)) (int, error) {
+	floor := max(1, rate/16)
+	for good, bad := 0, 0; ; {
+		if sustained {
+			good = rate
+		} else {
+			bad = rate
+		}
+		switch {
+		case bad == 0:
+			rate = 2 * good
+		case good == 0:
+			rate = bad / 2
+		default:
+			rate = int(math.Round(math.Sqrt(float64(good) * float64(bad))))
+		}
+		if rate < floor || rate == good || bad != 0 && float64(bad) <= precision*float64(good) {
+			return good, nil
+		}
+		var err error
+		if sustained, err = try(rate); err != nil {
+			return 0, err
+		}
+	}
+}
+
+// climb tries ascending rates, and returns the last one before the first failure, or 0.
+func climb(rates []int, try func(rate int) (bool, error)) (highest int, err error) {
+	for _, rate := range rates {
+		if sustained, err := try(rate); err != nil || !sustained {
+			return highest, err
+		}
+		highest = rate
+	}
+	return highest, nil
+}

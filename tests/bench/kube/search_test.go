@@ -1,0 +1,40 @@
+package main
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestSearchFindsTheCapacity(t *testing.T) {
+	for _, start := range []int{1, 3, 500} {
+		for capacity := 0; capacity < 8000; capacity += 1 + capacity/20 {
+			steps := 0
+			got, err := search(start, start <= capacity, func(rate int) (bool, error) {
+				if steps++; steps > 20 {
+					t.Fatalf("from %d to a capacity of %d: the search does not end", start, capacity)
+				}
+				return rate <= capacity, nil
+			})
+			tooLow := float64(capacity) > precision*float64(got)
+			if capacity < start/16 {
+				tooLow = false
+			}
+			if err != nil || got > capacity || tooLow || start == 500 && steps > 9 {
+				t.Errorf("from %d to a capacity of %d: got %d, %v in %d steps", start, capacity, got, err, steps)
+			}
+		}
+	}
+}
+
+func TestSearchStopsAtAnError(t *testing.T) {
+	broken := errors.New("broken")
+	if _, err := search(500, true, func(int) (bool, error) { return true, broken }); !errors.Is(err, broken) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestClimbStopsAtTheFirstFailure(t *testing.T) {
+	if got, err := climb([]int{1, 2, 3, 4}, func(rate int) (bool, error) { return rate != 3, nil }); got != 2 || err != nil {
+		t.Errorf("got %d, %v; want 2", got, err)
+	}
+}
