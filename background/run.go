@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Run runs f as a task on the system clock and returns when f has. The task's group stops when
-// ctx ends. It lets a gRPC handler call code that is written for tasks.
+// Run runs f as a task on the system clock and returns when f and the tasks that it started have.
+// Their group stops when ctx ends. It lets a gRPC handler call code that is written for tasks.
 func Run(ctx context.Context, f func(*Task)) {
 	g := NewGroup(System{})
 	defer g.Stop()

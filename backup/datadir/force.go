@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/raftlog"
 )
 
 const (
@@ -153,6 +154,9 @@ func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error 
 // storedMembers returns the newest member list in a stopped node's data.
 func storedMembers(s *engine.Stopped) (*placementpb.NodeList, error) {
 	f, _, err := membership.ReadFounding(s.DB, s.Identity.NodeID)
+	if errors.As(err, new(*meta.CorruptError)) {
+		return nil, fmt.Errorf("%s: %w: %w", s.Dir(), raftlog.ErrCorrupt, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.Dir(), err)
 	}

@@ -23,5 +23,8 @@ func (c *Core) Leave(done func()) (stop func()) {
 			c.cfg.Router.After(0, done)
 		}
 	})
-	return g.Stop
+	return func() {
+		g.Stop()
+		g.Wait()
+	}
 }

@@ -16,6 +16,7 @@ func (n *Node) leave(ctx context.Context) {
 	few := n.peering.others.becomeFew()
 	left := make(chan struct{})
 	g := background.NewGroup(background.System{})
+	defer g.Wait()
 	defer g.Stop()
 	g.Go(func(t *background.Task) {
 		defer close(left)

@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
@@ -75,7 +77,7 @@ func runTask(ctx context.Context, f func(*background.Task) error) error {
 	err := context.Canceled // unless the task runs
 	background.Run(ctx, func(t *background.Task) { err = f(t) })
 	if errors.Is(err, context.Canceled) && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return ctx.Err()
+		return fmt.Errorf("%s%w", strings.TrimSuffix(err.Error(), context.Canceled.Error()), ctx.Err())
 	}
 	return err
 }

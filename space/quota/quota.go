@@ -131,7 +131,12 @@ func (q *Quota) measure(t *background.Task, left func() time.Duration, bytes int
 			return false, false
 		}
 	}
-	_ = q.cfg.Flush(t.Context()) // the engine's writers report its failure
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	if timeout := left(); timeout != background.Forever {
+		defer t.Group().After(timeout, cancel)()
+	}
+	_ = q.cfg.Flush(ctx) // the engine's writers report its failure
 	q.Poll()
-	return q.TryAdmit(bytes), !t.Stopped()
+	return q.TryAdmit(bytes), ctx.Err() == nil
 }

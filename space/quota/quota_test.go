@@ -135,3 +135,18 @@ func TestAlarmReturnsOnlyWithTheNextWrite(t *testing.T) {
 		expect("the next write", true)
 	})
 }
+
+func TestAdmitDoesNotOutwaitAStuckFlush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var alarms fakeAlarms
+		q := New(Config{Bytes: 100, InUse: func() int64 { return 200 }, Alarms: &alarms, Logger: zap.NewNop(),
+			Flush: func(ctx context.Context) error {
+				<-ctx.Done()
+				return ctx.Err()
+			}})
+		q.Poll()
+		if admit(t.Context(), q, time.Minute, 1) || alarms.NoSpace() {
+			t.Error("the put was admitted, or the alarm raised, without a measurement")
+		}
+	})
+}
