@@ -44,13 +44,13 @@ type Members struct {
 func (c *Members) proposed() *placementpb.NodeList { return c.view.records().Proposed }
 
 // Ask calls reply at most once, now or when a task finishes. The result rests on everything that is
-// proposed by then.
-func (c *Members) Ask(r *placementpb.MemberRequest, reply func(*placementpb.MemberResult)) {
-	c.decide(r, nil, reply)
+// proposed by then. A request is dropped if its session is no longer live when its turn comes.
+func (c *Members) Ask(r *placementpb.MemberRequest, live func() bool, reply func(*placementpb.MemberResult)) {
+	c.decide(r, nil, live, reply)
 	c.tasks.dispatch()
 }
 
-func (c *Members) decide(r *placementpb.MemberRequest, found *findings, reply func(*placementpb.MemberResult)) {
+func (c *Members) decide(r *placementpb.MemberRequest, found *findings, live func() bool, reply func(*placementpb.MemberResult)) {
 	result := &placementpb.MemberResult{Id: r.Id}
 	answer := func(v verdict) {
 		// A refusal has the members too: it may tell a caller that its change is complete.
@@ -69,7 +69,7 @@ func (c *Members) decide(r *placementpb.MemberRequest, found *findings, reply fu
 			return func() { reply(&placementpb.MemberResult{Id: r.Id, Jobs: jobs, Nodes: members}) }
 		}})
 	case v.survey != nil:
-		c.tasks.survey(v.survey, func(found *findings) { c.decide(r, found, reply) }, retry)
+		c.tasks.survey(v.survey, live, func(found *findings) { c.decide(r, found, live, reply) }, retry)
 	case v.member == nil:
 		answer(v)
 	default:

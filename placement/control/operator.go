@@ -62,13 +62,13 @@ type Operator struct {
 }
 
 // Ask calls reply at most once, now or when a task finishes. The result rests on everything that is
-// proposed by then.
-func (o *Operator) Ask(r *placementpb.PlacementRequest, reply func(*placementpb.PlacementResult)) {
-	o.decide(r, nil, reply)
+// proposed by then. A request is dropped if its session is no longer live when its turn comes.
+func (o *Operator) Ask(r *placementpb.PlacementRequest, live func() bool, reply func(*placementpb.PlacementResult)) {
+	o.decide(r, nil, live, reply)
 	o.tasks.dispatch()
 }
 
-func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, reply func(*placementpb.PlacementResult)) {
+func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, live func() bool, reply func(*placementpb.PlacementResult)) {
 	refuse := func(reason placementpb.RefusalReason, blockers []*placementpb.UpgradeBlocker) {
 		reply(&placementpb.PlacementResult{Id: r.Id, Refused: true, Reason: reason, Blockers: blockers})
 	}
@@ -77,13 +77,17 @@ func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, repl
 	case !o.cluster.Permits(r.Permit):
 		refuse(placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, nil)
 		return
-	case !o.membersKnown(r.Action == placementpb.PlacementRequest_ACTION_STATUS), found == nil && o.tasks.full():
+	case !o.membersKnown(r.Action == placementpb.PlacementRequest_ACTION_STATUS):
 		retry()
 		return
 	}
 	v := o.rule(r, found)
+	if found == nil && (v.survey != nil || v.report != nil) && o.tasks.full() {
+		retry()
+		return
+	}
 	if v.survey != nil {
-		o.tasks.survey(v.survey, func(found *findings) { o.decide(r, found, reply) }, retry)
+		o.tasks.survey(v.survey, live, func(found *findings) { o.decide(r, found, live, reply) }, retry)
 		return
 	}
 	if v.apply != nil {
@@ -151,6 +155,9 @@ func (o *Operator) rule(r *placementpb.PlacementRequest, found *findings) ruling
 	case placementpb.PlacementRequest_ACTION_DRAIN:
 		return o.ruleOnDrain(r, found)
 	case placementpb.PlacementRequest_ACTION_UNDRAIN:
+		if found == nil { // it must not overtake a drain that waits for its survey
+			return ruling{survey: func(*snapshot) findings { return findings{} }}
+		}
 		return o.ruleOnUndrain(r.NodeId)
 	case placementpb.PlacementRequest_ACTION_REBALANCE:
 		return o.ruleOnRebalance(r.Poll, found)

@@ -143,14 +143,21 @@ type findings struct {
 }
 
 // survey has a request decided again with its findings, or with nil if they are out of date by then.
-func (q *Tasks) survey(find func(*snapshot) findings, decide func(*findings), abandon func()) {
+// It drops a request whose session is not live, because the node repeats it in the next one.
+func (q *Tasks) survey(find func(*snapshot) findings, live func() bool, decide func(*findings), abandon func()) {
 	q.add(work{abandon: abandon, run: func(s *snapshot) func() {
 		found := find(s)
 		return func() {
-			if q.view.unchangedSince(s) {
+			switch {
+			case !live():
+			case q.view.unchangedSince(s):
 				decide(&found)
-			} else {
+			default:
+				// The repeated survey keeps its place ahead of later requests.
+				later := q.queue
+				q.queue = nil
 				decide(nil)
+				q.queue = append(q.queue, later...)
 			}
 		}
 	}})

@@ -59,7 +59,7 @@ func (s *Sequencer) answerLater(n *node) (m *placementpb.FromSequencer, send fun
 
 func (s *Sequencer) askMembers(n *node, r *placementpb.MemberRequest) {
 	m, send := s.answerLater(n)
-	s.control.Members.Ask(r, func(result *placementpb.MemberResult) {
+	s.control.Members.Ask(r, func() bool { return n.in(m.Session) }, func(result *placementpb.MemberResult) {
 		m.Body = &placementpb.FromSequencer_Member{Member: result}
 		send()
 	})
@@ -67,7 +67,7 @@ func (s *Sequencer) askMembers(n *node, r *placementpb.MemberRequest) {
 
 func (s *Sequencer) askPlacement(n *node, r *placementpb.PlacementRequest) {
 	m, send := s.answerLater(n)
-	s.control.Operator.Ask(r, func(result *placementpb.PlacementResult) {
+	s.control.Operator.Ask(r, func() bool { return n.in(m.Session) }, func(result *placementpb.PlacementResult) {
 		m.Body = &placementpb.FromSequencer_Placement{Placement: result}
 		send()
 	})

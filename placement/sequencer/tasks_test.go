@@ -260,3 +260,35 @@ func TestWaitingRequestsAreBoundedAndRefusedByATransfer(t *testing.T) {
 		t.Error("a refused request has taken effect")
 	}
 }
+
+func TestWaitingDrainIsNotAppliedLate(t *testing.T) {
+	undrain := func(m *elasticModel) {
+		m.sendPlacement(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_UNDRAIN, NodeId: 3})
+	}
+	for name, c := range map[string]struct {
+		meanwhile func(*elasticModel)
+		draining  bool
+	}{
+		"nothing":       {func(*elasticModel) {}, true},
+		"a new session": {func(m *elasticModel) { m.subscribe(1); m.settle() }, false},
+		"an undrain":    {undrain, false},
+		"an undrain and a stale survey": {func(m *elasticModel) {
+			undrain(m)
+			m.sendPlacement(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET, Settings: &placementpb.Settings{RepairAfterMs: proto.Uint64(9000)}})
+		}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newElasticModel(t, 1, 4, 3, 1)
+			m.takeTasks()
+			if m.sendPlacement(&placementpb.PlacementRequest{Action: actionDrain, NodeId: 3}) != nil || !m.beginTask() {
+				t.Fatal("the drain needs no task")
+			}
+			for c.meanwhile(m); m.beginTask(); {
+				m.finishTask()
+			}
+			if got := m.state.Nodes().Get(3).Draining; got != c.draining {
+				t.Errorf("draining is %t", got)
+			}
+		})
+	}
+}

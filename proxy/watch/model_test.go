@@ -343,7 +343,7 @@ func (w *world) PickEvents(after, upTo int64, pick func(mvcc.EventRow) (want, mo
 
 // TestCompleteIsNeverAheadAndNeverGoesBack drives a frontier with random
 // writes, cuts, splits and applies: what it calls complete is applied
-// (revisions.md I2), it never falls, and it reaches R when all has settled.
+// (revisions.md I2), it never falls without a merge, and it reaches R when all has settled.
 func TestCompleteIsNeverAheadAndNeverGoesBack(t *testing.T) {
 	for seed := range uint64(30) {
 		w := newWorld(t, seed, Limits{})
