@@ -20,7 +20,7 @@ func wireSpace(c *Core) {
 		Engine: c.engine, QuotaBytes: c.cfg.QuotaBytes,
 		LogBytes: func() int64 { return c.Ranges.LogBytes() },
 		Removed:  func() int64 { return c.Compactor.Removed() },
-		LowDisk:  c.LowSpace, OverQuota: c.Quota.Exceeded, Alarmed: set.NoSpaceHere,
+		LowDisk:  c.LowSpace, OverQuota: c.Quota.Exceeded, Alarmed: set.NoSpace,
 		Fault: c.Err, Logger: c.log,
 	})
 }

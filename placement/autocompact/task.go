@@ -1,11 +1,13 @@
 package autocompact
 
 import (
+	"errors"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // Scheduler compacts the keyspace as a policy says.
@@ -31,7 +33,7 @@ func (s Scheduler) Start(g *background.Group) {
 			return
 		}
 		switch err := background.AwaitErr(t, s.Timeout, func(done func(error)) func() { return s.Compact(revision, done) }); {
-		case err == nil:
+		case err == nil, errors.Is(err, mvcc.ErrCompacted): // another node or a client was first
 			s.Policy.Compacted(now, revision)
 		case !t.Stopped():
 			s.Logger.Warn("auto compaction failed", zap.Int64("revision", revision), zap.Error(err))

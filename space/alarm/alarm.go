@@ -5,6 +5,7 @@ package alarm
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -29,8 +30,8 @@ type Set struct {
 	nodeID    uint64
 	sequencer Sequencer
 
-	raised               atomic.Pointer[[]*pb.AlarmMember]
-	noSpace, noSpaceHere atomic.Bool
+	raised  atomic.Pointer[[]*pb.AlarmMember]
+	noSpace atomic.Bool
 }
 
 // NewSet returns a set without alarms.
@@ -44,16 +45,8 @@ func (s *Set) Cut(c *placementpb.Cut) {
 		return
 	}
 	members := membersOf(c.Alarms)
-	noSpace, here := false, false
-	for _, m := range members {
-		if m.Alarm == pb.AlarmType_NOSPACE {
-			noSpace = true
-			here = here || m.MemberID == s.nodeID
-		}
-	}
 	s.raised.Store(&members)
-	s.noSpace.Store(noSpace)
-	s.noSpaceHere.Store(here)
+	s.noSpace.Store(slices.ContainsFunc(members, func(m *pb.AlarmMember) bool { return m.Alarm == pb.AlarmType_NOSPACE }))
 }
 
 func membersOf(l *placementpb.AlarmList) []*pb.AlarmMember {
@@ -74,9 +67,6 @@ func (s *Set) Raised() []*pb.AlarmMember {
 
 // NoSpace reports whether NOSPACE is raised for any member.
 func (s *Set) NoSpace() bool { return s.noSpace.Load() }
-
-// NoSpaceHere reports whether NOSPACE is raised for this node.
-func (s *Set) NoSpaceHere() bool { return s.noSpaceHere.Load() }
 
 // Request raises or disarms an alarm, or only lists them. It returns the alarms that are raised
 // afterwards, and whether it changed them. Errors are ErrRefused and those of

@@ -34,7 +34,7 @@ type Config struct {
 	// Removed returns the revision of the last compaction whose garbage has been removed.
 	Removed func() int64
 	// LowDisk, OverQuota and Alarmed report whether the node's disk is below the reserve, its
-	// quota is used up, and NOSPACE is raised for it.
+	// quota is used up, and NOSPACE is raised for any member.
 	LowDisk, OverQuota, Alarmed func() bool
 	// Fault returns the engine's fault, which is reported elsewhere.
 	Fault  func() error

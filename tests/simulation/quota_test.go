@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -62,7 +63,7 @@ func TestWritesThroughAnotherNodeRaiseTheAlarm(t *testing.T) {
 		w.ask(t, entry, &mvcc.Request{Put: s.put().Put})
 	}
 	w.until(t, time.Second, "the alarm", entry.core.Alarms.NoSpace)
-	if entry.core.Alarms.NoSpaceHere() {
+	if slices.ContainsFunc(entry.core.Alarms.Raised(), func(a *pb.AlarmMember) bool { return a.MemberID == entry.id() }) {
 		t.Error("NOSPACE is raised for a node without data")
 	}
 }
@@ -153,7 +154,7 @@ func (s *quotaScript) delete() error {
 	})
 }
 
-// reclaim compacts the keyspace, and waits until the alarmed nodes have freed the disk space.
+// reclaim compacts the keyspace, and waits until all nodes have freed the disk space.
 // The world itself runs no LSM compaction here.
 func (s *quotaScript) reclaim() error {
 	w := s.w
@@ -173,7 +174,7 @@ func (s *quotaScript) reclaim() error {
 			}
 			onDisk, err := n.core.DB.EstimateDiskUsage(lower, upper)
 			w.failedIf(err)
-			return !n.core.Alarms.NoSpaceHere() || onDisk < smallQuota/4
+			return onDisk < smallQuota/4
 		})
 	})
 }

@@ -1,0 +1,35 @@
+package autocompact
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+// Every member runs a scheduler, so most find that another was first.
+func TestCompactionByAnotherNodeCountsAsDone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		core, warnings := observer.New(zap.WarnLevel)
+		g := background.NewGroup(background.System{})
+		calls := 0
+		Scheduler{
+			Policy: Periodic(time.Minute), Revision: func() int64 { return 7 }, Timeout: time.Second, Logger: zap.New(core),
+			Compact: func(_ int64, done func(error)) func() {
+				calls++
+				done(mvcc.ErrCompacted)
+				return nil
+			},
+		}.Start(g)
+		g.After(time.Hour, g.Stop)
+		g.Wait()
+		if calls != 1 || warnings.Len() != 0 {
+			t.Errorf("%d attempts and %d warnings, want one attempt", calls, warnings.Len())
+		}
+	})
+}
