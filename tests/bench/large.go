@@ -21,6 +21,9 @@ func workNames() []string {
 	for _, w := range works {
 		names = append(names, w.name)
 	}
+	for _, w := range historyWorks {
+		names = append(names, w.name)
+	}
 	return append(names, randomName, objectsName, largeName, compactName, splitName)
 }
 

@@ -4,6 +4,7 @@
 //	go run ./tests/bench            everything, about forty minutes
 //	go run ./tests/bench -short     the works on a small store, about two minutes
 //	go run ./tests/bench -works objects    4 KB values on a large store
+//	go run ./tests/bench -works list,list-versions,list-deleted    lists over history
 //	go run ./tests/bench -h         all options
 package main
 
@@ -262,6 +263,9 @@ func (b *bench) measureTarget(ctx context.Context, t target) error {
 		if err := b.onFresh(ctx, t, b.runObjects); err != nil {
 			return err
 		}
+	}
+	if err := b.measureHistories(ctx, t); err != nil {
+		return err
 	}
 	if b.current.round > 1 || t.members > 1 {
 		return nil
