@@ -25,6 +25,12 @@ type cursor struct {
 	// heads: the store may have head rows. partial: row lacks its value.
 	heads, partial bool
 	hint           hint
+	// waste is what history has cost scans; they end at the cost maxWaste, unless that is 0.
+	waste    waste
+	maxWaste int64
+	// Buffers of a skippingScan: the keys of a part and where each ends, and a recent version.
+	names, copied []byte
+	nameEnds      []int
 }
 
 // seekVersion moves to the newest version of key at or below rev. The row
@@ -117,9 +123,6 @@ func (c *cursor) scan(rev int64, opt ScanOptions, need detail, fn func(row) (mor
 			}
 			continue
 		}
-		if err := opt.step(); err != nil {
-			return err
-		}
 		k := c.it.Key()
 		var sub uint32
 		var isVersion bool
@@ -127,7 +130,14 @@ func (c *cursor) scan(rev int64, opt ScanOptions, need detail, fn func(row) (mor
 		if !isVersion {
 			return fmt.Errorf("%w: version key %x", errCorruptRow, k)
 		}
+		if c.maxWaste > 0 && c.waste.cost() >= c.maxWaste {
+			return errWasteful
+		}
+		if err := opt.step(); err != nil {
+			return err
+		}
 		if r.modRevision > rev {
+			c.waste.dead++
 			// Pebble tries a few steps before it seeks.
 			c.seek = appendVersionSuffix(append(c.seek[:0], r.prefix...), rev, math.MaxUint32)
 			ok = c.it.SeekGE(c.seek)
@@ -145,13 +155,19 @@ func (c *cursor) scan(rev int64, opt ScanOptions, need detail, fn func(row) (mor
 			if err != nil || !more {
 				return err
 			}
-		} else if err := opt.dead(); err != nil {
-			return err
+		} else {
+			c.waste.dead++
+			if err := opt.dead(); err != nil {
+				return err
+			}
 		}
 		// Most keys have one version: one step, and only if that meets an
 		// older version of the same key, a jump over the rest.
 		c.prefix = append(c.prefix[:0], r.prefix...)
 		if ok = c.it.Next(); ok && bytes.HasPrefix(c.it.Key(), c.prefix) {
+			if r.version.version >= chainVersions {
+				c.waste.chains++
+			}
 			ok = c.it.NextPrefix()
 		}
 	}

@@ -98,13 +98,16 @@ func BenchmarkListOverHistory(b *testing.B) {
 	for _, shape := range listShapes {
 		b.Run(shape.name, func(b *testing.B) {
 			s, rev := shape.write(b)
-			list := func(name string, rev int64, keysOnly bool) {
+			list := func(name string, rev int64, keysOnly bool, prepare func()) {
 				for m := s.db.Metrics(); m.Compact.NumInProgress+m.Flush.NumInProgress > 0; m = s.db.Metrics() {
 					time.Sleep(10 * time.Millisecond)
 				}
 				b.Run(name, func(b *testing.B) {
 					before := processCPU(b)
 					for b.Loop() {
+						if prepare != nil {
+							prepare()
+						}
 						v, err := s.View(rev)
 						if err != nil {
 							b.Fatal(err)
@@ -126,10 +129,16 @@ func BenchmarkListOverHistory(b *testing.B) {
 						b.Fatal(err)
 					}
 				}
-				list(layout+"/values", rev, false)
-				list(layout+"/keys", rev, true)
+				list(layout+"/values", rev, false, nil)
+				list(layout+"/keys", rev, true, nil)
 				if shape.dead == nil {
-					list(layout+"/old", rev/2, false)
+					list(layout+"/old", rev/2, false, nil)
+				}
+				// Each new GC threshold drops the key lists. These are too low to affect anything else.
+				list(layout+"/first", rev, false, func() { s.counts.index.Forget(s.counts.index.Forgotten() + 1) })
+				if layout == "merged" {
+					s.recent.clear()
+					list(layout+"/uncached", rev, false, nil)
 				}
 			}
 		})

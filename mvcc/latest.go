@@ -5,11 +5,14 @@ import (
 	"fmt"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/mvcc/counts"
 )
 
 // Latest is the newest applied state, read anew at each call: what is committed
 // to the engine before a call is seen by it, and of a single key perhaps also
-// what is staged. It pins nothing and is good for ever and for any goroutine.
+// what is staged. A scan may omit keys whose deletion is staged.
+// It pins nothing and is good for ever and for any goroutine.
 // Over a leader's unapplied effects lay an Overlay.
 type Latest struct {
 	s   *Store
@@ -54,11 +57,13 @@ func (l *Latest) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyVal
 		return nil
 	}
 	lower, upper := VersionSpan(start, end)
+	at := counts.Reading{Revision: l.rev, Resets: l.s.counts.index.Resets()}
 	c, err := l.s.reader.openAt(l.rev, lower, upper, false)
 	if err != nil {
 		return err
 	}
-	return l.s.reader.releaseAfter(c, c.scanKeyValues(l.rev, opt, fn))
+	s := skippingScan{c: c, store: l.s, at: at, opt: opt, fn: fn}
+	return l.s.reader.releaseAfter(c, s.run(end))
 }
 
 // Count implements View.

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -276,10 +277,12 @@ type storeUnderTest struct {
 	waits   int // compactions that had to wait for the end of one
 	// separates: large values go to blob files.
 	separates bool
+	// recentBytes is the size of the recent versions; 0 means a few entries.
+	recentBytes int64
 }
 
 func (u *storeUnderTest) open() {
-	u.db, u.s = openStore(u.t, u.fs, Options{Counts: counts.Options{RunKeys: 8}, RecentBytes: 32 * 2 * 200, CompactionWindow: 30,
+	u.db, u.s = openStore(u.t, u.fs, Options{Counts: counts.Options{RunKeys: 8}, RecentBytes: cmp.Or(u.recentBytes, 32*2*200), CompactionWindow: 30,
 		SeparatesValues: func() bool { return u.separates }})
 }
 

@@ -27,6 +27,8 @@ type StateView struct {
 	// replacements are those of before it: versions that are replaced are gone for who
 	// looks at the engine afterwards.
 	replacements int64
+	resets       int64 // of the counts, from before the engine was pinned
+	latched      bool
 }
 
 // View returns a view of the state at rev, which may be math.MaxInt64: the
@@ -51,6 +53,7 @@ func (n *StateView) pin() error {
 	if n.gets != nil {
 		return nil
 	}
+	n.resets = n.s.counts.index.Resets()
 	c, err := n.s.reader.openAt(n.rev, nil, nil, true)
 	if err != nil {
 		return err
@@ -146,8 +149,20 @@ func (n *StateView) seek(key []byte, need detail) (v version, modRevision int64,
 
 // Scan implements View.
 func (n *StateView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
-	return n.within(start, end, func(c *cursor) error { return c.scanKeyValues(n.rev, opt, fn) })
+	return n.within(start, end, func(c *cursor) error {
+		settled := n.base.rev != latestRevision
+		if !settled && !n.base.latched { // the counts may be ahead of what is pinned
+			return c.scanKeyValues(n.rev, opt, fn)
+		}
+		at := counts.Reading{Revision: n.rev, Resets: n.base.resets}
+		s := skippingScan{c: c, store: n.s, at: at, settled: settled, opt: opt, fn: fn}
+		return s.run(end)
+	})
 }
+
+// Latched tells a view of the newest state that the keys which will be read from it have no
+// uncommitted changes and get none while it is open. Its scans can then skip dead keys.
+func (n *StateView) Latched() { n.base.latched = true }
 
 // within calls fn with a cursor over [start, end) of what is pinned.
 func (n *StateView) within(start, end []byte, fn func(c *cursor) error) error {

@@ -88,6 +88,7 @@ type Index struct {
 		dir       directory
 		forgotten int64
 		invalid   invalidSpans
+		lists     listQueue
 		// unmade are the boundaries that were noted when the index was loaded.
 		unmade [][]byte
 	}
@@ -95,6 +96,7 @@ type Index struct {
 	notes  notes
 	splits splitQueue
 	maxRev atomic.Int64 // newest revision with a change
+	resets atomic.Int64 // written with mu held exclusively
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -190,6 +192,7 @@ func (x *Index) applyOne(c Change, rev int64, replay bool) (done bool, lateRun [
 	}
 	r.apply(c.Key, rev, int64(c.Delta))
 	r.steps.apply(c.Key, rev, int64(c.Delta), 4*x.stepKeys())
+	r.lists.apply(c.Key, c.Delta)
 	r.below = !replay && rev <= x.mu.forgotten
 	p.count += int64(c.Delta)
 	p.asOf = max(p.asOf, rev)
@@ -243,6 +246,7 @@ func (x *Index) Forget(rev int64) {
 		return
 	}
 	x.mu.forgotten = rev
+	x.mu.lists.trim(0) // the history that made them worthwhile is about to go
 	x.mu.Unlock()
 	// Page by page, so that nobody waits for the whole.
 	for next := []byte{}; next != nil; {

@@ -89,6 +89,7 @@ func (x *Index) install(s span, inner []*run, cut cutter, scan Scanner) (done bo
 	}
 	x.mu.dir.replaceSpan(lo, hi, slices.Concat(before, inner, after))
 	x.mu.invalid.end(s)
+	x.resets.Add(1)
 	return true, nil
 }
 

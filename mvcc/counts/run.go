@@ -31,6 +31,7 @@ type run struct {
 	weight int64
 	hist   history
 	steps  steps
+	lists  keyLists
 	// boundary: a range begins here, so the run is never merged with the one
 	// before it.
 	boundary bool
@@ -121,7 +122,7 @@ func (r *run) takeOver(o *run) {
 	}
 	r.count += o.count
 	r.weight += o.weight
-	r.steps = nil
+	r.steps, r.lists = nil, nil
 	if o.asOf > r.asOf {
 		r.asOf, r.anchor, r.below = o.asOf, o.anchor, o.below
 	}

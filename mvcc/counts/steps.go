@@ -68,6 +68,9 @@ func (s steps) apply(key []byte, rev, delta, most int64) {
 // sumPart adds up the steps of r that lie in s and appends what is left of the run to
 // edges. end is that of the run.
 func (r *run) sumPart(s span, end []byte, rev int64, edges []edge) (n int64, _ []edge) {
+	if r.countAt(rev) == 0 {
+		return 0, edges
+	}
 	learn := r
 	if r.asOf > rev {
 		learn = nil // the look will not show the newest state

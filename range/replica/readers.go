@@ -118,10 +118,12 @@ func (r *Readers) Await(rangeID, epoch uint64, rev int64, done func(error)) {
 // of the keys of the pieces, provided that every range has an epoch not below
 // the named one, covers its piece and has resolved what it must. Errors:
 // *rangepb.Error, ErrNotResolved, mvcc.ErrCompacted, ErrFailed. The caller closes
-// the view.
+// the view. At math.MaxInt64 it holds latches on the keys that it reads.
 func (r *Readers) View(rev int64, pieces ...rangepb.Piece) (view *mvcc.StateView, err error) {
 	err = r.Steady(pieces, func() (err error) {
-		view, err = r.store.View(rev)
+		if view, err = r.store.View(rev); err == nil {
+			view.Latched()
+		}
 		return err
 	}, func() error {
 		if view == nil {

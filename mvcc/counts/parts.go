@@ -1,0 +1,194 @@
+package counts
+
+import (
+	"bytes"
+	"slices"
+)
+
+const (
+	// MaxListBytes bounds the keys of one call of Remember.
+	MaxListBytes = 256 << 10
+	// maxListedBytes bounds the key lists of an index: about 100,000 keys of Kubernetes.
+	maxListedBytes = 8 << 20
+	// maxRunLists bounds the key lists of a run. Each page of a paginated list leaves one.
+	maxRunLists = 16
+	// listRoomBytes is how many bytes of keys may be created or deleted before a list is dropped.
+	listRoomBytes = 4 << 10
+	// keyOverheadBytes is the size of a slice header.
+	keyOverheadBytes = 24
+)
+
+// keyList caches the keys of a span within a run. At asOf and every later revision, it includes
+// all live keys of the span. It may be dropped at any time.
+type keyList struct {
+	span
+	keys   [][]byte // ascending; readers share it, so it is replaced and never changed
+	sparse bool
+	asOf   int64
+	room   int
+}
+
+// keyLists are those of a run. They do not overlap.
+type keyLists []*keyList
+
+// apply records that a key was created or deleted. A deleted key stays for older revisions.
+func (ls *keyLists) apply(key []byte, delta int) {
+	at := slices.IndexFunc(*ls, func(l *keyList) bool { return l.holds(key) })
+	if at < 0 {
+		return
+	}
+	l := (*ls)[at]
+	if l.room -= len(key) + keyOverheadBytes; l.room < 0 {
+		*ls = slices.Delete(*ls, at, at+1)
+		return
+	}
+	if i, found := slices.BinarySearchFunc(l.keys, key, bytes.Compare); !found && delta > 0 {
+		l.keys = slices.Concat(l.keys[:i], [][]byte{slices.Clone(key)}, l.keys[i:])
+	}
+}
+
+// listQueue bounds the memory of key lists, first in, first out. A list that its run has dropped
+// counts until its turn comes. It is guarded by Index.mu, held exclusively.
+type listQueue struct {
+	entries []queuedList
+	bytes   int
+}
+
+type queuedList struct {
+	run   *run
+	list  *keyList
+	bytes int
+}
+
+// trim drops the oldest lists until the others take at most limit bytes.
+func (q *listQueue) trim(limit int) {
+	for q.bytes > limit {
+		e := q.entries[0]
+		e.run.lists = slices.DeleteFunc(e.run.lists, func(l *keyList) bool { return l == e.list })
+		q.entries[0] = queuedList{}
+		q.entries, q.bytes = q.entries[1:], q.bytes-e.bytes
+	}
+}
+
+// Reading identifies the state that a scan reads.
+type Reading struct {
+	// Revision is as for Count.
+	Revision int64
+	// Resets is the result of Index.Resets from before the scan's view of the keys was fixed.
+	Resets int64
+}
+
+// Part is a span [Start, End) of keys. A nil End is the end of the keyspace.
+type Part struct {
+	Start, End []byte
+	// Listed says that Keys, which ascend, include all live keys of the part.
+	Listed bool
+	Keys   [][]byte
+	// Sparse says that Keys lie among many more dead keys.
+	Sparse bool
+}
+
+// Resets returns how often counts were replaced by Reset.
+func (x *Index) Resets() int64 { return x.resets.Load() }
+
+// RunKeys returns the number of keys above which a run is split.
+func (x *Index) RunKeys() int64 { return x.runKeys }
+
+// describesLocked reports whether the runs describe s as the reader sees it.
+func (x *Index) describesLocked(s span, at Reading) bool {
+	return at.Revision >= x.mu.forgotten && at.Resets == x.resets.Load() &&
+		!slices.ContainsFunc(x.mu.invalid.open, s.overlaps)
+}
+
+func (s span) overlaps(o span) bool {
+	return (s.end == nil || bytes.Compare(o.start, s.end) < 0) && (o.end == nil || bytes.Compare(s.start, o.end) < 0)
+}
+
+// NextPart returns the first part of [start, end), which is not empty, that may have live keys: no
+// key between start and the part is live. ok is false if no key is live at all. The part lies in
+// one run, unless the index cannot describe the span. Then it is the whole span.
+func (x *Index) NextPart(start, end []byte, at Reading) (part Part, ok bool) {
+	s := span{start, end}
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	if !x.describesLocked(s, at) {
+		return Part{Start: start, End: end}, true
+	}
+	d := &x.mu.dir
+	for pi := d.page(start); pi < len(d.pages); pi++ {
+		p := d.pages[pi]
+		if end != nil && bytes.Compare(p.runs[0].start, end) >= 0 {
+			break
+		}
+		p.mu.Lock()
+		if p.count > 0 || p.asOf > at.Revision {
+			for i := p.find(start); i < len(p.runs) && !ok; i++ {
+				r := p.runs[i]
+				if end != nil && bytes.Compare(r.start, end) >= 0 {
+					break
+				}
+				if ok = r.countAt(at.Revision) > 0; ok {
+					part = r.lists.first(s.within(r.start, d.runEnd(location{pi, i})), at.Revision)
+				}
+			}
+		}
+		p.mu.Unlock()
+		if ok {
+			break
+		}
+	}
+	return part, ok
+}
+
+// first returns the beginning of s, up to where it changes between listed and not listed.
+func (ls keyLists) first(s span, rev int64) Part {
+	for _, l := range ls {
+		if l.asOf > rev || !l.overlaps(s) {
+			continue
+		}
+		if !l.holds(s.start) {
+			s.end = l.start
+			continue
+		}
+		s = s.within(l.start, l.end)
+		from, _ := slices.BinarySearchFunc(l.keys, s.start, bytes.Compare)
+		to := len(l.keys)
+		if s.end != nil {
+			to, _ = slices.BinarySearchFunc(l.keys, s.end, bytes.Compare)
+		}
+		return Part{Start: s.start, End: s.end, Listed: true, Keys: l.keys[from:to], Sparse: l.sparse}
+	}
+	return Part{Start: s.start, End: s.end}
+}
+
+// Remember offers the live keys of a part for later calls of NextPart. The scan that found them saw
+// every change up to its revision. The index keeps Keys, so the caller never changes them.
+func (x *Index) Remember(part Part, at Reading) {
+	start, end := part.Start, part.End
+	l := &keyList{span: span{slices.Clone(start), slices.Clone(end)}, keys: part.Keys, sparse: part.Sparse, room: listRoomBytes}
+	size := len(start) + len(end) + l.room
+	for _, key := range l.keys {
+		size += len(key) + keyOverheadBytes
+	}
+	if !x.mu.TryLock() { // waiting for a long count would hold up Apply
+		return
+	}
+	defer x.mu.Unlock()
+	if !x.describesLocked(l.span, at) {
+		return
+	}
+	_, r := x.mu.dir.run(start)
+	_, runEnd, _ := x.mu.dir.locate(r)
+	if r.asOf > at.Revision || endBefore(runEnd, end) ||
+		slices.ContainsFunc(r.lists, func(o *keyList) bool { return o.overlaps(l.span) }) {
+		return
+	}
+	if len(r.lists) == maxRunLists {
+		r.lists = slices.Delete(r.lists, 0, 1)
+	}
+	l.asOf = r.asOf
+	r.lists = append(r.lists, l)
+	q := &x.mu.lists
+	q.entries, q.bytes = append(q.entries, queuedList{r, l, size}), q.bytes+size
+	q.trim(maxListedBytes)
+}

@@ -1,0 +1,179 @@
+package mvcc
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/mvcc/counts"
+)
+
+const (
+	// chainVersions is the version number from which a key with older versions counts as a chain.
+	chainVersions = 8
+	// chainCost is the cost of getting past a chain, which visits every level of the engine that has
+	// a part of it. Its unit is a step over a dead key.
+	chainCost = 8
+	// lookupCost is the waste per live key from which a key list pays, in the same unit.
+	lookupCost = 6
+	// sparseDeadKeys is the number of dead keys that cost as much as a point read from the engine.
+	sparseDeadKeys = 16
+	// freeMisses is how many point reads a key list may need before their share is judged.
+	freeMisses = 2
+	// runFraction sets when a scan turns to the counts: after the waste of this part of a dead run.
+	runFraction = 16
+)
+
+// waste is the work that history has caused a scan.
+type waste struct {
+	// dead counts keys that are deleted, and seeks past versions above the scan's revision.
+	dead   int64
+	chains int64
+}
+
+func (w waste) cost() int64 { return w.dead + chainCost*w.chains }
+
+// errWasteful ends cursor.scan at cursor.maxWaste. The iterator is at a key that was not visited.
+var errWasteful = errors.New("mvcc: scan has reached its limit of waste")
+
+// skippingScan is a scan that uses the counts to avoid history. It starts as a plain scan, so one
+// that meets little history never consults them. Then it goes on run by run: it skips runs without
+// live keys, and looks up the keys that an earlier scan has listed instead of iterating.
+type skippingScan struct {
+	c     *cursor
+	store *Store
+	at    counts.Reading
+	// settled says that the revision is fixed and completely applied. Only then are key lists used.
+	settled bool
+	opt     ScanOptions
+	fn      func(*mvccpb.KeyValue) (bool, error)
+
+	stopped bool // fn has ended the scan
+}
+
+// run scans up to end. The cursor's bounds are those of the whole scan.
+func (s *skippingScan) run(end []byte) error {
+	c := s.c
+	c.waste, c.maxWaste = waste{}, s.minWaste()
+	err := c.scanKeyValues(s.at.Revision, s.opt, s.fn)
+	c.maxWaste = 0
+	if !errors.Is(err, errWasteful) {
+		return err
+	}
+	k := c.it.Key()
+	start, err := appendUserKey(nil, k[:splitKey(k)])
+	for err == nil {
+		part, ok := s.store.counts.index.NextPart(start, end, s.at)
+		if !ok {
+			break
+		}
+		if part.Listed && s.settled {
+			err = s.lookUp(part)
+		} else {
+			err = s.iterate(part.Start, part.End, s.settled)
+		}
+		if s.stopped || part.End == nil || bytes.Equal(part.End, end) {
+			break
+		}
+		start = part.End
+	}
+	return err
+}
+
+func (s *skippingScan) minWaste() int64 { return max(s.store.counts.index.RunKeys()/runFraction, 1) }
+
+func (s *skippingScan) visit(kv *mvccpb.KeyValue) (more bool, err error) {
+	more, err = s.fn(kv)
+	s.stopped = !more
+	return more, err
+}
+
+// iterate scans [start, end), and may have the index remember its keys if that was wasteful.
+func (s *skippingScan) iterate(start, end []byte, listing bool) error {
+	c := s.c
+	c.it.SetBounds(VersionSpan(start, end))
+	c.waste, c.names, c.nameEnds = waste{}, c.names[:0], c.nameEnds[:0]
+	err := c.scanKeyValues(s.at.Revision, s.opt, func(kv *mvccpb.KeyValue) (bool, error) {
+		if listing = listing && len(c.names)+len(kv.Key) <= counts.MaxListBytes; listing {
+			c.names = append(c.names, kv.Key...)
+			c.nameEnds = append(c.nameEnds, len(c.names))
+		}
+		return s.visit(kv)
+	})
+	live := int64(len(c.nameEnds))
+	if err != nil || !listing || c.waste.cost() < max(s.minWaste(), lookupCost*live) {
+		return err
+	}
+	names, keys, from := bytes.Clone(c.names), make([][]byte, live), 0
+	for i, to := range c.nameEnds {
+		keys[i], from = names[from:to:to], to
+	}
+	if s.stopped {
+		end = append(bytes.Clone(keys[len(keys)-1]), 0)
+	}
+	s.store.counts.index.Remember(counts.Part{Start: start, End: end, Keys: keys, Sparse: c.waste.dead >= sparseDeadKeys*live}, s.at)
+	return nil
+}
+
+// lookUp visits those keys of a listed part that are live. A key with many versions was written
+// lately, so the recent versions usually answer. They learn nothing from a scan, which would
+// displace what gets need.
+func (s *skippingScan) lookUp(part counts.Part) error {
+	c := s.c
+	c.it.SetBounds(VersionSpan(part.Start, part.End))
+	need := withValue
+	if s.opt.KeysOnly {
+		need = withoutValue
+	}
+	misses := 0
+	for i, key := range part.Keys {
+		r, hit, err := s.readRecent(key)
+		if !hit {
+			if misses++; !part.Sparse && misses > freeMisses+i/2 {
+				return s.iterate(key, part.End, false)
+			}
+			var found bool
+			r.version, r.modRevision, found, err = c.seekVersion(key, s.at.Revision, need)
+			r.tombstone = r.tombstone || !found
+		}
+		if err = cmp.Or(err, s.opt.step()); err != nil {
+			return err
+		}
+		if r.tombstone {
+			if err := s.opt.dead(); err != nil {
+				return err
+			}
+			continue
+		}
+		c.prefix = appendVersionPrefix(c.prefix[:0], key)
+		r.prefix = c.prefix
+		kv, err := c.arena.keyValue(r, s.opt)
+		if err != nil {
+			return err
+		}
+		s.opt.live(kv)
+		if more, err := s.visit(kv); err != nil || !more {
+			return err
+		}
+	}
+	return nil
+}
+
+// readRecent returns the version of a key at the scan's revision, if the recent versions have it.
+func (s *skippingScan) readRecent(key []byte) (r row, hit bool, err error) {
+	c, rev := s.c, s.at.Revision
+	pending := s.store.pending.list.Load() // before the look: see pendings
+	if s.opt.KeysOnly {
+		var at Place
+		r.version, at, hit = s.store.recent.head(key, rev)
+		r.modRevision = at.Revision
+	} else if c.copied, r.modRevision, hit = s.store.recent.get(c.copied[:0], key, rev); hit {
+		r.version, err = decodeVersionValue(c.copied, r.modRevision)
+	}
+	if hit && pending != nil && pending.killsKey(key, r.modRevision, rev) {
+		r.tombstone = true
+	}
+	return r, hit, err
+}
