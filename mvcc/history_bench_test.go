@@ -84,6 +84,18 @@ func (shape listShape) write(b *testing.B) (*Store, int64) {
 	return s, rev
 }
 
+func awaitIdleEngine(b *testing.B, db *pebble.DB) {
+	tick, deadline := time.NewTicker(10*time.Millisecond), time.After(time.Minute)
+	defer tick.Stop()
+	for m := db.Metrics(); m.Compact.NumInProgress+m.Flush.NumInProgress > 0; m = db.Metrics() {
+		select {
+		case <-tick.C:
+		case <-deadline:
+			b.Fatal("the engine is still compacting")
+		}
+	}
+}
+
 func processCPU(b *testing.B) time.Duration {
 	var usage syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
@@ -99,9 +111,7 @@ func BenchmarkListOverHistory(b *testing.B) {
 		b.Run(shape.name, func(b *testing.B) {
 			s, rev := shape.write(b)
 			list := func(name string, rev int64, keysOnly bool, prepare func()) {
-				for m := s.db.Metrics(); m.Compact.NumInProgress+m.Flush.NumInProgress > 0; m = s.db.Metrics() {
-					time.Sleep(10 * time.Millisecond)
-				}
+				awaitIdleEngine(b, s.db)
 				b.Run(name, func(b *testing.B) {
 					before := processCPU(b)
 					for b.Loop() {
