@@ -151,6 +151,7 @@ func (c *cursor) scan(rev int64, opt ScanOptions, need detail, fn func(row) (mor
 			r.tombstone = true
 		}
 		if !r.tombstone {
+			c.waste.dead = max(c.waste.dead-1, 0)
 			more, err := fn(r)
 			if err != nil || !more {
 				return err

@@ -28,7 +28,8 @@ const (
 
 // waste is the work that history has caused a scan.
 type waste struct {
-	// dead counts keys that are deleted, and seeks past versions above the scan's revision.
+	// dead counts keys that are deleted, and seeks past versions above the scan's revision. Each
+	// live key takes one off, so that thinly spread history does not add up.
 	dead   int64
 	chains int64
 }
