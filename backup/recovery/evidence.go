@@ -277,6 +277,11 @@ func (e *evidence) countQuorums() {
 				present++
 			}
 		}
+		for _, s := range e.survivors {
+			if present <= len(r.Desc.Voters())/2 && s.awaitsSnapshot(r.Desc) {
+				present++
+			}
+		}
 		voters, _ := r.Desc.ReplicaIDs()
 		current := func(p *piece) bool {
 			if 2*present <= len(voters) || p.source == nil || p.source.reconfigures {

@@ -41,6 +41,19 @@ func (s *survivor) holdsWithVoters(d *rangepb.RangeDescriptor, all pieces) bool 
 	return missing == 0
 }
 
+// awaitsSnapshot reports whether the survivor is a voter of d that has none of its keys, because a
+// snapshot of a neighbour took it past the split that made d. It has acknowledged nothing in d's
+// log, so it counts towards a majority. A directory without any replica may be an emptied one.
+func (s *survivor) awaitsSnapshot(d *rangepb.RangeDescriptor) bool {
+	if s.lacksReplicas || len(s.replicas) == 0 || !d.HasVoterOn(s.NodeID) {
+		return false
+	}
+	return !slices.ContainsFunc(s.replicas, func(r *heldReplica) bool {
+		return r.applied.RangeId == d.RangeId ||
+			slices.ContainsFunc(r.stages, func(st stage) bool { return st.desc.Span().Overlaps(d.Span()) })
+	})
+}
+
 func sameVoters(a, b *rangepb.RangeDescriptor) bool {
 	return len(a.Voters()) == len(b.Voters()) &&
 		!slices.ContainsFunc(a.Voters(), func(r *rangepb.Replica) bool { return !b.HasVoterOn(r.NodeId) })

@@ -59,3 +59,33 @@ func TestMajorityKeepsWritesBesideAPendingSplitOrMerge(t *testing.T) {
 		}
 	}
 }
+
+func TestVoterThatAwaitsASnapshotCountsForAMajority(t *testing.T) {
+	const idle, written = 10, 50
+	var voters []*rangepb.Replica
+	var nodes []*placementpb.Node
+	for id := uint64(1); id <= 5; id++ {
+		voters, nodes = append(voters, &rangepb.Replica{NodeId: id, ReplicaId: id}), append(nodes, &placementpb.Node{NodeId: id})
+	}
+	for name, c := range map[string]struct {
+		keeps   int
+		damaged bool
+		want    int64
+	}{"awaits a snapshot": {1, false, written}, "is damaged": {1, true, idle}, "is empty": {0, false, idle}} {
+		cluster := meta.NewBootstrap(7, [][]byte{[]byte("c")}, voters)
+		cluster.Nodes = nodes
+		var survivors []*survivor
+		for id := uint64(1); id <= 3; id++ {
+			s := survivorAt(t, id, cluster, idle, cluster.Ranges...)
+			put := mvcc.AppendEffects(nil, []mvcc.Effect{{Key: []byte("a"), Version: 1}})
+			check(t, s.replicas[0].take(&replica.LoggedCommand{Epoch: cluster.Ranges[0].Epoch, Revision: written, Effects: put}, false))
+			survivors = append(survivors, s)
+		}
+		survivors[2].replicas, survivors[2].lacksReplicas = survivors[2].replicas[:c.keeps], c.damaged
+		e, err := gather(survivors, t.Errorf)
+		check(t, err)
+		if _, proven, err := e.prefix(); proven != c.want || err != nil {
+			t.Errorf("the third survivor %s: proven to %d, want %d (%v)", name, proven, c.want, err)
+		}
+	}
+}
