@@ -89,8 +89,13 @@ func TestNodeThatLostItsDiskDoesNotTakePart(t *testing.T) {
 	c := testcluster.StartCluster(t, 3, testcluster.Options{})
 	alone, lost := c.Nodes[0].Inside().Core(), c.Nodes[1]
 	id := lost.Inside().Core().NodeID
-	c.Nodes[2].Kill()
-	lost.Kill()
+	// The leader dies last, so that the other two hold no election in between.
+	first, second := c.Nodes[2], lost
+	if c.Leader() == first {
+		first, second = second, first
+	}
+	first.Kill()
+	second.Kill()
 	lost.Lose()
 	testcluster.Wait(t, func() string { return "the end of the majority" }, func() bool { return alone.Meta.Leader() == 0 })
 	term := alone.Meta.Term()
