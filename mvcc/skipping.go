@@ -73,7 +73,7 @@ func (s *skippingScan) run(end []byte) error {
 		if part.Listed && s.settled {
 			err = s.lookUp(part)
 		} else {
-			err = s.iterate(part.Start, part.End, s.settled)
+			err = s.iterate(part.Start, part.End, s.settled && !s.store.counts.index.ListsFull())
 		}
 		if s.stopped || part.End == nil || bytes.Equal(part.End, end) {
 			break

@@ -315,8 +315,22 @@ func TestListedKeysOfAPendingDeletionAreDead(t *testing.T) {
 		h.each(0, keys, Effect{Version: version + 1, CreateRevision: 2})
 	}
 	h.scanned(h.view(h.rev))
+	index := h.s.counts.index
+	part := func() counts.Part {
+		p, _ := index.NextPart([]byte("k00040"), nil, counts.Reading{Revision: h.rev, Resets: index.Resets()})
+		return p
+	}
+	before := part()
 	h.rev++
 	h.apply(h.rev, []Effect{{Key: []byte("k00050"), End: []byte("k00060"), Tombstone: true, Count: dead}})
+	if part().Listed {
+		t.Error("the deletion did not drop the list")
+	}
+	// A list may include dead keys, so the old one is still valid.
+	index.Remember(before, counts.Reading{Revision: h.rev, Resets: index.Resets()})
+	if n := len(part().Keys); n != keys-40 {
+		t.Fatalf("%d keys are listed", n)
+	}
 	if live, _ := h.scanned(h.view(h.rev)); live != keys-dead {
 		t.Errorf("%d live keys", live)
 	}

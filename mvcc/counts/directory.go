@@ -151,6 +151,7 @@ func (d *directory) adopt(runs []*run) {
 // discard is told of a run that is no longer part of the directory.
 func (d *directory) discard(r *run) {
 	r.gone = true
+	r.lists.dropAll()
 	if r.stored {
 		d.dead[string(r.start)] = struct{}{}
 	}

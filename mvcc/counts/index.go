@@ -88,7 +88,6 @@ type Index struct {
 		dir       directory
 		forgotten int64
 		invalid   invalidSpans
-		lists     listQueue
 		// unmade are the boundaries that were noted when the index was loaded.
 		unmade [][]byte
 	}
@@ -97,6 +96,8 @@ type Index struct {
 	splits splitQueue
 	maxRev atomic.Int64 // newest revision with a change
 	resets atomic.Int64 // written with mu held exclusively
+	// listedBytes is the size of the key lists of all runs. It grows only with mu held exclusively.
+	listedBytes atomic.Int64
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -246,7 +247,6 @@ func (x *Index) Forget(rev int64) {
 		return
 	}
 	x.mu.forgotten = rev
-	x.mu.lists.trim(0) // the history that made them worthwhile is about to go
 	x.mu.Unlock()
 	// Page by page, so that nobody waits for the whole.
 	for next := []byte{}; next != nil; {
@@ -267,6 +267,7 @@ func (x *Index) foldPage(key []byte) (next []byte) {
 	defer p.mu.Unlock()
 	for _, r := range p.runs {
 		p.fold(r, x.cutterLocked())
+		r.lists.dropAll() // the history that made them worthwhile is about to go
 	}
 	return x.mu.dir.pageEnd(pi)
 }

@@ -126,6 +126,7 @@ func mustCount(t testing.TB, x *Index, start, end []byte, rev int64, scan Scanne
 func (x *Index) check(t testing.TB) {
 	t.Helper()
 	var before *run
+	var listed int64
 	for _, p := range x.mu.dir.pages {
 		if len(p.runs) == 0 || len(p.runs) > maxPageRuns {
 			t.Fatalf("page of %d runs", len(p.runs))
@@ -155,11 +156,17 @@ func (x *Index) check(t testing.TB) {
 			if !r.stored && !r.dirty {
 				t.Fatalf("run %q is neither stored nor dirty", r.start)
 			}
+			for _, l := range r.lists {
+				listed += l.size
+			}
 			before = r
 		}
 		if p.count != count || p.asOf != asOf {
 			t.Fatalf("page %q: %d as of %d, its runs %d as of %d", p.runs[0].start, p.count, p.asOf, count, asOf)
 		}
+	}
+	if total := x.listedBytes.Load(); total != listed || total > maxListedBytes {
+		t.Fatalf("key lists take %d bytes, %d are counted", listed, total)
 	}
 }
 

@@ -3,6 +3,7 @@ package counts
 import (
 	"bytes"
 	"slices"
+	"sync/atomic"
 )
 
 const (
@@ -26,6 +27,8 @@ type keyList struct {
 	sparse bool
 	asOf   int64
 	room   int
+	size   int64         // bytes, including the initial room
+	total  *atomic.Int64 // Index.listedBytes, which includes size until the list is dropped
 }
 
 // keyLists are those of a run. They do not overlap.
@@ -39,7 +42,7 @@ func (ls *keyLists) apply(key []byte, delta int) {
 	}
 	l := (*ls)[at]
 	if l.room -= len(key) + keyOverheadBytes; l.room < 0 {
-		*ls = slices.Delete(*ls, at, at+1)
+		ls.drop(at, at+1)
 		return
 	}
 	if i, found := slices.BinarySearchFunc(l.keys, key, bytes.Compare); !found && delta > 0 {
@@ -47,27 +50,17 @@ func (ls *keyLists) apply(key []byte, delta int) {
 	}
 }
 
-// listQueue bounds the memory of key lists, first in, first out. A list that its run has dropped
-// counts until its turn comes. It is guarded by Index.mu, held exclusively.
-type listQueue struct {
-	entries []queuedList
-	bytes   int
-}
-
-type queuedList struct {
-	run   *run
-	list  *keyList
-	bytes int
-}
-
-// trim drops the oldest lists until the others take at most limit bytes.
-func (q *listQueue) trim(limit int) {
-	for q.bytes > limit {
-		e := q.entries[0]
-		e.run.lists = slices.DeleteFunc(e.run.lists, func(l *keyList) bool { return l == e.list })
-		q.entries[0] = queuedList{}
-		q.entries, q.bytes = q.entries[1:], q.bytes-e.bytes
+// drop removes the lists [from, to) and frees their share of the cache.
+func (ls *keyLists) drop(from, to int) {
+	for _, l := range (*ls)[from:to] {
+		l.total.Add(-l.size)
 	}
+	*ls = slices.Delete(*ls, from, to)
+}
+
+func (ls *keyLists) dropAll() {
+	ls.drop(0, len(*ls))
+	*ls = nil
 }
 
 // Reading identifies the state that a scan reads.
@@ -161,8 +154,15 @@ func (ls keyLists) first(s span, rev int64) Part {
 	return Part{Start: s.start, End: s.end}
 }
 
+// ListsFull reports whether the cache may lack room for another list. A scan asks before it collects
+// keys for Remember.
+func (x *Index) ListsFull() bool { return x.listedBytes.Load() > maxListedBytes-MaxListBytes }
+
 // Remember offers the live keys of a part for later calls of NextPart. The scan that found them saw
 // every change up to its revision. The index keeps Keys, so the caller never changes them.
+//
+// A full cache refuses the list. With eviction, a repeated scan that is larger than the cache would
+// replace every list before it is used.
 func (x *Index) Remember(part Part, at Reading) {
 	start, end := part.Start, part.End
 	l := &keyList{span: span{slices.Clone(start), slices.Clone(end)}, keys: part.Keys, sparse: part.Sparse, room: listRoomBytes}
@@ -174,7 +174,8 @@ func (x *Index) Remember(part Part, at Reading) {
 		return
 	}
 	defer x.mu.Unlock()
-	if !x.describesLocked(l.span, at) {
+	l.size, l.total = int64(size), &x.listedBytes
+	if l.total.Load()+l.size > maxListedBytes || !x.describesLocked(l.span, at) {
 		return
 	}
 	_, r := x.mu.dir.run(start)
@@ -184,11 +185,9 @@ func (x *Index) Remember(part Part, at Reading) {
 		return
 	}
 	if len(r.lists) == maxRunLists {
-		r.lists = slices.Delete(r.lists, 0, 1)
+		r.lists.drop(0, 1)
 	}
 	l.asOf = r.asOf
 	r.lists = append(r.lists, l)
-	q := &x.mu.lists
-	q.entries, q.bytes = append(q.entries, queuedList{r, l, size}), q.bytes+size
-	q.trim(maxListedBytes)
+	l.total.Add(l.size)
 }

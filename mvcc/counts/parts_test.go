@@ -2,43 +2,134 @@ package counts
 
 import (
 	"fmt"
+	"runtime"
 	"testing"
+	"weak"
 )
 
-func TestKeyListsAreBounded(t *testing.T) {
-	const runs, runKeys = 3000, 4
-	x := New(Options{RunKeys: runKeys})
-	key := func(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
-	at := Reading{Revision: 1}
-	create := func(key []byte) {
-		at.Revision++
-		if err := x.Apply(nil, at.Revision, []Change{{Key: key, Delta: +1}}); err != nil {
+const listedRunKeys = 4
+
+// listedIndex has full runs of ascending keys. Each run was offered a list of its keys, in order.
+type listedIndex struct {
+	*Index
+	t  *testing.T
+	m  *model
+	at Reading
+}
+
+func listedKey(run, i int) []byte { return fmt.Appendf(nil, "k%06d.%d", run, i) }
+
+func newListedIndex(t *testing.T, runs int) *listedIndex {
+	x := &listedIndex{Index: New(Options{RunKeys: listedRunKeys}), t: t, m: newModel(), at: Reading{Revision: 1}}
+	for run := range runs {
+		for i := range listedRunKeys {
+			x.change(Change{Key: listedKey(run, i), Delta: +1})
+		}
+		x.offer(run)
+	}
+	return x
+}
+
+func (x *listedIndex) change(c Change) {
+	x.at.Revision++
+	if c.Live == nil {
+		x.m.add(string(c.Key), x.at.Revision, int64(c.Delta))
+	}
+	apply(x.t, x.Index, nil, x.at.Revision, c)
+}
+
+func (x *listedIndex) offer(run int) {
+	part := Part{Start: listedKey(run, 0), End: listedKey(run, listedRunKeys)}
+	for i := range listedRunKeys {
+		if key := listedKey(run, i); x.m.live(string(key)) {
+			part.Keys = append(part.Keys, key)
+		}
+	}
+	x.Remember(part, x.at)
+}
+
+func (x *listedIndex) listed(run int) bool {
+	part, _ := x.NextPart(listedKey(run, 0), nil, x.at)
+	return part.Listed
+}
+
+// listDrops are the events that drop the list of run 1.
+var listDrops = map[string]func(x *listedIndex) error{
+	"churn": func(x *listedIndex) error {
+		for range listRoomBytes / keyOverheadBytes {
+			x.change(Change{Key: listedKey(1, 1), Delta: -1})
+			x.change(Change{Key: listedKey(1, 1), Delta: +1})
+		}
+		return nil
+	},
+	"span deletion": func(x *listedIndex) error {
+		x.change(Change{Key: listedKey(1, 1), End: listedKey(1, 2), Live: func(_, _ []byte) (int64, error) { return 1, nil }})
+		x.m.add(string(listedKey(1, 1)), x.at.Revision, -1)
+		return nil
+	},
+	"split": func(x *listedIndex) error { return x.Cut(listedKey(1, 2), x.m) },
+	"snapshot": func(x *listedIndex) error {
+		err := x.Reset(listedKey(1, 0), listedKey(2, 0), x.m)
+		x.at.Resets = x.Resets()
+		return err
+	},
+	"merge": func(x *listedIndex) error {
+		x.mu.dir.merge(2 * listedRunKeys)
+		return nil
+	},
+	"compaction": func(x *listedIndex) error {
+		x.Forget(x.at.Revision)
+		return nil
+	},
+}
+
+func TestFullCacheRefusesListsUntilOneIsDropped(t *testing.T) {
+	const last = maxListedBytes / listRoomBytes
+	for name, drop := range listDrops {
+		t.Run(name, func(t *testing.T) {
+			x := newListedIndex(t, last+1)
+			if !x.listed(0) || !x.listed(1) || x.listed(last) {
+				t.Fatalf("oldest listed: %t, newest: %t", x.listed(0), x.listed(last))
+			}
+			if !x.ListsFull() {
+				t.Error("scans would still collect keys")
+			}
+			if err := drop(x); err != nil {
+				t.Fatal(err)
+			}
+			x.offer(last)
+			if x.listed(1) || !x.listed(last) {
+				t.Errorf("dropped list is listed: %t, new list: %t", x.listed(1), x.listed(last))
+			}
+			x.check(t)
+		})
+	}
+}
+
+func TestRunIsListedAgainAfterASpanDeletion(t *testing.T) {
+	x := newListedIndex(t, 3)
+	if err := listDrops["span deletion"](x); err != nil {
+		t.Fatal(err)
+	}
+	x.offer(1)
+	if part, _ := x.NextPart(listedKey(1, 0), nil, x.at); !part.Listed || len(part.Keys) != listedRunKeys-1 {
+		t.Errorf("listed: %t, keys %q", part.Listed, part.Keys)
+	}
+}
+
+func TestKeyListDoesNotRetainADiscardedRun(t *testing.T) {
+	for _, name := range []string{"split", "snapshot"} {
+		x := newListedIndex(t, 3)
+		_, r := x.mu.dir.run(listedKey(1, 0))
+		discarded := weak.Make(r)
+		if err := listDrops[name](x); err != nil {
 			t.Fatal(err)
 		}
-	}
-	listed := func(i int) bool {
-		part, _ := x.NextPart(key(i), nil, at)
-		return part.Listed
-	}
-	for i := range runs * runKeys {
-		create(key(i))
-		if i%runKeys == 0 {
-			x.Remember(Part{Start: key(i), End: key(i + 1), Keys: [][]byte{key(i)}}, at)
+		runtime.GC()
+		if discarded.Value() != nil {
+			t.Errorf("the run is reachable after a %s", name)
 		}
-	}
-	last := (runs - 1) * runKeys
-	if listed(0) || !listed(last) || x.mu.lists.bytes > maxListedBytes {
-		t.Errorf("oldest listed: %t, newest: %t, %d bytes", listed(0), listed(last), x.mu.lists.bytes)
-	}
-	for i := range listRoomBytes / keyOverheadBytes {
-		create(fmt.Appendf(key(last), "/%d", i))
-	}
-	if listed(last) {
-		t.Error("a list grows without bounds")
-	}
-	x.Forget(at.Revision)
-	if listed(last-runKeys) || x.mu.lists.bytes != 0 {
-		t.Errorf("%d bytes are listed after a compaction", x.mu.lists.bytes)
+		runtime.KeepAlive(x)
 	}
 }
 

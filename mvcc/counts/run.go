@@ -122,7 +122,8 @@ func (r *run) takeOver(o *run) {
 	}
 	r.count += o.count
 	r.weight += o.weight
-	r.steps, r.lists = nil, nil
+	r.steps = nil
+	r.lists.dropAll()
 	if o.asOf > r.asOf {
 		r.asOf, r.anchor, r.below = o.asOf, o.anchor, o.below
 	}

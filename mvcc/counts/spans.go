@@ -136,6 +136,7 @@ func (r *run) end(rev, dies int64) {
 	}
 	r.hist.add(rev, -dies)
 	r.steps = nil
+	r.lists.dropAll()
 	if rev != r.asOf {
 		r.asOf, r.anchor = rev, spanAnchor
 	}
