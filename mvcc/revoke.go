@@ -2,20 +2,29 @@ package mvcc
 
 import (
 	"bytes"
+	"slices"
+	"sort"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// EvaluateRevoke returns the effects of the end of a lease: those of the keys that are
+// EvaluateRevoke is EvaluateRevokeWithin for a caller that keeps others from changing the
+// view anywhere from the first key to the last.
+func EvaluateRevoke(v View, lease int64, keys [][]byte, spanKeys int64) ([]Effect, error) {
+	return EvaluateRevokeWithin(v, lease, keys, spanKeys, []Access{{Write: true}})
+}
+
+// EvaluateRevokeWithin returns the effects of the end of a lease: those of the keys that are
 // attached to it are deleted in one revision, in the order given, which ascends
-// (etcd/L3). All keys that are attached to the lease in the view are among them, and
-// the caller keeps others from changing the view between the first and the last of each
-// range. ErrTooLarge.
+// (etcd/L3). All keys that are attached to the lease in the view are among them. The
+// caller keeps others from changing the view in the latched spans, which ascend, do not
+// overlap and hold the keys. ErrTooLarge.
 //
 // More than spanKeys become deletions of spans, as far as no other key lives among
-// them: then their cost does not grow with their number. 0: none does.
-func EvaluateRevoke(v View, lease int64, keys [][]byte, spanKeys int64) ([]Effect, error) {
-	r := revoking{evaluator: evaluator{base: v, result: &Result{}}, lease: lease}
+// them: then their cost does not grow with their number. 0: none does. Each deletion lies
+// within one latched span, because a key may be put between two of them before the commit.
+func EvaluateRevokeWithin(v View, lease int64, keys [][]byte, spanKeys int64, latched []Access) ([]Effect, error) {
+	r := revoking{evaluator: evaluator{base: v, result: &Result{}}, lease: lease, latched: latched}
 	if n := int64(len(keys)); spanKeys > 0 && n > spanKeys {
 		// Every read looks through the spans that are pending: they are few.
 		r.minSpan = max(minRevokedSpan, len(keys)/maxRevokedSpans)
@@ -54,10 +63,18 @@ const (
 	maxLongKeySpans     = 1024
 )
 
+// A run of adjacent keys is divided over the latched spans. A part of it is deleted as a span
+// from minPartKeys keys or minPartBytes on.
+const (
+	minPartKeys  = 16
+	minPartBytes = 16 << 10
+)
+
 // revoking evaluates the end of a lease.
 type revoking struct {
 	evaluator
-	lease int64
+	lease   int64
+	latched []Access
 	// keys are attached to the lease, heads what stands there.
 	keys  [][]byte
 	heads []head
@@ -75,8 +92,7 @@ func (r *revoking) deleteAll() error {
 				return err
 			}
 			if end >= j {
-				span := Effect{Key: r.keys[i], End: r.after(end - 1), Sub: r.sub, Tombstone: true, Count: int64(end - i)}
-				if err := r.add(span); err != nil {
+				if err := r.deleteRun(i, end); err != nil {
 					return err
 				}
 				i = end
@@ -84,13 +100,61 @@ func (r *revoking) deleteAll() error {
 			}
 		}
 		// Going on to j bounds the number of scans, however the keys are interleaved.
-		for ; i < j; i++ {
-			if err := r.evaluator.delete(r.keys[i], r.heads[i]); err != nil {
-				return err
-			}
+		if err := r.deleteEach(i, j); err != nil {
+			return err
+		}
+		i = j
+	}
+	return nil
+}
+
+// deleteRun deletes the adjacent keys [i, end), with at most one span in each latched span.
+func (r *revoking) deleteRun(i, end int) (err error) {
+	for i < end && err == nil {
+		j := min(r.latchEnd(i), end)
+		if r.isSpanPart(i, j) {
+			err = r.add(Effect{Key: r.keys[i], End: r.after(j - 1), Sub: r.sub, Tombstone: true, Count: int64(j - i)})
+		} else {
+			err = r.deleteEach(i, j)
+		}
+		i = j
+	}
+	return err
+}
+
+// deleteEach deletes the keys [i, j) one by one.
+func (r *revoking) deleteEach(i, j int) error {
+	for ; i < j; i++ {
+		if err := r.evaluator.delete(r.keys[i], r.heads[i]); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// latchEnd returns the end of the keys that are in the same latched span as the one at i.
+func (r *revoking) latchEnd(i int) int {
+	at := sort.Search(len(r.latched), func(n int) bool { return bytes.Compare(r.latched[n].Start, r.keys[i]) > 0 }) - 1
+	if at < 0 {
+		return i + 1
+	}
+	if r.latched[at].End == nil {
+		return len(r.keys)
+	}
+	end, _ := slices.BinarySearchFunc(r.keys, r.latched[at].End, bytes.Compare)
+	return max(end, i+1)
+}
+
+// isSpanPart reports whether the keys [i, j) of a run are enough to be deleted as a span.
+func (r *revoking) isSpanPart(i, j int) bool {
+	if j-i >= minPartKeys {
+		return true
+	}
+	size := 0
+	for _, key := range r.keys[i:j] {
+		size += len(key)
+	}
+	return j-i > 1 && size >= minPartBytes
 }
 
 // shortestSpan returns the end of the fewest keys from i that are worth a span. If too few are
@@ -105,12 +169,28 @@ func (r *revoking) shortestSpan(i int) (end int, enough bool) {
 	return len(r.keys), false
 }
 
-// adjacent returns the end of the keys from i that have no other live key among them.
+// adjacent returns the end of the run of keys from i. Another live key ends it only where a span
+// would delete that key, so nothing outside the latched spans is read.
 func (r *revoking) adjacent(i int) (end int, err error) {
-	limit := r.after(len(r.keys) - 1)
-	if i == 0 { // usually all are, and a count shows that without reading them
-		if live, err := r.base.Count(r.keys[0], limit); err != nil || live == int64(len(r.keys)) {
-			return len(r.keys), err
+	for i < len(r.keys) {
+		j := r.latchEnd(i)
+		if r.isSpanPart(i, j) {
+			if end, err := r.adjacentInLatch(i, j); err != nil || end < j {
+				return end, err
+			}
+		}
+		i = j
+	}
+	return i, nil
+}
+
+// adjacentInLatch returns the end of the keys from i that have no other live key among them.
+// Their latched span ends at j.
+func (r *revoking) adjacentInLatch(i, j int) (end int, err error) {
+	limit := r.after(j - 1)
+	if i == 0 || r.latchEnd(i-1) == i { // usually all are, and a count shows that without reading them
+		if live, err := r.base.Count(r.keys[i], limit); err != nil || live == int64(j-i) {
+			return j, err
 		}
 	}
 	end = i
@@ -119,7 +199,7 @@ func (r *revoking) adjacent(i int) (end int, err error) {
 			return false, nil
 		}
 		end++
-		return end < len(r.keys), nil
+		return end < j, nil
 	})
 	return end, err
 }

@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -64,5 +65,34 @@ func TestRevokeDeletesAdjacentKeysAsSpans(t *testing.T) {
 				t.Errorf("%d keys are left (%v) and %d counted (%v), want %d", left, err, counted, countErr, others)
 			}
 		})
+	}
+}
+
+func TestRevokeKeepsSpansWithinLatches(t *testing.T) {
+	h := newHistory(t)
+	var keys [][]byte
+	for i := range 1300 {
+		keys = append(keys, fmt.Appendf(nil, "%04d", i))
+		h.do(&Request{Put: &pb.PutRequest{Key: keys[i], Lease: 5}})
+	}
+	// Other keys live between two latches, in a short latch and in the last one.
+	for _, key := range []string{"0499+", "0501+", "1296+"} {
+		h.put(key, "")
+	}
+	var latched []Access
+	for _, l := range [][2]int{{0, 499}, {500, 500}, {501, 502}, {503, 999}, {1000, 1299}} {
+		latched = append(latched, Access{Start: keys[l[0]], End: append(slices.Clone(keys[l[1]]), 0), Write: true})
+	}
+	effs, err := EvaluateRevokeWithin(h.s.Latest(), 5, keys, 2, latched)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	for _, e := range effs {
+		got = append(got, strings.TrimRight(fmt.Sprintf("%d:%s-%s", e.Sub, e.Key, e.End), "-\x00"))
+	}
+	want := []string{"0:0000-0499", "500:0500", "501:0501", "502:0502", "503:0503-0999", "1000:1000-1296", "1297:1297", "1298:1298", "1299:1299"}
+	if !slices.Equal(got, want) {
+		t.Errorf("effects %q, want %q", got, want)
 	}
 }

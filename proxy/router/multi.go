@@ -266,7 +266,7 @@ func (m *multi) evaluateLatched() (steps [][]mvcc.Effect, err error) {
 	m.o.share.again()
 	switch {
 	case m.o.revoke != nil:
-		steps, err = m.o.revoke.evaluate(v, m.o.r.cfg.SpanKeys)
+		steps, err = m.o.revoke.evaluate(v, m.o.r.cfg.SpanKeys, m.o.spans)
 	case m.o.point.Revision == 0: // no explicit revisions
 		m.result, err = mvcc.Evaluate(v, m.o.req, m.o.env())
 	default:

@@ -251,11 +251,11 @@ func (l Leasing) ends(leases []int64, pieces []rangepb.Piece) (ends []leaseEnd, 
 	return ends, err
 }
 
-// evaluate returns the effects of the end of each lease that has keys.
-func (rv *revoke) evaluate(v mvcc.View, spanKeys int64) (steps [][]mvcc.Effect, err error) {
+// evaluate returns the effects of the end of each lease that has keys, within the latched spans.
+func (rv *revoke) evaluate(v mvcc.View, spanKeys int64, latched []mvcc.Access) (steps [][]mvcc.Effect, err error) {
 	steps = make([][]mvcc.Effect, len(rv.ends))
 	for i, e := range rv.ends {
-		if steps[i], err = mvcc.EvaluateRevoke(v, e.lease, e.keys, spanKeys); err != nil {
+		if steps[i], err = mvcc.EvaluateRevokeWithin(v, e.lease, e.keys, spanKeys, latched); err != nil {
 			return nil, err
 		}
 	}
@@ -274,8 +274,10 @@ func leaseAccesses(spans []*placementpb.LeaseSpan) []mvcc.Access {
 }
 
 // keyAccesses returns what a delete of the keys, which ascend, touches: each of them, or
-// if they are more than few in each range all from the first to the last.
+// if they are more than few in total, all from the first to the last in each range. Only these
+// wide latches allow deletions of spans, which keep a large revoke's transaction small.
 func (d *Directory) keyAccesses(keys [][]byte, few int64) (out []mvcc.Access) {
+	wide := int64(len(keys)) > few
 	for len(keys) > 0 {
 		of := keys
 		if end := d.Lookup(keys[0]).Span().End; end != nil {
@@ -283,7 +285,7 @@ func (d *Directory) keyAccesses(keys [][]byte, few int64) (out []mvcc.Access) {
 			of = keys[:n]
 		}
 		keys = keys[len(of):]
-		if int64(len(of)) > few {
+		if wide {
 			out = append(out, mvcc.Access{Start: of[0], End: append(bytes.Clone(of[len(of)-1]), 0), Write: true})
 			continue
 		}
