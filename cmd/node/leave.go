@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"time"
 
 	"github.com/hawser-kv/hawser/background"
 )
@@ -27,5 +28,21 @@ func (n *Node) leave(ctx context.Context) {
 	case <-few:
 	case <-ctx.Done():
 	case <-c.Store.Failed():
+	}
+}
+
+// awaitForwardedWrites waits until other nodes have forwarded no write for a heartbeat interval, but
+// at most an election timeout. They learn of the new leaders a moment late, and cannot tell the
+// outcome of a write whose connection closes.
+func (n *Node) awaitForwardedWrites(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.ElectionTimeout)
+	defer cancel()
+	for seen := uint64(0); seen != n.core.Remote.WriteActivity(); {
+		seen = n.core.Remote.WriteActivity()
+		select {
+		case <-time.After(n.cfg.HeartbeatInterval):
+		case <-ctx.Done():
+			return
+		}
 	}
 }

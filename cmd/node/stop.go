@@ -111,6 +111,7 @@ func (n *Node) stopCore(ctx context.Context, handOver bool) error {
 	c := n.core
 	handOver = handOver && !c.Members.WasRemoved()
 	if handOver && c.Err() == nil {
+		n.awaitForwardedWrites(ctx)
 		n.leave(ctx) // something may have come back meanwhile
 	}
 	if handOver && c.Err() == nil && !n.peering.others.few() {

@@ -10,6 +10,7 @@ package remote
 
 import (
 	"context"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -75,6 +76,8 @@ type Server struct {
 	feeds   feeds
 	// delegated is nil if the node has no router.
 	delegated Delegated
+
+	writeActivity atomic.Uint64
 }
 
 // NewServer returns a server; Register makes gRPC serve it.

@@ -3,6 +3,7 @@ package remote
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 
@@ -23,8 +24,10 @@ type answeredWrite struct {
 // answers are those of one stream of writes that wait to be sent.
 type answers struct {
 	wake chan struct{} // of one element
-	mu   sync.Mutex
-	list []answeredWrite
+	// activity is the server's.
+	activity *atomic.Uint64
+	mu       sync.Mutex
+	list     []answeredWrite
 }
 
 // add takes an answer. It does not block.
@@ -80,13 +83,17 @@ func (q *answers) send(ctx context.Context, g grpc.BidiStreamingServer[rangepb.W
 		if len(out.Answers) > 0 && g.Send(out) != nil {
 			return
 		}
+		q.activity.Add(1)
 	}
 }
+
+// WriteActivity grows whenever forwarded writes arrive or their answers leave.
+func (s *Server) WriteActivity() uint64 { return s.writeActivity.Load() }
 
 // Writes gives writes to the leaders of ranges. One that is not understood is answered so
 // and disturbs no other. That the stream ends withdraws none.
 func (s *Server) Writes(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangepb.WritesResponse]) error {
-	q := &answers{wake: make(chan struct{}, 1)}
+	q := &answers{wake: make(chan struct{}, 1), activity: &s.writeActivity}
 	ctx, cancel := context.WithCancel(g.Context())
 	var sending sync.WaitGroup
 	sending.Go(func() { q.send(ctx, g) })
@@ -97,6 +104,7 @@ func (s *Server) Writes(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangep
 		if err != nil {
 			return err
 		}
+		s.writeActivity.Add(1)
 		for _, w := range in.Writes {
 			m := w.GetWrite()
 			if err := s.checkWrite(m); err != nil {
