@@ -107,11 +107,14 @@ func (e *Engine) rewriteBlobFiles(ctx context.Context, share float64) error {
 	}
 	enough := m.Compact.BlobFileRewriteCount + int64(m.BlobFiles.LiveCount)
 	defer e.separation.aim(share)()
-	e.separation.resume()
-	// Pebble looks for work after a flush.
-	if err := e.Flush(ctx); err != nil {
+	resume := func() error {
+		e.separation.resume()
+		return e.Flush(ctx) // Pebble looks for work after a flush
+	}
+	if err := resume(); err != nil {
 		return err
 	}
+	retried := false
 	poll := time.NewTicker(rewritePoll)
 	defer poll.Stop()
 	for idle := 0; idle < maxIdlePolls; idle++ {
@@ -123,7 +126,14 @@ func (e *Engine) rewriteBlobFiles(ctx context.Context, share float64) error {
 		// The metrics come first, because they also count a rewrite that has just failed.
 		m = e.DB.Metrics()
 		if paused, err := e.separation.paused(); paused {
-			return err
+			if err != nil || retried {
+				return err
+			}
+			// A rewrite that Pebble chose while cut SSTables still existed has freed nothing.
+			retried, enough = true, enough+1
+			if err := resume(); err != nil {
+				return err
+			}
 		}
 		if blobGarbageShare(m) <= share || m.Compact.BlobFileRewriteCount >= enough {
 			break
