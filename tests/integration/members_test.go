@@ -186,6 +186,13 @@ func TestNodeOutOfReachLeavesAClusterMadeAnew(t *testing.T) {
 	t.Parallel()
 	c := testcluster.StartCluster(t, 3, testcluster.Options{})
 	losers, third := &testcluster.Cluster{Nodes: c.Nodes[:2]}, c.Nodes[2].Inside()
+	// It compares its peers with its own replica of the meta group, which may lag behind their start.
+	testcluster.Wait(t, func() string { return "the third node's record of the others" }, func() bool {
+		recorded := third.Core().Placement.Nodes()
+		return !slices.ContainsFunc(losers.Nodes, func(n *testcluster.Node) bool {
+			return len(recorded.Get(n.Inside().Core().NodeID).GetIncarnation()) == 0
+		})
+	})
 	list, err := c.Nodes[2].Client().MemberList(t.Context())
 	if err != nil {
 		t.Fatal(err)
