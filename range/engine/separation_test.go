@@ -24,6 +24,9 @@ const testValueBytes = 4 << 10
 
 // blobStore is an engine with large versions, and a model of them.
 type blobStore struct {
+	// manualCompactions turns automatic LSM compactions off at the next open.
+	manualCompactions bool
+
 	*Engine
 	t      *testing.T
 	fs     *vfs.MemFS
@@ -54,6 +57,7 @@ func (s *blobStore) must(err error) {
 func (s *blobStore) open(clusterVersion uint32) (err error) {
 	s.Engine, err = Open(Config{
 		FS: s.fs, Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, ClusterVersion: clusterVersion, MemTableBytes: 1 << 20,
+		Tune: func(o *pebble.Options) { o.DisableAutomaticCompactions = s.manualCompactions },
 	})
 	if err == nil {
 		s.Hurry()

@@ -13,6 +13,10 @@ func TestTruncatedRaftLogIsNotInUse(t *testing.T) {
 	const entries, entryBytes = 64, 64 << 10
 	for _, version := range []uint32{1, 2} {
 		s := newBlobStore(t, version)
+		// The estimate is coarser for an SSTable in which an LSM compaction has mixed the log with other rows.
+		s.close()
+		s.manualCompactions = true
+		s.must(s.open(version))
 		s.fill(500)
 		s.must(s.Defragment(t.Context()))
 		size, counted := s.Size(), s.Uncompressed()
