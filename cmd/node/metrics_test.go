@@ -100,7 +100,14 @@ func TestMetricsCountWhatWasDone(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	// A compaction is counted after its waiters are told.
 	m := scrape(t, n)
+	for end := time.Now().Add(time.Minute); value(m, "etcd_debugging_mvcc_db_compaction_last") == 0 ||
+		value(m, "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds") == 0; m = scrape(t, n) {
+		if time.Now().After(end) {
+			t.Fatal("the compaction is not counted")
+		}
+	}
 	for _, tc := range []struct {
 		want   float64
 		name   string
