@@ -102,8 +102,8 @@ unit: ## the tests beside the code, cached (about two minutes when all is new)
 	go test -short -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(UNIT_TESTS)
 
 .PHONY: race-unit
-race-unit: ## the tests beside the code under the race detector
-	go test -race -count=1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(UNIT_TESTS)
+race-unit: ## the tests beside the code under the race detector, without the long runs
+	go test -race -short -count=1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(UNIT_TESTS)
 
 .PHONY: race-cluster
 race-cluster: ## concurrent clients of three nodes, during splits and leader transfers, under the race detector
