@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -14,36 +13,6 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 )
-
-func TestFilesOfProc(t *testing.T) {
-	// A command may hold anything, also what looks like the rest.
-	stat := "42 (a) b 7 (c) S 1 2 3 4 5 6 7 8 9 10 250 50 0 0 20 0 9 0 100"
-	if cpu, err := parseStat([]byte(stat)); err != nil || cpu != 3*time.Second {
-		t.Errorf("stat: %v, %v", cpu, err)
-	}
-	for _, bad := range []string{"", "42 (a)", "42 (a) S 1 2 3", "42 (a) S 1 2 3 4 5 6 7 8 9 10 x y"} {
-		if _, err := parseStat([]byte(bad)); err == nil {
-			t.Errorf("stat %q is taken", bad)
-		}
-	}
-	status := "Name:\ta\nVmHWM:\t  2048 kB\nVmRSS:\t  1024 kB\n"
-	if n, err := parseField([]byte(status), "VmHWM"); err != nil || n != 2048 {
-		t.Errorf("VmHWM: %d, %v", n, err)
-	}
-	if _, err := parseField([]byte(status), "Vm"); err == nil {
-		t.Error("a field that is not there has a value")
-	}
-}
-
-func TestUsageOfThisProcess(t *testing.T) {
-	if _, err := os.Stat("/proc/self/io"); err != nil {
-		t.Skipf("the system has no such /proc: %v", err)
-	}
-	u, err := readUsage(os.Getpid())
-	if err != nil || u.rssBytes <= 0 || u.peakBytes < u.rssBytes/2 {
-		t.Errorf("%+v, %v", u, err)
-	}
-}
 
 // Neighbours of the load are in different namespaces, and ranges end where a
 // namespace begins.
@@ -93,13 +62,6 @@ func TestMediansAndRatiosOfRounds(t *testing.T) {
 	if !strings.Contains(out.String(), "150 (1.50x)") {
 		t.Errorf("got\n%s", out.String())
 	}
-	if got := medianOf([]float64{4, 1, 3, 2}); got != 2.5 {
-		t.Errorf("median %v", got)
-	}
-	m := measured{latencies: []time.Duration{1, 2, 3, 4}}
-	if m.percentile(0.5) != 3 || m.percentile(1) != 4 || (&measured{}).percentile(0.5) != 0 {
-		t.Error("percentiles")
-	}
 }
 
 func TestOptionsAreChecked(t *testing.T) {
@@ -122,17 +84,13 @@ func TestOptionsAreChecked(t *testing.T) {
 
 // A load ends with its first error, after its last operation, or with its limit.
 func TestLoadsEnd(t *testing.T) {
-	p, err := dial([]string{"127.0.0.1:1"}, 1) // it is never used
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer p.close()
+	p := pool{nil} // it is never used
 	nothing := func(context.Context, pb.KVClient, int) error { return nil }
 	if m, err := closedLoop(t.Context(), p, 4, 100, time.Minute, nothing); err != nil || len(m.latencies) != 100 {
 		t.Errorf("%v, %v", m, err)
 	}
 	broken := errors.New("broken")
-	_, err = closedLoop(t.Context(), p, 4, 1<<30, time.Minute, func(_ context.Context, _ pb.KVClient, i int) error {
+	_, err := closedLoop(t.Context(), p, 4, 1<<30, time.Minute, func(_ context.Context, _ pb.KVClient, i int) error {
 		if i == 50 {
 			return broken
 		}

@@ -15,13 +15,9 @@ const compactClients = 256
 // runCompact measures the latency of puts at a fixed rate, before and while many revisions are compacted, as Kubernetes
 // does it: nobody waits for the removal, of which both servers log the end. Operations and latencies of the result are
 // those while compacting.
-func (b *bench) runCompact(ctx context.Context, s *server) (*server, error) {
+func (b *bench) runCompact(ctx context.Context, s *server) error {
 	b.current.work = compactName
-	p, err := dial(s.addresses(), b.Conns)
-	if err != nil {
-		return s, err
-	}
-	defer p.close()
+	p := s.pool
 	// Every key several times: most revisions are superseded.
 	keys := max(b.CompactRevisions/10, 1)
 	put := func(ctx context.Context, kv pb.KVClient, i int) error {
@@ -30,7 +26,7 @@ func (b *bench) runCompact(ctx context.Context, s *server) (*server, error) {
 	}
 	filled, err := closedLoop(ctx, p, b.Clients, b.CompactRevisions, b.TotalLimit, put)
 	if err != nil {
-		return s, err
+		return err
 	}
 	putRandom := func(ctx context.Context, kv pb.KVClient, _ int) error { return put(ctx, kv, rand.IntN(keys)) }
 
@@ -40,12 +36,12 @@ func (b *bench) runCompact(ctx context.Context, s *server) (*server, error) {
 	defer timer.Stop()
 	without, err := openLoop(ctx, p, compactClients, b.CompactRate, quiet, putRandom)
 	if err != nil {
-		return s, err
+		return err
 	}
 
 	current, err := p.kv(0).Range(ctx, &pb.RangeRequest{Key: keyOf(0)})
 	if err != nil {
-		return s, err
+		return err
 	}
 	var took time.Duration
 	compacted := make(chan error, 1)
@@ -64,19 +60,19 @@ func (b *bench) runCompact(ctx context.Context, s *server) (*server, error) {
 		return openLoop(ctx, p, compactClients, b.CompactRate, stop, putRandom)
 	})
 	if err != nil {
-		return s, err
+		return err
 	}
 	if err := <-compacted; err != nil {
-		return s, fmt.Errorf("compact at %d: %w", current.Header.Revision, err)
+		return fmt.Errorf("compact at %d: %w", current.Header.Revision, err)
 	}
 	r.Extra = map[string]float64{
 		"fill puts/s":             float64(len(filled.latencies)) / filled.elapsed.Seconds(),
-		"p50 ms without":          millis(without.percentile(0.5)),
-		"p99 ms without":          millis(without.percentile(0.99)),
+		"p50 ms without":          without.latencies.Millis(0.5),
+		"p99 ms without":          without.latencies.Millis(0.99),
 		"seconds of compaction":   took.Seconds(),
 		"puts/s while compacting": r.perSecond(),
 	}
 	r.Extra["p99 with / without"] = r.P99Millis / r.Extra["p99 ms without"]
 	b.add(r)
-	return s, nil
+	return nil
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // historyWork lists all live keys of a store whose history is not compacted.
@@ -51,8 +53,7 @@ func (b *bench) inBatches(ctx context.Context, p pool, n int, op func(i int) *pb
 func (b *bench) writeHistory(ctx context.Context, p pool, w historyWork) error {
 	for version := range w.versions {
 		err := b.inBatches(ctx, p, w.keys, func(i int) *pb.RequestOp {
-			put := &pb.PutRequest{Key: historyKey(i), Value: b.values.of(i*w.versions + version)}
-			return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}}
+			return harness.PutOp(historyKey(i), b.values.of(i*w.versions+version))
 		})
 		if err != nil {
 			return err
@@ -65,11 +66,7 @@ func (b *bench) writeHistory(ctx context.Context, p pool, w historyWork) error {
 
 func (b *bench) runHistory(ctx context.Context, s *server, w historyWork) error {
 	b.current.work = w.name
-	p, err := dial(s.addresses(), b.Conns)
-	if err != nil {
-		return err
-	}
-	defer p.close()
+	p := s.pool
 	if err := b.writeHistory(ctx, p, w); err != nil {
 		return err
 	}
@@ -99,7 +96,8 @@ func (b *bench) measureHistories(ctx context.Context, t target) error {
 		if !b.wants(w.name) {
 			continue
 		}
-		err := b.onFresh(ctx, t, func(ctx context.Context, s *server) (*server, error) { return s, b.runHistory(ctx, s, w) })
+		w.keys, w.dead = w.keys*b.HistoryPercent/100, w.dead*b.HistoryPercent/100
+		err := b.onFresh(ctx, t, func(ctx context.Context, s *server) error { return b.runHistory(ctx, s, w) })
 		if err != nil {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // Works of their own stores, once a run.
@@ -44,9 +46,7 @@ func (b *bench) fill(ctx context.Context, s *server, p pool, n int) (*result, er
 				if key >= n {
 					break
 				}
-				txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{
-					RequestPut: &pb.PutRequest{Key: keyOf(key), Value: b.values.of(key)},
-				}})
+				txn.Success = append(txn.Success, harness.PutOp(keyOf(key), b.values.of(key)))
 			}
 			_, err := kv.Txn(ctx, txn)
 			return err
@@ -60,51 +60,40 @@ func (b *bench) fill(ctx context.Context, s *server, p pool, n int) (*result, er
 }
 
 // runLarge fills a store, then starts the server again on it, and measures what a store of that size costs.
-func (b *bench) runLarge(ctx context.Context, s *server) (*server, error) {
+func (b *bench) runLarge(ctx context.Context, s *server) error {
 	b.current.work = largeName
-	p, err := dial(s.addresses(), b.Conns)
+	r, err := b.fill(ctx, s, s.pool, b.LargeKeys)
 	if err != nil {
-		return s, err
+		return err
 	}
-	r, err := b.fill(ctx, s, p, b.LargeKeys)
-	p.close()
+	filled, err := s.Usages()
 	if err != nil {
-		return s, err
+		return err
 	}
-	filled, _, err := s.usage()
+	r.Extra = map[string]float64{"resident MiB when filled": float64(filled.Sum().ResidentBytes) / (1 << 20)}
+	s.Members[0].Kill()
+	if r.Extra["seconds from start to first answer, after a kill"], err = s.restart(ctx); err != nil {
+		return err
+	}
+	if err := s.Members[0].Terminate(ctx); err != nil {
+		return err
+	}
+	if r.Extra["seconds from start to first answer, after a stop"], err = s.restart(ctx); err != nil {
+		return err
+	}
+	if err := b.countAll(ctx, s.pool, r); err != nil {
+		return err
+	}
+	if err := b.listAll(ctx, s.pool, r); err != nil {
+		return err
+	}
+	listed, err := s.Usages()
 	if err != nil {
-		return s, err
+		return err
 	}
-	r.Extra = map[string]float64{"resident MiB when filled": float64(filled.rssBytes) / (1 << 20)}
-	dir := s.dir
-	for _, end := range []string{"kill", "stop"} {
-		if end == "kill" {
-			s.kill()
-		} else {
-			s.stop()
-		}
-		if s, err = s.target.start(ctx, dir); err != nil {
-			return nil, err
-		}
-		r.Extra["seconds from start to first answer, after a "+end] = s.startToAnswer.Seconds()
-	}
-	if p, err = dial(s.addresses(), b.Conns); err != nil {
-		return s, err
-	}
-	defer p.close()
-	if err := b.countAll(ctx, p, r); err != nil {
-		return s, err
-	}
-	if err := b.listAll(ctx, p, r); err != nil {
-		return s, err
-	}
-	listed, _, err := s.usage()
-	if err != nil {
-		return s, err
-	}
-	r.Extra["resident MiB after start and list"] = float64(listed.rssBytes) / (1 << 20)
+	r.Extra["resident MiB after start and list"] = float64(listed.Sum().ResidentBytes) / (1 << 20)
 	b.add(r)
-	return s, nil
+	return nil
 }
 
 // countAll measures count_only over everything.
@@ -119,7 +108,7 @@ func (b *bench) countAll(ctx context.Context, p pool, r *result) error {
 	if err != nil {
 		return fmt.Errorf("count: %w", err)
 	}
-	r.Extra["count_only p50 ms"] = millis(m.percentile(0.5))
+	r.Extra["count_only p50 ms"] = m.latencies.Millis(0.5)
 	return nil
 }
 

@@ -5,14 +5,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
-	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // namespaces is the number of namespaces that keys are spread over; ranges end at namespaces.
@@ -50,33 +49,8 @@ func newValues(size int) values {
 
 func (v values) of(i int) []byte { return v[i%len(v)] }
 
-// pool is the connections of the load, to all members in turn, shared by all clients. It speaks plain gRPC: a client library's own work would
-// be measured with the server's, as both share the machine.
+// pool is the connections of the load, to all members in turn, shared by all clients.
 type pool []*grpc.ClientConn
-
-func dial(addresses []string, n int) (pool, error) {
-	var p pool
-	for i := range n {
-		conn, err := grpc.NewClient("passthrough:///"+addresses[i%len(addresses)],
-			grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)),
-			grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(),
-			grpc.WithInitialWindowSize(1<<20), grpc.WithInitialConnWindowSize(4<<20),
-			grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 2 * time.Millisecond, Multiplier: 1.1, MaxDelay: 20 * time.Millisecond}, MinConnectTimeout: 5 * time.Second}))
-		if err != nil {
-			p.close()
-			return nil, err
-		}
-		p = append(p, conn)
-	}
-	return p, nil
-}
-
-func (p pool) close() {
-	for _, c := range p {
-		c.Close()
-	}
-}
 
 // kv returns the service on the connection of client i.
 func (p pool) kv(i int) pb.KVClient { return pb.NewKVClient(p[i%len(p)]) }
@@ -86,55 +60,33 @@ type operation func(ctx context.Context, kv pb.KVClient, i int) error
 
 // measured is the outcome of a load.
 type measured struct {
-	latencies []time.Duration // sorted
+	latencies harness.Latencies
 	elapsed   time.Duration
-}
-
-func (m *measured) percentile(p float64) time.Duration {
-	if len(m.latencies) == 0 {
-		return 0
-	}
-	return m.latencies[min(int(p*float64(len(m.latencies))), len(m.latencies)-1)]
 }
 
 // closedLoop has clients do total operations, each its next when the last is answered, until ctx or limit ends it.
 // The first error ends it.
 func closedLoop(ctx context.Context, p pool, clients, total int, limit time.Duration, op operation) (*measured, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	var next atomic.Int64
-	var running sync.WaitGroup
 	begin := time.Now()
-	deadline := begin.Add(limit)
 	perClient := make([][]time.Duration, clients)
-	for c := range clients {
-		running.Go(func() {
-			kv := p.kv(c)
-			samples := make([]time.Duration, 0, min(2*total/clients+16, 1<<16))
-			defer func() { perClient[c] = samples }()
-			for ctx.Err() == nil {
-				i := int(next.Add(1) - 1)
-				if i >= total {
-					return
-				}
-				start := time.Now()
-				if start.After(deadline) {
-					return
-				}
-				if err := op(ctx, kv, i); err != nil {
-					cancel(fmt.Errorf("operation %d: %w", i, err))
-					return
-				}
-				samples = append(samples, time.Since(start))
+	err := harness.Together(ctx, clients, func(ctx context.Context, c int) error {
+		kv := p.kv(c)
+		for {
+			i, start := int(next.Add(1)-1), time.Now()
+			if i >= total || start.Sub(begin) > limit || ctx.Err() != nil {
+				return nil
 			}
-		})
-	}
-	running.Wait()
-	m := &measured{elapsed: time.Since(begin), latencies: slices.Concat(perClient...)}
-	slices.Sort(m.latencies)
-	if err := context.Cause(ctx); err != nil {
+			if err := op(ctx, kv, i); err != nil {
+				return fmt.Errorf("operation %d: %w", i, err)
+			}
+			perClient[c] = append(perClient[c], time.Since(start))
+		}
+	})
+	if err != nil {
 		return nil, err
 	}
+	m := &measured{elapsed: time.Since(begin), latencies: harness.Sorted(slices.Concat(perClient...))}
 	if len(m.latencies) == 0 {
 		return nil, fmt.Errorf("no operation within %s", limit)
 	}
@@ -144,37 +96,25 @@ func closedLoop(ctx context.Context, p pool, clients, total int, limit time.Dura
 // openLoop starts operations at a fixed rate per second until stop is closed, with at most clients under way. A
 // latency counts from when the operation was due, so that a stall shows in all that wait.
 func openLoop(ctx context.Context, p pool, clients, rate int, stop <-chan struct{}, op operation) (*measured, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	var next atomic.Int64
-	var running sync.WaitGroup
+	var samples harness.Samples
 	begin := time.Now()
-	perClient := make([][]time.Duration, clients)
-	for c := range clients {
-		running.Go(func() {
-			kv := p.kv(c)
-			for {
-				i := next.Add(1) - 1
-				due := begin.Add(time.Duration(i) * time.Second / time.Duration(rate))
-				timer := time.NewTimer(time.Until(due))
-				select {
-				case <-timer.C:
-				case <-stop:
-					timer.Stop()
-					return
-				case <-ctx.Done():
-					return
-				}
-				if err := op(ctx, kv, int(i)); err != nil {
-					cancel(fmt.Errorf("operation %d: %w", i, err))
-					return
-				}
-				perClient[c] = append(perClient[c], time.Since(due))
+	err := harness.Together(ctx, clients, func(ctx context.Context, c int) error {
+		for {
+			i := next.Add(1) - 1
+			due := begin.Add(time.Duration(i) * time.Second / time.Duration(rate))
+			select {
+			case <-time.After(time.Until(due)):
+			case <-stop:
+				return nil
+			case <-ctx.Done():
+				return nil
 			}
-		})
-	}
-	running.Wait()
-	m := &measured{elapsed: time.Since(begin), latencies: slices.Concat(perClient...)}
-	slices.Sort(m.latencies)
-	return m, context.Cause(ctx)
+			if err := op(ctx, p.kv(c), int(i)); err != nil {
+				return fmt.Errorf("operation %d: %w", i, err)
+			}
+			samples.Add(time.Since(due))
+		}
+	})
+	return &measured{elapsed: time.Since(begin), latencies: samples.Take()}, err
 }

@@ -1,5 +1,5 @@
-// Command bench puts the same load on a real etcd and on Hawser, in turn, and prints how they compare. docs/benchmarks.md
-// has its figures. It listens on and talks to loopback only, and every part of it has a bound in time.
+// Command bench puts the same load on a real etcd and on Hawser, in turn, and prints how they compare. `make bench`
+// runs parts of it. It listens on and talks to loopback only, and every part of it has a bound in time.
 //
 //	go run ./tests/bench            everything, about forty minutes
 //	go run ./tests/bench -short     the works on a small store, about two minutes
@@ -11,21 +11,17 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"os/signal"
 	"path/filepath"
-	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // options are the sizes of a run; they are kept with its figures.
@@ -41,7 +37,7 @@ type options struct {
 	LargeKeys               int
 	CompactRevisions        int
 	CompactRate             int
-	Splits                  int
+	Splits, HistoryPercent  int
 	WorkLimit, TotalLimit   time.Duration
 	Dir, Hawser, Etcd, Tool string        `json:"-"`
 	Profiles                string        `json:"-"`
@@ -65,21 +61,11 @@ type progress struct {
 	round        int
 }
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	if err := run(ctx, os.Args[1:]); err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
-		os.Exit(1)
-	}
-}
+func main() { harness.Main("bench", run) }
 
 func run(ctx context.Context, args []string) error {
 	b, err := parse(args)
 	if err != nil {
-		if errors.Is(err, flag.ErrHelp) {
-			return nil
-		}
 		return err
 	}
 	// Not a deadline: every request would carry it, and servers keep a timer for each that does.
@@ -89,10 +75,7 @@ func run(ctx context.Context, args []string) error {
 	defer limit.Stop()
 	// The generator shares the machine with the server: it collects garbage seldom.
 	debug.SetGCPercent(400)
-	if err := os.MkdirAll(b.Dir, 0o700); err != nil {
-		return err
-	}
-	m, err := describeMachine(b.Dir, runtime.Version(), runtime.NumCPU())
+	m, err := harness.DescribeMachine(b.Dir)
 	if err != nil {
 		return err
 	}
@@ -138,6 +121,7 @@ func parse(args []string) (*bench, error) {
 	flags.IntVar(&o.CompactRevisions, "compact-revisions", 1_000_000, "revisions of the work compact")
 	flags.IntVar(&o.CompactRate, "compact-rate", 2000, "puts a second while compacting")
 	flags.IntVar(&o.Splits, "splits", 10_000, "splits of the work split")
+	flags.IntVar(&o.HistoryPercent, "history-percent", 100, "share of their keys that the lists over history store")
 	flags.DurationVar(&o.WorkLimit, "work-limit", 2*time.Minute, "ends a work early; what was done counts")
 	flags.DurationVar(&o.TotalLimit, "limit", time.Hour, "ends the run")
 	flags.StringVar(&o.Dir, "dir", filepath.Join("bin", "bench"), "directory for the data, on a disk; what is made there is removed")
@@ -176,7 +160,6 @@ func parse(args []string) (*bench, error) {
 		if slices.ContainsFunc(b.targets, func(other target) bool { return other.name == t.name }) {
 			return nil, fmt.Errorf("two targets are named %s: give their binaries different file names", t.name)
 		}
-		t.pprof, t.members = o.Profiles != "", o.Members
 		b.targets = append(b.targets, t)
 	}
 	for _, name := range o.Works {
@@ -187,7 +170,7 @@ func parse(args []string) (*bench, error) {
 	for name, n := range map[string]int{
 		"rounds": o.Rounds, "members": o.Members, "clients": o.Clients, "conns": o.Conns, "keys": o.Keys, "ops": o.Ops, "one-ops": o.OneOps,
 		"watchers": o.Watchers, "watch-puts": o.WatchPuts, "large-keys": o.LargeKeys, "compact-revisions": o.CompactRevisions,
-		"compact-rate": o.CompactRate, "splits": o.Splits,
+		"compact-rate": o.CompactRate, "splits": o.Splits, "history-percent": o.HistoryPercent,
 	} {
 		if n < 1 {
 			return nil, fmt.Errorf("-%s %d: at least 1", name, n)
@@ -200,30 +183,17 @@ func parse(args []string) (*bench, error) {
 	return b, nil
 }
 
-func (b *bench) findBinaries() error {
+func (b *bench) findBinaries() (err error) {
 	for i := range b.targets {
 		t := &b.targets[i]
 		if t.ranges > 0 {
-			path, err := exec.LookPath(cmp.Or(t.binary, b.Hawser))
-			if err != nil {
-				return fmt.Errorf("hawser is not built (make build): %w", err)
-			}
-			if t.binary, err = filepath.Abs(path); err != nil {
-				return err
-			}
-			continue
+			t.binary, err = harness.Binary("hawser", cmp.Or(t.binary, b.Hawser))
+		} else if t.binary = cmp.Or(t.binary, b.Etcd); t.binary == "" {
+			t.binary, err = harness.Binary("etcd", "")
 		}
-		if t.binary != "" {
-			continue
+		if err != nil {
+			return err
 		}
-		if b.Etcd == "" {
-			path, err := etcdtools.Server.Build()
-			if err != nil {
-				return err
-			}
-			b.Etcd = path
-		}
-		t.binary = b.Etcd
 	}
 	return nil
 }
@@ -267,7 +237,7 @@ func (b *bench) measureTarget(ctx context.Context, t target) error {
 	if err := b.measureHistories(ctx, t); err != nil {
 		return err
 	}
-	if b.current.round > 1 || t.members > 1 {
+	if b.current.round > 1 || b.Members > 1 {
 		return nil
 	}
 	if b.wants(largeName) {
@@ -289,61 +259,33 @@ func (b *bench) measureTarget(ctx context.Context, t target) error {
 }
 
 // onFresh runs fn on a server of t that starts with an empty directory, which is removed at the end.
-func (b *bench) onFresh(ctx context.Context, t target, fn func(context.Context, *server) (*server, error)) (err error) {
-	dir, err := os.MkdirTemp(b.Dir, t.name+"-")
+func (b *bench) onFresh(ctx context.Context, t target, fn func(context.Context, *server) error) error {
+	s, err := b.start(ctx, t)
 	if err != nil {
 		return err
 	}
-	if !b.Keep {
-		defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	}
-	s, err := t.start(ctx, dir)
-	if err != nil {
-		return err
-	}
-	if err := s.split(ctx); err != nil {
-		s.stop()
-		return err
-	}
-	last, err := fn(ctx, s)
-	if last != nil {
-		last.stop()
-	}
-	return err
+	defer s.Stop()
+	return errors.Join(fn(ctx, s), s.Ended())
 }
 
 // runWorks runs the wanted works of the table works. All of them need what put stores.
-func (b *bench) runWorks(ctx context.Context, s *server) (*server, error) {
-	p, err := dial(s.addresses(), b.Conns)
-	if err != nil {
-		return s, err
-	}
-	defer p.close()
+func (b *bench) runWorks(ctx context.Context, s *server) error {
 	for _, w := range works {
 		if !b.wants(w.name) && w.name != works[0].name {
 			continue
 		}
 		b.current.work = w.name
-		r, err := w.run(ctx, b, s, p)
+		r, err := w.run(ctx, b, s, s.pool)
 		if err != nil {
-			return s, fmt.Errorf("%s: %w", w.name, err)
+			return fmt.Errorf("%s: %w", w.name, err)
 		}
 		if b.wants(w.name) {
 			b.add(r)
 		}
 	}
-	return s, nil
+	return nil
 }
 
-func (b *bench) writeJSON(m machine) error {
-	out, err := json.MarshalIndent(struct {
-		When    time.Time
-		Machine machine
-		Options options
-		Results []*result
-	}{time.Now().UTC(), m, b.options, b.results}, "", "\t")
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(b.JSON, append(out, '\n'), 0o644)
+func (b *bench) writeJSON(m harness.Machine) error {
+	return harness.WriteJSON(b.JSON, map[string]any{"When": time.Now().UTC(), "Machine": m, "Options": b.options, "Results": b.results})
 }

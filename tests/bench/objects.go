@@ -15,6 +15,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // The work "objects" puts a Kubernetes-sized load on a store that is larger than the caches.
@@ -75,45 +77,38 @@ func (o *objects) value() []byte {
 	return v
 }
 
-func (o *objects) putOp(key int) *pb.RequestOp {
-	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: keyOf(key), Value: o.value()}}}
-}
-
 func (o *objects) wrote(key int, header *pb.ResponseHeader) {
 	o.revisions[key].Store(header.Revision)
 	o.newest.Store(header.Revision)
 }
 
-func (b *bench) runObjects(ctx context.Context, s *server) (*server, error) {
-	p, err := dial(s.addresses(), b.Conns)
-	if err != nil {
-		return s, err
-	}
-	defer p.close()
+func (b *bench) runObjects(ctx context.Context, s *server) error {
+	p := s.pool
 	o := &objects{bench: b, server: s, pool: p, revisions: make([]atomic.Int64, b.keys())}
 	o.text = bytes.Repeat([]byte(`{"name":"app","ready":true},`), b.ObjectBytes)[:b.ObjectBytes/2]
 	if err := o.fill(ctx); err != nil {
-		return s, err
+		return err
 	}
 	if err := o.writes(ctx); err != nil {
-		return s, err
+		return err
 	}
 	readTime := b.ObjectTime / readTimeDivisor
-	err = o.phase(ctx, objectsGet, b.ObjectClients, readTime, func(ctx context.Context, kv pb.KVClient, _ int) error {
+	err := o.phase(ctx, objectsGet, b.ObjectClients, readTime, func(ctx context.Context, kv pb.KVClient, _ int) error {
 		return getKey(ctx, kv, keyOf(rand.IntN(len(o.revisions))), false)
 	})
 	if err != nil {
-		return s, err
+		return err
 	}
-	if err := o.phase(ctx, objectsList, 1, readTime, o.pager()); err != nil || s.cluster != nil {
-		return s, err
+	if err := o.phase(ctx, objectsList, 1, readTime, o.pager()); err != nil || b.Members > 1 {
+		return err
 	}
-	s.kill()
-	if s, err = s.target.start(ctx, s.dir); err != nil {
-		return nil, err
+	s.Members[0].Kill()
+	seconds, err := s.restart(ctx)
+	if err != nil {
+		return err
 	}
-	fmt.Printf("%s answers %.2f s after a kill and a start\n", s.target.name, s.startToAnswer.Seconds())
-	return s, nil
+	fmt.Printf("%s answers %.2f s after a kill and a start\n", s.target.name, seconds)
+	return nil
 }
 
 // phase repeats an operation for some time.
@@ -139,7 +134,7 @@ func (o *objects) fill(ctx context.Context) error {
 			txn := &pb.TxnRequest{}
 			first := i/namespaces*batch*namespaces + i%namespaces
 			for key := first; key < n && len(txn.Success) < batch; key += namespaces {
-				txn.Success = append(txn.Success, o.putOp(key))
+				txn.Success = append(txn.Success, harness.PutOp(keyOf(key), o.value()))
 			}
 			answer, err := kv.Txn(ctx, txn)
 			for j := 0; err == nil && j < len(txn.Success); j++ {
@@ -191,7 +186,7 @@ func (o *objects) compact(ctx context.Context, stop <-chan struct{}) error {
 
 func (o *objects) put(ctx context.Context, kv pb.KVClient, _ int) error {
 	key := rand.IntN(len(o.revisions))
-	answer, err := kv.Put(ctx, o.putOp(key).GetRequestPut())
+	answer, err := kv.Put(ctx, &pb.PutRequest{Key: keyOf(key), Value: o.value()})
 	if err == nil {
 		o.wrote(key, answer.Header)
 	}
@@ -201,12 +196,7 @@ func (o *objects) put(ctx context.Context, kv pb.KVClient, _ int) error {
 // update puts a key if it has the known revision, and otherwise learns that and tries again.
 func (o *objects) update(ctx context.Context, kv pb.KVClient, _ int) error {
 	key := rand.IntN(len(o.revisions))
-	known := &pb.Compare_ModRevision{ModRevision: o.revisions[key].Load()}
-	txn := &pb.TxnRequest{
-		Compare: []*pb.Compare{{Key: keyOf(key), Target: pb.Compare_MOD, Result: pb.Compare_EQUAL, TargetUnion: known}},
-		Success: []*pb.RequestOp{o.putOp(key)},
-		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: keyOf(key)}}}},
-	}
+	txn := harness.GuardedPut(keyOf(key), o.value(), o.revisions[key].Load())
 	for {
 		answer, err := kv.Txn(ctx, txn)
 		if err != nil {
@@ -220,7 +210,7 @@ func (o *objects) update(ctx context.Context, kv pb.KVClient, _ int) error {
 		if len(kvs) != 1 {
 			return fmt.Errorf("%d keys instead of one", len(kvs))
 		}
-		known.ModRevision = kvs[0].ModRevision
+		txn.Compare[0].TargetUnion = &pb.Compare_ModRevision{ModRevision: kvs[0].ModRevision}
 	}
 }
 

@@ -2,17 +2,15 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // randomName is the work that puts random existing keys. All targets run at once and take the load
@@ -29,30 +27,15 @@ const (
 type randomOptions struct {
 	RandomClients []int
 	Turns         int
-	Settle        time.Duration
+	Settle, Idle  time.Duration
 }
 
 func (o *randomOptions) declare(flags *flag.FlagSet) {
 	o.RandomClients = []int{16, 256}
-	flags.Func("random-clients", "numbers of clients of the work random (default 16,256)", func(s string) error {
-		o.RandomClients = nil
-		for field := range strings.SplitSeq(s, ",") {
-			n, err := strconv.Atoi(field)
-			if err != nil || n < 1 {
-				return fmt.Errorf("%q is not a positive number", field)
-			}
-			o.RandomClients = append(o.RandomClients, n)
-		}
-		return nil
-	})
+	flags.Func("random-clients", "numbers of clients of the work random (default 16,256)", harness.Numbers(&o.RandomClients))
 	flags.IntVar(&o.Turns, "turns", 24, "half seconds that each target gets for each of them")
 	flags.DurationVar(&o.Settle, "settle", time.Minute, "time with a light load before that, in which Hawser places its leaders")
-}
-
-// contender is a running target.
-type contender struct {
-	*server
-	pool pool
+	flags.DurationVar(&o.Idle, "idle", 0, "time without load after that, at whose end memory is measured again")
 }
 
 func (b *bench) putRandom(ctx context.Context, kv pb.KVClient, i int) error {
@@ -61,31 +44,18 @@ func (b *bench) putRandom(ctx context.Context, kv pb.KVClient, i int) error {
 }
 
 func (b *bench) runRandom(ctx context.Context) error {
-	var all []contender
+	var all []*server
 	for _, t := range b.targets {
-		dir, err := os.MkdirTemp(b.Dir, t.name+"-")
+		s, err := b.start(ctx, t)
 		if err != nil {
 			return err
 		}
-		defer os.RemoveAll(dir)
-		s, err := t.start(ctx, dir)
-		if err != nil {
-			return err
-		}
-		defer s.stop()
-		p, err := dial(s.addresses(), b.Conns)
-		if err != nil {
-			return err
-		}
-		defer p.close()
-		if err := s.split(ctx); err != nil {
-			return err
-		}
+		defer s.Stop()
 		b.current = progress{work: "fill", target: t.name, round: 1}
-		if _, err := putWork(ctx, b, s, p); err != nil {
+		if _, err := putWork(ctx, b, s, s.pool); err != nil {
 			return err
 		}
-		all = append(all, contender{s, p})
+		all = append(all, s)
 	}
 	if err := b.settle(ctx, all); err != nil {
 		return err
@@ -96,58 +66,69 @@ func (b *bench) runRandom(ctx context.Context) error {
 			return err
 		}
 	}
+	return b.idle(ctx, all)
+}
+
+// idle adds the memory after a pause to the last result of each target.
+func (b *bench) idle(ctx context.Context, all []*server) error {
+	if b.Idle <= 0 {
+		return nil
+	}
+	if err := harness.Pause(ctx, b.Idle); err != nil {
+		return err
+	}
+	for i, r := range b.results[len(b.results)-len(all):] {
+		used, err := all[i].Usages()
+		if err != nil {
+			return err
+		}
+		r.Extra = map[string]float64{"resident MiB when idle": float64(used.Sum().ResidentBytes) / (1 << 20)}
+	}
 	return nil
 }
 
-func (b *bench) settle(ctx context.Context, all []contender) error {
+func (b *bench) settle(ctx context.Context, all []*server) error {
 	if b.Settle <= 0 {
 		return nil
 	}
-	stop, errs := make(chan struct{}), make(chan error)
+	stop := make(chan struct{})
 	time.AfterFunc(b.Settle, func() { close(stop) })
-	for _, c := range all {
-		go func() {
-			_, err := openLoop(ctx, c.pool, 4, settleRate, stop, b.putRandom)
-			errs <- err
-		}()
-	}
-	var err error
-	for range all {
-		err = errors.Join(err, <-errs)
-	}
-	return err
+	return harness.Together(ctx, len(all), func(ctx context.Context, i int) error {
+		_, err := openLoop(ctx, all[i].pool, 4, settleRate, stop, b.putRandom)
+		return err
+	})
 }
 
 // alternate adds one result per target. Its CPU time includes what it does between its turns.
-func (b *bench) alternate(ctx context.Context, all []contender, clients int) error {
-	sums, before, eachBefore := make([]measured, len(all)), make([]usage, len(all)), make([][]time.Duration, len(all))
+func (b *bench) alternate(ctx context.Context, all []*server, clients int) error {
+	sums, before := make([]measured, len(all)), make([]harness.Usages, len(all))
 	own := make([]time.Duration, len(all))
 	for i, c := range all {
 		var err error
-		if before[i], eachBefore[i], err = c.usage(); err != nil {
+		if before[i], err = c.Usages(); err != nil {
 			return err
 		}
 	}
 	b.current = progress{work: fmt.Sprint(randomName, clients), target: all[0].target.name, round: 1}
 	for range b.Turns {
 		for i, c := range all {
-			began := ownCPU()
+			began := harness.OwnCPU()
 			m, err := closedLoop(ctx, c.pool, clients, maxTurnPuts, turnLength, b.putRandom)
 			if err != nil {
 				return fmt.Errorf("%s: %w", c.target.name, err)
 			}
-			own[i] += ownCPU() - began
+			own[i] += harness.OwnCPU() - began
 			sums[i].latencies, sums[i].elapsed = append(sums[i].latencies, m.latencies...), sums[i].elapsed+m.elapsed
 		}
 	}
 	for i, c := range all {
-		after, each, err := c.usage()
+		after, err := c.Usages()
 		if err != nil {
 			return err
 		}
 		slices.Sort(sums[i].latencies)
 		b.current = progress{work: fmt.Sprint(randomName, clients), target: c.target.name, round: 1}
-		b.add(b.resultOf(&sums[i], before[i], after, busiest(eachBefore[i], each), own[i]))
+		b.add(b.resultOf(&sums[i], before[i], after, own[i]))
 	}
 	return nil
 }

@@ -2,15 +2,17 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
 	"text/tabwriter"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // result is one work on one target in one round.
@@ -44,44 +46,49 @@ func (r *result) scale(n float64) {
 	r.WrittenBytes /= n
 }
 
-func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
-
 // measure runs a load and takes what the server and this process used meanwhile.
 func (b *bench) measure(s *server, load func() (*measured, error)) (*result, error) {
-	if err := s.resetPeak(); err != nil {
-		return nil, err
+	for _, m := range s.Members {
+		if err := m.ResetPeak(); err != nil {
+			return nil, err
+		}
 	}
-	before, each, err := s.usage()
+	before, err := s.Usages()
 	if err != nil {
 		return nil, err
 	}
-	own := ownCPU()
+	own := harness.OwnCPU()
 	profiled := b.profile(s)
 	m, err := load()
 	if err != nil {
 		return nil, err
 	}
-	own = ownCPU() - own
-	after, eachAfter, err := s.usage()
+	own = harness.OwnCPU() - own
+	after, err := s.Usages()
 	if err != nil {
 		return nil, err
 	}
 	if err := profiled(); err != nil {
 		return nil, err
 	}
-	return b.resultOf(m, before, after, busiest(each, eachAfter), own), nil
+	return b.resultOf(m, before, after, own), nil
 }
 
 // resultOf describes the current work. own is the CPU time of this process.
-func (b *bench) resultOf(m *measured, before, after usage, busiest, own time.Duration) *result {
+func (b *bench) resultOf(m *measured, eachBefore, eachAfter harness.Usages, own time.Duration) *result {
+	var busiest time.Duration
+	for i := range eachAfter {
+		busiest = max(busiest, eachAfter[i].CPU-eachBefore[i].CPU)
+	}
+	before, after := eachBefore.Sum(), eachAfter.Sum()
 	n := float64(len(m.latencies))
 	return &result{
 		Work: b.current.work, Target: b.current.target, Round: b.current.round,
 		Operations: n, Seconds: m.elapsed.Seconds(),
-		P50Millis: millis(m.percentile(0.5)), P99Millis: millis(m.percentile(0.99)), MaxMillis: millis(m.percentile(1)),
-		ServerMicros: (after.cpu - before.cpu).Seconds() * 1e6 / n, BusiestMicros: busiest.Seconds() * 1e6 / n,
+		P50Millis: m.latencies.Millis(0.5), P99Millis: m.latencies.Millis(0.99), MaxMillis: m.latencies.Millis(1),
+		ServerMicros: (after.CPU - before.CPU).Seconds() * 1e6 / n, BusiestMicros: busiest.Seconds() * 1e6 / n,
 		ClientMicros: own.Seconds() * 1e6 / n,
-		PeakMiB:      float64(after.peakBytes) / (1 << 20), WrittenBytes: float64(after.writtenBytes-before.writtenBytes) / n,
+		PeakMiB:      float64(after.PeakBytes) / (1 << 20), WrittenBytes: float64(after.WrittenBytes-before.WrittenBytes) / n,
 	}
 }
 
@@ -90,27 +97,22 @@ func (b *bench) profile(s *server) (wait func() error) {
 	if b.Profiles == "" {
 		return func() error { return nil }
 	}
-	addresses := s.addresses()
-	done := make(chan error, len(addresses))
-	for i, address := range addresses {
-		name := fmt.Sprintf("%s-%s-%d.pb.gz", b.current.work, b.current.target, b.current.round)
-		if len(addresses) > 1 {
-			name = fmt.Sprintf("n%d-%s", i+1, name)
-		}
-		go func() { done <- b.fetchProfile(address, name) }()
-	}
-	return func() error {
-		var errs []error
-		for range addresses {
-			errs = append(errs, <-done)
-		}
-		return errors.Join(errs...)
-	}
+	done, current := make(chan error, 1), b.current
+	go func() {
+		done <- harness.Together(context.Background(), len(s.Members), func(ctx context.Context, i int) error {
+			name := fmt.Sprintf("%s-%s-%d.pb.gz", current.work, current.target, current.round)
+			if len(s.Members) > 1 {
+				name = fmt.Sprintf("n%d-%s", i+1, name)
+			}
+			return b.fetchProfile(ctx, s.Members[i].Client, name)
+		})
+	}()
+	return func() error { return <-done }
 }
 
-func (b *bench) fetchProfile(address, name string) error {
+func (b *bench) fetchProfile(ctx context.Context, address, name string) error {
 	seconds := max(int(b.ProfileTime.Seconds()), 1)
-	ctx, cancel := context.WithTimeout(context.Background(), b.ProfileTime+30*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, b.ProfileTime+30*time.Second)
 	defer cancel()
 	url := fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", address, seconds)
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
@@ -148,14 +150,7 @@ func (b *bench) add(r *result) {
 	fmt.Println()
 }
 
-func sortedKeys(m map[string]float64) []string {
-	names := make([]string, 0, len(m))
-	for name := range m {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	return names
-}
+func sortedKeys(m map[string]float64) []string { return slices.Sorted(maps.Keys(m)) }
 
 // figures are the columns of the table; for each the value of a result.
 var figures = []struct {
@@ -219,13 +214,13 @@ func (b *bench) baseOf(work string, i int) []*result {
 
 // printFigure prints one cell: the median, and the median of the ratios to base.
 func printFigure(w io.Writer, rs, base []*result, value func(*result) float64) {
-	fmt.Fprintf(w, "%.4g", median(rs, value))
+	fmt.Fprintf(w, "%.4g", harness.Median(rs, value))
 	if n := min(len(rs), len(base)); n > 0 {
 		ratios := make([]float64, n)
 		for j := range n {
 			ratios[j] = value(rs[j]) / value(base[j])
 		}
-		fmt.Fprintf(w, " (%.2fx)", medianOf(ratios))
+		fmt.Fprintf(w, " (%.2fx)", harness.Median(ratios, func(v float64) float64 { return v }))
 	}
 	fmt.Fprint(w, "\t")
 }
@@ -248,27 +243,9 @@ func (b *bench) reportExtras(w io.Writer) {
 				continue
 			}
 			for _, name := range sortedKeys(rs[0].Extra) {
-				fmt.Fprintf(t, "%s\t%s\t%s\t%.4g\n", work, name, target.name, median(rs, func(r *result) float64 { return r.Extra[name] }))
+				fmt.Fprintf(t, "%s\t%s\t%s\t%.4g\n", work, name, target.name, harness.Median(rs, func(r *result) float64 { return r.Extra[name] }))
 			}
 		}
 	}
 	t.Flush()
-}
-
-func median(rs []*result, value func(*result) float64) float64 {
-	vs := make([]float64, len(rs))
-	for i, r := range rs {
-		vs[i] = value(r)
-	}
-	return medianOf(vs)
-}
-
-// medianOf returns the middle value, of an even number the mean of the middle two. It orders vs.
-func medianOf(vs []float64) float64 {
-	slices.Sort(vs)
-	n := len(vs)
-	if n == 0 {
-		return 0
-	}
-	return (vs[(n-1)/2] + vs[n/2]) / 2
 }

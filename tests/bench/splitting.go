@@ -1,19 +1,17 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os/exec"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // Puts beside the splits: as many a second, by so many clients at most, to keys that all of them lie above the boundaries.
@@ -45,14 +43,14 @@ var splitOrders = []struct {
 // the ascending order cuts every time. Operations and latencies of the result are those of the puts.
 func (b *bench) runSplits(ctx context.Context, t target) error {
 	for _, order := range splitOrders {
-		if err := b.onFresh(ctx, t, func(ctx context.Context, s *server) (*server, error) {
+		if err := b.onFresh(ctx, t, func(ctx context.Context, s *server) error {
 			b.current.work = splitName + ": " + order.name
 			keys := make([][]byte, b.Splits)
 			for i := range keys {
 				keys[i] = fmt.Appendf(nil, "/s/%06d", i)
 			}
 			order.arrange(keys)
-			return s, b.measureSplits(ctx, s, keys, order.clients)
+			return b.measureSplits(ctx, s, keys, order.clients)
 		}); err != nil {
 			return fmt.Errorf("%s: %w", order.name, err)
 		}
@@ -61,11 +59,7 @@ func (b *bench) runSplits(ctx context.Context, t target) error {
 }
 
 func (b *bench) measureSplits(ctx context.Context, s *server, keys [][]byte, clients int) error {
-	p, err := dial(s.addresses(), b.Conns)
-	if err != nil {
-		return err
-	}
-	defer p.close()
+	p := s.pool
 	var failed atomic.Int64
 	put := func(ctx context.Context, kv pb.KVClient, i int) error {
 		ctx, cancel := context.WithTimeout(ctx, time.Minute)
@@ -83,7 +77,7 @@ func (b *bench) measureSplits(ctx context.Context, s *server, keys [][]byte, cli
 			defer close(stop)
 			begin := time.Now()
 			if clients == 0 {
-				split <- s.splitByFile(ctx, keys)
+				split <- s.Split(ctx, keys)
 			} else {
 				split <- splitOneByOne(ctx, p, keys, clients)
 			}
@@ -102,38 +96,13 @@ func (b *bench) measureSplits(ctx context.Context, s *server, keys [][]byte, cli
 	return nil
 }
 
-// splitByFile splits with one command.
-func (s *server) splitByFile(ctx context.Context, keys [][]byte) error {
-	cmd := exec.CommandContext(ctx, s.target.binary, "range", "split", "--endpoints", s.address, "--keys-file", "-", "-o", "json",
-		"--command-timeout", "60s")
-	cmd.Stdin = bytes.NewReader(append(bytes.Join(keys, []byte{'\n'}), '\n'))
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("split at %d keys: %w\n%s", len(keys), err, out[max(0, len(out)-2048):])
-	}
-	return nil
-}
-
 // splitOneByOne has clients ask for one split after the other.
 func splitOneByOne(ctx context.Context, p pool, keys [][]byte, clients int) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var next atomic.Int64
-	var running sync.WaitGroup
-	for c := range clients {
-		running.Go(func() {
-			admin := adminpb.NewAdminClient(p[c%len(p)])
-			for ctx.Err() == nil {
-				i := int(next.Add(1) - 1)
-				if i >= len(keys) {
-					return
-				}
-				if _, err := admin.SplitRange(ctx, &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: keys[i]}}); err != nil {
-					cancel(fmt.Errorf("split at %s: %w", keys[i], err))
-					return
-				}
-			}
-		})
-	}
-	running.Wait()
-	return context.Cause(ctx)
+	return harness.Each(ctx, clients, len(keys), func(ctx context.Context, c, i int) error {
+		at := &adminpb.SplitRangeRequest_Key{Key: keys[i]}
+		if _, err := adminpb.NewAdminClient(p[c%len(p)]).SplitRange(ctx, &adminpb.SplitRangeRequest{At: at}); err != nil {
+			return fmt.Errorf("split at %s: %w", keys[i], err)
+		}
+		return nil
+	})
 }

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // work is one row of the table: a load that every target gets.
@@ -95,16 +97,7 @@ func casWork(ctx context.Context, b *bench, s *server, p pool) (*result, error) 
 			if len(got.Kvs) != 1 {
 				return fmt.Errorf("%d keys instead of one", len(got.Kvs))
 			}
-			answer, err := kv.Txn(ctx, &pb.TxnRequest{
-				Compare: []*pb.Compare{{
-					Key: key, Target: pb.Compare_MOD, Result: pb.Compare_EQUAL,
-					TargetUnion: &pb.Compare_ModRevision{ModRevision: got.Kvs[0].ModRevision},
-				}},
-				Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{
-					RequestPut: &pb.PutRequest{Key: key, Value: b.values.of(i)},
-				}}},
-				Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}},
-			})
+			answer, err := kv.Txn(ctx, harness.GuardedPut(key, b.values.of(i), got.Kvs[0].ModRevision))
 			if err == nil && !answer.Succeeded {
 				failed.Add(1)
 			}

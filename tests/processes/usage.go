@@ -22,17 +22,20 @@ type Usage struct {
 }
 
 // Usage reads the figures of a running member from /proc.
-func (m *Member) Usage() (Usage, error) {
+func (m *Member) Usage() (Usage, error) { return UsageOf(m.Pid()) }
+
+// UsageOf is Usage for any process.
+func UsageOf(pid int) (Usage, error) {
 	var errs []error
 	// field returns the nth word after the last occurrence of a marker in a file.
 	field := func(file, marker string, n int) int64 {
-		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", m.Pid(), file))
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
 		var words []string
 		if at := strings.LastIndex(string(text), marker); at >= 0 {
 			words = strings.Fields(string(text[at+len(marker):]))
 		}
 		if len(words) <= n {
-			errs = append(errs, errors.Join(err, fmt.Errorf("%s: no %q in /proc/PID/%s", m.Name, marker, file)))
+			errs = append(errs, errors.Join(err, fmt.Errorf("no %q in /proc/%d/%s", marker, pid, file)))
 			return 0
 		}
 		value, err := strconv.ParseInt(words[n], 10, 64)
@@ -46,6 +49,11 @@ func (m *Member) Usage() (Usage, error) {
 		ResidentBytes: field("status", "\nVmRSS:", 0) << 10, AnonymousBytes: field("status", "\nRssAnon:", 0) << 10,
 	}
 	return u, errors.Join(errs...)
+}
+
+// ResetPeak makes Usage.PeakBytes count from now.
+func (m *Member) ResetPeak() error {
+	return os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", m.Pid()), []byte("5"), 0)
 }
 
 // DiskBytes returns the size of the files in the member's data directory. Files that vanish

@@ -10,7 +10,6 @@ package main
 import (
 	"context"
 	cryptorand "crypto/rand"
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -18,19 +17,17 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
+	"google.golang.org/grpc"
 
-	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
@@ -58,38 +55,21 @@ func main() {
 		flag.Usage()
 		os.Exit(2)
 	}
-	if err := run(context.Background(), &o); err != nil {
-		log.Fatal(err)
-	}
+	harness.Main("catchup", func(ctx context.Context, _ []string) error { return run(ctx, &o) })
 }
 
-func run(ctx context.Context, o *options) (err error) {
-	if o.server == "etcd" {
-		o.binary, err = etcdtools.Server.Build()
-	} else {
-		o.binary, err = exec.LookPath(o.binary)
-	}
+func run(ctx context.Context, o *options) error {
+	binary, err := harness.Binary(o.server, o.binary)
 	if err != nil {
 		return err
 	}
-	if o.binary, err = filepath.Abs(o.binary); err != nil {
-		return err
-	}
-	dir, err := os.MkdirTemp(o.dir, "catchup-")
+	c, err := harness.Start(ctx, processes.Options{Binary: binary, Dir: o.dir, Flags: []string{"--quota-backend-bytes", "34359738368"}})
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
-	if dir, err = filepath.Abs(dir); err != nil {
-		return err
-	}
-	c, err := processes.Start(ctx, processes.Options{Binary: o.binary, Dir: dir, Flags: []string{"--quota-backend-bytes", "34359738368"}})
-	if err != nil {
-		return err
-	}
-	defer c.Close()
+	defer c.Stop()
 	if o.rolling {
-		return rollingRestart(ctx, c, o)
+		return rollingRestart(ctx, c.Cluster, o)
 	}
 	away := c.Members[2]
 	stay, err := client(c.Members[:2])
@@ -118,7 +98,7 @@ func run(ctx context.Context, o *options) (err error) {
 	var failed error // set before there is closed
 	go func() {
 		defer close(there)
-		if failed = serves(ctx, away); failed == nil {
+		if failed = serves(ctx, away, c.Conns[2]); failed == nil {
 			fmt.Printf("it serves a linearizable count of all keys after %s\n", time.Since(began).Round(100*time.Millisecond))
 			failed = caughtUp(ctx, stay, away)
 		}
@@ -139,15 +119,10 @@ func run(ctx context.Context, o *options) (err error) {
 }
 
 // serves returns when the member has answered a read of every range.
-func serves(ctx context.Context, m *processes.Member) error {
-	conn, err := m.Conn()
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
+func serves(ctx context.Context, m *processes.Member, conn *grpc.ClientConn) error {
 	for {
 		all := &pb.RangeRequest{Key: []byte("/catchup/"), RangeEnd: []byte("/catchup0"), CountOnly: true}
-		if _, err := pb.NewKVClient(conn).Range(ctx, all); err == nil || !m.Running() {
+		if _, err := pb.NewKVClient(conn).Range(ctx, all); err == nil || !m.Running() || ctx.Err() != nil {
 			return err
 		}
 		<-time.After(20 * time.Millisecond)
@@ -194,63 +169,36 @@ func (o *options) key() string { return keyOf(rand.IntN(o.keys)) }
 // load writes every key once, in transactions of neighbours.
 func load(ctx context.Context, c *clientv3.Client, o *options) error {
 	const batch = 64
-	var next atomic.Int64
-	errs := make(chan error, 8)
-	for range cap(errs) {
-		go func() {
-			var err error
-			for end := int(next.Add(batch)); end-batch < o.keys && err == nil; end = int(next.Add(batch)) {
-				var puts []clientv3.Op
-				for i := end - batch; i < min(end, o.keys); i++ {
-					puts = append(puts, clientv3.OpPut(keyOf(i), o.value()))
-				}
-				_, err = c.Txn(ctx).Then(puts...).Commit()
-			}
-			errs <- err
-		}()
-	}
-	var err error
-	for range cap(errs) {
-		err = errors.Join(err, <-errs)
-	}
-	return err
+	return harness.Each(ctx, 8, (o.keys+batch-1)/batch, func(ctx context.Context, _, n int) error {
+		var puts []clientv3.Op
+		for i := n * batch; i < min((n+1)*batch, o.keys); i++ {
+			puts = append(puts, clientv3.OpPut(keyOf(i), o.value()))
+		}
+		_, err := c.Txn(ctx).Then(puts...).Commit()
+		return err
+	})
 }
 
 // fill puts random keys as fast as 64 clients can.
 func fill(ctx context.Context, c *clientv3.Client, o *options, puts int) error {
-	var next atomic.Int64
-	errs := make(chan error, 64)
-	for range cap(errs) {
-		go func() {
-			for next.Add(1) <= int64(puts) {
-				if _, err := c.Put(ctx, o.key(), o.value()); err != nil {
-					errs <- err
-					return
-				}
-			}
-			errs <- nil
-		}()
-	}
-	var first error
-	for range cap(errs) {
-		if err := <-errs; first == nil {
-			first = err
-		}
-	}
-	return first
+	return harness.Each(ctx, 64, puts, func(ctx context.Context, _, _ int) error {
+		_, err := c.Put(ctx, o.key(), o.value())
+		return err
+	})
 }
 
 // steady puts at a steady rate until done, and returns how long each took from when it was due.
-func steady(ctx context.Context, c *clientv3.Client, o *options, done <-chan struct{}) []time.Duration {
-	var mu sync.Mutex
-	var took []time.Duration
+func steady(ctx context.Context, c *clientv3.Client, o *options, done <-chan struct{}) harness.Latencies {
+	var took harness.Samples
 	var all sync.WaitGroup
 	pause := time.Second / time.Duration(o.rate)
 	for due := time.Now(); ; due = due.Add(pause) {
 		select {
 		case <-done:
 			all.Wait()
-			return took
+			return took.Take()
+		case <-ctx.Done():
+			return nil
 		case <-time.After(time.Until(due)):
 		}
 		all.Go(func() {
@@ -258,9 +206,7 @@ func steady(ctx context.Context, c *clientv3.Client, o *options, done <-chan str
 				log.Print(err)
 				return
 			}
-			mu.Lock()
-			took = append(took, time.Since(due))
-			mu.Unlock()
+			took.Add(time.Since(due))
 		})
 	}
 }
@@ -286,11 +232,6 @@ func caughtUp(ctx context.Context, stay *clientv3.Client, m *processes.Member) e
 	}
 }
 
-func report(what string, took []time.Duration) {
-	if len(took) == 0 {
-		return
-	}
-	slices.Sort(took)
-	at := func(q float64) time.Duration { return took[int(q*float64(len(took)-1))].Round(10 * time.Microsecond) }
-	fmt.Printf("%-18s %6d puts, p50 %s, p99 %s, max %s\n", what, len(took), at(0.5), at(0.99), at(1))
+func report(what string, took harness.Latencies) {
+	fmt.Printf("%-18s %6d puts, %s\n", what, len(took), took.Summary())
 }

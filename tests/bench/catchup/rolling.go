@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
@@ -81,13 +82,8 @@ func rollingRestart(ctx context.Context, c *processes.Cluster, o *options) error
 // awaitHealth repeats what `etcdctl endpoint health --cluster` does until every member passes.
 func awaitHealth(ctx context.Context, c *processes.Cluster) error {
 	for {
-		errs := make([]error, len(c.Members))
-		var probes sync.WaitGroup
-		for i, m := range c.Members {
-			probes.Go(func() { errs[i] = probeHealth(ctx, m) })
-		}
-		probes.Wait()
-		if err := errors.Join(errs...); err == nil || ctx.Err() != nil || c.Ended() != nil {
+		err := harness.Together(ctx, len(c.Members), func(ctx context.Context, i int) error { return probeHealth(ctx, c.Members[i]) })
+		if err == nil || ctx.Err() != nil || c.Ended() != nil {
 			return errors.Join(err, c.Ended())
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // version identifies a value of a key. The zero version is that of an absent key.
@@ -52,7 +54,7 @@ type position struct {
 // current and previous value. It also measures how late the events are. A write's acknowledgement
 // and its events may arrive in any order. Its memory is bounded by what is in flight.
 type checker struct {
-	lags samples
+	lags harness.Samples
 
 	mu       sync.Mutex
 	pending  map[changeID]*delivery
@@ -142,7 +144,7 @@ func (c *checker) update(id changeID, ch change, report func(*delivery)) {
 	delete(c.pending, id)
 	if !d.expiry {
 		for _, at := range d.arrivals {
-			c.lags.add(at.Sub(d.due))
+			c.lags.Add(at.Sub(d.due))
 		}
 	}
 }

@@ -92,8 +92,8 @@ func TestChecker(t *testing.T) {
 			if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 				t.Fatalf("got %v, want %q", err, c.want)
 			}
-			lags := check.lags.take()
-			if err == nil && (!check.reached(7) || len(check.pending) > 0 || len(lags) != apiservers*c.acknowledged || lags.percentile(0.99) != time.Second) {
+			lags := check.lags.Take()
+			if err == nil && (!check.reached(7) || len(check.pending) > 0 || len(lags) != apiservers*c.acknowledged || lags.Percentile(0.99) != time.Second) {
 				t.Errorf("%d deliveries are pending, and the lags are %v", len(check.pending), lags)
 			}
 		})

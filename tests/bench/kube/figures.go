@@ -1,12 +1,12 @@
 package main
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"text/tabwriter"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // period is a time at the fixed rate, and its cost.
@@ -17,8 +17,8 @@ type period struct {
 
 // result is what one target has shown in one round.
 type result struct {
-	// The first six fields are those that tests/bench/report reads. Operations and Seconds give the
-	// highest rate, and ServerMicros is the CPU time per write at the fixed rate.
+	// Operations and Seconds give the highest rate, and
+	// ServerMicros is the CPU time per write at the fixed rate.
 	Work         string  `json:"work"`
 	Target       string  `json:"target"`
 	Round        int     `json:"round"`
@@ -44,11 +44,7 @@ type result struct {
 }
 
 func writeJSON(o *options, results []*result) error {
-	text, err := json.MarshalIndent(map[string]any{"options": o, "results": results}, "", "\t")
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(o.json, append(text, '\n'), 0o644)
+	return harness.WriteJSON(o.json, map[string]any{"options": o, "results": results})
 }
 
 // report prints the medians over the rounds, with ratios to the first target.
@@ -58,14 +54,7 @@ func report(out io.Writer, o *options, results []*result) {
 		fmt.Fprint(t, label)
 		var first float64
 		for i, target := range o.targets {
-			var values []float64
-			for _, r := range results {
-				if r.Target == target.name {
-					values = append(values, figure(r))
-				}
-			}
-			slices.Sort(values)
-			v := (values[(len(values)-1)/2] + values[len(values)/2]) / 2
+			v := harness.Median(slices.DeleteFunc(slices.Clone(results), func(r *result) bool { return r.Target != target.name }), figure)
 			fmt.Fprintf(t, "\t"+format, v)
 			if i == 0 {
 				first = v

@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 const fillers = 16
@@ -23,36 +24,30 @@ func fill(ctx context.Context, conns []*grpc.ClientConn, p *population, seed uin
 		batches = slices.AppendSeq(batches, slices.Chunk(records, podsPerDeployment))
 	}
 	rand.New(rand.NewPCG(seed, 1)).Shuffle(len(batches), func(i, j int) { batches[i], batches[j] = batches[j], batches[i] })
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var next, total atomic.Int64
-	var all sync.WaitGroup
-	for filler := range fillers {
-		all.Go(func() {
-			var buffers [podsPerDeployment][]byte
-			for i := int(next.Add(1)) - 1; i < len(batches) && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
-				req := &pb.TxnRequest{Failure: []*pb.RequestOp{get(p.key(&batches[i][0]))}}
-				for j := range batches[i] {
-					key := p.key(&batches[i][j])
-					buffers[j] = p.value(buffers[j], &batches[i][j])
-					req.Compare, req.Success = append(req.Compare, unchanged(key, 0)), append(req.Success, put(key, buffers[j], 0))
-					total.Add(int64(len(key) + len(buffers[j])))
-				}
-				revision, err := create(ctx, conns[filler%len(conns)], req)
-				if err != nil {
-					cancel(fmt.Errorf("fill: %w", err))
-				}
-				for j := range batches[i] {
-					batches[i][j].stored = version{revision, checksum(buffers[j])}
-				}
-				if done := i + 1; done%10_000 == 0 {
-					say("  filled %d%%", 100*done/len(batches))
-				}
-			}
-		})
-	}
-	all.Wait()
-	return total.Load(), context.Cause(ctx)
+	var total atomic.Int64
+	var buffers [fillers][podsPerDeployment][]byte
+	err := harness.Each(ctx, fillers, len(batches), func(ctx context.Context, filler, i int) error {
+		batch, values := batches[i], &buffers[filler]
+		req := &pb.TxnRequest{Failure: []*pb.RequestOp{get(p.key(&batch[0]))}}
+		for j := range batch {
+			key := p.key(&batch[j])
+			values[j] = p.value(values[j], &batch[j])
+			req.Compare, req.Success = append(req.Compare, unchanged(key, 0)), append(req.Success, put(key, values[j], 0))
+			total.Add(int64(len(key) + len(values[j])))
+		}
+		revision, err := create(ctx, conns[filler%len(conns)], req)
+		if err != nil {
+			return fmt.Errorf("fill: %w", err)
+		}
+		for j := range batch {
+			batch[j].stored = version{revision, checksum(values[j])}
+		}
+		if done := i + 1; done%10_000 == 0 {
+			say("  filled %d%%", 100*done/len(batches))
+		}
+		return nil
+	})
+	return total.Load(), err
 }
 
 // create returns the revision at which a batch was stored. It retries, because filling saturates
@@ -64,7 +59,7 @@ func create(ctx context.Context, conn *grpc.ClientConn, req *pb.TxnRequest) (int
 		resp, err := pb.NewKVClient(conn).Txn(ctx, req)
 		switch {
 		case err != nil:
-			if pause(ctx, time.Second) != nil {
+			if harness.Pause(ctx, time.Second) != nil {
 				return 0, err
 			}
 			say("  retrying a write of the fill: %v", err)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // patience bounds every call, and the wait for a backlog.
@@ -23,7 +25,7 @@ type load struct {
 	// abort ends the run with an error.
 	abort context.CancelCauseFunc
 
-	writes, lists samples
+	writes, lists harness.Samples
 	errors        atomic.Int64
 	// listed counts the lists. compactNext is the revision of the next compaction, and compacted
 	// that of the last.
@@ -58,7 +60,7 @@ func (l *load) watch(ctx context.Context) (stop func(), err error) {
 func (l *load) countEvents(ctx context.Context) (keys, revision int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return count(ctx, pb.NewKVClient(l.cluster.conns[0]), eventPrefix)
+	return count(ctx, pb.NewKVClient(l.cluster.Conns[0]), eventPrefix)
 }
 
 // step is the outcome of a period at one rate. Latencies count from the scheduled time.
@@ -88,13 +90,13 @@ func (s step) String() string {
 
 // take summarises what has completed since the last call.
 func (l *load) take(rate int, took time.Duration, unsent int) step {
-	writes, events, lists := l.writes.take(), l.checker.lags.take(), l.lists.take()
+	writes, events, lists := l.writes.Take(), l.checker.lags.Take(), l.lists.Take()
 	s := step{
 		Rate: rate, Seconds: took.Seconds(), Writes: len(writes), Unsent: unsent, Errors: l.errors.Swap(0),
-		WriteP50Millis: millis(writes.percentile(0.5)), WriteP99Millis: millis(writes.percentile(0.99)),
-		EventP99Millis: millis(events.percentile(0.99)), Lists: len(lists), ListP50Millis: millis(lists.percentile(0.5)),
+		WriteP50Millis: writes.Millis(0.5), WriteP99Millis: writes.Millis(0.99),
+		EventP99Millis: events.Millis(0.99), Lists: len(lists), ListP50Millis: lists.Millis(0.5),
 	}
-	s.Sustained = s.Writes > 0 && unsent == 0 && s.Errors == 0 && max(s.WriteP99Millis, s.EventP99Millis) < millis(l.o.P99)
+	s.Sustained = s.Writes > 0 && unsent == 0 && s.Errors == 0 && max(s.WriteP99Millis, s.EventP99Millis) < l.o.P99.Seconds()*1000
 	return s
 }
 
@@ -111,9 +113,9 @@ func (l *load) run(ctx context.Context, rate int, d, maxBacklog time.Duration) (
 		buffer := make([]byte, maxPodBytes)
 		return func(i int, due time.Time) {
 			// The extra term keeps a kind of write from always going to the same members.
-			c := call{l.cluster.conns[(i+i/100)%len(l.cluster.conns)], due, buffer}
+			c := call{l.cluster.Conns[(i+i/100)%len(l.cluster.Conns)], due, buffer}
 			if l.try(ctx, func(ctx context.Context) error { return l.writer.write(ctx, c, i) }) {
-				l.writes.add(time.Since(due))
+				l.writes.Add(time.Since(due))
 			}
 		}
 	})
@@ -147,7 +149,7 @@ func (l *load) compact(ctx context.Context) error {
 		return nil
 	}
 	l.compacted = revision
-	_, err := pb.NewKVClient(l.cluster.conns[0]).Compact(ctx, &pb.CompactionRequest{Revision: revision})
+	_, err := pb.NewKVClient(l.cluster.Conns[0]).Compact(ctx, &pb.CompactionRequest{Revision: revision})
 	return err
 }
 
@@ -158,9 +160,9 @@ func (l *load) list(ctx context.Context) error {
 		list = listStream
 	}
 	l.listed++
-	err := list(ctx, pb.NewKVClient(l.cluster.conns[l.listed%len(l.cluster.conns)]), namespace(podPrefix, l.listed%l.writer.objects.namespaces()))
+	err := list(ctx, pb.NewKVClient(l.cluster.Conns[l.listed%len(l.cluster.Conns)]), namespace(podPrefix, l.listed%l.writer.objects.namespaces()))
 	if err == nil {
-		l.lists.add(time.Since(begin))
+		l.lists.Add(time.Since(begin))
 	}
 	return err
 }
@@ -171,7 +173,7 @@ func (l *load) drain(ctx context.Context) error {
 	defer cancel()
 	events, revision, err := l.countEvents(ctx)
 	for err == nil && !l.checker.reached(revision) {
-		err = pause(ctx, progressEvery/4)
+		err = harness.Pause(ctx, progressEvery/4)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the events up to revision %d: %w", revision, err)

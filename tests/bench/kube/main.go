@@ -6,24 +6,15 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"os"
-	"os/signal"
-	"path/filepath"
 	"runtime/debug"
 	"slices"
-	"syscall"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, os.Args[1:]); err != nil && !errors.Is(err, flag.ErrHelp) {
-		fmt.Fprintln(os.Stderr, "kube:", err)
-		os.Exit(1)
-	}
-}
+func main() { harness.Main("kube", run) }
 
 func say(format string, args ...any) { fmt.Fprintf(os.Stderr, format+"\n", args...) }
 
@@ -39,26 +30,30 @@ func run(ctx context.Context, args []string) error {
 	}
 	debug.SetGCPercent(400) // it shares the machine with the servers
 	// A file that cannot be written should fail the run now, and not after an hour.
-	if err := errors.Join(os.MkdirAll(o.dir, 0o700), os.MkdirAll(filepath.Dir(o.json), 0o755), writeJSON(o, nil)); err != nil {
+	if err := writeJSON(o, nil); err != nil {
 		return err
 	}
 	s, order := newShapes(o.Seed), slices.Clone(o.targets)
 	var results []*result
+	var failed error
 	for round := 1; round <= o.Rounds; round++ {
 		for _, t := range order {
 			say("round %d, %s", round, t.name)
 			r := &result{Work: "kube", Target: t.name, Round: round, Members: t.members}
 			results = append(results, r)
-			err := measure(ctx, o, s, t, r)
-			if err != nil {
-				r.Failure, err = err.Error(), fmt.Errorf("%s: %w", t.name, err)
+			// The other targets are still worth measuring after one has failed.
+			if err := measure(ctx, o, s, t, r); err != nil {
+				say("  failed: %v", err)
+				r.Failure, failed = err.Error(), errors.Join(failed, fmt.Errorf("%s: %w", t.name, err))
 			}
-			if err := errors.Join(err, writeJSON(o, results)); err != nil {
-				return err
+			if err := writeJSON(o, results); err != nil || ctx.Err() != nil {
+				return errors.Join(failed, err, ctx.Err())
 			}
 		}
 		slices.Reverse(order)
 	}
-	report(os.Stdout, o, results)
-	return nil
+	if failed == nil {
+		report(os.Stdout, o, results)
+	}
+	return failed
 }

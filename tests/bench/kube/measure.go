@@ -17,7 +17,7 @@ func measure(ctx context.Context, o *options, s *shapes, t target, r *result) (e
 	if err != nil {
 		return err
 	}
-	defer c.stop()
+	defer c.Stop()
 	ctx, abort := context.WithCancelCause(ctx)
 	defer abort(nil)
 	defer func() {
@@ -27,7 +27,7 @@ func measure(ctx context.Context, o *options, s *shapes, t target, r *result) (e
 		err = errors.Join(err, c.Ended())
 	}()
 	objects, begin := newPopulation(s, o.Pods, o.Nodes), time.Now()
-	if r.StoredBytes, err = fill(ctx, c.conns, objects, o.Seed); err != nil {
+	if r.StoredBytes, err = fill(ctx, c.Conns, objects, o.Seed); err != nil {
 		return err
 	}
 	r.FillSeconds = time.Since(begin).Seconds()

@@ -2,9 +2,9 @@ package main
 
 import (
 	"slices"
-	"syscall"
 	"time"
 
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
@@ -44,11 +44,7 @@ func startMeter(members []*processes.Member) *meter {
 }
 
 func (m *meter) sample() {
-	var self syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &self); err != nil {
-		m.err = err
-	}
-	m.last, m.ownLast = nil, time.Duration(self.Utime.Nano()+self.Stime.Nano())
+	m.last, m.ownLast = nil, harness.OwnCPU()
 	var resident int64
 	for _, member := range m.members {
 		u, err := member.Usage()

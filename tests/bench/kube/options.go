@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // options are the flags. The exported ones go into the JSON output, with durations in nanoseconds.
@@ -20,28 +21,29 @@ type options struct {
 	limit             time.Duration
 
 	// Members is that of the first target.
-	Members      int           `json:"members"`
-	Replicas     int           `json:"replicas"`
-	HawserFlags  string        `json:"hawserFlags"`
-	Delay        time.Duration `json:"delay"`
-	Seed         uint64        `json:"seed"`
-	Pods         int           `json:"pods"`
-	Nodes        int           `json:"nodes"`
-	Clients      int           `json:"clients"`
-	CompactEvery time.Duration `json:"compactEvery"`
-	ListEvery    time.Duration `json:"listEvery"`
-	StreamLists  bool          `json:"streamLists"`
-	EventTTL     time.Duration `json:"eventTTL"`
-	Rounds       int           `json:"rounds"`
-	Settle       time.Duration `json:"settle"`
-	Common       int           `json:"common"`
-	Duration     time.Duration `json:"duration"`
-	Search       bool          `json:"search"`
-	Rates        []int         `json:"rates"`
-	Step         time.Duration `json:"step"`
-	P99          time.Duration `json:"p99"`
-	Soak         time.Duration `json:"soak"`
-	ReportEvery  time.Duration `json:"reportEvery"`
+	Members       int           `json:"members"`
+	Replicas      int           `json:"replicas"`
+	RangeMaxBytes uint64        `json:"rangeMaxBytes"`
+	HawserFlags   string        `json:"hawserFlags"`
+	Delay         time.Duration `json:"delay"`
+	Seed          uint64        `json:"seed"`
+	Pods          int           `json:"pods"`
+	Nodes         int           `json:"nodes"`
+	Clients       int           `json:"clients"`
+	CompactEvery  time.Duration `json:"compactEvery"`
+	ListEvery     time.Duration `json:"listEvery"`
+	StreamLists   bool          `json:"streamLists"`
+	EventTTL      time.Duration `json:"eventTTL"`
+	Rounds        int           `json:"rounds"`
+	Settle        time.Duration `json:"settle"`
+	Common        int           `json:"common"`
+	Duration      time.Duration `json:"duration"`
+	Search        bool          `json:"search"`
+	Rates         []int         `json:"rates"`
+	Step          time.Duration `json:"step"`
+	P99           time.Duration `json:"p99"`
+	Soak          time.Duration `json:"soak"`
+	ReportEvery   time.Duration `json:"reportEvery"`
 }
 
 func parse(args []string) (*options, error) {
@@ -49,8 +51,12 @@ func parse(args []string) (*options, error) {
 	var members []int
 	flags := flag.NewFlagSet("kube", flag.ContinueOnError)
 	systems := flags.String("targets", "", "systems to measure in turn (default etcd,hawser; hawser with -replicas or -soak)")
-	flags.Func("members", "cluster sizes to measure in turn, such as 3,6 (default 3; 1 with -soak)", numbers(&members))
+	flags.Func("members", "cluster sizes to measure in turn, such as 3,6 (default 3; 1 with -soak)", harness.Numbers(&members))
 	flags.IntVar(&o.Replicas, "replicas", 0, "replicas of each of Hawser's ranges (default: the server's)")
+	flags.Func("range-max", "Hawser's range-max-bytes, such as 32MiB (default: the server's)", func(text string) (err error) {
+		o.RangeMaxBytes, err = humanize.ParseBytes(text)
+		return err
+	})
 	flags.StringVar(&o.hawser, "hawser", filepath.Join("bin", "hawser"), "binary of hawser")
 	flags.StringVar(&o.HawserFlags, "hawser-flags", "", "more flags for hawser, separated by spaces")
 	flags.StringVar(&o.dir, "dir", filepath.Join("bin", "bench"), "directory for the data, on a disk; what is made there is removed")
@@ -70,7 +76,7 @@ func parse(args []string) (*options, error) {
 	flags.IntVar(&o.Common, "common", 500, "the fixed rate, in writes a second")
 	flags.DurationVar(&o.Duration, "duration", time.Minute, "how long the fixed rate is measured")
 	flags.BoolVar(&o.Search, "search", true, "find the highest rate")
-	flags.Func("rates", "rates to try instead of searching, such as 500,1000", numbers(&o.Rates))
+	flags.Func("rates", "rates to try instead of searching, such as 500,1000", harness.Numbers(&o.Rates))
 	flags.DurationVar(&o.Step, "step", 10*time.Second, "how long each rate is tried")
 	flags.DurationVar(&o.P99, "p99", time.Second, "bound on the p99 of writes and of event delivery")
 	flags.DurationVar(&o.Soak, "soak", 0, "run the fixed rate for this long and time a restart, instead of the comparison")
@@ -130,19 +136,4 @@ func (o *options) chooseTargets(systems string, members []int) error {
 		}
 	}
 	return nil
-}
-
-// numbers parses a flag with a list of positive numbers.
-func numbers(into *[]int) func(string) error {
-	return func(list string) error {
-		*into = nil
-		for text := range strings.SplitSeq(list, ",") {
-			n, err := strconv.Atoi(text)
-			if err != nil || n < 1 {
-				return fmt.Errorf("%q is not a positive number", text)
-			}
-			*into = append(*into, n)
-		}
-		return nil
-	}
 }

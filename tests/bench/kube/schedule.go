@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // schedule makes calls at a rate for a duration, and waits for them. The load is open-loop: the
@@ -25,7 +27,7 @@ func schedule(ctx context.Context, rate int, d, maxBacklog time.Duration, worker
 		})
 	}
 	for i := range total {
-		if wait := time.Until(due(i)); -wait > maxBacklog || pause(ctx, wait) != nil {
+		if wait := time.Until(due(i)); -wait > maxBacklog || harness.Pause(ctx, wait) != nil {
 			return total - i
 		}
 		calls <- i
@@ -37,17 +39,7 @@ func schedule(ctx context.Context, rate int, d, maxBacklog time.Duration, worker
 // is left out, so that a step of n periods has n calls.
 func every(ctx context.Context, period time.Duration, do func()) {
 	deadline, bounded := ctx.Deadline()
-	for next := time.Now(); (!bounded || next.Before(deadline)) && pause(ctx, time.Until(next)) == nil; next = next.Add(period) {
+	for next := time.Now(); (!bounded || next.Before(deadline)) && harness.Pause(ctx, time.Until(next)) == nil; next = next.Add(period) {
 		do()
 	}
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	if d > 0 {
-		select {
-		case <-time.After(d):
-		case <-ctx.Done():
-		}
-	}
-	return context.Cause(ctx)
 }

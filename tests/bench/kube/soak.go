@@ -46,7 +46,7 @@ func soak(ctx context.Context, l *load, r *result) error {
 func restart(ctx context.Context, c *cluster, r *result) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*patience)
 	defer cancel()
-	m, kv := c.Members[0], pb.NewKVClient(c.conns[0])
+	m, kv := c.Members[0], pb.NewKVClient(c.Conns[0])
 	before, _, err := count(ctx, kv, podPrefix)
 	if err != nil {
 		return err
@@ -56,13 +56,11 @@ func restart(ctx context.Context, c *cluster, r *result) error {
 		return err
 	}
 	stopped := time.Now()
-	if err := m.Start(); err != nil {
+	took, err := c.Restart(ctx, m)
+	if err != nil {
 		return err
 	}
-	if err := c.Await(ctx, m); err != nil {
-		return err
-	}
-	r.StopSeconds, r.RestartSeconds = stopped.Sub(begin).Seconds(), time.Since(stopped).Seconds()
+	r.StopSeconds, r.RestartSeconds = stopped.Sub(begin).Seconds(), took.Seconds()
 	conn, err := m.Conn()
 	if err != nil {
 		return err

@@ -7,6 +7,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 const (
@@ -41,7 +43,7 @@ func watch(ctx context.Context, conn *grpc.ClientConn, apiserver int, after int6
 		}
 	}
 	go func() {
-		for pause(ctx, progressEvery) == nil {
+		for harness.Pause(ctx, progressEvery) == nil {
 			_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}) // Recv reports a failure
 		}
 	}()

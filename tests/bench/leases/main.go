@@ -4,17 +4,12 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,9 +18,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
@@ -49,39 +44,20 @@ func main() {
 	flag.DurationVar(&o.making, "making", 0, "how long it may take to make them; 0: 500 are made a second")
 	flag.IntVar(&o.clients, "clients", 512, "requests under way while leases are granted")
 	flag.Parse()
-	if err := run(context.Background(), o); err != nil {
-		fmt.Fprintln(os.Stderr, "leases:", err)
-		os.Exit(1)
-	}
+	harness.Main("leases", func(ctx context.Context, _ []string) error { return run(ctx, o) })
 }
 
 func run(ctx context.Context, o options) error {
-	binary, err := filepath.Abs(o.hawser)
+	binary, err := harness.Binary("hawser", o.hawser)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(o.dir, 0o700); err != nil {
-		return err
-	}
-	dir, err := os.MkdirTemp(o.dir, "leases-")
+	c, err := harness.Start(ctx, processes.Options{Binary: binary, Dir: o.dir, Members: o.members})
 	if err != nil {
 		return err
 	}
-	defer func() { _ = os.RemoveAll(dir) }() // it is in a directory for such things
-	c, err := processes.Start(ctx, processes.Options{Binary: binary, Dir: dir, Members: o.members})
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	b := &bench{o: o, cluster: c}
-	for _, m := range c.Members {
-		conn, err := grpc.NewClient("passthrough:///"+m.Client, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDisableRetry())
-		if err != nil {
-			return err
-		}
-		defer func() { _ = conn.Close() }() // only its network
-		b.conns = append(b.conns, conn)
-	}
+	defer c.Stop()
+	b := &bench{o: o, cluster: c, conns: c.Conns}
 	if o.expire > 0 {
 		if err := b.expire(ctx); err != nil {
 			return fmt.Errorf("expire: %w", err)
@@ -97,31 +73,19 @@ func run(ctx context.Context, o options) error {
 
 type bench struct {
 	o       options
-	cluster *processes.Cluster
+	cluster *harness.Cluster
 	conns   []*grpc.ClientConn
 }
 
 // each does something n times, with many clients over all nodes.
 func (b *bench) each(ctx context.Context, n int, do func(ctx context.Context, conn *grpc.ClientConn, i int) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var next atomic.Int64
-	var all sync.WaitGroup
-	for c := range b.o.clients {
-		all.Go(func() {
-			for i := int(next.Add(1)) - 1; i < n && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
-				err := do(ctx, b.conns[c%len(b.conns)], i)
-				for again := 0; again < 3 && status.Code(err) == codes.Unavailable; again++ { // the machine may have stood still
-					err = do(ctx, b.conns[c%len(b.conns)], i)
-				}
-				if err != nil {
-					cancel(err)
-				}
-			}
-		})
-	}
-	all.Wait()
-	return context.Cause(ctx)
+	return harness.Each(ctx, b.o.clients, n, func(ctx context.Context, c, i int) error {
+		err := do(ctx, b.conns[c%len(b.conns)], i)
+		for again := 0; again < 3 && status.Code(err) == codes.Unavailable; again++ { // the machine may have stalled
+			err = do(ctx, b.conns[c%len(b.conns)], i)
+		}
+		return err
+	})
 }
 
 // sequencer is the number of the member that is the sequencer's.
@@ -147,8 +111,12 @@ func (b *bench) failOver(ctx context.Context) error {
 		return err
 	}
 	fmt.Printf("%d leases granted in %v\n", b.o.leases, time.Since(began).Round(time.Millisecond))
-	for _, m := range b.cluster.Members {
-		fmt.Printf("  %s has %s\n", m.Name, resident(m.Pid()))
+	used, err := b.cluster.Usages()
+	if err != nil {
+		return err
+	}
+	for i, u := range used {
+		fmt.Printf("  %s has %d kB\n", b.cluster.Members[i].Name, u.ResidentBytes>>10)
 	}
 	leads, err := b.sequencer(ctx)
 	if err != nil {
@@ -184,31 +152,15 @@ func grant(ctx context.Context, conn *grpc.ClientConn, id, ttl int64) error {
 	return err
 }
 
-// resident is the memory of a process.
-func resident(pid int) string {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		return err.Error()
-	}
-	_, after, _ := strings.Cut(string(status), "VmRSS:")
-	line, _, _ := strings.Cut(after, "\n")
-	return strings.TrimSpace(line)
-}
-
 func leasedKey(i int) []byte { return fmt.Appendf(nil, "leased/%06d", i) }
 
 // cut makes the ranges.
 func (b *bench) cut(ctx context.Context) error {
-	var keys strings.Builder
+	var keys [][]byte
 	for i := 1; i < b.o.ranges; i++ {
-		fmt.Fprintf(&keys, "%s\n", leasedKey(i*b.o.expire/b.o.ranges))
+		keys = append(keys, leasedKey(i*b.o.expire/b.o.ranges))
 	}
-	split := exec.CommandContext(ctx, b.o.hawser, "range", "split", "--endpoints", b.cluster.Members[0].Client, "--keys-file", "-", "--command-timeout", "60s")
-	split.Stdin = strings.NewReader(keys.String())
-	if out, err := split.CombinedOutput(); err != nil {
-		return fmt.Errorf("split: %w\n%s", err, out[max(0, len(out)-1000):])
-	}
-	return nil
+	return b.cluster.Split(ctx, keys)
 }
 
 // expire has leases with a key each, over many ranges, expire at once, while others put.
@@ -241,19 +193,18 @@ func (b *bench) expire(ctx context.Context) error {
 	if wait < 0 {
 		return fmt.Errorf("they expire too early: -making must be longer")
 	}
-	select {
-	case <-time.After(wait):
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := harness.Pause(ctx, wait); err != nil {
+		return err
 	}
 	fmt.Println("others put, and are measured from here on")
 	before := b.cpu()
 	alone := b.puts(ctx, puttingAlone, func() bool { return false })
+	if alone == 0 {
+		return errors.Join(errors.New("no put succeeded"), ctx.Err())
+	}
 	each := (b.cpu() - before) / time.Duration(alone*puttingAlone.Seconds())
-	select {
-	case <-time.After(time.Until(at)):
-	case <-ctx.Done():
-		return ctx.Err()
+	if err := harness.Pause(ctx, time.Until(at)); err != nil {
+		return err
 	}
 	left := int64(b.o.expire)
 	expiring := time.Now()
@@ -277,20 +228,9 @@ func (b *bench) expire(ctx context.Context) error {
 const puttingAlone = 10 * time.Second
 
 // cpu is what the nodes have used so far.
-func (b *bench) cpu() (sum time.Duration) {
-	for _, m := range b.cluster.Members {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", m.Pid()))
-		if err != nil {
-			continue
-		}
-		// Behind the name, which may have anything in it: utime and stime are the 12th and 13th.
-		fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-		for _, f := range fields[11:13] {
-			ticks, _ := strconv.ParseInt(f, 10, 64)
-			sum += time.Duration(ticks) * (time.Second / 100)
-		}
-	}
-	return sum
+func (b *bench) cpu() time.Duration {
+	used, _ := b.cluster.Usages() // run reports a node that has ended
+	return used.Sum().CPU
 }
 
 // puts has 64 clients put for a time, or until done says so, and returns how many a second.
@@ -310,15 +250,9 @@ func (b *bench) puts(ctx context.Context, takes time.Duration, done func() bool)
 			}
 		})
 	}
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
-	for ctx.Err() == nil {
-		select {
-		case <-tick.C:
-			if done() {
-				cancel()
-			}
-		case <-ctx.Done():
+	for harness.Pause(ctx, 100*time.Millisecond) == nil {
+		if done() {
+			cancel()
 		}
 	}
 	all.Wait()

@@ -11,10 +11,7 @@ import (
 	"fmt"
 	mathrand "math/rand/v2"
 	"net/http"
-	"os"
-	"os/signal"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,6 +20,7 @@ import (
 	"github.com/prometheus/common/model"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
@@ -48,50 +46,33 @@ func main() {
 	flag.DurationVar(&o.duration, "duration", 5*time.Minute, "length of the run")
 	flag.DurationVar(&o.interval, "interval", 30*time.Second, "time covered by a row of the report")
 	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	if err := run(ctx, o); err != nil {
-		fmt.Fprintln(os.Stderr, "overload:", err)
-		os.Exit(1)
-	}
+	harness.Main("overload", func(ctx context.Context, _ []string) error { return run(ctx, o) })
 }
 
 func run(ctx context.Context, o options) error {
 	if o.clients < 1 || o.valueBytes < 1 || o.interval < time.Second || o.duration < o.interval {
 		return errors.New("-clients and -value-bytes must be positive, and -interval between 1s and -duration")
 	}
-	hawser, err := filepath.Abs(o.hawser)
-	if err = cmp.Or(err, os.MkdirAll(o.dir, 0o700)); err != nil {
-		return err
-	}
-	dir, err := os.MkdirTemp(o.dir, "overload")
+	hawser, err := harness.Binary("hawser", o.hawser)
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
-	cluster, err := processes.Start(ctx, processes.Options{
-		Binary: hawser, Dir: dir, Members: 1, Flags: []string{"--quota-backend-bytes", "1099511627776"},
+	cluster, err := harness.Start(ctx, processes.Options{
+		Binary: hawser, Dir: o.dir, Members: 1, Flags: []string{"--quota-backend-bytes", "1099511627776"},
 	})
 	if err != nil {
 		return err
 	}
-	defer cluster.Close()
-	node := cluster.Members[0]
-	conn, err := node.Conn()
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-
+	defer cluster.Stop()
 	ctx, stop := context.WithCancel(ctx)
-	w := &writers{kv: pb.NewKVClient(conn), valueBytes: o.valueBytes}
+	w := &writers{kv: pb.NewKVClient(cluster.Conns[0]), valueBytes: o.valueBytes}
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer stop()
 	for range o.clients {
 		running.Go(func() { w.run(ctx) })
 	}
-	return report(ctx, o, node, w)
+	return report(ctx, o, cluster.Members[0], w)
 }
 
 func randomKey() []byte { return fmt.Appendf(nil, "/data/%08d", mathrand.IntN(keyspace)) }
@@ -127,7 +108,7 @@ func (w *writers) run(ctx context.Context) {
 		}
 		txn := &pb.TxnRequest{}
 		for key, value := range values {
-			txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key), Value: value}}})
+			txn.Success = append(txn.Success, harness.PutOp([]byte(key), value))
 		}
 		if _, err := w.kv.Txn(ctx, txn); err != nil {
 			w.failed.Add(1)
@@ -168,7 +149,7 @@ func report(ctx context.Context, o options, node *processes.Member, w *writers) 
 		}
 		fmt.Printf("| %v | %.0f | %d | %.0f ms | %.0f ms | %.0f | %.0f | %.0f MiB | %d MB |\n", until,
 			float64(w.succeeded.Swap(0)*putsPerTxn)/time.Since(start).Seconds(), w.failed.Swap(0),
-			gets[len(gets)*99/100].Seconds()*1e3, gets[len(gets)-1].Seconds()*1e3,
+			gets.Millis(0.99), gets.Millis(1),
 			peak.sublevels, peak.pressure, peak.residentBytes/(1<<20), node.DiskBytes()/1e6)
 	}
 	return nil
@@ -176,16 +157,13 @@ func report(ctx context.Context, o options, node *processes.Member, w *writers) 
 
 // timeGets sends gets on a schedule, whether or not earlier ones have been answered. It returns
 // their latencies in order, counted from when each was due.
-func timeGets(ctx context.Context, kv pb.KVClient, w *writers, duration time.Duration) ([]time.Duration, error) {
+func timeGets(ctx context.Context, kv pb.KVClient, w *writers, duration time.Duration) (harness.Latencies, error) {
 	ctx, cancel := context.WithTimeout(ctx, duration+getTimeout)
 	defer cancel()
 	latencies, errs := make([]time.Duration, duration/getInterval), make([]error, duration/getInterval)
 	var gets sync.WaitGroup
 	for i, due := 0, time.Now(); i < len(latencies) && ctx.Err() == nil; i, due = i+1, due.Add(getInterval) {
-		select {
-		case <-time.After(time.Until(due)):
-		case <-ctx.Done():
-		}
+		_ = harness.Pause(ctx, time.Until(due)) // the loop checks ctx
 		key := w.writtenKey()
 		if key == nil {
 			key = randomKey()
@@ -196,8 +174,7 @@ func timeGets(ctx context.Context, kv pb.KVClient, w *writers, duration time.Dur
 		})
 	}
 	gets.Wait()
-	slices.Sort(latencies)
-	return latencies, cmp.Or(ctx.Err(), cmp.Or(errs...))
+	return harness.Sorted(latencies), cmp.Or(ctx.Err(), cmp.Or(errs...))
 }
 
 type gauges struct{ sublevels, pressure, residentBytes float64 }

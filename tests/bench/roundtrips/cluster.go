@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"regexp"
@@ -14,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
@@ -60,10 +60,9 @@ func (l layout) remote() bool { return l.proxy || l.members > 5 }
 
 // cluster is a layout that runs.
 type cluster struct {
-	*processes.Cluster
+	*harness.Cluster
 	layout layout
 	span   time.Duration
-	dir    string
 	// conns lead to each member, or only to the proxy.
 	conns []*grpc.ClientConn
 }
@@ -72,14 +71,6 @@ func (o *options) start(ctx context.Context, binary string, l layout) (_ *cluste
 	ctx, cancel := context.WithTimeout(ctx, rowPatience+o.settle)
 	defer cancel()
 	c := &cluster{layout: l, span: o.span}
-	if c.dir, err = os.MkdirTemp(o.dir, "roundtrips-"); err != nil {
-		return nil, err
-	}
-	defer func() {
-		if err != nil {
-			c.stop()
-		}
-	}()
 	var flags []string
 	if l.ranges > 0 {
 		if l.members > 5 {
@@ -87,66 +78,37 @@ func (o *options) start(ctx context.Context, binary string, l layout) (_ *cluste
 		}
 		flags = append(flags, o.hawserFlags...)
 	}
-	c.Cluster, err = processes.Start(ctx, processes.Options{Binary: binary, Dir: c.dir, Members: l.members, Flags: flags, PeerDelay: o.delay})
+	c.Cluster, err = harness.Start(ctx, processes.Options{Binary: binary, Dir: o.dir, Members: l.members, Flags: flags, PeerDelay: o.delay})
 	if err != nil {
 		return nil, err
 	}
-	entries := c.Members
+	defer func() {
+		if err != nil {
+			c.Stop()
+		}
+	}()
+	c.conns = c.Conns
 	if l.proxy {
 		if _, err := c.StartProxy(ctx); err != nil {
 			return nil, err
 		}
-		entries = c.Proxies
-	}
-	for _, m := range entries {
-		conn, err := m.Conn()
-		if err != nil {
+		if c.conns, err = c.Connect(c.Proxies, 1); err != nil {
 			return nil, err
 		}
-		c.conns = append(c.conns, conn)
 	}
 	if l.ranges > 0 {
-		if err := c.split(ctx); err != nil {
+		var boundaries [][]byte
+		for i := 1; i < l.ranges; i++ {
+			boundaries = append(boundaries, keyIn(i*slots/l.ranges, ""))
+		}
+		if err := c.AwaitVersion(ctx); err != nil {
+			return nil, err
+		}
+		if err := c.Split(ctx, boundaries); err != nil {
 			return nil, err
 		}
 	}
 	return c, c.settle(ctx, o.settle)
-}
-
-func (c *cluster) stop() {
-	for _, conn := range c.conns {
-		_ = conn.Close() // its server is killed next
-	}
-	if c.Cluster != nil {
-		c.Close()
-	}
-	if err := os.RemoveAll(c.dir); err != nil {
-		fmt.Fprintln(os.Stderr, err)
-	}
-}
-
-func (c *cluster) admin() adminpb.AdminClient { return adminpb.NewAdminClient(c.conns[0]) }
-
-// split waits for the newest cluster version and makes the ranges.
-func (c *cluster) split(ctx context.Context) error {
-	poll := time.NewTicker(50 * time.Millisecond)
-	defer poll.Stop()
-	for ; ; <-poll.C {
-		st, err := c.admin().UpgradeStatus(ctx, &adminpb.UpgradeStatusRequest{})
-		if err == nil && st.ClusterVersion == st.TargetVersion {
-			break
-		}
-		if ctx.Err() != nil {
-			return fmt.Errorf("waiting for the cluster version: %w", errors.Join(ctx.Err(), err))
-		}
-	}
-	for i := 1; i < c.layout.ranges; i++ {
-		at := &adminpb.SplitRangeRequest_Key{Key: keyIn(i*slots/c.layout.ranges, "")}
-		if _, err := c.admin().SplitRange(ctx, &adminpb.SplitRangeRequest{At: at}); err != nil {
-			return fmt.Errorf("split: %w", err)
-		}
-	}
-	return nil
 }
 
 // settle writes to all ranges for the duration, and until no replica moves.
@@ -162,7 +124,7 @@ func (c *cluster) settle(ctx context.Context, d time.Duration) error {
 		case c.layout.ranges == 0:
 			return nil
 		}
-		st, err := c.admin().ClusterStatus(ctx, &adminpb.ClusterStatusRequest{})
+		st, err := c.Admin().ClusterStatus(ctx, &adminpb.ClusterStatusRequest{})
 		if err != nil || st.GetJobs() == 0 {
 			return err
 		}
@@ -171,14 +133,14 @@ func (c *cluster) settle(ctx context.Context, d time.Duration) error {
 
 // writeAllSlots puts the key that the probes use in each slot.
 func (c *cluster) writeAllSlots(ctx context.Context) error {
-	return together(ctx, slots, func(ctx context.Context, slot int) error {
+	return harness.Together(ctx, slots, func(ctx context.Context, slot int) error {
 		return put(ctx, c.conns[slot%len(c.conns)], keyIn(slot, probeKey))
 	})
 }
 
 // placement returns how many ranges there are, and how many each connection's node holds and leads.
 func (c *cluster) placement(ctx context.Context) (ranges int, held, led []int, err error) {
-	list, err := c.admin().ListRanges(ctx, &adminpb.ListRangesRequest{})
+	list, err := c.Admin().ListRanges(ctx, &adminpb.ListRangesRequest{})
 	if err != nil {
 		return 0, nil, nil, err
 	}

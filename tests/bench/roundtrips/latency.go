@@ -11,6 +11,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 const (
@@ -50,12 +52,7 @@ var getProbe = simple(func(ctx context.Context, conn *grpc.ClientConn, slot int)
 
 // failedCompareProbe is a Kubernetes update that has lost a race.
 var failedCompareProbe = simple(func(ctx context.Context, conn *grpc.ClientConn, slot int) error {
-	key := keyIn(slot, probeKey)
-	resp, err := pb.NewKVClient(conn).Txn(ctx, &pb.TxnRequest{
-		Compare: []*pb.Compare{{Key: key, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: 1}}},
-		Success: []*pb.RequestOp{putOp(key)},
-		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}},
-	})
+	resp, err := pb.NewKVClient(conn).Txn(ctx, harness.GuardedPut(keyIn(slot, probeKey), value, 1))
 	if err == nil && resp.Succeeded {
 		return errors.New("a compare holds that must fail")
 	}
@@ -134,11 +131,8 @@ func medianLatency(ctx context.Context, p probe, conn *grpc.ClientConn, slot int
 		}
 		samples = append(samples, done.Sub(sent))
 	}
-	slices.Sort(samples)
-	return inMilliseconds(samples[len(samples)/2]), nil
+	return harness.Sorted(samples).Millis(0.5), nil
 }
-
-func inMilliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 // idle probes one member after the other, so the cluster has one request at a time.
 func idle(p probe) func(context.Context, *cluster) (figure, error) {
@@ -159,7 +153,7 @@ func busy(p probe) func(context.Context, *cluster) (figure, error) {
 	return func(ctx context.Context, c *cluster) (f figure, _ error) {
 		medians := make([]float64, len(c.conns))
 		_, err := c.beside(ctx, writers, writeOwnKeys, func(ctx context.Context) error {
-			return together(ctx, len(c.conns), func(ctx context.Context, i int) (err error) {
+			return harness.Together(ctx, len(c.conns), func(ctx context.Context, i int) (err error) {
 				medians[i], err = medianLatency(ctx, p, c.conns[i], i*slots/len(c.conns), c.span)
 				return err
 			})

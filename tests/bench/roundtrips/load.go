@@ -5,12 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 const writers = 24
@@ -22,10 +23,6 @@ func put(ctx context.Context, conn *grpc.ClientConn, key []byte) error {
 	return err
 }
 
-func putOp(key []byte) *pb.RequestOp {
-	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: value}}}
-}
-
 // txn compares and puts a key in each of width slots, which are as far apart as possible.
 func txn(ctx context.Context, conn *grpc.ClientConn, slot, width int, name string) error {
 	req := &pb.TxnRequest{}
@@ -33,7 +30,7 @@ func txn(ctx context.Context, conn *grpc.ClientConn, slot, width int, name strin
 		key := keyIn(slot+i*slots/width, name)
 		req.Compare = append(req.Compare, &pb.Compare{
 			Key: key, Target: pb.Compare_VERSION, Result: pb.Compare_LESS, TargetUnion: &pb.Compare_Version{Version: 1 << 40}})
-		req.Success = append(req.Success, putOp(key))
+		req.Success = append(req.Success, harness.PutOp(key, value))
 	}
 	resp, err := pb.NewKVClient(conn).Txn(ctx, req)
 	if err == nil && !resp.Succeeded {
@@ -58,37 +55,12 @@ func writeTwoRanges(ctx context.Context, conn *grpc.ClientConn, client, n int) e
 	return txn(ctx, conn, client*11+n*9, 2, fmt.Sprint("txn-", client))
 }
 
-// together runs n tasks at once. The first error cancels the others and is returned.
-func together(ctx context.Context, n int, task func(ctx context.Context, i int) error) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	var tasks sync.WaitGroup
-	for i := range n {
-		tasks.Go(func() {
-			if err := task(ctx, i); err != nil {
-				cancel(err)
-			}
-		})
-	}
-	tasks.Wait()
-	return context.Cause(ctx)
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
 // beside runs a task while clients write through all members, each with one request in flight.
 // It returns the writes per second during the task, which begins after a warm-up.
 func (c *cluster) beside(ctx context.Context, clients int, w write, task func(context.Context) error) (perSecond float64, err error) {
 	var written atomic.Int64
 	var finished atomic.Bool
-	err = together(ctx, clients+1, func(ctx context.Context, client int) error {
+	err = harness.Together(ctx, clients+1, func(ctx context.Context, client int) error {
 		if client < clients {
 			for n := 0; !finished.Load(); n++ {
 				if err := w(ctx, c.conns[client%len(c.conns)], client, n); err != nil {
@@ -99,7 +71,7 @@ func (c *cluster) beside(ctx context.Context, clients int, w write, task func(co
 			return nil
 		}
 		defer finished.Store(true)
-		if err := pause(ctx, c.span/5); err != nil {
+		if err := harness.Pause(ctx, c.span/5); err != nil {
 			return err
 		}
 		before, began := written.Load(), time.Now()
@@ -112,7 +84,7 @@ func (c *cluster) beside(ctx context.Context, clients int, w write, task func(co
 
 func rate(w write) func(context.Context, *cluster) (figure, error) {
 	return func(ctx context.Context, c *cluster) (f figure, err error) {
-		f.value, err = c.beside(ctx, writers, w, func(ctx context.Context) error { return pause(ctx, c.span) })
+		f.value, err = c.beside(ctx, writers, w, func(ctx context.Context) error { return harness.Pause(ctx, c.span) })
 		return f, err
 	}
 }

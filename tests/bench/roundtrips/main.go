@@ -14,32 +14,23 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/hawser-kv/hawser/tests/etcdtools"
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 type options struct {
 	layouts             []layout
 	rows                []*row
-	hawser, dir         string
+	hawser, dir, json   string
 	hawserFlags         []string
 	delay, span, settle time.Duration
 }
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
-	if err := run(ctx, os.Args[1:]); err != nil && !errors.Is(err, flag.ErrHelp) {
-		fmt.Fprintln(os.Stderr, "roundtrips:", err)
-		os.Exit(1)
-	}
-}
+func main() { harness.Main("roundtrips", run) }
 
 func parse(args []string) (*options, error) {
 	var all []string
@@ -54,6 +45,7 @@ func parse(args []string) (*options, error) {
 	hawserFlags := flags.String("hawser-flags", "", "more flags for Hawser's members, separated by spaces")
 	flags.StringVar(&o.hawser, "hawser", filepath.Join("bin", "hawser"), "Hawser binary")
 	flags.StringVar(&o.dir, "dir", "bin", "directory for the data, on a disk")
+	flags.StringVar(&o.json, "json", "", "file for the results; none if empty")
 	flags.DurationVar(&o.delay, "delay", 10*time.Millisecond, "round-trip time between members")
 	flags.DurationVar(&o.span, "span", time.Second, "least duration of each measurement")
 	flags.DurationVar(&o.settle, "settle", 2*time.Second, "how long all ranges are written before the first measurement")
@@ -81,22 +73,25 @@ func parse(args []string) (*options, error) {
 	return o, nil
 }
 
-func run(ctx context.Context, args []string) error {
+func run(ctx context.Context, args []string) (err error) {
 	o, err := parse(args)
 	if err != nil {
 		return err
 	}
-	hawser, err := exec.LookPath(o.hawser)
+	hawser, err := harness.Binary("hawser", o.hawser)
 	if err != nil {
-		return fmt.Errorf("hawser is not built (make build): %w", err)
+		return err
 	}
-	etcd, err := etcdtools.Server.Build()
+	etcd, err := harness.Binary("etcd", "")
 	if err != nil {
 		return err
 	}
 	found := results{}
 	// What was measured before a failure is still worth reading.
-	defer found.print(os.Stdout, o)
+	defer func() {
+		found.print(os.Stdout, o)
+		err = errors.Join(err, found.writeJSON(o.json))
+	}()
 	for _, l := range o.layouts {
 		own := slices.DeleteFunc(slices.Clone(o.rows), func(r *row) bool { return !r.appliesTo(l) })
 		// One etcd cluster serves all layouts with as many members.
@@ -126,7 +121,7 @@ func (o *options) measure(ctx context.Context, binary string, l layout, todo []*
 	if err != nil {
 		return fmt.Errorf("%s: %w", l, err)
 	}
-	defer c.stop()
+	defer c.Stop()
 	for _, r := range todo {
 		limited, cancel := context.WithTimeout(ctx, rowPatience+10*o.span)
 		var f figure

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 type cell struct {
@@ -15,6 +17,18 @@ type cell struct {
 }
 
 type results map[cell]figure
+
+// writeJSON saves the figures, unless name is empty.
+func (found results) writeJSON(name string) error {
+	if name == "" {
+		return nil
+	}
+	var all []map[string]any
+	for c, f := range found {
+		all = append(all, map[string]any{"work": c.row.name, "target": c.layout.String(), "value": f.value, "plain": f.plain})
+	}
+	return harness.WriteJSON(name, map[string]any{"results": all})
+}
 
 func (r *row) format(f figure) string {
 	switch r.unit {
@@ -56,7 +70,7 @@ func (found results) text(l layout, r *row, delay time.Duration) string {
 	var missed bool
 	if r.unit == milliseconds && l.remote() {
 		// The fraction is the time for CPU and disks.
-		trips := f.value / inMilliseconds(delay)
+		trips := f.value / (delay.Seconds() * 1000)
 		score, missed = fmt.Sprintf("%.1f", trips), target != noTarget && math.Floor(trips) > target
 	} else {
 		ratio := math.Round(f.value/base*100) / 100

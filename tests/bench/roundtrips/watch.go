@@ -8,6 +8,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // watchWriters is enough clients for thousands of events per second despite the delay.
@@ -103,7 +105,7 @@ func watchHistory(ctx context.Context, c *cluster) (f figure, _ error) {
 	if err != nil {
 		return f, err
 	}
-	if _, err := c.beside(ctx, watchWriters, writeOwnKeys, func(ctx context.Context) error { return pause(ctx, 2*c.span) }); err != nil {
+	if _, err := c.beside(ctx, watchWriters, writeOwnKeys, func(ctx context.Context) error { return harness.Pause(ctx, 2*c.span) }); err != nil {
 		return f, err
 	}
 	last, err := pb.NewKVClient(conn).Put(ctx, mark)

@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"sort"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // bulk is the loaded data. Its keys are known, so the size of any range follows from its span,
@@ -36,30 +36,25 @@ func (b bulk) bytesIn(d *rangepb.RangeDescriptor) int64 {
 // load writes the keys in order, through the node that leads the last range. That spares the
 // engine most LSM compactions, and each value one hop.
 func (b bulk) load(ctx context.Context, c *cluster, loaders int) error {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
 	var next, leader atomic.Int64
-	var writers sync.WaitGroup
-	for range loaders {
-		writers.Go(func() {
-			for i := int(next.Add(1) - 1); i < b.keys; i = int(next.Add(1) - 1) {
-				put := &pb.PutRequest{Key: []byte(b.key(i)), Value: randomValue(b.value)}
-				if err := c.poll(ctx, "loading", func(ctx context.Context) (bool, error) {
-					_, err := pb.NewKVClient(c.clients[leader.Load()].ActiveConnection()).Put(ctx, put)
-					if err != nil && ctx.Err() != context.Canceled {
-						say("  a put of the load failed: %v", err)
-					}
-					return true, err
-				}); err != nil {
-					cancel(err)
-					return
-				}
-			}
-		})
-	}
 	loading, loaded := context.WithCancel(ctx)
-	go func() { writers.Wait(); loaded() }()
-	for told := time.Now(); pause(loading, time.Second) == nil; {
+	done := make(chan error)
+	go func() {
+		err := harness.Each(ctx, loaders, b.keys, func(ctx context.Context, _, i int) error {
+			next.Add(1)
+			put := &pb.PutRequest{Key: []byte(b.key(i)), Value: randomValue(b.value)}
+			return c.poll(ctx, "loading", func(ctx context.Context) (bool, error) {
+				_, err := pb.NewKVClient(c.Conns[leader.Load()]).Put(ctx, put)
+				if err != nil && ctx.Err() != context.Canceled {
+					say("  a put of the load failed: %v", err)
+				}
+				return true, err
+			})
+		})
+		loaded()
+		done <- err
+	}()
+	for told := time.Now(); harness.Pause(loading, time.Second) == nil; {
 		list, err := c.ranges(loading)
 		if err != nil {
 			continue // the writers report what is wrong
@@ -72,6 +67,5 @@ func (b bulk) load(ctx context.Context, c *cluster, loaders int) error {
 			say("  loaded %d MB into %d ranges", next.Load()*int64(b.value)/1e6, len(list.Ranges))
 		}
 	}
-	writers.Wait()
-	return context.Cause(ctx)
+	return <-done
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
@@ -27,8 +27,7 @@ const (
 
 // cluster is running processes, with one client for each member.
 type cluster struct {
-	*processes.Cluster
-	dir     string
+	*harness.Cluster
 	clients []*clientv3.Client
 	// admin is that of the first member.
 	admin adminpb.AdminClient
@@ -47,17 +46,12 @@ func (o *options) startHawser(ctx context.Context, nodes int) (*cluster, error) 
 }
 
 func (o *options) start(ctx context.Context, binary string, nodes int, flags []string) (*cluster, error) {
-	dir, err := os.MkdirTemp(o.dir, "scale")
+	started, err := harness.Start(ctx, processes.Options{Binary: binary, Dir: o.dir, Members: nodes, Flags: flags})
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{dir: dir}
-	c.Cluster, err = processes.Start(ctx, processes.Options{
-		Binary: binary, Dir: dir, Members: nodes, Flags: append(flags, "--warning-unary-request-duration", "1h"),
-	})
-	if err != nil {
-		return nil, errors.Join(err, os.RemoveAll(dir))
-	}
+	started.Keep = true // for the logs
+	c := &cluster{Cluster: started}
 	for _, m := range c.Members {
 		client, err := clientv3.New(clientv3.Config{Endpoints: []string{m.ClientURL()}, Logger: zap.NewNop()})
 		if err != nil {
@@ -75,22 +69,13 @@ func (c *cluster) stop() {
 	for _, client := range c.clients {
 		_ = client.Close() // its server is killed next
 	}
-	c.Close()
+	c.Stop()
 	for _, m := range c.Members {
 		if err := m.Wipe(); err != nil {
 			say("%v", err)
 		}
 	}
-	say("  the logs of this cluster are in %s", c.dir)
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
+	say("  the logs of this cluster are in %s", c.Dir)
 }
 
 // poll repeats a step until it is done. It outlasts a cluster that is busy or electing.
@@ -105,7 +90,7 @@ func (c *cluster) poll(ctx context.Context, what string, step func(context.Conte
 		if done && err == nil {
 			return nil
 		}
-		if stop := errors.Join(c.Ended(), pause(ctx, pollEvery)); stop != nil {
+		if stop := errors.Join(c.Ended(), harness.Pause(ctx, pollEvery)); stop != nil {
 			return fmt.Errorf("%s: %w", what, errors.Join(stop, err))
 		}
 	}
@@ -205,19 +190,4 @@ func (c *cluster) addNode(ctx context.Context) error {
 		err = c.Await(ctx, m)
 	}
 	return err
-}
-
-// usages returns the usage of each member; that of a killed one is zero.
-func (c *cluster) usages() ([]processes.Usage, error) {
-	all := make([]processes.Usage, len(c.Members))
-	for i, m := range c.Members {
-		if !m.Running() {
-			continue
-		}
-		var err error
-		if all[i], err = m.Usage(); err != nil {
-			return nil, err
-		}
-	}
-	return all, c.Ended()
 }

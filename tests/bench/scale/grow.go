@@ -14,6 +14,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 const (
@@ -91,11 +92,11 @@ func (g *growth) measureBaseline(ctx context.Context) error {
 	g.load.startPuts(g.putRate)
 	g.load.startLists(g.listRate)
 	// The first requests wake the ranges, and would raise the reference.
-	if err := pause(ctx, g.baseline/4); err != nil {
+	if err := harness.Pause(ctx, g.baseline/4); err != nil {
 		return err
 	}
 	g.showClients("warm-up", time.Now(), false)
-	if err := pause(ctx, g.baseline); err != nil {
+	if err := harness.Pause(ctx, g.baseline); err != nil {
 		return err
 	}
 	g.reference = g.showClients("baseline", time.Now(), false)
@@ -157,7 +158,7 @@ func (g *growth) awaitDiskSpace(ctx context.Context, before []int64, held map[st
 	}
 	g.showClients("release", time.Now(), false)
 	// Twice the processes share the machine now. This is their latency without any move.
-	if err := pause(ctx, g.baseline); err != nil {
+	if err := harness.Pause(ctx, g.baseline); err != nil {
 		return err
 	}
 	g.showClients("at rest", time.Now(), false)
@@ -307,7 +308,7 @@ func (g *growth) showMoved(necessary int64) {
 }
 
 func (g *growth) showMemory() error {
-	usages, err := g.c.usages()
+	usages, err := g.c.Usages()
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 const (
@@ -52,7 +54,7 @@ type result struct {
 
 // samples are the results of one phase. The latencies are those of successes, in order.
 type samples struct {
-	latencies []time.Duration
+	latencies harness.Latencies
 	errors    int
 	first     error
 }
@@ -79,12 +81,7 @@ func (s *series) take(until time.Time) (part samples) {
 }
 
 // p99 is in milliseconds.
-func (s samples) p99() float64 {
-	if len(s.latencies) == 0 {
-		return 0
-	}
-	return s.latencies[len(s.latencies)*99/100].Seconds() * 1000
-}
+func (s samples) p99() float64 { return s.latencies.Millis(0.99) }
 
 // steadyLoad sends requests on a schedule, whether or not earlier ones have been answered.
 // Latency counts from the time at which a request was due.
@@ -118,7 +115,7 @@ func (l *steadyLoad) send(rate int, into *series, request func(context.Context, 
 		start := time.Now()
 		for i := 0; l.sending.Err() == nil; i++ {
 			due := start.Add(time.Duration(i) * time.Second / time.Duration(rate))
-			if pause(l.sending, time.Until(due)) != nil {
+			if harness.Pause(l.sending, time.Until(due)) != nil {
 				return
 			}
 			l.senders.Go(func() {

@@ -1,5 +1,5 @@
 // Command scale measures how a cluster of real processes grows, and what more nodes gain. It
-// prints each figure as soon as it is known. docs/scaling.md describes the method.
+// prints each figure as soon as it is known. docs/internals/measuring.md describes the method.
 package main
 
 import (
@@ -7,14 +7,13 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
-	"os/signal"
 	"path/filepath"
 	"runtime/debug"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 type options struct {
@@ -51,15 +50,7 @@ func verdict(met bool, target string) string {
 	return "[target " + target + ": MISSED]"
 }
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	err := run(ctx, os.Args[1:])
-	stop()
-	if err != nil && !errors.Is(err, flag.ErrHelp) {
-		fmt.Fprintln(os.Stderr, "scale:", err)
-		os.Exit(1)
-	}
-}
+func main() { harness.Main("scale", run) }
 
 func run(ctx context.Context, args []string) error {
 	o := options{nodes: []int{3, 6, 9}, etcdMembers: []int{3}}
@@ -101,10 +92,7 @@ func run(ctx context.Context, args []string) error {
 		return fmt.Errorf("-value must be at least %d, and no value may exceed 1 MiB", stampBytes)
 	}
 	var err error
-	if o.hawser, err = filepath.Abs(o.hawser); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(o.dir, 0o700); err != nil {
+	if o.hawser, err = harness.Binary("hawser", o.hawser); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, o.limit, fmt.Errorf("not done within %s; raise -limit", o.limit))

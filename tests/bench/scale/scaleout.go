@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
 )
 
@@ -177,14 +178,14 @@ func (o *options) measure(ctx context.Context, c *cluster, clients []*clientv3.C
 	load := newSteadyLoad(ctx, clients, o.rangesPerNode*nodes, o.value)
 	defer load.end()
 	load.startPuts(o.ratePerNode * nodes)
-	if err := pause(ctx, warmUp); err != nil {
+	if err := harness.Pause(ctx, warmUp); err != nil {
 		return costs{}, err
 	}
 	start := time.Now()
-	before, errBefore := c.usages()
-	errPause := pause(ctx, o.duration)
+	before, errBefore := c.Usages()
+	errPause := harness.Pause(ctx, o.duration)
 	end := time.Now()
-	after, errAfter := c.usages()
+	after, errAfter := c.Usages()
 	load.puts.take(start)
 	puts := load.puts.take(end)
 	if err := errors.Join(errBefore, errPause, errAfter, puts.first); err != nil {

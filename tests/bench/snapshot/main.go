@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -16,13 +15,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
 	"github.com/hawser-kv/hawser/tests/processes"
 )
@@ -58,10 +56,7 @@ func main() {
 	flag.BoolVar(&o.idle, "idle", false, "run the backup command at idle priority (needs chrt)")
 	flag.Parse()
 	o.stores, o.methods = strings.Split(*stores, ","), strings.Split(*methods, ",")
-	if err := run(context.Background(), o); err != nil {
-		fmt.Fprintln(os.Stderr, "snapshot:", err)
-		os.Exit(1)
-	}
+	harness.Main("snapshot", func(ctx context.Context, _ []string) error { return run(ctx, o) })
 }
 
 func storeNamed(o options, name string) (store, error) {
@@ -178,19 +173,14 @@ func measure(ctx context.Context, o options, s store, keys int64) (results []*re
 }
 
 func loadAndSave(ctx context.Context, o options, s store, dir string, keys int64, results []*result) error {
-	cluster, err := processes.Start(ctx, processes.Options{
+	cluster, err := harness.Start(ctx, processes.Options{
 		Binary: s.server, Dir: dir, Members: o.members, Flags: []string{"--quota-backend-bytes", "1099511627776"},
 	})
 	if err != nil {
 		return err
 	}
-	defer cluster.Close()
-	member := cluster.Members[0]
-	conn, err := member.Conn()
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
+	defer cluster.Stop()
+	member, conn := cluster.Members[0], cluster.Conns[0]
 	loading, err := timeOf(func() error { return load(ctx, pb.NewKVClient(conn), keys, o.clients) })
 	if err != nil {
 		return err
@@ -248,20 +238,12 @@ func timeOf(work func() error) (time.Duration, error) {
 
 // load puts incompressible values. Key order differs from revision order, as in real data.
 func load(ctx context.Context, kv pb.KVClient, keys int64, clients int) error {
-	var next atomic.Int64
-	var all sync.WaitGroup
-	errs := make([]error, clients)
-	for c := range clients {
-		all.Go(func() {
-			for i := next.Add(1); i <= keys && errs[c] == nil; i = next.Add(1) {
-				value := make([]byte, valueBytes)
-				_, _ = rand.Read(value) // It never fails.
-				_, errs[c] = kv.Put(ctx, &pb.PutRequest{Key: fmt.Appendf(nil, "/data/%016x", uint64(i)*0x9e3779b97f4a7c15), Value: value})
-			}
-		})
-	}
-	all.Wait()
-	return errors.Join(errs...)
+	return harness.Each(ctx, clients, int(keys), func(ctx context.Context, _, i int) error {
+		value := make([]byte, valueBytes)
+		_, _ = rand.Read(value) // It never fails.
+		_, err := kv.Put(ctx, &pb.PutRequest{Key: fmt.Appendf(nil, "/data/%016x", uint64(i+1)*0x9e3779b97f4a7c15), Value: value})
+		return err
+	})
 }
 
 // save writes a snapshot as etcdctl does, and returns when its last byte was received.
@@ -290,13 +272,12 @@ type sample struct {
 	latency time.Duration
 }
 
-// percentile sorts the samples. It returns 0 if there are none.
-func percentile(samples []sample, percent int) time.Duration {
-	if len(samples) == 0 {
-		return 0
+func percentile(samples []sample, percent float64) time.Duration {
+	var all []time.Duration
+	for _, s := range samples {
+		all = append(all, s.latency)
 	}
-	slices.SortFunc(samples, func(a, b sample) int { return cmp.Compare(a.latency, b.latency) })
-	return samples[min(len(samples)*percent/100, len(samples)-1)].latency
+	return harness.Sorted(all).Percentile(percent / 100)
 }
 
 // probe makes small puts on its own connection while work runs. It returns their latencies and
@@ -311,7 +292,7 @@ func probe(ctx context.Context, member *processes.Member, work func() error) (pu
 		_, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte("/probe")})
 		return err
 	}
-	before, err := residentKiB(member.Pid())
+	before, err := member.Usage()
 	if err = errors.Join(err, put()); err != nil { // The first put connects.
 		return nil, 0, err
 	}
@@ -319,25 +300,15 @@ func probe(ctx context.Context, member *processes.Member, work func() error) (pu
 	go func() { done <- work() }()
 	for {
 		latency, putErr := timeOf(put)
-		resident, err := residentKiB(member.Pid())
+		now, err := member.Usage()
 		if err = errors.Join(putErr, err); err != nil {
 			return nil, 0, errors.Join(err, <-done)
 		}
-		puts, extraKiB = append(puts, sample{time.Now(), latency}), max(extraKiB, resident-before)
+		puts, extraKiB = append(puts, sample{time.Now(), latency}), max(extraKiB, (now.ResidentBytes-before.ResidentBytes)>>10)
 		select {
 		case err := <-done:
 			return puts, extraKiB, err
 		case <-time.After(probeInterval):
 		}
 	}
-}
-
-func residentKiB(pid int) (int64, error) {
-	statm, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
-	if err != nil {
-		return 0, err
-	}
-	var size, resident int64
-	_, err = fmt.Sscan(string(statm), &size, &resident)
-	return resident * int64(os.Getpagesize()) >> 10, err
 }

@@ -11,13 +11,13 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"slices"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
+	"github.com/hawser-kv/hawser/tests/processes"
 )
 
 type options struct {
@@ -111,33 +111,17 @@ func key(o options, i int) string { return fmt.Sprintf("%s%03d/%09d", o.prefix, 
 
 func fill(ctx context.Context, c *clientv3.Client, o options) error {
 	const perTxn = 100
-	var next atomic.Int64
-	errs := make(chan error, 32)
-	for range 32 {
-		go func() {
-			for {
-				i := int(next.Add(perTxn)) - perTxn
-				if i >= o.keys {
-					errs <- nil
-					return
-				}
-				var ops []clientv3.Op
-				for j := i; j < min(i+perTxn, o.keys); j++ {
-					// Neighbours, so that a transaction is in one range.
-					n := j/perTxn*perTxn + j%perTxn
-					ops = append(ops, clientv3.OpPut(key(o, (n%(o.keys/50))*50+n/(o.keys/50)), "v"))
-				}
-				if _, err := c.Txn(ctx).Then(ops...).Commit(); err != nil {
-					errs <- err
-					return
-				}
-			}
-		}()
-	}
-	for range 32 {
-		if err := <-errs; err != nil {
-			return err
+	err := harness.Each(ctx, 32, (o.keys+perTxn-1)/perTxn, func(ctx context.Context, _, txn int) error {
+		var ops []clientv3.Op
+		// Neighbours, so that a transaction is in one range.
+		for n := txn * perTxn; n < min((txn+1)*perTxn, o.keys); n++ {
+			ops = append(ops, clientv3.OpPut(key(o, (n%(o.keys/50))*50+n/(o.keys/50)), "v"))
 		}
+		_, err := c.Txn(ctx).Then(ops...).Commit()
+		return err
+	})
+	if err != nil {
+		return err
 	}
 	n, err := c.Get(ctx, o.prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
 	if err == nil && n.Count != int64(o.keys) {
@@ -185,10 +169,7 @@ func load(ctx context.Context, c *clientv3.Client) (stop func() map[string][]tim
 
 func report(when string, took map[string][]time.Duration) {
 	for _, what := range []string{"put", "get"} {
-		d := took[what]
-		slices.Sort(d)
-		at := func(p float64) time.Duration { return d[int(p*float64(len(d)-1))].Round(100 * time.Microsecond) }
-		fmt.Printf("%s: %d %ss, p50 %s, p99 %s, max %s\n", when, len(d), what, at(0.5), at(0.99), at(1))
+		fmt.Printf("%s: %d %ss, %s\n", when, len(took[what]), what, harness.Sorted(took[what]).Summary())
 	}
 }
 
@@ -214,21 +195,10 @@ func follow(w clientv3.WatchChan, o options) string {
 	return fmt.Sprintf("the watch ended after %d events", n)
 }
 
+// resident is 0 if there is no such process.
 func resident(pid int) int64 {
-	if pid == 0 {
-		return 0
-	}
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-	if err != nil {
-		return 0
-	}
-	for line := range strings.Lines(string(b)) {
-		var kb int64
-		if _, err := fmt.Sscanf(line, "VmRSS: %d kB", &kb); err == nil {
-			return kb << 10
-		}
-	}
-	return 0
+	used, _ := processes.UsageOf(pid) // memory is optional
+	return used.ResidentBytes
 }
 
 func watchMemory(pid int) (peak func() int64) {
