@@ -173,8 +173,28 @@ failover: build ## how long clients wait when a member of a cluster fails: etcd 
 fuzz: ## every fuzz target for FUZZTIME each
 	.ci/fuzz $(FUZZTIME)
 
+.PHONY: bench-programs
+bench-programs: build
+	go build -o bin/benchmarks/ $(addprefix ./tests/bench/,. kube roundtrips report)
+
 .PHONY: bench
-bench: build $(TOOLS)/.bench ## 4 KB values on large stores against etcd, micro-benchmarks, then small values (hours)
+bench: bench-programs ## bin/hawser beside etcd; writes docs/benchmarks.md (half an hour, 25 GB of disk; BENCHFLAGS=-h)
+	bin/benchmarks/report -run all $(BENCHFLAGS)
+
+.PHONY: bench-quick
+bench-quick: bench-programs ## check bench, bench-six-members and bench-soak with tiny sizes; writes to bin/bench-quick
+	bin/benchmarks/report -quick -run all,six-members,soak $(BENCHFLAGS)
+
+.PHONY: bench-six-members
+bench-six-members: bench-programs ## the Kubernetes workload on three members and on six; updates docs/benchmarks.md
+	bin/benchmarks/report -run six-members $(BENCHFLAGS)
+
+.PHONY: bench-soak
+bench-soak: bench-programs ## 30 minutes of the Kubernetes workload on one node with 30 GB; updates docs/benchmarks.md
+	bin/benchmarks/report -run soak $(BENCHFLAGS)
+
+.PHONY: bench-micro
+bench-micro: $(TOOLS)/.bench ## the Go benchmarks, BENCHCOUNT times each
 	.ci/bench $(BENCHCOUNT)
 
 .PHONY: bench-cluster
@@ -192,6 +212,22 @@ bench-kube: build ## the load of a large Kubernetes cluster on etcd and on bin/h
 .PHONY: bench-scale
 bench-scale: build ## grow from three nodes to six with 6 GB, drain, kill; then 3, 6 and 9 nodes (needs 40 GB of disk)
 	go run ./tests/bench/scale $(SCALEFLAGS)
+
+.PHONY: bench-catchup
+bench-catchup: build ## write pauses in a rolling restart where each member misses 400 MB (BENCHFLAGS=-h)
+	go run ./tests/bench/catchup -rolling -keys 250000 -value-bytes 4096 -away 100000 -span 4s $(BENCHFLAGS)
+
+.PHONY: bench-leases
+bench-leases: build ## 100,000 leases that expire at once, and a failover with a million (BENCHFLAGS=-h)
+	go run ./tests/bench/leases $(BENCHFLAGS)
+
+.PHONY: bench-overload
+bench-overload: build ## one node under more writes than it can take (BENCHFLAGS=-h)
+	go run ./tests/bench/overload -duration 4m -interval 1m $(BENCHFLAGS)
+
+.PHONY: bench-splits
+bench-splits: build ## 10,000 splits during puts, in several orders (BENCHFLAGS=-h)
+	go run ./tests/bench -targets hawser-1 -works split $(BENCHFLAGS)
 
 .PHONY: bench-ui
 bench-ui: build ## page load of the web console on three nodes with 10,000 ranges (needs Chromium)

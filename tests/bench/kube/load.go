@@ -60,7 +60,13 @@ func (l *load) watch(ctx context.Context) (stop func(), err error) {
 func (l *load) countEvents(ctx context.Context) (keys, revision int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return count(ctx, pb.NewKVClient(l.cluster.Conns[0]), eventPrefix)
+	// A read can time out while a member recovers from an overload.
+	for {
+		keys, revision, err = count(ctx, pb.NewKVClient(l.cluster.Conns[0]), eventPrefix)
+		if err == nil || harness.Pause(ctx, time.Second) != nil {
+			return keys, revision, err
+		}
+	}
 }
 
 // step is the outcome of a period at one rate. Latencies count from the scheduled time.

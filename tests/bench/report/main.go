@@ -1,97 +1,130 @@
-// Command report generates the tables and charts of docs/benchmarks.md from
-// docs/benchmarks/results.json, and records runs of tests/bench in that file.
+// Command report runs the sections of the benchmark, records their figures in
+// docs/benchmarks/results.json, and generates docs/benchmarks.md, its charts and the README's
+// headline figures from that file. `make bench` builds the programs that it runs.
 //
-//	go run ./tests/bench/report                                       regenerate
-//	go run ./tests/bench/report -set one-node -from bin/bench.json    record a run first
+//	go run ./tests/bench/report                                       only generate
+//	go run ./tests/bench/report -run all                              measure first
+//	go run ./tests/bench/report -run history,soak                     measure these sections
+//	go run ./tests/bench/report -set one-node -from bin/bench.json    record a program's output
 package main
 
 import (
+	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
+	"time"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // Paths are relative to the docs directory.
 const (
 	pageFile    = "benchmarks.md"
 	resultsFile = "benchmarks/results.json"
+	readmeFile  = "../README.md"
 )
 
-func main() {
-	docs := flag.String("docs", "docs", "directory that holds "+pageFile)
-	id := flag.String("set", "", "ID of the result set to replace")
-	from := flag.String("from", "", "JSON output of tests/bench to replace it with")
-	flag.Parse()
-	if err := update(*docs, *id, *from); err != nil {
-		fmt.Fprintln(os.Stderr, "report:", err)
-		os.Exit(1)
-	}
+type options struct {
+	// Files are read from docs and written to out. raw is the directory for the programs' output.
+	docs, out, raw              string
+	hawser, programs, dir, args string
+	quick                       bool
 }
 
-func update(docs, id, from string) error {
-	files, err := generate(docs, id, from)
-	if err != nil {
+func main() { harness.Main("report", run) }
+
+func run(ctx context.Context, args []string) error {
+	var o options
+	flags := flag.NewFlagSet("report", flag.ContinueOnError)
+	flags.StringVar(&o.docs, "docs", "docs", "directory that holds "+pageFile)
+	list := flags.String("run", "", "sections to measure, separated by commas: all (those of make bench), "+sectionIDs())
+	flags.StringVar(&o.args, "args", "", "more flags for the programs of these sections, separated by spaces")
+	flags.BoolVar(&o.quick, "quick", false, "check the sections with tiny sizes, and write to bin/bench-quick instead")
+	flags.StringVar(&o.hawser, "hawser", filepath.Join("bin", "hawser"), "binary of hawser")
+	flags.StringVar(&o.programs, "programs", filepath.Join("bin", "benchmarks"), "directory with the programs of tests/bench (make bench-programs)")
+	flags.StringVar(&o.dir, "dir", filepath.Join("bin", "bench"), "directory for the data, on a disk; what is made there is removed")
+	id := flags.String("set", "", "ID of the section to replace")
+	from := flags.String("from", "", "JSON output of its program to replace it with")
+	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	for name, text := range files {
-		if err := os.WriteFile(filepath.Join(docs, name), []byte(text), 0o644); err != nil {
+	if flags.NArg() > 0 || (*id == "") != (*from == "") || *id != "" && *list != "" {
+		return errors.New("give -run, or both -set and -from, or none of them")
+	}
+	var chosen []*section
+	if *list != "" {
+		var err error
+		if chosen, err = choose(*list); err != nil {
 			return err
 		}
+	}
+	o.out, o.raw = o.docs, filepath.Join("bin", "bench-results")
+	if o.quick {
+		o.raw = filepath.Join("bin", "bench-quick")
+		o.out = filepath.Join(o.raw, "docs")
+	}
+	// A page that cannot be generated should fail the run now, and not after a section.
+	if err := o.save(nil); err != nil {
+		return err
+	}
+	o.docs = o.out
+	switch {
+	case *id != "":
+		return o.recordFile(*id, *from)
+	case chosen != nil:
+		return o.runSections(ctx, chosen)
 	}
 	return nil
 }
 
-// generate returns the contents of every generated file, by path. It writes nothing.
-func generate(docs, id, from string) (map[string]string, error) {
-	if (id == "") != (from == "") {
-		return nil, errors.New("give both -set and -from, or neither")
+// recordFile records the output of a program that has measured o.hawser.
+func (o *options) recordFile(id, name string) error {
+	s := sectionNamed(id)
+	if s == nil {
+		return fmt.Errorf("no section %q; there are %s", id, sectionIDs())
 	}
-	var sets []resultSet
-	if err := readJSON(filepath.Join(docs, resultsFile), &sets); err != nil {
-		return nil, err
+	var out output
+	if err := readJSON(name, &out); err != nil {
+		return err
 	}
-	if id != "" {
-		i := slices.IndexFunc(sets, func(s resultSet) bool { return s.ID == id })
-		if i < 0 {
-			return nil, fmt.Errorf("%s has no set %q; add it there first", resultsFile, id)
-		}
-		var r run
-		if err := readJSON(from, &r); err != nil {
-			return nil, err
-		}
-		if err := sets[i].record(r); err != nil {
-			return nil, fmt.Errorf("%s: %w", from, err)
-		}
+	build, _ := versionOf(o.hawser) // the run may be from another machine
+	r := record{
+		ID: id, Version: cmp.Or(build, "unknown"), Date: time.Now().UTC().Format(time.DateOnly), Machine: out.Machine,
+		Caveats: []string{"These figures are from a separate run, whose flags may differ."},
 	}
-	text, err := os.ReadFile(filepath.Join(docs, pageFile))
-	if err != nil {
-		return nil, err
+	if err := s.extract(out, &r); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
 	}
-	results, err := json.MarshalIndent(sets, "", "\t")
-	if err != nil {
-		return nil, err
+	return o.save(&r)
+}
+
+// save adds a record, if not nil, and writes every generated file.
+func (o *options) save(r *record) error {
+	var all results
+	if err := readJSON(filepath.Join(o.docs, resultsFile), &all); err != nil {
+		return err
 	}
-	page, files := string(text), map[string]string{resultsFile: string(results) + "\n"}
-	for _, s := range sets {
-		if err := s.validate(); err != nil {
-			return nil, fmt.Errorf("%s: %w", resultsFile, err)
-		}
-		section := table(s)
-		if !s.NoChart {
-			name := "benchmarks/" + s.ID + ".svg"
-			files[name] = chart(s)
-			section += fmt.Sprintf("\n![%s: throughput relative to etcd](%s)\n", s.Title, name)
-		}
-		if page, err = replaceSection(page, s.ID, section); err != nil {
-			return nil, err
-		}
+	if r != nil {
+		all = all.with(*r)
 	}
-	files[pageFile] = page
-	return files, nil
+	// The rename keeps earlier results if the disk is full.
+	name := filepath.Join(o.out, resultsFile)
+	if err := harness.WriteJSON(name+".tmp", all); err != nil {
+		return err
+	}
+	if err := os.Rename(name+".tmp", name); err != nil {
+		return err
+	}
+	files, err := generate(o.docs, all)
+	for name, text := range files {
+		err = errors.Join(err, os.WriteFile(filepath.Join(o.out, name), []byte(text), 0o644))
+	}
+	return err
 }
 
 func readJSON(name string, into any) error {

@@ -1,118 +1,287 @@
 package main
 
 import (
+	"cmp"
+	"embed"
 	"fmt"
-	"html"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
+	"text/template"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
-// replaceSection replaces what stands between the begin and end comments of a set.
-func replaceSection(page, id, section string) (string, error) {
-	begin, end := "<!-- begin "+id+" -->\n", "<!-- end "+id+" -->\n"
-	before, rest, _ := strings.Cut(page, begin)
-	_, after, ok := strings.Cut(rest, end)
+//go:embed *.tmpl
+var templates embed.FS
+
+const (
+	notMeasured = "not measured"
+	readmeBegin = "<!-- begin benchmarks -->\n"
+	readmeEnd   = "<!-- end benchmarks -->\n"
+)
+
+// page is what the templates see. files collects the generated files, by path below docs.
+type page struct {
+	results results
+	files   map[string]string
+}
+
+// generate returns the page, its charts and the README. It writes nothing.
+func generate(docs string, all results) (map[string]string, error) {
+	readme, err := os.ReadFile(filepath.Join(docs, readmeFile))
+	if err != nil {
+		return nil, err
+	}
+	before, rest, _ := strings.Cut(string(readme), readmeBegin)
+	_, after, ok := strings.Cut(rest, readmeEnd)
 	if !ok {
-		return "", fmt.Errorf("%s: add the lines %q and %q where the table belongs", pageFile, begin, end)
+		return nil, fmt.Errorf("the README needs the lines %q and %q", readmeBegin, readmeEnd)
 	}
-	return before + begin + "\n" + section + "\n" + end + after, nil
+	t, err := template.ParseFS(templates, "*.tmpl")
+	if err != nil {
+		return nil, err
+	}
+	p := &page{all, map[string]string{}}
+	var text, headlines strings.Builder
+	if err := cmp.Or(t.ExecuteTemplate(&text, "page.tmpl", p), t.ExecuteTemplate(&headlines, "readme.tmpl", p)); err != nil {
+		return nil, err
+	}
+	p.files[pageFile], p.files[readmeFile] = text.String(), before+readmeBegin+headlines.String()+readmeEnd+after
+	return p.files, nil
 }
 
-// table renders a set as Markdown, with losses in bold.
-func table(s resultSet) string {
-	var b strings.Builder
-	b.WriteString("| Workload | etcd, per second |")
-	for _, t := range s.Targets {
-		fmt.Fprintf(&b, " Throughput, %[1]s | CPU, %[1]s |", t.Label)
+// cell is a column of a row, with its figure.
+type cell struct {
+	section *section
+	row     row
+	column
+	figure
+}
+
+func (c cell) measured() bool { return c.Ratio > 0 }
+
+// disadvantage is above 1 if the figure is a loss.
+func (c cell) disadvantage() float64 {
+	if c.higher {
+		return divide(1, c.Ratio)
 	}
-	b.WriteString("\n|" + strings.Repeat("---|", 2+2*len(s.Targets)) + "\n")
-	for _, r := range s.Rows {
-		fmt.Fprintf(&b, "| %s | %s |", r.Label, formatCount(r.EtcdPerSecond))
-		for _, v := range r.Ratios {
-			fmt.Fprintf(&b, " %s | %s |", formatRatio(v.Rate, v.Rate < 1), formatRatio(v.CPU, v.CPU > 1))
+	return c.Ratio
+}
+
+func (c cell) missed() bool {
+	return c.measured() && c.target > 0 && (c.higher && c.Ratio < c.target || !c.higher && c.Ratio > c.target)
+}
+
+func (c cell) plainRatio() string {
+	if c.Ratio >= 10 {
+		return fmt.Sprintf("%.0fx", c.Ratio)
+	}
+	return fmt.Sprintf("%.2fx", c.Ratio)
+}
+
+// ratio is bold for a loss.
+func (c cell) ratio() string {
+	switch {
+	case !c.measured():
+		return notMeasured
+	case c.disadvantage() > 1:
+		return "**" + c.plainRatio() + "**"
+	}
+	return c.plainRatio()
+}
+
+func (c cell) amount(v float64) string {
+	switch {
+	case !c.measured():
+		return "-"
+	case v < 100:
+		return fmt.Sprintf("%.1f%s", v, c.unit)
+	}
+	return humanize.Comma(int64(math.Round(v))) + c.unit
+}
+
+func (c cell) goal() string {
+	bound := "≤"
+	if c.higher {
+		bound = "≥"
+	}
+	return fmt.Sprintf("%s %gx%s", bound, c.target, missedIf(c.missed()))
+}
+
+func missedIf(missed bool) string {
+	if missed {
+		return " **missed**"
+	}
+	return ""
+}
+
+// title says what a cell is outside its table.
+func (c cell) title() string {
+	if len(c.row.columns) > 1 {
+		return fmt.Sprintf("%s: %s (%s)", c.section.title, c.row.label, c.name)
+	}
+	return c.section.title + ": " + c.row.label
+}
+
+// rows returns the cells of a section.
+func (p *page) rows(id string) (rows [][]cell) {
+	s, figures := sectionNamed(id), p.results.of(id).Figures
+	for _, r := range s.rows {
+		var cells []cell
+		for _, c := range r.columns {
+			cells = append(cells, cell{s, r, c, figures[key(r, c)]})
 		}
-		b.WriteString("\n")
+		rows = append(rows, cells)
 	}
-	return b.String()
+	return rows
 }
 
-func formatRatio(v float64, loss bool) string {
-	text := fmt.Sprintf("%.2fx", v)
-	if v >= 10 {
-		text = fmt.Sprintf("%.0fx", v)
+// Has reports whether a section has been run.
+func (p *page) Has(id string) bool { return p.results.of(id).ID != "" }
+
+// Table renders a section's command, figures and caveats.
+func (p *page) Table(id string) string {
+	rows := p.rows(id)
+	header := []string{"", "etcd", "Hawser", "Ratio"}
+	for _, c := range rows[0][1:] {
+		header = append(header, c.name)
+	}
+	hasTargets := slices.ContainsFunc(slices.Concat(rows...), func(c cell) bool { return c.target > 0 })
+	if hasTargets {
+		header = append(header, "Target")
+	}
+	text := fmt.Sprintf("`%s`%s\n\n| %s |\n|%s", p.Command(id), p.Notes(id),
+		strings.Join(header, " | "), strings.Repeat("---|", len(header)))
+	for _, cells := range rows {
+		first := cells[0]
+		line := []string{first.row.label, first.amount(first.Base), first.amount(first.Value)}
+		var goals []string
+		for _, c := range cells {
+			line = append(line, c.ratio())
+			if c.target > 0 && len(cells) > 1 {
+				goals = append(goals, c.name+" "+c.goal())
+			} else if c.target > 0 {
+				goals = append(goals, c.goal())
+			}
+		}
+		if hasTargets {
+			line = append(line, strings.Join(goals, ", "))
+		}
+		text += "\n| " + strings.Join(line, " | ") + " |"
+	}
+	return text
+}
+
+// Notes has what qualifies a section's figures, after a space.
+func (p *page) Notes(id string) (text string) {
+	r := p.results.of(id)
+	if main := p.main(); r.ID != "" && r.Version != main.Version {
+		text += fmt.Sprintf(" Build `%s`, %s.", r.Version, r.Date)
+	}
+	if r.Failed {
+		text += " **The run failed before its end.**"
+	}
+	for _, caveat := range r.Caveats {
+		text += " **" + caveat + "**"
+	}
+	return text
+}
+
+// main returns the record of the first section that has been run.
+func (p *page) main() record {
+	for _, s := range sections {
+		if p.Has(s.id) {
+			return p.results.of(s.id)
+		}
+	}
+	return record{}
+}
+
+// Build names the measured build and the date, or is empty.
+func (p *page) Build() string {
+	if r := p.main(); r.ID != "" {
+		return fmt.Sprintf("`%s` on %s", r.Version, r.Date)
+	}
+	return ""
+}
+
+// Machine is nil if it is unknown.
+func (p *page) Machine() *harness.Machine { return p.main().Machine }
+
+// Headline renders a row's first figure for the README.
+func (p *page) Headline(id string, row int) string {
+	c := p.rows(id)[row][0]
+	if !c.measured() {
+		return notMeasured
+	}
+	text := fmt.Sprintf("%s (%s against %s)", c.ratio(), c.amount(c.Value), c.amount(c.Base))
+	if c.missed() {
+		text += ", target " + c.goal()
+	}
+	return text
+}
+
+// WorstLoss describes the figure in which Hawser is furthest behind etcd.
+func (p *page) WorstLoss() string {
+	var worst cell
+	for _, s := range sections {
+		for _, c := range slices.Concat(p.rows(s.id)...) {
+			if strings.HasPrefix(s.base, "etcd") && c.disadvantage() > worst.disadvantage() {
+				worst = c
+			}
+		}
 	}
 	switch {
-	case v == 0:
-		return "-"
-	case loss:
-		return "**" + text + "**"
+	case !worst.measured():
+		return notMeasured
+	case worst.disadvantage() <= 1:
+		return "none among the measured figures"
 	}
-	return text
+	return fmt.Sprintf("%s (%s against %s). %s", worst.ratio(), worst.amount(worst.Value), worst.amount(worst.Base), worst.title())
 }
 
-func formatCount(v float64) string {
-	if v == 0 {
-		return "-"
-	}
-	text := fmt.Sprintf("%.0f", v)
-	for i := len(text) - 3; i > 0; i -= 3 {
-		text = text[:i] + "," + text[i:]
-	}
-	return text
+// Command is that of a section's last run, or of its next.
+func (p *page) Command(id string) string {
+	s := sectionNamed(id)
+	return cmp.Or(p.results.of(id).Command, s.command(s.args))
 }
 
-// The chart's layout, in pixels.
-const (
-	chartWidth = 720
-	plotLeft   = 170
-	plotWidth  = 490
-	plotTop    = 64
-	barHeight  = 16
-	rowGap     = 12
-)
+// SixMembers renders the line of that run.
+func (p *page) SixMembers() string {
+	const id = "six-members"
+	c := p.rows(id)[0][0]
+	text := notMeasured
+	if c.measured() {
+		text = fmt.Sprintf("%s (%s against %s)", c.ratio(), c.amount(c.Value), c.amount(c.Base))
+	}
+	return fmt.Sprintf("%s; target %s.%s", text, c.goal(), p.Notes(id))
+}
 
-var barColors = []string{"#0072b2", "#e69f00", "#009e73", "#cc79a7"}
+// Soak renders the line of that run.
+func (p *page) Soak() string {
+	s := p.results.of(soakID).Soak
+	if s == nil {
+		return notMeasured + ". Targets: no error, memory under 1 GiB, a restart under 2 s, and rate, p99, memory and disk level off." + p.Notes(soakID)
+	}
+	restart := notMeasured
+	if s.RestartSeconds > 0 {
+		restart = fmt.Sprintf("%.2f s", s.RestartSeconds)
+	}
+	var drift []string
+	for _, col := range drifting {
+		c := cell{column: col, figure: s.Drift[col.name]}
+		drift = append(drift, fmt.Sprintf("%s %s, %s (%s)", c.name, c.amount(c.Value), c.plainRatio(), c.goal()))
+	}
+	return fmt.Sprintf("%d errors (target 0%s); peak memory %.0f MiB (under 1 GiB%s); restart %s (under 2 s%s). In the last third, and relative to the middle third: %s.%s",
+		s.Errors, missedIf(s.Errors > 0), s.PeakMiB, missedIf(s.PeakMiB >= 1024), restart, missedIf(s.RestartSeconds >= 2), strings.Join(drift, "; "), p.Notes(soakID))
+}
 
-// chart renders a set's throughput as an SVG bar chart, with etcd as a line at 1x.
-func chart(s resultSet) string {
-	largest := 1.0
-	for _, r := range s.Rows {
-		for _, v := range r.Ratios {
-			largest = max(largest, v.Rate)
-		}
-	}
-	scale := plotWidth / largest
-	rowHeight := len(s.Targets)*barHeight + rowGap
-	bottom := plotTop + len(s.Rows)*rowHeight
-	etcdX := plotLeft + int(scale)
-
-	var b strings.Builder
-	text := func(x, y int, attributes, content string) {
-		fmt.Fprintf(&b, `<text x="%d" y="%d"%s>%s</text>`+"\n", x, y, attributes, html.EscapeString(content))
-	}
-	bar := func(x, y, width, target int) {
-		fmt.Fprintf(&b, `<rect x="%d" y="%d" width="%d" height="%d" fill="%s"/>`+"\n",
-			x, y, width, barHeight-2, barColors[target%len(barColors)])
-	}
-	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="13">`+"\n",
-		chartWidth, bottom+26)
-	b.WriteString(`<rect width="100%" height="100%" fill="white"/>` + "\n")
-	text(plotLeft, 22, ` font-weight="bold"`, s.Title+": throughput relative to etcd")
-	for i, t := range s.Targets {
-		bar(plotLeft+i*120, 34, barHeight-2, i)
-		text(plotLeft+i*120+20, 46, "", t.Label)
-	}
-	fmt.Fprintf(&b, `<path d="M%d %dV%d" stroke="#555" stroke-dasharray="4 3"/>`+"\n", etcdX, plotTop-6, bottom)
-	text(etcdX, bottom+16, ` text-anchor="middle"`, "etcd (1x)")
-	for i, r := range s.Rows {
-		top := plotTop + i*rowHeight
-		text(plotLeft-10, top+(rowHeight-rowGap)/2+4, ` text-anchor="end"`, r.Label)
-		for j, v := range r.Ratios {
-			y, width := top+j*barHeight, int(v.Rate*scale)
-			bar(plotLeft, y, width, j)
-			// Labels of losses go right of etcd's line, which would otherwise cross them.
-			text(max(plotLeft+width, etcdX)+6, y+12, "", formatRatio(v.Rate, false))
-		}
-	}
-	b.WriteString("</svg>\n")
-	return b.String()
+// Earlier returns the figures of earlier builds.
+func (p *page) Earlier() results {
+	return slices.DeleteFunc(slices.Clone(p.results), func(r record) bool { return r.Text == "" })
 }

@@ -5,50 +5,112 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
+const docs = "../../../docs"
+
 func TestGeneratedFilesAreCurrent(t *testing.T) {
-	const docs = "../../../docs"
-	files, err := generate(docs, "", "")
+	var all results
+	if err := readJSON(filepath.Join(docs, resultsFile), &all); err != nil {
+		t.Fatal(err)
+	}
+	files, err := generate(docs, all)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, want := range files {
 		if got, err := os.ReadFile(filepath.Join(docs, name)); err != nil || string(got) != want {
-			t.Errorf("docs/%s is out of date (read error: %v): run go run ./tests/bench/report", name, err)
+			t.Errorf("%s is out of date (read error: %v): run go run ./tests/bench/report", filepath.Join("docs", name), err)
 		}
 	}
 }
 
-func putSet() resultSet {
-	return resultSet{ID: "s", Members: 1, Targets: []target{{"hawser-1", "1 range"}}, Rows: []row{{Work: "put", Label: "put"}}}
-}
-
-func TestRecordTakesTheMedianOfRatiosWithinRounds(t *testing.T) {
-	var r run
-	r.Options.Members = 1
-	// The ratios are 0.5, 0.9 and 2; the ratio of the medians would be 1.8.
-	for round, rates := range [][2]float64{{8000, 4000}, {2000, 1800}, {1800, 3600}} {
-		r.Results = append(r.Results,
-			measurement{"put", "etcd", round, rates[0], 1, 100},
-			measurement{"put", "hawser-1", round, rates[1], 1, 60})
-	}
-	s := putSet()
-	if err := s.record(r); err != nil {
+// render extracts a section from measurements, and returns the page and the README.
+func render(t *testing.T, id string, measured ...measurement) string {
+	t.Helper()
+	s, r, out := sectionNamed(id), record{ID: id}, output{Results: measured}
+	out.Options.Members = s.members
+	r.Failed = s.extract(out, &r) != nil
+	files, err := generate(docs, results{r})
+	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := table(s), "| put | 2,000 | **0.90x** | 0.60x |\n"; !strings.HasSuffix(got, want) {
-		t.Errorf("table:\n%swant the row %q", got, want)
+	return files[pageFile] + files[readmeFile]
+}
+
+func expect(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("the generated text lacks %q", part)
+		}
 	}
 }
 
-func TestRecordRejectsAnUnsuitableRun(t *testing.T) {
-	for members, want := range map[int]string{1: "no round has work put", 3: "-members 1"} {
-		r := run{Results: []measurement{{"put", "hawser-1", 1, 10, 1, 60}}}
-		r.Options.Members = members
-		s := putSet()
-		if err := s.record(r); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%d members: error %v, want %q", members, err, want)
+func TestLossesMissedTargetsAndGapsAreMarked(t *testing.T) {
+	var measured []measurement
+	// The ratios are 0.5, 0.9 and 2; the ratio of the medians would be 1.8.
+	for round, rates := range [][2]float64{{8000, 4000}, {2000, 1800}, {1800, 3600}} {
+		measured = append(measured,
+			measurement{Work: "obj-put", Target: "etcd", Round: round, Operations: rates[0], Seconds: 1, ServerMicros: 100, P99Millis: 20},
+			measurement{Work: "obj-put", Target: "hawser-1", Round: round, Operations: rates[1], Seconds: 1, ServerMicros: 60, P99Millis: 21})
+	}
+	expect(t, render(t, "large-values", measured...),
+		"| 4 KB put | 2,000/s | 3,600/s | **0.90x** | 0.60x | **1.05x** | rate ≥ 1.1x **missed**, CPU ≤ 0.95x |",
+		"| 4 KB get | - | - | not measured |", "The run failed",
+		"`make bench` | **0.90x** (3,600/s against 2,000/s). Three nodes, 4 KB values: 4 KB put (rate) |")
+}
+
+func TestAnUnsustainedFixedRateIsNoted(t *testing.T) {
+	expect(t, render(t, "kubernetes", measurement{Target: "etcd", Fixed: period{Seconds: 1}}), "etcd did not sustain the fixed rate")
+}
+
+func TestASoakThatDoesNotLevelOffMissesItsTarget(t *testing.T) {
+	m := measurement{Target: "hawser", RestartSeconds: 0.5}
+	for _, mib := range []float64{100, 800, 1200} {
+		m.Soak = append(m.Soak, period{Writes: 500, Seconds: 1, WriteP99Millis: 9, DiskBytes: 1e9, ResidentBytes: mib * mebibyte, PeakResidentBytes: mib * mebibyte})
+	}
+	expect(t, render(t, soakID, m), "peak memory 1200 MiB (under 1 GiB **missed**); restart 0.50 s (under 2 s)",
+		"memory 1,200 MiB, 1.50x (≤ 1.1x **missed**); disk 1,000 MB, 1.00x (≤ 1.1x)")
+}
+
+func TestAFailedSectionLosesNothingAndTheOthersRun(t *testing.T) {
+	dir := t.TempDir()
+	t.Chdir(dir)
+	if _, err := harness.DescribeMachine(dir); err != nil {
+		t.Skip(err)
+	}
+	const trips = `{"results": [{"work": "put", "target": "etcd, 3", "value": 20}, {"work": "put", "target": "3x8", "value": 21}]}`
+	for name, text := range map[string]string{
+		"README.md":            readmeBegin + readmeEnd,
+		"docs/" + resultsFile:  `[{"id": "history", "version": "old"}]`,
+		"bin/hawser":           "#!/bin/sh\necho '{\"version\": \"new\"}'",
+		"bin/benchmarks/bench": "#!/bin/sh\nexit 1",
+		// The last argument is the file for the results.
+		"bin/benchmarks/roundtrips": "#!/bin/sh\nfor last; do :; done; mkdir -p bin/bench-results; echo '" + trips + "' > $last",
+	} {
+		if err := os.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := os.WriteFile(name, []byte(text), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := run(t.Context(), []string{"-run", "history,round-trips"}); err == nil || !strings.Contains(err.Error(), "-run history") {
+		t.Errorf("got %v, want the failed sections", err)
+	}
+	var all results
+	if err := readJSON("docs/"+resultsFile, &all); err != nil {
+		t.Fatal(err)
+	}
+	if trips := all.of("round-trips"); all.of("history").Version != "old" || trips.Version != "new" || trips.Figures["put: latency"].Ratio != 1.05 {
+		t.Errorf("got %+v", all)
+	}
+	for _, bad := range []string{"-run nothing", "-set history", "-set nothing -from x", "-set history -from bin/bench-results/round-trips.json", "history"} {
+		if run(t.Context(), strings.Fields(bad)) == nil {
+			t.Errorf("%q is accepted", bad)
 		}
 	}
 }

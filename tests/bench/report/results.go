@@ -1,109 +1,194 @@
 package main
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
-// resultSet is one table of the page: workloads by targets, relative to etcd.
-type resultSet struct {
-	ID      string   `json:"id"`
-	Title   string   `json:"title"`
-	Members int      `json:"members"`
-	NoChart bool     `json:"noChart,omitempty"`
-	Targets []target `json:"targets"`
-	Rows    []row    `json:"rows"`
+// record is an element of results.json: the last run of a section, or a figure of an earlier build.
+type record struct {
+	ID      string           `json:"id"`
+	Version string           `json:"version,omitempty"`
+	Date    string           `json:"date,omitempty"`
+	Command string           `json:"command,omitempty"`
+	Seconds float64          `json:"seconds,omitempty"`
+	Machine *harness.Machine `json:"machine,omitempty"`
+	// Failed is set if the run ended with an error. It has the figures up to that.
+	Failed bool `json:"failed,omitempty"`
+	// Caveats qualify the figures.
+	Caveats []string          `json:"caveats,omitempty"`
+	Figures map[string]figure `json:"figures,omitempty"`
+	Soak    *soak             `json:"soak,omitempty"`
+
+	// A figure of an earlier build is text, with the commit that published it.
+	Title  string `json:"title,omitempty"`
+	Text   string `json:"text,omitempty"`
+	Commit string `json:"commit,omitempty"`
 }
 
-// target is a column. Name is a value of the -targets flag of tests/bench.
-type target struct {
-	Name  string `json:"name"`
-	Label string `json:"label"`
+// figure has medians over the rounds. Ratio is the median of the ratios within rounds, because
+// the machine's speed drifts between them.
+type figure struct {
+	Base  float64 `json:"base"`
+	Value float64 `json:"value"`
+	Ratio float64 `json:"ratio"`
 }
 
-// row is a workload. Work is a value of the -works flag of tests/bench. A zero figure
-// was not recorded.
-type row struct {
-	Work          string  `json:"work"`
-	Label         string  `json:"label"`
-	EtcdPerSecond float64 `json:"etcdPerSecond,omitempty"`
-	// Ratios has one element per target.
-	Ratios []ratio `json:"ratios"`
+func key(r row, c column) string { return r.label + ": " + c.name }
+
+// soak summarises a soak. Drift has the medians of its middle and of its last third.
+type soak struct {
+	Errors         int               `json:"errors"`
+	PeakMiB        float64           `json:"peakMiB"`
+	RestartSeconds float64           `json:"restartSeconds"`
+	Drift          map[string]figure `json:"drift"`
 }
 
-// ratio is Hawser's throughput and CPU per operation, each divided by etcd's.
-type ratio struct {
-	Rate float64 `json:"rate"`
-	CPU  float64 `json:"cpu,omitempty"`
+// drifting are the quantities that must level off in a soak, each with the ratio that counts as level.
+var drifting = []column{
+	{quantity{"rate", "/s", true, func(m measurement) float64 { return divide(m.Fixed.Writes, m.Fixed.Seconds) }}, 0.95},
+	{writeP99, 1.5}, {resident, 1.1}, {disk, 1.1},
 }
 
-// run is the part of the JSON output of tests/bench that the page uses.
-type run struct {
+// output is what the page needs of the JSON that the programs write.
+type output struct {
+	Machine *harness.Machine
 	Options struct{ Members int }
 	Results []measurement
 }
 
+// measurement has the fields of all programs.
 type measurement struct {
-	Work, Target                      string
-	Round                             int
-	Operations, Seconds, ServerMicros float64
+	Work, Target                                          string
+	Round                                                 int
+	Operations, Seconds, ServerMicros, P99Millis, PeakMiB float64
+	Extra                                                 map[string]float64
+	// Value is from roundtrips, and the rest from kube.
+	Value                       float64
+	HighestRate, RestartSeconds float64
+	Errors                      int
+	Failure                     string
+	Fixed                       period
+	Soak                        []period
 }
 
-func (m measurement) perSecond() float64 { return m.Operations / m.Seconds }
-
-func (s *resultSet) validate() error {
-	for _, r := range s.Rows {
-		if len(r.Ratios) != len(s.Targets) {
-			return fmt.Errorf("set %s, work %s: %d ratios for %d targets", s.ID, r.Work, len(r.Ratios), len(s.Targets))
-		}
-	}
-	return nil
+type period struct {
+	Sustained                                                   bool
+	Writes, Seconds, WriteP99Millis, EventP99Millis             float64
+	BusiestMicrosPerWrite, WrittenBytesPerWrite                 float64
+	DiskBytes, ResidentBytes, AnonymousBytes, PeakResidentBytes float64
 }
 
-// record replaces every figure of the set. Like tests/bench, it takes the median of the
-// ratios within each round, because the machine's speed drifts between rounds.
-func (s *resultSet) record(r run) error {
-	if r.Options.Members != s.Members {
-		return fmt.Errorf("set %s needs a run with -members %d, not %d", s.ID, s.Members, r.Options.Members)
+func divide(a, b float64) float64 {
+	if b == 0 {
+		return 0
 	}
-	for i := range s.Rows {
-		row := &s.Rows[i]
-		etcd := r.rounds(row.Work, "etcd")
-		row.Ratios = nil
-		for _, t := range s.Targets {
-			var rates, cpus, etcdRates []float64
-			for round, m := range r.rounds(row.Work, t.Name) {
-				if base, ok := etcd[round]; ok {
-					rates = append(rates, m.perSecond()/base.perSecond())
-					cpus = append(cpus, m.ServerMicros/base.ServerMicros)
-					etcdRates = append(etcdRates, base.perSecond())
-				}
-			}
-			if len(rates) == 0 {
-				return fmt.Errorf("no round has work %s on both etcd and %s; rerun with these in -works and -targets", row.Work, t.Name)
-			}
-			row.EtcdPerSecond = math.Round(median(etcdRates))
-			row.Ratios = append(row.Ratios, ratio{Rate: hundredths(median(rates)), CPU: hundredths(median(cpus))})
-		}
-	}
-	return nil
-}
-
-// rounds returns the usable measurements of a work on a target, by round.
-func (r run) rounds(work, target string) map[int]measurement {
-	found := make(map[int]measurement)
-	for _, m := range r.Results {
-		if m.Work == work && m.Target == target && m.Operations > 0 && m.Seconds > 0 && m.ServerMicros > 0 {
-			found[m.Round] = m
-		}
-	}
-	return found
-}
-
-func median(values []float64) float64 {
-	slices.Sort(values)
-	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
+	return a / b
 }
 
 func hundredths(v float64) float64 { return math.Round(v*100) / 100 }
+
+// extract fills a record with the figures that an output has. The error names those that it lacks.
+func (s *section) extract(out output, into *record) error {
+	if s.members != 0 && out.Options.Members != s.members {
+		return fmt.Errorf("%s needs a run with -members %d, not %d", s.id, s.members, out.Options.Members)
+	}
+	if s.id == soakID {
+		return extractSoak(out, into)
+	}
+	var errs []error
+	for _, m := range out.Results {
+		if m.Failure != "" {
+			errs = append(errs, fmt.Errorf("%s failed", m.Target))
+		}
+		if m.Fixed.Seconds > 0 && !m.Fixed.Sustained {
+			into.Caveats = append(into.Caveats, m.Target+" did not sustain the fixed rate, so the costs are not comparable.")
+		}
+		if m.Errors > 0 {
+			into.Caveats = append(into.Caveats, fmt.Sprintf("Failed calls of %s, at all rates: %d.", m.Target, m.Errors))
+		}
+	}
+	into.Figures = map[string]figure{}
+	for _, r := range s.rows {
+		subject := cmp.Or(r.subject, s.subject)
+		for _, c := range r.columns {
+			if rounds := out.pairs(r.work, s.base, subject, c.quantity); len(rounds) > 0 {
+				into.Figures[key(r, c)] = medians(rounds)
+			} else {
+				errs = append(errs, fmt.Errorf("no round has the %s of work %s on both %s and %s", c.name, r.work, s.base, subject))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// pairs returns a figure for each round in which both targets have a quantity.
+func (out output) pairs(work, base, subject string, q quantity) (rounds []figure) {
+	for _, b := range out.Results {
+		for _, m := range out.Results {
+			if b.Work == work && m.Work == work && b.Target == base && m.Target == subject && b.Round == m.Round && min(q.value(b), q.value(m)) > 0 {
+				rounds = append(rounds, figure{q.value(b), q.value(m), q.value(m) / q.value(b)})
+			}
+		}
+	}
+	return rounds
+}
+
+func medians(rounds []figure) figure {
+	return figure{
+		Base:  hundredths(harness.Median(rounds, func(f figure) float64 { return f.Base })),
+		Value: hundredths(harness.Median(rounds, func(f figure) float64 { return f.Value })),
+		// A ratio of 0 would mean that it was not measured.
+		Ratio: max(0.01, hundredths(harness.Median(rounds, func(f figure) float64 { return f.Ratio }))),
+	}
+}
+
+func extractSoak(out output, into *record) error {
+	i := slices.IndexFunc(out.Results, func(m measurement) bool { return m.Target == "hawser" && len(m.Soak) >= 3 })
+	if i < 0 {
+		return errors.New("no soak of hawser has three periods")
+	}
+	m := out.Results[i]
+	into.Soak = &soak{Errors: m.Errors, RestartSeconds: hundredths(m.RestartSeconds), Drift: map[string]figure{}}
+	for _, p := range m.Soak {
+		into.Soak.PeakMiB = max(into.Soak.PeakMiB, math.Round(p.PeakResidentBytes/mebibyte))
+	}
+	n := len(m.Soak)
+	for _, c := range drifting {
+		value := func(p period) float64 { return c.value(measurement{Fixed: p}) }
+		middle, last := harness.Median(m.Soak[n/3:2*n/3], value), harness.Median(m.Soak[2*n/3:], value)
+		into.Soak.Drift[c.name] = medians([]figure{{middle, last, divide(last, middle)}})
+	}
+	if m.Failure != "" {
+		return errors.New("the soak failed")
+	}
+	return nil
+}
+
+// results is the content of results.json.
+type results []record
+
+// of returns an empty record if there is none.
+func (all results) of(id string) record {
+	if i := slices.IndexFunc(all, func(r record) bool { return r.ID == id }); i >= 0 {
+		return all[i]
+	}
+	return record{}
+}
+
+// with adds or replaces a record. A failed run does not replace a complete one.
+func (all results) with(r record) results {
+	i := slices.IndexFunc(all, func(old record) bool { return old.ID == r.ID })
+	if i < 0 {
+		return append(all, r)
+	}
+	if !r.Failed || all[i].Failed {
+		all[i] = r
+	}
+	return all
+}

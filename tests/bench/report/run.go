@@ -1,0 +1,139 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/hawser-kv/hawser/cmd/version"
+	"github.com/hawser-kv/hawser/tests/bench/harness"
+)
+
+// choose returns the sections of a list of IDs, in which "all" stands for those of `make bench`.
+func choose(list string) (chosen []*section, _ error) {
+	for id := range strings.SplitSeq(list, ",") {
+		before := len(chosen)
+		for i, s := range sections {
+			if s.id == id || id == "all" && !s.optional {
+				chosen = append(chosen, &sections[i])
+			}
+		}
+		if len(chosen) == before {
+			return nil, fmt.Errorf("no section %q; there are all, %s", id, sectionIDs())
+		}
+	}
+	return chosen, nil
+}
+
+func sectionIDs() string {
+	var ids []string
+	for _, s := range sections {
+		ids = append(ids, s.id)
+	}
+	return strings.Join(ids, ", ")
+}
+
+// runSections measures the sections in turn, and saves after each. A failed one does not stop the others.
+func (o *options) runSections(ctx context.Context, chosen []*section) error {
+	machine, err := harness.DescribeMachine(o.dir)
+	if err != nil {
+		return err
+	}
+	scratch, err := os.MkdirTemp(o.dir, "report-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+	// All sections measure a copy, which a build cannot replace meanwhile.
+	binary, err := os.ReadFile(o.hawser)
+	if err != nil {
+		return fmt.Errorf("hawser is not built (make build): %w", err)
+	}
+	if o.hawser, err = filepath.Abs(filepath.Join(scratch, "hawser")); err != nil {
+		return err
+	}
+	if err := os.WriteFile(o.hawser, binary, 0o700); err != nil {
+		return err
+	}
+	build, err := versionOf(o.hawser)
+	if err != nil {
+		return err
+	}
+	var failed []string
+	for _, s := range chosen {
+		begin := time.Now()
+		r := record{ID: s.id, Version: build, Date: begin.UTC().Format(time.DateOnly), Machine: &machine}
+		fmt.Printf("\n== %s, at %s\n", s.id, begin.Format(time.TimeOnly))
+		err := o.measure(ctx, s, filepath.Join(scratch, s.id), &r)
+		if ctx.Err() != nil {
+			return fmt.Errorf("interrupted in %s; earlier sections are saved", s.id)
+		}
+		r.Failed, r.Seconds = err != nil, time.Since(begin).Round(time.Second).Seconds()
+		if err = errors.Join(err, o.save(&r)); err != nil {
+			failed = append(failed, s.id)
+			fmt.Printf("== %s FAILED after %.0f s: %v\n", s.id, r.Seconds, err)
+		} else {
+			fmt.Printf("== %s took %.0f s\n", s.id, r.Seconds)
+		}
+	}
+	fmt.Println("\nThe page is", filepath.Join(o.out, pageFile))
+	if len(failed) > 0 {
+		return fmt.Errorf("some sections failed; repeat them with -run %s", strings.Join(failed, ","))
+	}
+	return nil
+}
+
+// measure runs a section's program with its data in dir, and takes the figures from its output.
+func (o *options) measure(ctx context.Context, s *section, dir string, into *record) error {
+	defer os.RemoveAll(dir)
+	args, raw := s.args, filepath.Join(o.raw, s.id+".json")
+	if o.quick {
+		args += " " + s.quick
+	}
+	words := strings.Fields(args + " " + o.args)
+	into.Command = s.command(strings.Join(words, " "))
+	if err := os.RemoveAll(raw); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, s.limit, fmt.Errorf("not done within %s", s.limit))
+	defer cancel()
+	cmd := exec.CommandContext(ctx, filepath.Join(o.programs, path.Base(s.pkg())), append(words, "-hawser", o.hawser, "-dir", dir, "-json", raw)...)
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	// After SIGTERM, the program stops its servers and writes what it has.
+	cmd.Cancel, cmd.WaitDelay = func() error { return cmd.Process.Signal(syscall.SIGTERM) }, time.Minute
+	runErr := cmd.Run()
+	// Freeing the blocks of deleted files must not stall the next section.
+	removeErr := os.RemoveAll(dir)
+	syscall.Sync()
+	var out output
+	err := readJSON(raw, &out)
+	if err == nil {
+		err = s.extract(out, into)
+	}
+	return errors.Join(runErr, context.Cause(ctx), removeErr, err)
+}
+
+func (s *section) pkg() string { return path.Join("tests/bench", s.program) }
+
+func (s *section) command(args string) string { return "go run ./" + s.pkg() + " " + args }
+
+// versionOf asks a binary which build it is.
+func versionOf(hawser string) (string, error) {
+	var info version.Info
+	text, err := exec.Command(hawser, "version", "-o", "json").Output()
+	if err == nil {
+		err = json.Unmarshal(text, &info)
+	}
+	if err != nil {
+		return "", fmt.Errorf("version of %s: %w", hawser, err)
+	}
+	return info.Version, nil
+}
