@@ -126,6 +126,9 @@ func (e *Effect) check(rev int64) {
 // version returns the version that the effect is at rev.
 func (e *Effect) version(rev int64) version {
 	v := version{createRevision: e.CreateRevision, version: e.Version, lease: e.Lease, tombstone: e.Tombstone, value: e.Value}
+	if e.compressed != nil {
+		v.value, v.compressed = e.compressed, true
+	}
 	if v.createRevision == 0 && !v.tombstone {
 		v.createRevision = rev
 	}

@@ -73,7 +73,7 @@ func (c *cursor) get(key []byte, rev int64) (*mvccpb.KeyValue, error) {
 	if err != nil || !found || v.tombstone {
 		return nil, err
 	}
-	return newKeyValue(key, &v, modRevision), nil
+	return newKeyValue(key, &v, modRevision)
 }
 
 func (c *cursor) head(key []byte, rev int64) (head, error) {
@@ -84,10 +84,12 @@ func (c *cursor) head(key []byte, rev int64) (head, error) {
 	return v.head(Place{modRevision, c.sub}), nil
 }
 
-func newKeyValue(key []byte, v *version, modRevision int64) *mvccpb.KeyValue {
-	data := make([]byte, len(key)+len(v.value))
-	n := copy(data, key)
-	copy(data[n:], v.value)
+func newKeyValue(key []byte, v *version, modRevision int64) (*mvccpb.KeyValue, error) {
+	n := len(key)
+	data, err := v.appendValue(append(make([]byte, 0, n+v.valueLen()), key...))
+	if err != nil {
+		return nil, fmt.Errorf("mvcc: key %q at %d: %w", key, modRevision, err)
+	}
 	kv := &mvccpb.KeyValue{
 		Key:            data[:n:n],
 		CreateRevision: v.createRevision,
@@ -95,10 +97,10 @@ func newKeyValue(key []byte, v *version, modRevision int64) *mvccpb.KeyValue {
 		Version:        v.version,
 		Lease:          v.lease,
 	}
-	if len(v.value) > 0 {
+	if len(data) > n {
 		kv.Value = data[n:]
 	}
-	return kv
+	return kv, nil
 }
 
 // row is a live version that a scan is at. All of it is good until the cursor
@@ -253,7 +255,7 @@ type arena struct {
 func (a *arena) keyValue(r row, opt ScanOptions) (*mvccpb.KeyValue, error) {
 	need := len(r.prefix)
 	if !opt.KeysOnly {
-		need += len(r.value)
+		need += r.valueLen()
 	}
 	if cap(a.data)-len(a.data) < need {
 		a.dataMade = min(max(2*a.dataMade, minArenaBytes), maxArenaBytes)
@@ -274,7 +276,9 @@ func (a *arena) keyValue(r row, opt ScanOptions) (*mvccpb.KeyValue, error) {
 	kv.Key = data[from:len(data):len(data)]
 	if !opt.KeysOnly && len(r.value) > 0 {
 		from = len(data)
-		data = append(data, r.value...)
+		if data, err = r.appendValue(data); err != nil {
+			return nil, fmt.Errorf("mvcc: key %q at %d: %w", kv.Key, r.modRevision, err)
+		}
 		kv.Value = data[from:len(data):len(data)]
 	}
 	a.data = data

@@ -35,6 +35,9 @@ type Effect struct {
 	Count int64
 	// End of a span, excluded; nil: to the end of the keyspace.
 	End []byte
+
+	// compressed is Value in the form to be stored, or nil (Compress).
+	compressed compressedValue
 }
 
 // IsSpan says whether the effect is the deletion of a span.
@@ -70,11 +73,12 @@ type Place struct {
 //	flags | sub | key length, key | count | [end length, end]
 //
 // Format 1 knew no prior, format 2 no spans. Effects without a span are written in
-// format 2.
+// format 2. Format 4 is format 2 in which values may be compressed; beside a span, none is.
 const (
-	spanEffectsFormat   byte = 3
-	effectsFormat       byte = 2
-	effectsFormatBefore byte = 1
+	compressedEffectsFormat byte = 4
+	spanEffectsFormat       byte = 3
+	effectsFormat           byte = 2
+	effectsFormatBefore     byte = 1
 )
 
 const (
@@ -85,6 +89,7 @@ const (
 	effectPrior
 	effectSpan
 	effectSpanEnd
+	effectCompressed
 
 	spanEffectFlags  = effectSpan | effectSpanEnd
 	knownEffectFlags = effectTombstone | effectOldCreate | effectLease | effectOldLease | effectPrior | spanEffectFlags
@@ -111,6 +116,8 @@ func AppendEffects(dst []byte, effs []Effect) []byte {
 	format := effectsFormat
 	if HasSpan(effs) {
 		format = spanEffectsFormat
+	} else if slices.ContainsFunc(effs, func(e Effect) bool { return e.compressed != nil }) {
+		format = compressedEffectsFormat
 	}
 	if len(effs) > 1024 {
 		dst = slices.Grow(dst, EffectsSize(effs)) // growing step by step copies it several times
@@ -139,6 +146,10 @@ func AppendEffects(dst []byte, effs []Effect) []byte {
 		if e.Prior.Revision != 0 {
 			flags |= effectPrior
 		}
+		value := e.Value
+		if e.compressed != nil && format == compressedEffectsFormat {
+			flags, value = flags|effectCompressed, e.compressed
+		}
 		dst = append(dst, flags)
 		dst = binary.AppendUvarint(dst, uint64(e.Sub))
 		dst = binary.AppendUvarint(dst, uint64(len(e.Key)))
@@ -160,8 +171,8 @@ func AppendEffects(dst []byte, effs []Effect) []byte {
 			dst = binary.AppendUvarint(dst, uint64(e.Prior.Sub))
 		}
 		if !e.Tombstone {
-			dst = binary.AppendUvarint(dst, uint64(len(e.Value)))
-			dst = append(dst, e.Value...)
+			dst = binary.AppendUvarint(dst, uint64(len(value)))
+			dst = append(dst, value...)
 		}
 	}
 	return dst
@@ -184,13 +195,13 @@ func (e *Effect) appendSpan(dst []byte) []byte {
 	return dst
 }
 
-// DecodeEffects decodes what AppendEffects made. Keys and values alias b. Errors:
+// DecodeEffects decodes what AppendEffects made. Keys and values may alias b. Errors:
 // ErrCorruptEffects, *durable.NewerFormatError.
 func DecodeEffects(b []byte) ([]Effect, error) {
 	d := effectDecoder{rest: b, known: knownEffectFlags}
 	format := d.byte()
-	if !d.bad && format > spanEffectsFormat {
-		return nil, &durable.NewerFormatError{What: "effects", Format: uint32(format), Known: uint32(spanEffectsFormat)}
+	if !d.bad && format > compressedEffectsFormat {
+		return nil, &durable.NewerFormatError{What: "effects", Format: uint32(format), Known: uint32(compressedEffectsFormat)}
 	}
 	if d.bad || format < effectsFormatBefore {
 		return nil, fmt.Errorf("%w: format %d of %d bytes", ErrCorruptEffects, format, len(b))
@@ -200,6 +211,8 @@ func DecodeEffects(b []byte) ([]Effect, error) {
 		d.known &^= effectPrior | spanEffectFlags
 	case effectsFormat:
 		d.known &^= spanEffectFlags
+	case compressedEffectsFormat:
+		d.known = d.known&^spanEffectFlags | effectCompressed
 	}
 	n := d.uvarint()
 	if d.bad || n > uint64(len(d.rest)/minEffectBytes) {
@@ -258,6 +271,12 @@ func (d *effectDecoder) effect(e *Effect) {
 	}
 	if !e.Tombstone {
 		e.Value = d.bytes()
+	}
+	if flags&effectCompressed != 0 {
+		var err error
+		e.compressed = e.Value
+		e.Value, err = e.compressed.appendTo(nil)
+		d.bad = d.bad || err != nil || len(e.compressed) > len(e.Value)
 	}
 	d.bad = d.bad || flags&^d.known != 0 || flags&effectSpanEnd != 0 || sub > math.MaxUint32 || len(e.Key) == 0
 }

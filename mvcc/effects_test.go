@@ -72,7 +72,7 @@ func TestDamagedEffectsAreAnError(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if _, err := DecodeEffects(append([]byte{4}, good[1:]...)); !durable.IsNewer(err) || errors.Is(err, ErrCorruptEffects) {
+	if _, err := DecodeEffects(append([]byte{5}, good[1:]...)); !durable.IsNewer(err) || errors.Is(err, ErrCorruptEffects) {
 		t.Errorf("effects of a newer release: %v", err)
 	}
 }
@@ -92,6 +92,7 @@ func FuzzDecodeEffects(f *testing.F) {
 	f.Add(AppendEffects(nil, someEffects))
 	f.Add(AppendEffects(nil, someEffects[2:3]))
 	f.Add([]byte{1, 0xff, 0xff, 0xff, 0xff, 0x0f})
+	f.Add([]byte{4, 1, effectCompressed, 0, 1, 'k', 1, 9, 0, 0x18, 8, 'a', 'b', 'c', 0x52, 3, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		effs, err := DecodeEffects(b)
 		if err != nil {

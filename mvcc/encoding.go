@@ -18,6 +18,7 @@ import (
 //	           -> 0x1f: format (high nibble) and flags (low nibble)
 //	              | revision - create revision | version | lease (if flagged), uvarints
 //	              | value
+//	              or 0x3f and the same with a compressed value (compression.go)
 //	event    0x04 | revision (8) | sub (4) | user key
 //	           -> 0x1k: format (high nibble) and kind (low nibble)
 //	              or 0x2k | revision - prior revision | prior sub, uvarints
@@ -52,12 +53,14 @@ const (
 )
 
 // rowFormat is the format of version and event rows, the high nibble of their
-// first byte, and priorFormat that of event rows which name a prior. Rows of
+// first byte, priorFormat that of event rows which name a prior, and
+// compressedFormat that of versions with a compressed value. Rows of
 // another format are damage (errCorruptRow): a release that adds one raises
-// storeFormat too, so this one never opens a store that has them.
+// the format of the store or data directory too, so this one never opens a store that has them.
 const (
-	rowFormat   byte = 1
-	priorFormat byte = 2
+	rowFormat        byte = 1
+	priorFormat      byte = 2
+	compressedFormat byte = 3
 )
 
 const (
@@ -172,7 +175,8 @@ type version struct {
 	version        int64
 	lease          int64
 	tombstone      bool
-	value          []byte // aliases the row
+	compressed     bool
+	value          []byte // as stored; aliases the row
 }
 
 // appendVersionValue appends the row of a version written at rev.
@@ -180,6 +184,9 @@ func appendVersionValue(dst []byte, v *version, rev int64) []byte {
 	head := rowFormat << 4
 	if v.tombstone {
 		return append(dst, head|flagTombstone)
+	}
+	if v.compressed {
+		head = compressedFormat << 4
 	}
 	if v.lease != 0 {
 		head |= flagLease
@@ -213,11 +220,12 @@ func decodeVersionValue(row []byte, rev int64) (v version, err error) {
 		return v, fmt.Errorf("%w: empty version row", errCorruptRow)
 	}
 	head := row[0]
-	if head>>4 != rowFormat || head&0xf&^knownFlags != 0 {
+	v.compressed = head>>4 == compressedFormat
+	if head>>4 != rowFormat && !v.compressed || head&0xf&^knownFlags != 0 {
 		return v, fmt.Errorf("%w: version row starts with 0x%02x", errCorruptRow, head)
 	}
 	if head&flagTombstone != 0 {
-		if len(row) != 1 || head&flagLease != 0 {
+		if len(row) != 1 || head&flagLease != 0 || v.compressed {
 			return v, fmt.Errorf("%w: tombstone row %x", errCorruptRow, row)
 		}
 		v.tombstone = true

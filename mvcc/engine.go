@@ -53,6 +53,7 @@ func EngineOptions(fs vfs.FS) *pebble.Options {
 		LBaseMaxBytes:              256 << 20,
 		CompactionConcurrencyRange: func() (lower, upper int) { return 1, 2 },
 	}
+	opts.Experimental.ShortAttributeExtractor = ratioAttribute
 	opts.Experimental.EnableColumnarBlocks = func() bool { return true }
 	opts.Experimental.ValueSeparationPolicy = func() pebble.ValueSeparationPolicy {
 		return pebble.ValueSeparationPolicy{Enabled: false}

@@ -20,6 +20,8 @@ type Event struct {
 	Delete   bool
 	Revision int64
 	Sub      uint32
+	// SavedBytes is what compression saves in the version's row. Only EventOf sets it.
+	SavedBytes int32
 	// Span is set in the event of the deletion of a span (EventOf), which no watcher
 	// sees: the revision index will have an event for each key, not before
 	// EventsComplete says so. Kv has the first key of the span, SpanEnd is its end.
@@ -38,6 +40,9 @@ func EventOf(eff Effect, rev int64) Event {
 	ev.Kv = &mvccpb.KeyValue{
 		Key: eff.Key, Value: eff.Value, CreateRevision: eff.CreateRevision,
 		ModRevision: rev, Version: eff.Version, Lease: eff.Lease,
+	}
+	if eff.compressed != nil {
+		ev.SavedBytes = int32(len(eff.Value) - len(eff.compressed))
 	}
 	if ev.Kv.CreateRevision == 0 {
 		ev.Kv.CreateRevision = rev
@@ -175,8 +180,8 @@ func (c *cursor) event(key []byte, rev int64, sub uint32, kind eventKind, prevKV
 	}
 	if ev.Delete {
 		ev.Kv = &mvccpb.KeyValue{Key: bytes.Clone(key), ModRevision: rev}
-	} else {
-		ev.Kv = newKeyValue(key, &v, rev)
+	} else if ev.Kv, err = newKeyValue(key, &v, rev); err != nil {
+		return ev, false, err
 	}
 	if prevKV && kind != eventCreate && rev-1 >= forgotten {
 		// The previous key-value is that of the revision before: not one that the same

@@ -11,6 +11,8 @@ import (
 // Footprint is what the versions of one key take in the engine, before compression.
 type Footprint struct {
 	Versions, Bytes int64
+	// Saved is the part of Bytes that the compression of large values saves.
+	Saved int64
 	// Largest is the size of the largest version, and Newest the revision of the newest.
 	Largest, Newest int64
 	// Deleted is set if the newest version is a tombstone.
@@ -27,7 +29,7 @@ func (e *Event) StoredBytes() int64 {
 
 // ScanFootprints visits the keys of [start, end) that have any version, live or not, until visit
 // returns false. A nil end is the end of the keyspace. It fetches no value that is stored out of
-// line. The key is valid only during the call.
+// line, and estimates the size of such a value if it is compressed. The key is valid only during the call.
 func (s *Store) ScanFootprints(start, end []byte, visit func(key []byte, f Footprint) bool) (err error) {
 	if emptyInterval(start, end) {
 		return nil
@@ -56,7 +58,9 @@ func (s *Store) ScanFootprints(start, end []byte, visit func(key []byte, f Footp
 			current = append(current[:0], prefix...)
 			f = Footprint{Newest: rev, Deleted: value.Len() == len(tombstoneRow)}
 		}
-		size := int64(len(it.Key()) + value.Len())
+		raw := estimateRawRowLen(value)
+		size := int64(len(it.Key()) + raw)
+		f.Saved += int64(raw - value.Len())
 		f.Versions, f.Bytes, f.Largest = f.Versions+1, f.Bytes+size, max(f.Largest, size)
 	}
 	if it.Error() == nil && f.Versions > 0 {

@@ -181,6 +181,9 @@ func (c *cursor) hashVersions(rev, compactRev int64, h hashSink) error {
 			e := HashEntry{Revision: at, Sub: sub, Live: newest && !v.tombstone}
 			e.OnlyIfEmpty = at <= compactRev && !e.Live
 			if at > compactRev || !v.tombstone {
+				if v.value, err = v.rawValue(); err != nil {
+					return err
+				}
 				row = appendHashedRow(row[:0], key, &v, at, sub)
 				e.CRC, e.Len = crc32.Checksum(row, castagnoli), uint32(len(row))
 				h.Add(e)
@@ -200,7 +203,7 @@ func (c *cursor) hashVersions(rev, compactRev int64, h hashSink) error {
 
 // appendHashedRow appends key and value of a version as they are in etcd's
 // bucket: revision '_' sub, both eight bytes, a mark for a tombstone; and the
-// encoded KeyValue, of a tombstone only its key.
+// encoded KeyValue, of a tombstone only its key. v holds its value uncompressed.
 func appendHashedRow(dst, key []byte, v *version, rev int64, sub uint32) []byte {
 	dst = binary.BigEndian.AppendUint64(dst, uint64(rev))
 	dst = append(dst, '_')

@@ -35,7 +35,7 @@ func appendHeadKey(dst, key []byte) []byte {
 }
 
 func appendHeadValue(dst []byte, v version, at Place) []byte {
-	v.value = nil
+	v.value, v.compressed = nil, false
 	dst = append(dst, headFormat)
 	dst = binary.AppendUvarint(dst, uint64(at.Revision))
 	dst = binary.AppendUvarint(dst, uint64(at.Sub))

@@ -25,7 +25,7 @@ func TestRandomHistoriesWithLargeValuesEqualTheModel(t *testing.T) {
 		for i := range 700 {
 			r := g.request()
 			if r.Put != nil && len(r.Put.Value) > 0 && !g.one(4) {
-				r.Put.Value = bytes.Repeat(r.Put.Value, LargeRowBytes/2)
+				r.Put.Value = bytes.Repeat(r.Put.Value, LargeRowBytes/2<<(i%5)) // from 2 KiB they are compressed
 			}
 			u.s.Prefetch(u.s.ColdReads(r), u.applied)
 			u.do(r)

@@ -339,6 +339,9 @@ func (u *storeUnderTest) do(r *Request) {
 			u.t.Fatal(err)
 		}
 		u.checkEffects(cut, before)
+		if u.m.current%4 > 0 {
+			Compress(cut)
+		}
 		effs, err := DecodeEffects(AppendEffects(nil, cut))
 		if err != nil {
 			u.t.Fatal(err)

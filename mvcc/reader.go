@@ -114,7 +114,8 @@ func (r *reader) recentGet(key []byte, rev int64) (kv *mvccpb.KeyValue, ok bool,
 	if v.tombstone || pending != nil && pending.killsKey(key, modRevision, rev) {
 		return nil, true, nil
 	}
-	return newKeyValue(key, &v, modRevision), true, nil
+	kv, err = newKeyValue(key, &v, modRevision)
+	return kv, err == nil, err
 }
 
 func (r *reader) recentHead(key []byte, rev int64) (h head, ok bool) {

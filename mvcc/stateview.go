@@ -103,7 +103,7 @@ func (n *StateView) Get(key []byte) (*mvccpb.KeyValue, error) {
 	if err != nil || !found || v.tombstone {
 		return nil, err
 	}
-	return newKeyValue(key, &v, modRevision), nil
+	return newKeyValue(key, &v, modRevision)
 }
 
 func (n *StateView) head(key []byte) (head, error) {

@@ -28,7 +28,7 @@ func (v *Version) AppendRow(key, row []byte) (_, _ []byte) {
 	return appendVersionKey(key, v.Key, v.Revision, v.Sub), appendVersionValue(row, &stored, v.Revision)
 }
 
-// DecodeRow is the inverse of AppendRow. It reuses the memory of v.Key, and v.Value aliases row.
+// DecodeRow is the inverse of AppendRow. It reuses the memory of v.Key, and v.Value may alias row.
 func (v *Version) DecodeRow(key, row []byte) error {
 	prefix, rev, sub, ok := splitVersionKey(key)
 	if !ok {
@@ -39,8 +39,12 @@ func (v *Version) DecodeRow(key, row []byte) error {
 		return err
 	}
 	stored, err := decodeVersionValue(row, rev)
+	var value []byte
+	if err == nil {
+		value, err = stored.rawValue()
+	}
 	*v = Version{
-		Place: Place{rev, sub}, Tombstone: stored.tombstone, Key: userKey, Value: stored.value,
+		Place: Place{rev, sub}, Tombstone: stored.tombstone, Key: userKey, Value: value,
 		CreateRevision: stored.createRevision, Number: stored.version, Lease: stored.lease,
 	}
 	return err

@@ -2,6 +2,7 @@ package node
 
 import (
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/space/alarm"
 	"github.com/hawser-kv/hawser/space/quota"
 	"github.com/hawser-kv/hawser/space/reclaim"
@@ -11,7 +12,7 @@ import (
 func wireSpace(c *Core) {
 	set := alarm.NewSet(c.NodeID, c.Client)
 	c.Quota = quota.New(quota.Config{
-		Bytes: c.cfg.QuotaBytes, InUse: func() int64 { return c.engine.Uncompressed().InUse }, Flush: c.engine.Flush,
+		Bytes: c.cfg.QuotaBytes, InUse: func() int64 { return quotaSize(c).InUse }, Flush: c.engine.Flush,
 		Alarms: set, Logger: c.log,
 	})
 	c.Frontend.Alarms = &alarms{Set: set, quota: c.Quota}
@@ -35,4 +36,12 @@ func enforceQuota(c *Core, g *background.Group) {
 		},
 		Alone: c.Members.Alone,
 	})
+}
+
+// quotaSize measures the engine as a quota counts it: before all compression.
+func quotaSize(c *Core) engine.Size {
+	s := c.engine.Uncompressed()
+	s.InUse = c.Statistics.Compression().Expand(s.InUse)
+	s.Total = max(s.Total, s.InUse)
+	return s
 }

@@ -5,6 +5,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/integrity"
 )
 
@@ -13,7 +14,7 @@ import (
 func (c *Core) Size() (total, inUse int64) {
 	size := c.engine.Size
 	if c.cfg.QuotaBytes > 0 {
-		size = c.engine.Uncompressed
+		size = func() engine.Size { return quotaSize(c) }
 	}
 	s := size()
 	// etcd never reports zero, and JSON output would omit the field.

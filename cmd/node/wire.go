@@ -126,6 +126,7 @@ func (c *Core) hostConfig() host.Config {
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
 	}
 	hc.Meta, hc.Pressure = c.metaMember, c.WritePressure
+	hc.Compresses = func() bool { return c.Version.Current() >= placementpb.Version3 }
 	if c.cfg.MaxLogBytes == 0 {
 		hc.LogLimit = func(id uint64) uint64 {
 			size, measured := c.Statistics.Bytes(id)

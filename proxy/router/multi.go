@@ -283,6 +283,9 @@ func (m *multi) evaluateLatched() (steps [][]mvcc.Effect, err error) {
 		if steps[i], err = mvcc.CutSpans(v, steps[i], starts); err != nil {
 			return nil, err
 		}
+		if version := m.o.r.cfg.Version; version != nil && version() >= placementpb.Version3 {
+			mvcc.Compress(steps[i])
+		}
 	}
 	if m.result != nil {
 		m.result.Effects = steps[0]

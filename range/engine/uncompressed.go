@@ -20,7 +20,7 @@ const smallStoreBytes = 1 << 20
 // Uncompressed returns Size with InUse as a quota counts it: the versions of all keys before
 // compression, and the WAL that is not flushed yet. Like etcd's database, that has each key once
 // per version and no Raft log, so it leaves out the revision and lease indexes. For some seconds
-// after a start it counts compressed bytes in part.
+// after a start it counts compressed bytes in part. A value that mvcc has compressed counts as stored.
 func (e *Engine) Uncompressed() Size {
 	// In this order, a flush in between is counted twice and not missed.
 	s := sizeOf(e.DB.Metrics(), e.logs.bytes())

@@ -36,6 +36,8 @@ type Config struct {
 	SpaceElsewhere func(rangeID uint64) bool
 	// Pressure says how far the engine is behind, from 0 to MaxPressure. It must not block. May be nil.
 	Pressure func() int
+	// Compresses reports whether the cluster version allows compressed values. It must not block. May be nil.
+	Compresses func() bool
 	// Home returns the sequencer's node, or 0. Its replica is the first to campaign. It must not
 	// block. May be nil.
 	Home func() uint64

@@ -26,6 +26,8 @@ type leader struct {
 	latest mvcc.View
 	// spaceElsewhere is Config.SpaceElsewhere.
 	spaceElsewhere func(rangeID uint64) bool
+	// compresses is Config.Compresses.
+	compresses func() bool
 
 	requests *requests
 	election *election
@@ -100,7 +102,7 @@ func newLeader(cfg *Config, log *zap.Logger, group *raftgroup.Group, state range
 		rangeID: cfg.RangeID, limits: cfg.Limits, log: log, group: group,
 		link: cfg.Link, state: state, latest: cfg.MVCC.Latest(), requests: newRequests(cfg.RangeID),
 		election: e, transfer: transfer{election: e}, throttle: throttle{pressure: cfg.Pressure},
-		spaceElsewhere: cfg.SpaceElsewhere,
+		spaceElsewhere: cfg.SpaceElsewhere, compresses: cfg.Compresses,
 	}
 }
 

@@ -291,13 +291,15 @@ func (m *Monitor) setReplicas(descriptors []*rangepb.RangeDescriptor) {
 	}
 	slices.SortFunc(boundaries, bytes.Compare)
 	boundaries = slices.CompactFunc(boundaries, bytes.Equal)
-	m.sizes.pin(boundaries)
+	foreign := slices.Repeat([]bool{true}, len(boundaries))
 	for _, r := range m.replicas {
 		r.from, _ = slices.BinarySearchFunc(boundaries, r.desc.Start, bytes.Compare)
 		if r.to = len(boundaries); len(r.desc.End) > 0 {
 			r.to, _ = slices.BinarySearchFunc(boundaries, r.desc.End, bytes.Compare)
 		}
+		clear(foreign[r.from:r.to])
 	}
+	m.sizes.pin(boundaries, foreign)
 }
 
 func (m *Monitor) hasScans() bool {

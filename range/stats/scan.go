@@ -52,6 +52,7 @@ func (s *sizes) scan(old *bucket, compaction uint64) (rest *bucket, cost int64, 
 		}
 		b.state, b.scannedCost, b.compaction = measured, b.cost(), compaction
 		old.bytes, old.versions = max(old.bytes-b.bytes, 0), max(old.versions-b.versions, 0)
+		old.saved = min(max(old.saved-b.saved, 0), old.bytes)
 		cost += b.cost()
 	}
 	if stop != nil {
@@ -83,7 +84,7 @@ func (s *sizes) read(start, end []byte) (found []*bucket, stop []byte, err error
 		if f.Deleted {
 			b.garbage++
 		}
-		b.largest, b.newest = max(b.largest, f.Largest), max(b.newest, f.Newest)
+		b.largest, b.newest, b.saved = max(b.largest, f.Largest), max(b.newest, f.Newest), b.saved+f.Saved
 		previous = append(previous[:0], key...)
 		return true
 	})

@@ -23,6 +23,8 @@ const versionCost = 128
 type bucket struct {
 	start           []byte
 	bytes, versions int64
+	// saved is the part of bytes that compression saves.
+	saved int64
 	// largest bounds the size of one version.
 	largest int64
 	// garbage counts the versions that a compaction could remove.
@@ -52,13 +54,13 @@ func (b *bucket) cost() int64 { return b.bytes + versionCost*b.versions }
 type change struct {
 	key             []byte
 	revision, bytes int64
-	garbage         int64
+	garbage, saved  int64
 }
 
 func (b *bucket) add(c change) {
 	if c.revision > b.newest {
 		b.bytes, b.versions, b.garbage = b.bytes+c.bytes, b.versions+1, b.garbage+c.garbage
-		b.largest = max(b.largest, c.bytes)
+		b.largest, b.saved = max(b.largest, c.bytes), b.saved+c.saved
 	}
 }
 
@@ -77,6 +79,8 @@ type sizes struct {
 		// buckets are in key order. The first starts at the empty key.
 		buckets []*bucket
 		scan    scanLog
+		// foreign says of each segment that it belongs to no local replica.
+		foreign []bool
 	}
 }
 
@@ -121,7 +125,7 @@ func (s *sizes) apply(events []mvcc.Event) {
 			}
 			continue
 		}
-		c := change{key: e.Kv.Key, revision: e.Revision, bytes: e.StoredBytes()}
+		c := change{key: e.Kv.Key, revision: e.Revision, bytes: e.StoredBytes(), saved: int64(e.SavedBytes)}
 		if e.Delete {
 			c.garbage = 2
 		} else if e.Kv.Version > 1 {
@@ -145,8 +149,8 @@ func (s *sizes) invalidate(start, end []byte) {
 }
 
 // pin makes buckets begin at the boundaries, which are sorted, distinct and begin with the empty
-// key. Earlier boundaries are released.
-func (s *sizes) pin(boundaries [][]byte) {
+// key. Earlier boundaries are released. foreign has an element for each boundary.
+func (s *sizes) pin(boundaries [][]byte, foreign []bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old := s.mu.buckets
@@ -158,13 +162,14 @@ func (s *sizes) pin(boundaries [][]byte) {
 		buckets = append(buckets, b)
 		for len(boundaries) > 0 && (i+1 == len(old) || bytes.Compare(boundaries[0], old[i+1].start) < 0) {
 			b.bytes, b.versions, b.newest, b.state = b.bytes/2, b.versions/2, 0, min(b.state, divided)
+			b.saved /= 2
 			right := *b
 			right.start, right.pinned = boundaries[0], true
 			b, boundaries = &right, boundaries[1:]
 			buckets = append(buckets, b)
 		}
 	}
-	s.mu.buckets = buckets
+	s.mu.buckets, s.mu.foreign = buckets, foreign
 }
 
 // segment is the size of the keys from one pinned boundary to the next.
@@ -223,6 +228,7 @@ func (s *sizes) mergeLocked() {
 			continue
 		}
 		left.bytes, left.versions, left.garbage = left.bytes+b.bytes, left.versions+b.versions, left.garbage+b.garbage
+		left.saved += b.saved
 		left.largest, left.newest = max(left.largest, b.largest), max(left.newest, b.newest)
 		left.scannedCost, left.compaction = left.cost(), min(left.compaction, b.compaction)
 	}

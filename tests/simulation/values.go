@@ -12,12 +12,15 @@ import (
 )
 
 // enlarge repeats half of the values until they go to blob files and get head rows. Some stay
-// just below that size.
+// just below that size, and some get so large that they are compressed.
 func (w *world) enlarge(value []byte) []byte {
 	if !w.opt.LargeValues || w.rng.IntN(2) > 0 {
 		return value
 	}
 	size := mvcc.LargeRowBytes - 16 + w.rng.IntN(256)
+	if size%4 == 0 {
+		size *= 3 + size/4%8 // the largest remain large after compression
+	}
 	return bytes.Repeat(value, size/len(value)+1)[:size]
 }
 
@@ -44,7 +47,7 @@ func eachSet(b *pebble.Batch, visit func(key, value []byte)) error {
 	}
 }
 
-// committingHeads counts the head rows of a batch. Under HeadRowStale the disk updates only the
+// committingHeads counts the head rows and compressed rows of a batch. Under HeadRowStale the disk updates only the
 // start of such a row: it names the new version, and still describes the one before.
 func (n *simNode) committingHeads(b *pebble.Batch) error {
 	if !n.w.opt.LargeValues {
@@ -54,6 +57,8 @@ func (n *simNode) committingHeads(b *pebble.Batch) error {
 	err := eachSet(b, func(key, value []byte) {
 		if mvcc.IsHeadKey(key) {
 			heads = append(heads, [2][]byte{bytes.Clone(key), bytes.Clone(value)})
+		} else if v := new(mvcc.Version); v.DecodeRow(key, value) == nil && len(v.Value) > len(value) {
+			n.w.stats.Writes[compressedRow]++
 		}
 	})
 	n.w.stats.Writes[headRow] += len(heads)

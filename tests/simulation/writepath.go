@@ -15,6 +15,7 @@ type writeEvent int
 const (
 	prefetchedWrite writeEvent = iota
 	headRow
+	compressedRow
 	blobFile
 	throttledLeader
 	highestPressure
@@ -25,7 +26,7 @@ const (
 
 func (e writeEvent) String() string {
 	return [...]string{
-		"prefetched write", "head row", "blob file", "tick of a throttled leader", "tick at the highest pressure",
+		"prefetched write", "head row", "compressed row", "blob file", "tick of a throttled leader", "tick at the highest pressure",
 		"write refused by a full queue", "write refused for held bytes",
 	}[e]
 }

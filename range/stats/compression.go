@@ -1,0 +1,34 @@
+package stats
+
+// Compression is how much the compression of large values saves in a node's versions.
+type Compression struct {
+	// Bytes is the size of the versions before compression, and Saved the part that is not stored.
+	Bytes, Saved int64
+}
+
+// Expand converts a measure of the stored versions to their size before compression. The measure
+// may be newer than the statistics: if a compaction has removed versions since, the saving is taken
+// to have shrunk in proportion.
+func (c Compression) Expand(stored int64) int64 {
+	if known := c.Bytes - c.Saved; stored < known {
+		return stored + int64(float64(c.Saved)*float64(stored)/float64(known))
+	}
+	return stored + c.Saved
+}
+
+// Compression covers the local replicas, as far as they are measured, and all applied events.
+func (m *Monitor) Compression() (c Compression) {
+	s := m.sizes
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	segment := -1
+	for _, b := range s.mu.buckets {
+		if b.pinned {
+			segment++
+		}
+		if segment >= len(s.mu.foreign) || !s.mu.foreign[segment] {
+			c.Bytes, c.Saved = c.Bytes+b.bytes, c.Saved+b.saved
+		}
+	}
+	return c
+}

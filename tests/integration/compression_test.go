@@ -1,0 +1,64 @@
+package integration
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/testcluster"
+)
+
+func TestValuesAreCompressedFromClusterVersion3(t *testing.T) {
+	t.Parallel()
+	value := strings.Repeat("compressible ", 1000)
+	for version, wantRaw := range map[placementpb.Version]int{placementpb.Version2: 3, placementpb.Version3: 0} {
+		t.Run(fmt.Sprint("version ", version), func(t *testing.T) {
+			c := testcluster.StartCluster(t, 3, testcluster.Options{Tune: func(cfg *node.CoreConfig) {
+				cfg.MaxVersion, cfg.Boundaries = version, [][]byte{[]byte("b")}
+			}})
+			awaitVersion(t, c.Nodes, version)
+			ctx, client := t.Context(), c.Nodes[0].Client()
+			must(t)(client.Put(ctx, "a", value))
+			must(t)(client.Txn(ctx).Then(clientv3.OpPut("a", value), clientv3.OpPut("c", value)).Commit())
+			for _, n := range c.Nodes {
+				watch := n.Client().Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(1), clientv3.WithPrevKV())
+				var events []*clientv3.Event
+				for len(events) < 3 {
+					events = append(events, deadline.Receive(t, watch).Events...)
+				}
+				if string(events[1].PrevKv.Value) != value || string(events[2].Kv.Value) != value {
+					t.Errorf("events differ from the writes")
+				}
+				if raw, all := rawVersions(t, n.Inside().Core().DB, value); all != 3 || raw != wantRaw {
+					t.Errorf("%d of %d versions are stored raw", raw, all)
+				}
+			}
+		})
+	}
+}
+
+// rawVersions counts the version rows, and those that contain the value as it was written.
+func rawVersions(t *testing.T, db *pebble.DB, value string) (raw, all int) {
+	lower, upper := mvcc.VersionSpan(nil, nil)
+	it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: mvcc.IsHeadKey})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for ok := it.First(); ok; ok = it.Next() {
+		if all++; bytes.Contains(it.Value(), []byte(value)) {
+			raw++
+		}
+	}
+	if err := it.Close(); err != nil {
+		t.Fatal(err)
+	}
+	return raw, all
+}
