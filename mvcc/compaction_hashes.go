@@ -13,7 +13,7 @@ const (
 	compactionHashStep = 4096
 	// A hash reads the whole store, while a compaction alone reads only what was written since
 	// the last one. Stores beyond etcd's default quota, or beyond one walk of a Hasher, skip it.
-	maxCompactionHashBytes = 2 << 30
+	MaxCompactionHashBytes = 2 << 30
 	maxCompactionHashKeys  = DefaultHashEntries
 )
 
@@ -91,7 +91,7 @@ func (c *CompactionHashes) Get(rev int64) (h *CompactionHash, pending bool) {
 // Step does a bounded part of the hashing that must precede SetForgotten(rev), and reports
 // whether more remains. Everything up to rev must be applied. A hash that cannot be computed is
 // left out, because it must never hold up a compaction; whoever reads the data meets the cause.
-// whole reports whether the store has the whole keyspace.
+// whole reports whether the store has the whole keyspace, and its caller wants it hashed.
 func (c *CompactionHashes) Step(rev int64, whole func() bool) (more bool) {
 	next, ok := c.oldestPending(rev)
 	if !ok {
@@ -164,5 +164,5 @@ func (c *CompactionHashes) finish(rev int64, computed bool) (more bool) {
 func (s *Store) smallEnoughToHash() bool {
 	keys, countErr := s.counts.count(nil, nil, latestRevision)
 	bytes, sizeErr := s.db.EstimateDiskUsage(VersionSpan(nil, nil))
-	return countErr == nil && sizeErr == nil && keys <= maxCompactionHashKeys && bytes <= maxCompactionHashBytes
+	return countErr == nil && sizeErr == nil && keys <= maxCompactionHashKeys && bytes <= MaxCompactionHashBytes
 }

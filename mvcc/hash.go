@@ -181,8 +181,11 @@ func (c *cursor) hashVersions(rev, compactRev int64, h hashSink) error {
 			e := HashEntry{Revision: at, Sub: sub, Live: newest && !v.tombstone}
 			e.OnlyIfEmpty = at <= compactRev && !e.Live
 			if at > compactRev || !v.tombstone {
-				if v.value, err = v.rawValue(); err != nil {
-					return err
+				if v.compressed {
+					if c.copied, err = v.appendValue(c.copied[:0]); err != nil {
+						return err
+					}
+					v.value = c.copied
 				}
 				row = appendHashedRow(row[:0], key, &v, at, sub)
 				e.CRC, e.Len = crc32.Checksum(row, castagnoli), uint32(len(row))

@@ -116,7 +116,10 @@ var (
 func (s compacting) Requested(rev int64) { s.c.MVCC.CompactionHashes.Observe(rev) }
 
 func (s compacting) Prepare(rev int64) (more bool) {
-	return s.c.MVCC.CompactionHashes.Step(rev, s.c.Integrity.Compactions.CanHash)
+	return s.c.MVCC.CompactionHashes.Step(rev, func() bool {
+		// The work grows with the size before compression, which only the statistics know.
+		return s.c.Integrity.Compactions.CanHash() && s.c.Statistics.Compression().Bytes <= mvcc.MaxCompactionHashBytes
+	})
 }
 
 // CompactionHash returns the hash taken before the compaction at rev, or nil. A node that lacks
