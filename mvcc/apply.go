@@ -80,7 +80,7 @@ func (s *Store) stagePoint(b *pebble.Batch, rev int64, e *Effect) error {
 	if err != nil {
 		return err
 	}
-	s.recent.put(e.Key, rev, e.Sub, row)
+	s.recent.putOver(e.Prior, e.Key, rev, e.Sub, row)
 	if err := s.reader.heads.stage(b, rev, e, len(row)); err != nil {
 		return err
 	}

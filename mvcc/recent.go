@@ -18,7 +18,7 @@ import (
 //  1. Apply puts each version in when it stages it: before any reader may know
 //     its revision. So an entry is the newest version of its key that was
 //     staged, and a reader at R, for whom all at or below R is visible, may use
-//     it if and only if its revision is not above R.
+//     it if and only if its revision is not above R. Otherwise it may link to one that is.
 //  2. A reader at R puts in what it found, the newest version of a key, only if
 //     nothing above R was dropped from the shard for lack of room: a version of
 //     the key that the reader could not see is then still here, and wins.
@@ -69,6 +69,9 @@ type recentShard struct {
 	at         int
 	maxChunks  int
 	chunkBytes int
+	// serials numbers the chunks in the order of their use, and serial is the last number.
+	serials []uint32
+	serial  uint32
 	// liveBytes is the size of the entries in index.
 	liveBytes int
 	// dropped is the largest revision of an entry that another key displaced.
@@ -81,8 +84,8 @@ type recentShard struct {
 // engine. An empty row marks the key as unknown. partialBit in its length marks a row
 // without its value.
 //
-//	hash 8 | revision 8 | sub 4 | key length 4 | row length 4
-const recentHeaderBytes = 28
+//	hash 8 | revision 8 | sub 4 | key length 4 | row length 4 | link to the prior 8
+const recentHeaderBytes = 36
 
 const partialBit = 1 << 31
 
@@ -91,6 +94,7 @@ type recentEntry struct {
 	sub      uint32
 	key, row []byte
 	partial  bool
+	prior    recentLink
 }
 
 func (e recentEntry) size() int { return recentHeaderBytes + len(e.key) + len(e.row) }
@@ -105,7 +109,7 @@ func newRecent(bytes int64) *recent {
 		s.region = region
 		s.chunkBytes = max(min(perShard/2, maxChunkBytes), recentHeaderBytes)
 		s.maxChunks = max(2, perShard/s.chunkBytes)
-		s.index = make(map[uint64]uint32)
+		s.index, s.serials = make(map[uint64]uint32), make([]uint32, s.maxChunks)
 	}
 	return c
 }
@@ -124,14 +128,13 @@ func (c *recent) hash(key []byte) uint64 {
 	return h.Sum64()
 }
 
-// get appends the row of the newest version of key to dst, provided that it is
-// not above rev. ok is false if that version is above rev or not known.
+// get appends the row of the version of key at rev to dst. ok is false if that is not known.
 func (c *recent) get(dst, key []byte, rev int64) (row []byte, modRevision int64, ok bool) {
 	s, h := c.shard(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e, ok := s.find(h, key)
-	if !ok || len(e.row) == 0 || e.partial || e.rev > rev {
+	e, ok := s.findAt(h, key, rev)
+	if !ok || len(e.row) == 0 || e.partial {
 		return dst, 0, false
 	}
 	return append(dst, e.row...), e.rev, true
@@ -151,8 +154,8 @@ func (c *recent) head(key []byte, rev int64) (v version, at Place, ok bool) {
 	var few [recentHeadBytes]byte
 	s, h := c.shard(key)
 	s.mu.Lock()
-	e, ok := s.find(h, key)
-	if ok = ok && len(e.row) > 0 && e.rev <= rev; ok {
+	e, ok := s.findAt(h, key, rev)
+	if ok = ok && len(e.row) > 0; ok {
 		n := copy(few[:], e.row)
 		at = Place{e.rev, e.sub}
 		s.mu.Unlock()
@@ -186,7 +189,7 @@ func (c *recent) supersede(key []byte, rev int64, sub uint32) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if e, ok := s.find(h, key); ok && e.rev < rev {
-		s.put(h, key, rev, sub, tombstoneRow, false)
+		s.put(h, key, rev, sub, tombstoneRow, false, recentLink{})
 	}
 }
 
@@ -209,7 +212,7 @@ func (c *recent) put(key []byte, rev int64, sub uint32, row []byte) {
 	s, h := c.shard(key)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.put(h, key, rev, sub, row, false)
+	s.put(h, key, rev, sub, row, false, recentLink{})
 }
 
 // offer takes in the newest version of a key as the cursor of a view at readRev
@@ -219,7 +222,7 @@ func (c *recent) offer(key []byte, rev int64, found *cursor, readRev int64, clea
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.dropped <= readRev && cleared == c.cleared.Load() && recentHeaderBytes+len(key)+min(len(found.row), recentHeadBytes) <= s.maxBytes() {
-		s.put(h, key, rev, found.sub, found.row, found.partial)
+		s.put(h, key, rev, found.sub, found.row, found.partial, recentLink{})
 	}
 }
 
@@ -250,6 +253,7 @@ func (s *recentShard) entry(place uint32) recentEntry {
 	return recentEntry{
 		rev: int64(binary.LittleEndian.Uint64(b[8:])), sub: binary.LittleEndian.Uint32(b[16:]),
 		key: body[:keyLen], row: body[keyLen:][:rowLen&^partialBit], partial: rowLen&partialBit != 0,
+		prior: decodeRecentLink(b[28:]),
 	}
 }
 
@@ -262,7 +266,7 @@ func (s *recentShard) find(h uint64, key []byte) (recentEntry, bool) {
 	return e, string(e.key) == string(key)
 }
 
-func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byte, partial bool) {
+func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byte, partial bool, prior recentLink) {
 	s.highest = max(s.highest, rev)
 	if len(row) > recentHeadBytes && recentHeaderBytes+len(key)+len(row) > s.maxBytes() {
 		row, partial = row[:recentHeadBytes], true
@@ -302,7 +306,7 @@ func (s *recentShard) put(h uint64, key []byte, rev int64, sub uint32, row []byt
 		rowLen |= partialBit
 	}
 	b = binary.LittleEndian.AppendUint32(b, rowLen)
-	b = append(b, key...)
+	b = append(prior.appendTo(b), key...)
 	*chunk = append(b, row...)
 }
 
@@ -318,6 +322,8 @@ func (s *recentShard) room(n int) *[]byte {
 	if s.at == len(s.chunks) && s.at >= minRingChunks && ringPerLiveByte*s.liveBytes < s.at*s.chunkBytes {
 		s.at = 0
 	}
+	s.serial++
+	s.serials[s.at] = s.serial
 	if s.at == len(s.chunks) {
 		s.chunks = append(s.chunks, s.region.take(s.chunkBytes))
 		return &s.chunks[s.at]

@@ -45,8 +45,8 @@ func TestRecentVersionsAnswerAsTheEngineWould(t *testing.T) {
 		mask  uint64
 	}{
 		{"room for all", DefaultRecentBytes, ^uint64(0)},
-		{"little room", 32 * 2 * 200, ^uint64(0)},
-		{"one shard, little room", 32 * 2 * 200, ^uint64(31)},
+		{"little room", 32 * 2 * 240, ^uint64(0)},
+		{"one shard, little room", 32 * 2 * 240, ^uint64(31)},
 		{"colliding hashes", 32 * 2 * 400, 7 << 5},
 	} {
 		t.Run(c.name, func(t *testing.T) {
