@@ -173,8 +173,10 @@ failover: build ## how long clients wait when a member of a cluster fails: etcd 
 fuzz: ## every fuzz target for FUZZTIME each
 	.ci/fuzz $(FUZZTIME)
 
+# The page measures the binary of the packages, unless STATIC=0 is given.
 .PHONY: bench-programs
-bench-programs: build
+bench-programs:
+	$(MAKE) build STATIC=$(or $(STATIC),1)
 	go build -o bin/benchmarks/ $(addprefix ./tests/bench/,. kube roundtrips report)
 
 .PHONY: bench

@@ -32,28 +32,27 @@ func workNames() []string {
 // largeBatch is the puts of one transaction that fills a store. All are in one namespace, so in one range.
 const largeBatch = 100
 
-// fill stores n keys by transactions of largeBatch puts. Key i of keyOf lies in namespace i%namespaces.
-func (b *bench) fill(ctx context.Context, s *server, p pool, n int) (*result, error) {
-	perNamespace := (n + namespaces - 1) / namespaces
-	batches := (perNamespace + largeBatch - 1) / largeBatch
+// fill stores the first n keys of keyOf in transactions of batch puts, each within one namespace.
+// stored is told the header of each key's transaction.
+func (b *bench) fill(ctx context.Context, s *server, n, batch int, value func(key int) []byte, stored func(key int, header *pb.ResponseHeader)) (*result, error) {
 	const clients = 16
+	batches := (n + namespaces*batch - 1) / (namespaces * batch)
 	r, err := b.measure(s, func() (*measured, error) {
-		return closedLoop(ctx, p, clients, batches*namespaces, b.TotalLimit, func(ctx context.Context, kv pb.KVClient, i int) error {
-			namespace, first := i%namespaces, i/namespaces*largeBatch
+		return closedLoop(ctx, s.pool, clients, batches*namespaces, b.TotalLimit, func(ctx context.Context, kv pb.KVClient, i int) error {
 			txn := &pb.TxnRequest{}
-			for pod := first; pod < min(first+largeBatch, perNamespace); pod++ {
-				key := pod*namespaces + namespace
-				if key >= n {
-					break
-				}
-				txn.Success = append(txn.Success, harness.PutOp(keyOf(key), b.values.of(key)))
+			first := i/namespaces*batch*namespaces + i%namespaces
+			for key := first; key < n && len(txn.Success) < batch; key += namespaces {
+				txn.Success = append(txn.Success, harness.PutOp(keyOf(key), value(key)))
 			}
-			_, err := kv.Txn(ctx, txn)
+			answer, err := kv.Txn(ctx, txn)
+			for j := 0; err == nil && j < len(txn.Success); j++ {
+				stored(first+j*namespaces, answer.Header)
+			}
 			return err
 		})
 	})
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("fill: %w", err)
 	}
 	r.scale(float64(n) / r.Operations)
 	return r, nil
@@ -62,7 +61,7 @@ func (b *bench) fill(ctx context.Context, s *server, p pool, n int) (*result, er
 // runLarge fills a store, then starts the server again on it, and measures what a store of that size costs.
 func (b *bench) runLarge(ctx context.Context, s *server) error {
 	b.current.work = largeName
-	r, err := b.fill(ctx, s, s.pool, b.LargeKeys)
+	r, err := b.fill(ctx, s, b.LargeKeys, largeBatch, b.values.of, func(int, *pb.ResponseHeader) {})
 	if err != nil {
 		return err
 	}

@@ -30,6 +30,7 @@ const (
 	objectsList   = "obj-list"
 
 	objectPageRows = 500
+	objectTxnBytes = 128 << 10
 	// Reads take this part of the time of a write phase.
 	readTimeDivisor = 3
 )
@@ -86,14 +87,18 @@ func (b *bench) runObjects(ctx context.Context, s *server) error {
 	p := s.pool
 	o := &objects{bench: b, server: s, pool: p, revisions: make([]atomic.Int64, b.keys())}
 	o.text = bytes.Repeat([]byte(`{"name":"app","ready":true},`), b.ObjectBytes)[:b.ObjectBytes/2]
-	if err := o.fill(ctx); err != nil {
+	b.current.work = objectsFill
+	batch := min(max(objectTxnBytes/o.ObjectBytes, 1), largeBatch)
+	filled, err := b.fill(ctx, s, len(o.revisions), batch, func(int) []byte { return o.value() }, o.wrote)
+	if err != nil {
 		return err
 	}
+	b.add(filled)
 	if err := o.writes(ctx); err != nil {
 		return err
 	}
 	readTime := b.ObjectTime / readTimeDivisor
-	err := o.phase(ctx, objectsGet, b.ObjectClients, readTime, func(ctx context.Context, kv pb.KVClient, _ int) error {
+	err = o.phase(ctx, objectsGet, b.ObjectClients, readTime, func(ctx context.Context, kv pb.KVClient, _ int) error {
 		return getKey(ctx, kv, keyOf(rand.IntN(len(o.revisions))), false)
 	})
 	if err != nil {
@@ -118,35 +123,6 @@ func (o *objects) phase(ctx context.Context, name string, clients int, limit tim
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	o.add(r)
-	return nil
-}
-
-// fill stores every key once, in transactions that stay within a namespace.
-func (o *objects) fill(ctx context.Context) error {
-	const clients, txnBytes = 16, 128 << 10
-	n := len(o.revisions)
-	batch := min(max(txnBytes/o.ObjectBytes, 1), largeBatch)
-	batches := (n + namespaces*batch - 1) / (namespaces * batch)
-	o.current.work = objectsFill
-	r, err := o.measure(o.server, func() (*measured, error) {
-		return closedLoop(ctx, o.pool, clients, batches*namespaces, o.TotalLimit, func(ctx context.Context, kv pb.KVClient, i int) error {
-			txn := &pb.TxnRequest{}
-			first := i/namespaces*batch*namespaces + i%namespaces
-			for key := first; key < n && len(txn.Success) < batch; key += namespaces {
-				txn.Success = append(txn.Success, harness.PutOp(keyOf(key), o.value()))
-			}
-			answer, err := kv.Txn(ctx, txn)
-			for j := 0; err == nil && j < len(txn.Success); j++ {
-				o.wrote(first+j*namespaces, answer.Header)
-			}
-			return err
-		})
-	})
-	if err != nil {
-		return fmt.Errorf("%s: %w", objectsFill, err)
-	}
-	r.scale(float64(n) / r.Operations)
 	o.add(r)
 	return nil
 }

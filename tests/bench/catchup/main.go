@@ -19,7 +19,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"sync"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -80,7 +79,8 @@ func run(ctx context.Context, o *options) error {
 	if err := load(ctx, stay, o); err != nil {
 		return err
 	}
-	report("before", steady(ctx, stay, o, after(o.span)))
+	span := func() { <-time.After(o.span) }
+	report("before", steady(ctx, stay, o, span))
 	if err := away.Terminate(ctx); err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ func run(ctx context.Context, o *options) error {
 		return err
 	}
 	fmt.Printf("%s: %d puts while a member was away, in %s\n", o.server, o.away, time.Since(began).Round(time.Second))
-	report("while it is away", steady(ctx, stay, o, after(o.span)))
+	report("while it is away", steady(ctx, stay, o, span))
 	began = time.Now()
 	if err := away.Start(); err != nil {
 		return err
@@ -103,13 +103,14 @@ func run(ctx context.Context, o *options) error {
 			failed = caughtUp(ctx, stay, away)
 		}
 	}()
-	beside := steady(ctx, stay, o, there)
+	beside := steady(ctx, stay, o, func() { <-there })
+	<-there
 	if failed != nil {
 		return failed
 	}
 	fmt.Printf("it has everything after %s\n", time.Since(began).Round(100*time.Millisecond))
 	report("beside that", beside)
-	report("after", steady(ctx, stay, o, after(o.span)))
+	report("after", steady(ctx, stay, o, span))
 	usage, err := away.Usage()
 	if err != nil {
 		return err
@@ -150,12 +151,6 @@ func client(members []*processes.Member) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 10 * time.Second, Logger: zap.NewNop()})
 }
 
-func after(d time.Duration) <-chan struct{} {
-	done := make(chan struct{})
-	time.AfterFunc(d, func() { close(done) })
-	return done
-}
-
 func (o *options) value() string {
 	b := make([]byte, o.valueBytes)
 	_, _ = cryptorand.Read(b[:len(b)/2]) // never fails
@@ -187,28 +182,19 @@ func fill(ctx context.Context, c *clientv3.Client, o *options, puts int) error {
 	})
 }
 
-// steady puts at a steady rate until done, and returns how long each took from when it was due.
-func steady(ctx context.Context, c *clientv3.Client, o *options, done <-chan struct{}) harness.Latencies {
+// steady puts at a steady rate while wait runs, and returns how long each took from when it was due.
+func steady(ctx context.Context, c *clientv3.Client, o *options, wait func()) harness.Latencies {
 	var took harness.Samples
-	var all sync.WaitGroup
-	pause := time.Second / time.Duration(o.rate)
-	for due := time.Now(); ; due = due.Add(pause) {
-		select {
-		case <-done:
-			all.Wait()
-			return took.Take()
-		case <-ctx.Done():
-			return nil
-		case <-time.After(time.Until(due)):
+	sending, stop := context.WithCancel(ctx)
+	go func() { wait(); stop() }()
+	harness.AtRate(sending, o.rate, func(_ int, due time.Time) {
+		if _, err := c.Put(ctx, o.key(), o.value()); err != nil {
+			log.Print(err)
+			return
 		}
-		all.Go(func() {
-			if _, err := c.Put(ctx, o.key(), o.value()); err != nil {
-				log.Print(err)
-				return
-			}
-			took.Add(time.Since(due))
-		})
-	}
+		took.Add(time.Since(due))
+	})
+	return took.Take()
 }
 
 // caughtUp returns when the member answers from its own data a revision that the others had

@@ -50,7 +50,7 @@ func rollingRestart(ctx context.Context, c *processes.Cluster, o *options) error
 			what, time.Since(began).Round(10*time.Millisecond), puts, retries, pause.Round(time.Millisecond))
 		return nil
 	}
-	idle := func(context.Context) error { <-after(o.span); return nil }
+	idle := func(ctx context.Context) error { return harness.Pause(ctx, o.span) }
 	err = step("before", func(ctx context.Context) error { return errors.Join(idle(ctx), awaitHealth(ctx, c)) })
 	for _, m := range c.Members {
 		if err == nil {

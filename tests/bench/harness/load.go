@@ -39,6 +39,20 @@ func Each(ctx context.Context, clients, total int, do func(ctx context.Context, 
 	})
 }
 
+// AtRate starts calls on a schedule until ctx ends, whether or not earlier ones have returned, and
+// then waits for them.
+func AtRate(ctx context.Context, perSecond int, do func(i int, due time.Time)) {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	for i, begin := 0, time.Now(); ; i++ {
+		due := begin.Add(time.Duration(i) * time.Second / time.Duration(perSecond))
+		if Pause(ctx, time.Until(due)) != nil {
+			return
+		}
+		calls.Go(func() { do(i, due) })
+	}
+}
+
 // Pause waits for a duration, and returns the cause if ctx has ended.
 func Pause(ctx context.Context, d time.Duration) error {
 	if d > 0 {

@@ -28,7 +28,7 @@ func fill(ctx context.Context, conns []*grpc.ClientConn, p *population, seed uin
 	var buffers [fillers][podsPerDeployment][]byte
 	err := harness.Each(ctx, fillers, len(batches), func(ctx context.Context, filler, i int) error {
 		batch, values := batches[i], &buffers[filler]
-		req := &pb.TxnRequest{Failure: []*pb.RequestOp{get(p.key(&batch[0]))}}
+		req := &pb.TxnRequest{Failure: []*pb.RequestOp{harness.GetOp(p.key(&batch[0]))}}
 		for j := range batch {
 			key := p.key(&batch[j])
 			values[j] = p.value(values[j], &batch[j])

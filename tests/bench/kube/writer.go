@@ -11,6 +11,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
 // Of a hundred writes, these go to pods, Event objects and nodes. The rest renew node leases.
@@ -109,7 +111,7 @@ func (w *writer) set(ctx context.Context, c call, r *record, remove bool, lease 
 			op = put(key, value, lease)
 		}
 		resp, err := pb.NewKVClient(c.conn).Txn(ctx, &pb.TxnRequest{
-			Compare: []*pb.Compare{unchanged(key, r.stored.revision)}, Success: []*pb.RequestOp{op}, Failure: []*pb.RequestOp{get(key)},
+			Compare: []*pb.Compare{unchanged(key, r.stored.revision)}, Success: []*pb.RequestOp{op}, Failure: []*pb.RequestOp{harness.GetOp(key)},
 		})
 		if err != nil {
 			r.ambiguous = true
@@ -140,10 +142,6 @@ func unchanged(key []byte, revision int64) *pb.Compare {
 
 func put(key, value []byte, lease int64) *pb.RequestOp {
 	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: key, Value: value, Lease: lease}}}
-}
-
-func get(key []byte) *pb.RequestOp {
-	return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: key}}}
 }
 
 // found returns the version that a failed transaction has read.

@@ -25,10 +25,10 @@ import (
 )
 
 const (
-	putsPerTxn  = 128
-	keyspace    = 50_000_000
-	getInterval = 10 * time.Millisecond
-	getTimeout  = time.Minute
+	putsPerTxn    = 128
+	keyspace      = 50_000_000
+	getsPerSecond = 100
+	getTimeout    = time.Minute
 )
 
 type options struct {
@@ -160,21 +160,24 @@ func report(ctx context.Context, o options, node *processes.Member, w *writers) 
 func timeGets(ctx context.Context, kv pb.KVClient, w *writers, duration time.Duration) (harness.Latencies, error) {
 	ctx, cancel := context.WithTimeout(ctx, duration+getTimeout)
 	defer cancel()
-	latencies, errs := make([]time.Duration, duration/getInterval), make([]error, duration/getInterval)
-	var gets sync.WaitGroup
-	for i, due := 0, time.Now(); i < len(latencies) && ctx.Err() == nil; i, due = i+1, due.Add(getInterval) {
-		_ = harness.Pause(ctx, time.Until(due)) // the loop checks ctx
+	sending, stop := context.WithTimeout(ctx, duration)
+	defer stop()
+	var latencies harness.Samples
+	var failure atomic.Pointer[error]
+	harness.AtRate(sending, getsPerSecond, func(_ int, due time.Time) {
 		key := w.writtenKey()
 		if key == nil {
 			key = randomKey()
 		}
-		gets.Go(func() {
-			_, errs[i] = kv.Range(ctx, &pb.RangeRequest{Key: key})
-			latencies[i] = time.Since(due)
-		})
+		if _, err := kv.Range(ctx, &pb.RangeRequest{Key: key}); err != nil {
+			failure.CompareAndSwap(nil, &err)
+		}
+		latencies.Add(time.Since(due))
+	})
+	if err := failure.Load(); err != nil {
+		return nil, *err
 	}
-	gets.Wait()
-	return harness.Sorted(latencies), cmp.Or(ctx.Err(), cmp.Or(errs...))
+	return latencies.Take(), ctx.Err()
 }
 
 type gauges struct{ sublevels, pressure, residentBytes float64 }

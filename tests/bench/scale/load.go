@@ -112,19 +112,12 @@ func (l *steadyLoad) end() {
 
 func (l *steadyLoad) send(rate int, into *series, request func(context.Context, *clientv3.Client, time.Time) error) {
 	l.senders.Go(func() {
-		start := time.Now()
-		for i := 0; l.sending.Err() == nil; i++ {
-			due := start.Add(time.Duration(i) * time.Second / time.Duration(rate))
-			if harness.Pause(l.sending, time.Until(due)) != nil {
-				return
-			}
-			l.senders.Go(func() {
-				ctx, cancel := context.WithTimeout(context.WithoutCancel(l.sending), callDeadline)
-				defer cancel()
-				err := request(ctx, l.clients[i%len(l.clients)], due)
-				into.record(time.Since(due), err)
-			})
-		}
+		harness.AtRate(l.sending, rate, func(i int, due time.Time) {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(l.sending), callDeadline)
+			defer cancel()
+			err := request(ctx, l.clients[i%len(l.clients)], due)
+			into.record(time.Since(due), err)
+		})
 	})
 }
 
