@@ -1,16 +1,19 @@
 FROM --platform=$BUILDPLATFORM golang:1.26 AS build
-ARG TARGETOS TARGETARCH
+ARG BUILDARCH TARGETOS TARGETARCH
+RUN if [ "$TARGETARCH" != "$BUILDARCH" ]; then case $TARGETARCH in amd64 | arm64) \
+      apt-get update && apt-get install -y --no-install-recommends crossbuild-essential-$TARGETARCH ;; esac; fi
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 GOOS=$TARGETOS GOARCH=$TARGETARCH go build -trimpath -o /out/hawser ./cmd/hawser \
+RUN .ci/binary ${TARGETOS:-linux}/${TARGETARCH:-$(go env GOARCH)} /out/hawser \
  && mkdir /out/data /out/root && mkdir -m 1777 /out/root/tmp
 
 FROM scratch
 # COPY keeps the mode of a directory only if it is inside the source.
 COPY --from=build /out/root/ /
 COPY --from=build /out/hawser /usr/bin/hawser
+COPY packaging/licenses /usr/share/doc/hawser/licenses
 COPY --from=build --chown=65532:65532 /out/data /var/lib/hawser
 USER 65532:65532
 VOLUME /var/lib/hawser

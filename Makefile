@@ -42,8 +42,12 @@ help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 .PHONY: build
-build: ## build bin/hawser
+build: ## build bin/hawser; with STATIC=1, linked as in the packages
+ifeq ($(STATIC),1)
+	.ci/binary "$$(go env GOOS)/$$(go env GOARCH)" bin/hawser '$(LDFLAGS)'
+else
 	go build -ldflags '$(LDFLAGS)' -o bin/hawser ./cmd/hawser
+endif
 
 .PHONY: run
 run: build ## build and start a one-node server on 127.0.0.1:2379, data in ./data

@@ -2,12 +2,14 @@ package main
 
 import (
 	"context"
+	"debug/elf"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -63,6 +65,33 @@ func TestDistArchiveServes(t *testing.T) {
 	dir := t.TempDir()
 	runProgram(t, dir, "tar", "--strip-components=1", "-xzf", artifact(t, "hawser-*-"+runtime.GOOS+"-"+runtime.GOARCH+".tar.gz"))
 	serveAPut(t, filepath.Join(dir, "hawser"), "--config-file", readText(t, dir, "hawser.yaml"))
+}
+
+// Without cgo the binary is slower than the one that the benchmarks measure. With a shared library it
+// would not start in an empty image.
+func TestDistLinuxBinariesAreStaticWithCgo(t *testing.T) {
+	archives, _ := filepath.Glob(filepath.Join(filepath.Dir(artifact(t, "SHA256SUMS")), "hawser-*-linux-a??64.tar.gz"))
+	if len(archives) == 0 || os.Getenv("CGO_ENABLED") == "0" {
+		t.Skip("no Linux binary was built with cgo")
+	}
+	for _, archive := range archives {
+		dir := t.TempDir()
+		runProgram(t, dir, "tar", "--strip-components=1", "-xzf", archive)
+		binary, err := elf.Open(filepath.Join(dir, "hawser"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer binary.Close()
+		if slices.ContainsFunc(binary.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP }) {
+			t.Errorf("%s needs a dynamic linker", archive)
+		}
+		if build := runProgram(t, dir, "go", "version", "-m", "hawser"); !strings.Contains(build, "CGO_ENABLED=1") || !strings.Contains(build, "netgo") {
+			t.Errorf("%s lacks cgo or Go's resolver:\n%s", archive, build)
+		}
+		if !strings.Contains(readText(t, dir, "licenses/LICENSE.glibc"), "LESSER GENERAL PUBLIC LICENSE") {
+			t.Errorf("%s lacks glibc's license", archive)
+		}
+	}
 }
 
 // The package is unpacked, not installed, and started with the command of its unit.

@@ -21,6 +21,7 @@ contents:
   - {src: "${STAGE}/README.md", dst: /usr/share/doc/hawser/README.md, expand: true}
   - {src: "${STAGE}/docs", dst: /usr/share/doc/hawser/docs, type: tree, expand: true}
   - {src: "${STAGE}/LICENSE.uPlot", dst: /usr/share/doc/hawser/LICENSE.uPlot, expand: true}
+  - {src: "${STAGE}/licenses", dst: /usr/share/doc/hawser/licenses, type: tree, expand: true}
   - {src: "${STAGE}/monitoring", dst: /usr/share/hawser/monitoring, type: tree, expand: true}
 scripts:
   postinstall: packaging/deb/postinst
