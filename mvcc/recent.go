@@ -243,6 +243,22 @@ func (c *recent) clear() {
 	}
 }
 
+// ReleaseMemory empties the cache of recent versions and returns its memory to the system.
+func (s *Store) ReleaseMemory() { s.recent.release() }
+
+// release drops every entry, as if for lack of room, and gives the chunks back.
+func (c *recent) release() {
+	for i := range c.shards {
+		s := &c.shards[i]
+		s.mu.Lock()
+		defer s.mu.Unlock() // the shards share the region
+		s.index, s.chunks = make(map[uint64]uint32), nil
+		s.dropped = max(s.dropped, s.highest)
+		s.at, s.liveBytes = 0, 0
+	}
+	c.shards[0].region.reset()
+}
+
 // maxBytes is the size of the largest entry.
 func (s *recentShard) maxBytes() int { return min(s.chunkBytes, maxRecentBytes) }
 

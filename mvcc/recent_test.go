@@ -73,6 +73,9 @@ func checkRecent(t *testing.T, c *recent, rng *rand.Rand) (hits int) {
 	rev := int64(0)
 	for range 3000 {
 		key := fmt.Sprintf("key-%02d", rng.IntN(40))
+		if rng.IntN(500) == 0 {
+			c.release()
+		}
 		switch rng.IntN(8) {
 		case 0, 1: // stage
 			rev++

@@ -32,3 +32,9 @@ func (r *region) take(n int) []byte {
 	}
 	return r.bytes[end-int64(n) : end-int64(n) : end]
 }
+
+// reset takes back all that was taken, which nobody may use any more.
+func (r *region) reset() {
+	r.taken.Store(0)
+	discard(r.bytes)
+}

@@ -6,3 +6,5 @@ package mvcc
 func reserve(int) []byte { return nil }
 
 func unreserve([]byte) {}
+
+func discard([]byte) {}

@@ -1,6 +1,10 @@
 package main
 
-import "runtime"
+import (
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+)
 
 // ballastBytes is memory that is never touched, so the system never provides it, but that
 // Go's garbage collector counts as live: it lets the heap grow by as much as is live. A
@@ -15,9 +19,44 @@ const ballastBytes = 24 << 20
 // holdBallast returns what releases the ballast. There is none if the environment sets the
 // collector (GOGC, GOMEMLIMIT).
 func holdBallast(environ []string) (release func()) {
-	if lookupEnv(environ, "GOGC") != "" || lookupEnv(environ, "GOMEMLIMIT") != "" {
+	if setsCollector(environ) {
 		return func() {}
 	}
 	ballast := make([]byte, ballastBytes)
 	return func() { runtime.KeepAlive(ballast) }
+}
+
+func setsCollector(environ []string) bool {
+	return lookupEnv(environ, "GOGC") != "" || lookupEnv(environ, "GOMEMLIMIT") != ""
+}
+
+// An idle node collects sooner, and keeps its ballast: a new one would be cleared, and so resident.
+const (
+	busyGCPercent = 100
+	idleGCPercent = 25
+)
+
+// processHeap is Go's heap and C's.
+type processHeap struct{ environ []string }
+
+func (processHeap) Allocated() uint64 {
+	sample := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	metrics.Read(sample)
+	return sample[0].Value.Uint64()
+}
+
+func (h processHeap) SetIdle(idle bool) {
+	switch {
+	case setsCollector(h.environ):
+	case idle:
+		debug.SetGCPercent(idleGCPercent)
+	default:
+		debug.SetGCPercent(busyGCPercent)
+	}
+}
+
+func (processHeap) Trim() {
+	runtime.GC() // a sync.Pool is empty after two collections
+	debug.FreeOSMemory()
+	trimMalloc()
 }

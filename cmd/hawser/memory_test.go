@@ -2,6 +2,7 @@ package main
 
 import (
 	"runtime"
+	"runtime/debug"
 	"runtime/metrics"
 	"testing"
 )
@@ -34,5 +35,20 @@ func TestBallastLetsHeapGrow(t *testing.T) {
 				t.Errorf("the heap may grow by %d bytes more, want %d to %d", grown, c.least, c.most)
 			}
 		})
+	}
+}
+
+func TestIdleHeapGrowsLessUnlessTheEnvironmentSetsTheCollector(t *testing.T) {
+	defer debug.SetGCPercent(debug.SetGCPercent(busyGCPercent))
+	defer holdBallast(nil)()
+	for _, environ := range [][]string{nil, {"GOGC=100"}} {
+		heap := processHeap{environ}
+		heap.SetIdle(true)
+		heap.Trim()
+		idle := heapGoal()
+		heap.SetIdle(false)
+		if busy := heapGoal(); (busy > idle+ballastBytes/2) != (environ == nil) {
+			t.Errorf("%q: the heap may grow to %d bytes when idle, and to %d when busy", environ, idle, busy)
+		}
 	}
 }

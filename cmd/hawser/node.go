@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"os"
 
 	"go.uber.org/zap"
 
@@ -11,7 +12,7 @@ import (
 
 // startNode starts the node of this process.
 func startNode(ctx context.Context, c config.Config, lg *zap.Logger) (server, error) {
-	n, err := node.Start(ctx, node.Config{Config: c, Logger: lg})
+	n, err := node.Start(ctx, node.Config{Config: c, Logger: lg, Heap: processHeap{os.Environ()}})
 	if err != nil {
 		return nil, err // not a nil *node.Node in an interface
 	}

@@ -76,6 +76,10 @@ type CoreConfig struct {
 	Leaders planner.Config
 	// Usage says how busy the node is, for splits by load. nil: the CPU time of the process.
 	Usage func() stats.Usage
+	// Heap lets a node that has its process to itself return memory when it is idle. May be nil.
+	// IdleInterval is reclaim.Idle.Interval.
+	Heap         reclaim.Heap
+	IdleInterval time.Duration
 	// MinOverloadWrites is that of stats.Config.
 	MinOverloadWrites int64
 	// Founding says who the nodes of a new cluster are, the same on each; nil: this one

@@ -107,6 +107,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		Founding: foundingOf(cluster, c.Replicas),
 		Replicas: c.Replicas,
 		Connect:  n.connect,
+		Heap:     c.Heap,
 		Store: store.Config{
 			Shards: c.Shards, MetaShard: true,
 			TickInterval: c.HeartbeatInterval, ReserveBytes: space.Reserve,

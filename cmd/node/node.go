@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/space/reclaim"
 )
 
 // Config says how a node runs. The zero value of FS is the disk.
@@ -32,6 +33,8 @@ type Config struct {
 	Tune func(*CoreConfig)
 	// TuneServer does the same for the server. May be nil.
 	TuneServer func(*proxy.Config)
+	// Heap is CoreConfig.Heap.
+	Heap reclaim.Heap
 }
 
 // Node is a running node.

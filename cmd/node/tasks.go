@@ -48,6 +48,11 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	}
 	c.reclaimer.Start(g)
 	reclaim.StartMemory(g, c.Router.Responses().Held)
+	if c.cfg.Heap != nil {
+		reclaim.Idle{
+			Heap: c.cfg.Heap, Engine: c.engine, ReleaseVersions: c.MVCC.ReleaseMemory, LowDisk: c.LowSpace, Interval: c.cfg.IdleInterval,
+		}.Start(g)
+	}
 	c.Integrity.Start(g)
 	markWriterOf(c).Start(g)
 	g.Go(func(t *background.Task) {

@@ -97,6 +97,7 @@ type Engine struct {
 	cache      *pebble.Cache
 	pressure   atomic.Int32
 	scans      scans
+	idle       atomic.Bool
 	simulated  bool
 	// failed is set when a flush or LSM compaction fails, until Tend has seen it.
 	failed atomic.Bool

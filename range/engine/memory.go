@@ -16,6 +16,11 @@ const (
 	storePerBlockByte    = 2
 	// minBlockBytes is what the default cache leaves beside two default memtables.
 	minBlockBytes = DefaultCacheBytes - 2*DefaultMemTableBytes
+
+	// These replace storePerBlockByte, minBlockBytes and DefaultMemTableBytes while a node is idle.
+	idleStorePerBlockByte = 16
+	idleBlockBytes        = 4 << 20
+	idleMemTableBytes     = 4 << 20
 )
 
 // memory is the engine's memory budget. Pebble's limits are fixed when it opens, so they are set
@@ -56,7 +61,16 @@ func memoryFor(c Config) memory {
 
 // flushAt returns the size of the WAL at which a store of this size is flushed early, or 0.
 func (m memory) flushAt(storeBytes int64) int64 {
-	size := max(storeBytes/storePerMemTableByte, DefaultMemTableBytes)
+	return m.flushAtLeast(storeBytes, DefaultMemTableBytes)
+}
+
+// idleFlushAt is flushAt for an idle node.
+func (m memory) idleFlushAt(storeBytes int64) int64 {
+	return m.flushAtLeast(storeBytes, idleMemTableBytes)
+}
+
+func (m memory) flushAtLeast(storeBytes, least int64) int64 {
+	size := max(storeBytes/storePerMemTableByte, least)
 	if !m.autoMemTable || size >= m.memTable {
 		return 0
 	}
@@ -70,4 +84,12 @@ func (m memory) withheld(storeBytes int64) int64 {
 		return 0
 	}
 	return max(m.cache-2*m.memTable-max(storeBytes/storePerBlockByte, minBlockBytes), 0)
+}
+
+// idleWithheld returns the part of the given space for blocks that an idle node does not get.
+func (m memory) idleWithheld(storeBytes, space int64) int64 {
+	if !m.autoCache {
+		return 0
+	}
+	return max(space-max(storeBytes/idleStorePerBlockByte, idleBlockBytes), 0)
 }

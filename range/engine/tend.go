@@ -44,8 +44,8 @@ type tender struct {
 	surveyed time.Time
 	// failedAt is when the last failure of a flush or LSM compaction was noticed.
 	failedAt time.Time
-	// unneeded is the part of the cache that a store of the surveyed size does not get.
-	unneeded int64
+	// storeBytes is the size of the store's files at the last survey.
+	storeBytes int64
 	// withheld bytes of the cache are given back by release.
 	withheld int64
 	release  func()
@@ -71,7 +71,12 @@ func (t *tender) step(now time.Time) {
 		t.survey(m)
 	}
 	blockSpace := e.memory.cache - int64(m.MemTable.Size+m.MemTable.ZombieSize)
-	if want := max(t.unneeded, e.scans.withheld(blockSpace)) / withholdStep * withholdStep; want != t.withheld {
+	flushAt, unneeded := e.memory.flushAt(t.storeBytes), e.memory.withheld(t.storeBytes)
+	if e.idle.Load() {
+		flushAt, unneeded = e.memory.idleFlushAt(t.storeBytes), e.memory.idleWithheld(t.storeBytes, blockSpace)
+	}
+	e.logs.flushAt.Store(flushAt)
+	if want := max(unneeded, e.scans.withheld(blockSpace)) / withholdStep * withholdStep; want != t.withheld {
 		t.release()
 		t.withheld, t.release = want, e.cache.Reserve(int(want))
 	}
@@ -79,9 +84,7 @@ func (t *tender) step(now time.Time) {
 
 func (t *tender) survey(m *pebble.Metrics) {
 	e := t.e
-	storeBytes := int64(m.Table.Local.LiveSize + m.BlobFiles.LiveSize)
-	e.logs.flushAt.Store(e.memory.flushAt(storeBytes))
-	t.unneeded = e.memory.withheld(storeBytes)
+	t.storeBytes = int64(m.Table.Local.LiveSize + m.BlobFiles.LiveSize)
 	if !e.SeparatesValues() {
 		return
 	}

@@ -1,5 +1,6 @@
 // Package reclaim returns unused space to the system: the disk space of removed versions and
-// truncated Raft logs, and the memory of large responses. It removes no data itself.
+// truncated Raft logs, and the memory of large responses and of an idle node. It removes no data
+// itself.
 package reclaim
 
 import (

@@ -37,7 +37,7 @@ func directedOptions(seed uint64) Options {
 	d := all[(seed-1)%uint64(len(all))]
 	o := clusterOptions(4*seed + 1) // one with faults
 	o.Seed, o.Steps, o.Goal, o.AimAtSequencer = seed, stepsAfterGoal, d.goal, d.sequencer
-	o.Rests, o.Wipes, o.Pressure, o.Rare = false, false, false, 3
+	o.Rests, o.Wipes, o.Pressure, o.Idle, o.Rare = false, false, false, false, 3
 	if d.goal == throttledLeader {
 		o.Pressure, o.Crowd, o.LargeValues, o.Splits, o.Auth = true, 42, true, 0, false
 		return o

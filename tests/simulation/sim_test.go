@@ -66,6 +66,7 @@ func withWriteLoad(o Options) Options {
 	if draw(5) == 0 {
 		o.Crowd, o.Pressure = 42, draw(2) == 0
 	}
+	o.Idle = draw(6) == 0
 	return o
 }
 
@@ -209,7 +210,7 @@ func simulate(t *testing.T, options func(seed uint64) Options, short, underRace 
 // TestSeedReplaysExactly: the whole run is a function of the seed.
 func TestSeedReplaysExactly(t *testing.T) {
 	loaded := func(o Options) Options {
-		o.LargeValues, o.Pressure, o.Crowd, o.Compactions = true, true, 42, true
+		o.LargeValues, o.Pressure, o.Crowd, o.Compactions, o.Idle = true, true, 42, true, true
 		return o
 	}
 	seed := number(t, "HAWSER_SIM_SEED", 3)

@@ -52,6 +52,8 @@ type Options struct {
 	LargeValues bool
 	// Pressure lets LSM compactions fall behind, so that writers are throttled.
 	Pressure bool
+	// Idle has the nodes release their caches every few seconds.
+	Idle bool
 	// Goal makes the run a directed one: its Steps begin when the goal is reached. AimAtSequencer
 	// has the goal's crash hit the sequencer's node.
 	Goal           Goal

@@ -21,13 +21,14 @@ const (
 	highestPressure
 	queueFull
 	tooManyHeld
+	releasedCaches
 	writeEvents
 )
 
 func (e writeEvent) String() string {
 	return [...]string{
 		"prefetched write", "head row", "compressed row", "blob file", "tick of a throttled leader", "tick at the highest pressure",
-		"write refused by a full queue", "write refused for held bytes",
+		"write refused by a full queue", "write refused for held bytes", "release of caches",
 	}[e]
 }
 
@@ -105,6 +106,9 @@ func (w *world) burst() {
 func (w *world) tuneWritePath(c *node.CoreConfig) {
 	c.Engine.Simulated = true
 	c.MVCC.RecentBytes, c.MVCC.FixedHash = w.recentBytes(), true
+	if w.opt.Idle {
+		c.Heap, c.IdleInterval = idleHeap{w}, idleLook
+	}
 	if w.opt.Crowd == 0 {
 		return
 	}

@@ -1,0 +1,43 @@
+package engine
+
+import (
+	"context"
+	"errors"
+)
+
+// SetIdle makes Tend give a small store less cache and smaller memtables, unless their sizes are
+// configured.
+func (e *Engine) SetIdle(idle bool) {
+	e.idle.Store(idle)
+	e.logs.signal()
+}
+
+// ReleaseMemTables flushes, and replaces the memtables with new ones, which take no physical memory
+// until they are written to.
+//
+// Pebble alternates between two memtables. It allocates another only while the flushed one is still
+// being read, and of those that nobody reads it keeps the last. So three are pinned and flushed in
+// turn, and the third, which is new, is released last.
+func (e *Engine) ReleaseMemTables(ctx context.Context) (err error) {
+	var pins []func() error
+	for len(pins) < 3 && err == nil {
+		err = e.Fault.Write(func() error {
+			it, err := e.DB.NewIter(nil)
+			if err == nil {
+				pins = append(pins, it.Close)
+			}
+			return err
+		})
+		if err == nil {
+			err = e.Flush(ctx)
+		}
+	}
+	select {
+	case <-e.Fault.Locked(): // closing an iterator could wait for ever
+	default:
+		for _, unpin := range pins {
+			err = errors.Join(err, unpin())
+		}
+	}
+	return err
+}

@@ -1,0 +1,46 @@
+package engine
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+func TestIdleEngineShrinksItsCaches(t *testing.T) {
+	e, err := Open(Config{FS: vfs.NewMem(), Dir: "data", NewIDs: func() (uint64, uint64) { return 7, 9 }, MemoryLimit: math.MaxInt64})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &blobStore{Engine: e, t: t}
+	defer s.close()
+	defer e.Hurry()()
+	const rows, valueBytes = 800, 50 << 10
+	for i := range rows {
+		s.must(e.DB.Set(userKey(i), make([]byte, valueBytes), pebble.NoSync))
+	}
+	s.must(e.ReleaseMemTables(t.Context()))
+	tender := tender{e: e, release: func() {}}
+	defer func() { tender.release() }()
+	for _, idle := range []bool{false, true, false} {
+		e.SetIdle(idle)
+		tender.step(time.Now())
+		read, err := e.rowBytes(userKey(0), nil)
+		s.must(err)
+		cached, flushAt := e.cache.Size(), e.logs.flushAt.Load()
+		if read < rows*valueBytes || idle != (cached < rows*valueBytes*2/3) || idle != (flushAt <= idleMemTableBytes) {
+			t.Errorf("idle %v: read %d bytes, cached %d, flushes at %d", idle, read, cached, flushAt)
+		}
+	}
+}
+
+func TestIdlenessLeavesLargeStoresAndGivenSizesAlone(t *testing.T) {
+	auto, given := memoryFor(Config{MemoryLimit: math.MaxInt64}), memoryFor(Config{MemoryLimit: math.MaxInt64, CacheBytes: 256 * mib, MemTableBytes: 32 * mib})
+	for m, storeBytes := range map[memory]int64{auto: 4096 * mib, given: 0} {
+		if at, withheld := m.idleFlushAt(storeBytes), m.idleWithheld(storeBytes, m.cache-2*m.memTable); at != 0 || withheld != 0 {
+			t.Errorf("%+v with %d bytes: flushes at %d, withholds %d", m, storeBytes, at, withheld)
+		}
+	}
+}
