@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"go/ast"
+	"go/build"
 	"go/importer"
 	"go/parser"
 	"go/token"
@@ -113,12 +114,7 @@ func checkCores(t *testing.T, visit func(*typedPackage)) {
 
 // buildsHere says that a file belongs to the build without tags.
 func buildsHere(name string) (bool, error) {
-	content, err := os.ReadFile(filepath.Join("..", "..", filepath.FromSlash(name)))
-	if err != nil {
-		return false, err
-	}
-	line, _, _ := strings.Cut(string(content), "package ")
-	return !strings.Contains(line, "//go:build") || strings.Contains(line, "//go:build !"), nil
+	return build.Default.MatchFile(filepath.Join("..", "..", filepath.FromSlash(path.Dir(name))), path.Base(name))
 }
 
 // exportData finds the compiled form of packages and all that they import.
