@@ -73,7 +73,7 @@ func sortByRevision(source *Source, sorter *scratch.Sorter, pace *pacer) error {
 		lastKey []byte
 	)
 	return source.Versions.Each(func(key, row []byte) error {
-		if err := cmp.Or(pace.step(len(key)+len(row)), v.DecodeRow(key, row)); err != nil {
+		if err := cmp.Or(v.DecodeRow(key, row), pace.step(len(key)+max(len(row), len(v.Value)))); err != nil {
 			return err
 		}
 		if newest := string(v.Key) != string(lastKey); newest {

@@ -43,6 +43,21 @@ func Compress(effs []Effect) {
 	}
 }
 
+// SavedBytes is what compression saves in the values of effs.
+func SavedBytes(effs []Effect) (n int) {
+	for i := range effs {
+		n += effs[i].savedBytes()
+	}
+	return n
+}
+
+func (e *Effect) savedBytes() int {
+	if e.compressed == nil {
+		return 0
+	}
+	return len(e.Value) - len(e.compressed)
+}
+
 // compress returns nil if the value does not shrink enough.
 func compress(value []byte) compressedValue {
 	buffer := compressionBuffers.Get().(*[]byte)

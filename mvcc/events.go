@@ -41,9 +41,7 @@ func EventOf(eff Effect, rev int64) Event {
 		Key: eff.Key, Value: eff.Value, CreateRevision: eff.CreateRevision,
 		ModRevision: rev, Version: eff.Version, Lease: eff.Lease,
 	}
-	if eff.compressed != nil {
-		ev.SavedBytes = int32(len(eff.Value) - len(eff.compressed))
-	}
+	ev.SavedBytes = int32(eff.savedBytes())
 	if ev.Kv.CreateRevision == 0 {
 		ev.Kv.CreateRevision = rev
 	}

@@ -15,7 +15,7 @@ type Footprint struct {
 	Saved int64
 	// Largest is the size of the largest version, and Newest the revision of the newest.
 	Largest, Newest int64
-	// Deleted is set if the newest version is a tombstone.
+	// Deleted is set if the newest version is a tombstone, or a pending deletion ends it.
 	Deleted bool
 }
 
@@ -35,6 +35,7 @@ func (s *Store) ScanFootprints(start, end []byte, visit func(key []byte, f Footp
 		return nil
 	}
 	lower, upper := VersionSpan(start, end)
+	pending := s.pending.list.Load() // before the iterator: see pendings
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: IsHeadKey})
 	if err != nil {
 		return fmt.Errorf("mvcc: measure keys: %w", err)
@@ -56,7 +57,8 @@ func (s *Store) ScanFootprints(start, end []byte, visit func(key []byte, f Footp
 				return err
 			}
 			current = append(current[:0], prefix...)
-			f = Footprint{Newest: rev, Deleted: value.Len() == len(tombstoneRow)}
+			dying := pending != nil && pending.kills(prefix, rev, latestRevision) != 0
+			f = Footprint{Newest: rev, Deleted: dying || value.Len() == len(tombstoneRow)}
 		}
 		raw := estimateRawRowLen(value)
 		size := int64(len(it.Key()) + raw)

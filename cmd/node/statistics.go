@@ -25,6 +25,8 @@ func (c *Core) wireStatistics() {
 	c.Statistics.Monitor = stats.New(stats.Config{
 		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites,
 		After: func(d time.Duration, f func()) func() { return c.cfg.Router.After(d, f) },
+		// The quota's count of compressed values is only as new as the sizes.
+		Hurry: func() bool { return c.cfg.QuotaBytes > 0 && c.Quota.Used() > c.cfg.QuotaBytes/3 },
 	})
 }
 

@@ -17,7 +17,7 @@ const (
 	// Version2 allows membership changes, and signs simple tokens with a cluster secret.
 	Version2 Version = 2
 	// Version3 allows the protocol rules that save round trips: grants without a confirmation
-	// round, and transactions that latch all their ranges at once.
+	// round, and transactions that latch all their ranges at once. It also allows compressed values.
 	Version3 Version = 3
 	// MaxVersion is the highest version that this release supports.
 	MaxVersion = Version3

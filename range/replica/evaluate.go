@@ -77,6 +77,9 @@ func (l *leader) evaluateWrite(view mvcc.View, q *request) bool {
 		l.requests.finish(q, nil, rangepb.WriteAnswer{NoEffect: true})
 	default:
 		q.result = res
+		if l.compresses != nil && l.compresses() {
+			mvcc.Compress(res.Effects)
+		}
 	}
 	return q.result != nil
 }

@@ -151,9 +151,6 @@ func (l *leader) handleGrant(g *placementpb.Grant) {
 			continue
 		}
 		q.stage = stageGranted
-		if l.compresses != nil && l.compresses() {
-			mvcc.Compress(q.result.Effects)
-		}
 		l.proposals.stage(command{kind: commandWrite, revision: rev}, proposed{request: q})
 		l.requests.conflicts.leave(&q.ticket)
 	}

@@ -114,10 +114,11 @@ func (p *proposals) stage(c command, what proposed) *proposal {
 		e.data = appendCommand(e.data, c)
 	}
 	e.items = append(e.items, what)
-	e.bytes += len(e.data) - before
-	p.bytes += len(e.data) - before
+	bytes := len(e.data) - before + mvcc.SavedBytes(what.effects()) // the values take memory too
+	e.bytes += bytes
+	p.bytes += bytes
 	p.layOver(&what)
-	if len(e.data) >= p.targetBytes || alone {
+	if max(len(e.data), e.bytes) >= p.targetBytes || alone {
 		p.close()
 	}
 	return e

@@ -46,3 +46,39 @@ func TestExpand(t *testing.T) {
 		}
 	}
 }
+
+// A scan may come before the tombstones of a span deletion are written.
+func TestSizesFollowASpanDeletionThatIsScannedWhilePending(t *testing.T) {
+	f := newFixture(t, 256<<10)
+	for i := range 50 {
+		f.put(fmt.Sprintf("k%02d", i), 1000)
+	}
+	f.commit(mvcc.Effect{Key: []byte("k"), End: []byte("l"), Count: 50, Tombstone: true})()
+	f.restart(256 << 10)
+	f.pass(3 * time.Second)
+	for len(f.PendingIn(nil, nil)) > 0 {
+		_, err := f.MaterialiseStep(1000)
+		must(t, err)
+	}
+	f.compact()
+	f.pass(3 * time.Second)
+	if got := f.m.Compression().Bytes; got > 1000 {
+		t.Errorf("%d bytes are left", got)
+	}
+}
+
+func TestHurryLiftsThePaceOfScansAfterACompaction(t *testing.T) {
+	for _, hurry := range []bool{false, true} {
+		f := newFixture(t, 1<<20)
+		for i := range 40 {
+			f.put(fmt.Sprint("k", i%20), 1<<20)
+		}
+		f.pass(5 * time.Second)
+		f.compact()
+		f.m.rescanBudget, f.m.cfg.Hurry = -rescanBurst, func() bool { return hurry }
+		f.pass(3 * time.Second)
+		if got := f.m.Compression().Bytes; (got < 21<<20) != hurry {
+			t.Errorf("hurry %v: %d bytes are counted", hurry, got)
+		}
+	}
+}

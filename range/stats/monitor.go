@@ -50,6 +50,8 @@ type Config struct {
 	BucketBytes int64
 	// MinOverloadWrites is the rate of writes below which no range is overloaded. Default 500.
 	MinOverloadWrites int64
+	// Hurry reports whether sizes must follow a compaction at full speed. May be nil.
+	Hurry func() bool
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -219,6 +221,9 @@ func (m *Monitor) tick() {
 	m.after(tickInterval, m.tick)
 	m.ticks++
 	m.rescanBudget = min(m.rescanBudget+rescanRate, rescanBurst)
+	if m.cfg.Hurry != nil && m.cfg.Hurry() {
+		m.rescanBudget = rescanBurst
+	}
 	m.refresh()
 	m.measureLoad()
 	m.report(true)

@@ -118,7 +118,7 @@ func TestPinnedVersionsSurviveCompactionsAndSplits(t *testing.T) {
 	c := cluster.Nodes[0].Client()
 	const versions = 12
 	for i := range versions { // More than gRPC buffers.
-		must(c.Put(t.Context(), account(i%2), strings.Repeat("v", 1<<20)))(t)
+		must(c.Put(t.Context(), account(i%2), string(testcluster.Incompressible(1<<20))))(t)
 	}
 	// One node pins its own replica, and the other asks for it.
 	var pins []mvcc.PinnedVersions

@@ -65,7 +65,7 @@ func TestIdleConnectionsLeaveTheEngineItsDescriptors(t *testing.T) {
 	for w := range writers {
 		done.Go(func() {
 			for i := range writes {
-				if _, err := kv.Put(within(t), &pb.PutRequest{Key: fmt.Appendf(nil, "%d/%d", w, i), Value: make([]byte, 16<<10)}); err != nil {
+				if _, err := kv.Put(within(t), &pb.PutRequest{Key: fmt.Appendf(nil, "%d/%d", w, i), Value: testcluster.Incompressible(16 << 10)}); err != nil {
 					t.Errorf("put %d of writer %d: %v", i, w, err)
 					return
 				}
@@ -167,7 +167,7 @@ func withoutDescriptors(t *testing.T, n int, limit func(*process) uint64) {
 	p.awaitReady(t)
 	kv := pb.NewKVClient(at(p.address).conn(t))
 	const writers, before = 8, 100
-	value := make([]byte, 16<<10)
+	value := testcluster.Incompressible(16 << 10)
 	var refused, served atomic.Int64
 	var acknowledged [writers]map[string]bool
 	for w := range acknowledged {

@@ -191,7 +191,7 @@ func TestTransactionWithLargeEffectsReplicates(t *testing.T) {
 	if fullSize {
 		puts = 100
 	}
-	value := strings.Repeat("v", 1<<20)
+	value := string(testcluster.Incompressible(1 << 20))
 	for name, splits := range map[string][]string{"one range": nil, "three ranges": {"k002", "k004"}} {
 		t.Run(name, func(t *testing.T) {
 			c := startLargeEntries(t, compat.HawserBinary(t), splits...)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/history"
+	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
 // load is clients at work on one server over all its processes, and what they
@@ -137,9 +138,9 @@ func (c *loadClient) value() []byte {
 	v := fmt.Appendf(nil, "c%d-%d", c.id, c.seq)
 	switch n := c.rng.IntN(1000); {
 	case n < 2:
-		v = append(v, strings.Repeat(".", 128<<10)...)
+		v = append(v, testcluster.Incompressible(128<<10)...)
 	case n < 20:
-		v = append(v, strings.Repeat(".", 4<<10)...)
+		v = append(append(v, testcluster.Incompressible(2<<10)...), strings.Repeat(".", 2<<10)...)
 	}
 	return v
 }
