@@ -1,0 +1,97 @@
+package simulation
+
+import (
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Options say what a world does.
+type Options struct {
+	Seed  uint64
+	Steps int
+	// Nodes of the world; 0: one.
+	Nodes int
+	// Replicas is how many nodes hold each range; 0: all. The others serve from those.
+	Replicas int
+	// MemberChanges is how many times an operator adds or removes a member at most. Nodes are then
+	// the founders, and Replicas is --replicas.
+	MemberChanges int
+	// KeepRemoved has the operator leave a removed member running, until it stops by itself.
+	KeepRemoved bool
+	// Proxies is the number of standalone proxies of a cluster. Clients use them half the time.
+	Proxies int
+	// Moves is how many moves, drains, repairs and the like are asked for at most. It needs Replicas.
+	Moves int
+	// Balance has the balancer plan every second. Without, it plans once a day.
+	Balance bool
+	// QuotaBytes is the quota of each node; 0: none.
+	QuotaBytes int64
+	// NoTransfers keeps the world from moving leaders and the sequencer at random.
+	NoTransfers bool
+	// script drives the world before its Steps. It may be nil.
+	script func(*world) error
+	// Diverge runs the periodic check, and has the mover change data on single nodes. It needs Moves.
+	Diverge bool
+	// Disasters is about how often a new cluster is recovered from some disks. It excludes Moves.
+	Disasters int
+	// Clients with one request in flight each.
+	Clients int
+	// Crowd is the number of further clients, which send their requests all at once. The nodes then
+	// have low limits for queues and held bytes.
+	Crowd int
+	// LargeValues makes some values large enough for blob files and head rows.
+	LargeValues bool
+	// Pressure lets LSM compactions fall behind, so that writers are throttled.
+	Pressure bool
+	// Idle has the nodes release their caches every few seconds.
+	Idle bool
+	// Goal makes the run a directed one: its Steps begin when the goal is reached. AimAtSequencer
+	// has the goal's crash hit the sequencer's node.
+	Goal           Goal
+	AimAtSequencer bool
+	// Splits is how many are asked for at most.
+	Splits int
+	// Merges has the clients of a cluster ask for merges.
+	Merges bool
+	// Sizes has the planner split and merge ranges by their size. It needs Moves.
+	Sizes bool
+	// SlowPlanning makes every task of the sequencer last up to several ticks.
+	SlowPlanning bool
+	// Patience is after how many steps a client may give a request up.
+	Patience int
+	// Shards is the number of workers for the ranges; the meta group has one more.
+	Shards int
+	// Network says how messages between nodes fare.
+	Network NetworkOptions
+	// Drift is by how many thousandths the nodes' clocks may be fast or slow.
+	Drift int
+	// Compactions lets the engines flush and compact.
+	Compactions bool
+	// Faults lets nodes crash, disks fail and fill up.
+	Faults bool
+	// Wipes lets a minority of the nodes lose their disks, if there are faults.
+	Wipes bool
+	// Rare is how rare faults are in a cluster: one of so many steps that could be one is. 0:
+	// all are.
+	Rare int
+	// KeepEntries and MaxLogBytes are what Raft groups keep of their logs for others; 0:
+	// the defaults.
+	KeepEntries, MaxLogBytes uint64
+	// IdleTicks is after how many ticks without writes a range goes to sleep; 0: 40.
+	IdleTicks int
+	// Rests lets all clients rest now and then, so that ranges go to sleep.
+	Rests bool
+	// Boundaries are the keys at which the cluster begins with further ranges.
+	Boundaries [][]byte
+	// Leases has the clients use leases.
+	Leases bool
+	// Auth has some clients be users whose permissions change.
+	Auth bool
+	// AutoCompaction is the window of periodic auto-compaction; 0: none.
+	AutoCompaction time.Duration
+	// MaxVersion is the cluster version; 0: the newest.
+	MaxVersion placementpb.Version
+	// Plant is a bug to be found by the checkers.
+	Plant Plant
+}
