@@ -63,6 +63,7 @@ dist: build $(TOOLS)/nfpm ## archives, Debian packages and checksums for PLATFOR
 	.ci/dist '$(VERSION)' '$(LDFLAGS)' $(PLATFORMS)
 
 .PHONY: dist-test
+dist-test: PLATFORMS = $(shell go env GOOS)/$(shell go env GOARCH)
 dist-test: dist ## unpack this platform's packages outside the checkout and serve a put
 	HAWSER_DIST=$(CURDIR)/dist go test -count=1 -run '^TestDist' $(TESTFLAGS) ./cmd/hawser
 
