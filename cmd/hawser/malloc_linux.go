@@ -5,16 +5,21 @@ package main
 /*
 #include <malloc.h>
 #include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
 
 #ifdef __GLIBC__
 // It runs before Go starts the threads that would each get an arena.
 __attribute__((constructor)) static void tune_malloc(void) {
+	const char *tunables = getenv("GLIBC_TUNABLES");
+	if (tunables && (strstr(tunables, "malloc.arena_max") || strstr(tunables, "_threshold"))) return;
 	// What is freed in one arena is of no use to the others, and goroutines change threads.
-	if (!getenv("MALLOC_ARENA_MAX")) mallopt(M_ARENA_MAX, 4);
+	long cores = sysconf(_SC_NPROCESSORS_ONLN);
+	if (!getenv("MALLOC_ARENA_MAX")) mallopt(M_ARENA_MAX, cores > 16 ? cores / 4 : 4);
 	// glibc would raise this threshold whenever a memtable is freed, and take the next from an
 	// arena, where it is cleared and so resident at once, and stays resident when it is freed.
-	mallopt(M_MMAP_THRESHOLD, 2 << 20);
-	mallopt(M_TRIM_THRESHOLD, 2 << 20);
+	if (!getenv("MALLOC_MMAP_THRESHOLD_")) mallopt(M_MMAP_THRESHOLD, 2 << 20);
+	if (!getenv("MALLOC_TRIM_THRESHOLD_")) mallopt(M_TRIM_THRESHOLD, 2 << 20);
 }
 
 static void trim_malloc(void) { malloc_trim(0); }

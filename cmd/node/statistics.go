@@ -26,7 +26,7 @@ func (c *Core) wireStatistics() {
 		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites,
 		After: func(d time.Duration, f func()) func() { return c.cfg.Router.After(d, f) },
 		// The quota's count of compressed values is only as new as the sizes.
-		Hurry: func() bool { return c.cfg.QuotaBytes > 0 && c.Quota.Used() > c.cfg.QuotaBytes/3 },
+		Hurry: func() bool { return c.cfg.QuotaBytes > 0 && c.Quota.Used() > c.cfg.QuotaBytes/3*2 },
 	})
 }
 

@@ -13,16 +13,17 @@ import (
 const (
 	lookInterval = time.Second
 	// A node is idle if it allocated at most idleBytes during the last windowLooks, which allows
-	// for lease renewals and probes. It is busy again above busyBytes.
+	// for lease renewals and probes. It is busy again above busyBytes, or above burstBytes in one look.
 	windowLooks = 10
 	idleBytes   = 20 << 20
 	busyBytes   = 2 * idleBytes
+	burstBytes  = idleBytes / 2
 	// pauseLooks separate two releases, so that a load with pauses mostly keeps its caches.
 	pauseLooks = 60
 	// A release needs minWorkBytes since the last one, or againWorkBytes if the node stayed idle.
 	minWorkBytes   = 32 << 20
 	againWorkBytes = 1 << 30
-	// flushTimeout bounds the wait for a disk that stalls or is full.
+	// flushTimeout bounds the wait for a flush that cannot finish, as on a full disk.
 	flushTimeout = 10 * time.Second
 )
 
@@ -124,7 +125,7 @@ func (p *idleness) look(allocated uint64) loadChange {
 		load += bytes
 	}
 	switch {
-	case p.idle && load > busyBytes:
+	case p.idle && (load > busyBytes || allocated > burstBytes):
 		p.idle = false
 		return becameBusy
 	case load > idleBytes || p.pause > 0 || p.work < minWorkBytes || p.idle && p.work < againWorkBytes:

@@ -32,6 +32,7 @@ func TestIdlenessFollowsTheLoad(t *testing.T) {
 		"light for a long time": {[]phase{{5, heavy}, {windowLooks + againWorkBytes/light, light}}, 2, 0},
 		"near the threshold":    {append([]phase{{5, heavy}}, slices.Repeat([]phase{{20, light}, {20, 3 * light}}, 10)...), 1, 0},
 		"load returns":          {[]phase{{5, heavy}, {20, 0}, {1, heavy}}, 1, 1},
+		"moderate load returns": {[]phase{{5, heavy}, {20, 0}, {1, burstBytes + 1}}, 1, 1},
 		"bursts":                {slices.Repeat([]phase{{5, heavy}, {15, 0}}, 3*pauseLooks/20), 3, 3},
 	} {
 		var p idleness
@@ -69,7 +70,7 @@ func (b bursts) Allocated() uint64 {
 	return heavy * uint64((time.Since(b.began)+time.Minute-time.Second/2)/time.Minute)
 }
 
-func TestIdleReleasesAndWakesDespiteAStalledDisk(t *testing.T) {
+func TestIdleReleasesAndWakesDespiteAStuckFlush(t *testing.T) {
 	for _, lowDisk := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			c, g := make(calls, 100), background.NewGroup(background.System{})
