@@ -184,9 +184,11 @@ bench-programs:
 	$(MAKE) build STATIC=$(or $(STATIC),1)
 	go build -o bin/benchmarks/ $(addprefix ./tests/bench/,. kube roundtrips report)
 
+# With BENCH_STORES_MB or BENCHCOUNT, bench-micro follows.
 .PHONY: bench
 bench: bench-programs ## bin/hawser beside etcd; writes docs/benchmarks.md (half an hour, 25 GB of disk; BENCHFLAGS=-h)
 	bin/benchmarks/report -run all $(BENCHFLAGS)
+	$(if $(BENCH_STORES_MB)$(filter-out file,$(origin BENCHCOUNT)),$(MAKE) bench-micro STATIC=$(or $(STATIC),1))
 
 .PHONY: bench-quick
 bench-quick: bench-programs ## check bench, bench-six-members and bench-soak with tiny sizes; writes to bin/bench-quick
@@ -201,7 +203,7 @@ bench-soak: bench-programs ## 30 minutes of the Kubernetes workload on one node 
 	bin/benchmarks/report -run soak $(BENCHFLAGS)
 
 .PHONY: bench-micro
-bench-micro: $(TOOLS)/.bench ## the Go benchmarks, BENCHCOUNT times each
+bench-micro: build $(TOOLS)/.bench ## the Go benchmarks, BENCHCOUNT times each
 	.ci/bench $(BENCHCOUNT)
 
 .PHONY: bench-cluster

@@ -22,6 +22,8 @@ const (
 	maxTurnPuts = 50_000
 	// settleRate keeps every range awake.
 	settleRate = 50
+	// warmUpLength is enough for a node to leave its idle mode.
+	warmUpLength = 2 * time.Second
 )
 
 type randomOptions struct {
@@ -87,16 +89,27 @@ func (b *bench) idle(ctx context.Context, all []*server) error {
 	return nil
 }
 
+// settle applies a light load, under which Hawser's nodes enter their idle mode. So each target then
+// gets one unmeasured turn of full load.
 func (b *bench) settle(ctx context.Context, all []*server) error {
 	if b.Settle <= 0 {
 		return nil
 	}
 	stop := make(chan struct{})
 	time.AfterFunc(b.Settle, func() { close(stop) })
-	return harness.Together(ctx, len(all), func(ctx context.Context, i int) error {
+	err := harness.Together(ctx, len(all), func(ctx context.Context, i int) error {
 		_, err := openLoop(ctx, all[i].pool, 4, settleRate, stop, b.putRandom)
 		return err
 	})
+	if err != nil {
+		return err
+	}
+	for _, s := range all {
+		if _, err := closedLoop(ctx, s.pool, slices.Max(b.RandomClients), maxTurnPuts, warmUpLength, b.putRandom); err != nil {
+			return fmt.Errorf("%s: %w", s.target.name, err)
+		}
+	}
+	return nil
 }
 
 // alternate adds one result per target. Its CPU time includes what it does between its turns.

@@ -7,6 +7,7 @@ const precision = 1.05
 
 // search returns the highest sustained rate, or 0. It doubles or halves a rate whose outcome is
 // known until the outcome changes, and then bisects. It does not go below a sixteenth of that rate.
+// With an error, it returns the highest rate so far.
 func search(rate int, sustained bool, try func(rate int) (bool, error)) (int, error) {
 	floor := max(1, rate/16)
 	for good, bad := 0, 0; ; {
@@ -28,7 +29,7 @@ func search(rate int, sustained bool, try func(rate int) (bool, error)) (int, er
 		}
 		var err error
 		if sustained, err = try(rate); err != nil {
-			return 0, err
+			return good, err
 		}
 	}
 }

@@ -28,8 +28,8 @@ func TestSearchFindsTheCapacity(t *testing.T) {
 
 func TestSearchStopsAtAnError(t *testing.T) {
 	broken := errors.New("broken")
-	if _, err := search(500, true, func(int) (bool, error) { return true, broken }); !errors.Is(err, broken) {
-		t.Errorf("got %v", err)
+	if got, err := search(500, true, func(int) (bool, error) { return true, broken }); got != 500 || !errors.Is(err, broken) {
+		t.Errorf("got %d, %v; want 500 and the error", got, err)
 	}
 }
 

@@ -78,6 +78,9 @@ func (c cell) missed() bool {
 }
 
 func (c cell) plainRatio() string {
+	if c.Value == 0 && c.Base > 0 {
+		return "0x"
+	}
 	if c.Ratio >= 10 {
 		return fmt.Sprintf("%.0fx", c.Ratio)
 	}
@@ -169,6 +172,7 @@ func (p *page) Table(id string) string {
 				goals = append(goals, c.goal())
 			}
 		}
+		line = append(line, make([]string, len(rows[0])-len(cells))...)
 		if hasTargets {
 			line = append(line, strings.Join(goals, ", "))
 		}
@@ -226,12 +230,12 @@ func (p *page) Headline(id string, row int) string {
 	return text
 }
 
-// WorstLoss describes the figure in which Hawser is furthest behind etcd.
+// WorstLoss describes the figure in which Hawser is furthest behind etcd in `make bench`.
 func (p *page) WorstLoss() string {
 	var worst cell
 	for _, s := range sections {
 		for _, c := range slices.Concat(p.rows(s.id)...) {
-			if strings.HasPrefix(s.base, "etcd") && c.disadvantage() > worst.disadvantage() {
+			if !s.optional && c.disadvantage() > worst.disadvantage() {
 				worst = c
 			}
 		}
@@ -243,6 +247,25 @@ func (p *page) WorstLoss() string {
 		return "none among the measured figures"
 	}
 	return fmt.Sprintf("%s (%s against %s). %s", worst.ratio(), worst.amount(worst.Value), worst.amount(worst.Base), worst.title())
+}
+
+// Gaps names the sections of `make bench` that failed or were not run, in a paragraph. It is empty
+// if there are none.
+func (p *page) Gaps() string {
+	var gaps []string
+	for _, s := range sections {
+		switch {
+		case s.optional:
+		case !p.Has(s.id):
+			gaps = append(gaps, "`"+s.id+"` was not run")
+		case p.results.of(s.id).Failed:
+			gaps = append(gaps, "`"+s.id+"` failed")
+		}
+	}
+	if len(gaps) == 0 {
+		return ""
+	}
+	return "\n\n**Some sections are incomplete, so there may be a worse loss:** " + strings.Join(gaps, ", ") + "."
 }
 
 // Command is that of a section's last run, or of its next.
@@ -266,7 +289,7 @@ func (p *page) SixMembers() string {
 func (p *page) Soak() string {
 	s := p.results.of(soakID).Soak
 	if s == nil {
-		return notMeasured + ". Targets: no error, memory under 1 GiB, a restart under 2 s, and rate, p99, memory and disk level off." + p.Notes(soakID)
+		return notMeasured + ". Targets: no error, every period sustained, memory under 1 GiB, a restart under 2 s, and rate, p99, memory and disk level off." + p.Notes(soakID)
 	}
 	restart := notMeasured
 	if s.RestartSeconds > 0 {
@@ -275,10 +298,11 @@ func (p *page) Soak() string {
 	var drift []string
 	for _, col := range drifting {
 		c := cell{column: col, figure: s.Drift[col.name]}
-		drift = append(drift, fmt.Sprintf("%s %s, %s (%s)", c.name, c.amount(c.Value), c.plainRatio(), c.goal()))
+		drift = append(drift, fmt.Sprintf("%s %s, %+d%s, %s (%s)", c.name, c.amount(c.Value), int64(math.Round(c.Value-c.Base)), c.unit, c.plainRatio(), c.goal()))
 	}
-	return fmt.Sprintf("%d errors (target 0%s); peak memory %.0f MiB (under 1 GiB%s); restart %s (under 2 s%s). In the last third, and relative to the middle third: %s.%s",
-		s.Errors, missedIf(s.Errors > 0), s.PeakMiB, missedIf(s.PeakMiB >= 1024), restart, missedIf(s.RestartSeconds >= 2), strings.Join(drift, "; "), p.Notes(soakID))
+	return fmt.Sprintf("%d errors (target 0%s); %d periods not sustained (target 0%s); peak memory %.0f MiB (under 1 GiB%s); restart %s (under 2 s%s). In the last third, and relative to the middle third: %s.%s",
+		s.Errors, missedIf(s.Errors > 0), s.Unsustained, missedIf(s.Unsustained > 0),
+		s.PeakMiB, missedIf(s.PeakMiB >= 1024), restart, missedIf(s.RestartSeconds >= 2), strings.Join(drift, "; "), p.Notes(soakID))
 }
 
 // Earlier returns the figures of earlier builds.

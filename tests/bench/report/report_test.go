@@ -54,12 +54,13 @@ func TestLossesMissedTargetsAndGapsAreMarked(t *testing.T) {
 	// The ratios are 0.5, 0.9 and 2; the ratio of the medians would be 1.8.
 	for round, rates := range [][2]float64{{8000, 4000}, {2000, 1800}, {1800, 3600}} {
 		measured = append(measured,
-			measurement{Work: "obj-put", Target: "etcd", Round: round, Operations: rates[0], Seconds: 1, ServerMicros: 100, P99Millis: 20},
-			measurement{Work: "obj-put", Target: "hawser-1", Round: round, Operations: rates[1], Seconds: 1, ServerMicros: 60, P99Millis: 21})
+			measurement{Work: "obj-put", Target: "etcd", Round: round, Operations: rates[0], Seconds: 1, ServerMicros: 100, P99Millis: 20, WrittenBytes: 100},
+			measurement{Work: "obj-put", Target: "hawser-1", Round: round, Operations: rates[1], Seconds: 1, ServerMicros: 60, P99Millis: 21, WrittenBytes: 105})
 	}
 	expect(t, render(t, "large-values", measured...),
-		"| 4 KB put | 2,000/s | 3,600/s | **0.90x** | 0.60x | **1.05x** | rate ≥ 1.1x **missed**, CPU ≤ 0.95x |",
-		"| 4 KB get | - | - | not measured |", "The run failed",
+		"| 4 KB put | 2,000/s | 3,600/s | **0.90x** | 0.60x | **1.05x** | **1.05x** | rate ≥ 1.1x **missed**, CPU ≤ 0.95x |",
+		"| 4 KB get | - | - | not measured | not measured | not measured |  |  |", "The run failed",
+		"`kubernetes` was not run, `large-values` failed",
 		"`make bench` | **0.90x** (3,600/s against 2,000/s). Three nodes, 4 KB values: 4 KB put (rate) |")
 }
 
@@ -67,13 +68,33 @@ func TestAnUnsustainedFixedRateIsNoted(t *testing.T) {
 	expect(t, render(t, "kubernetes", measurement{Target: "etcd", Fixed: period{Seconds: 1}}), "etcd did not sustain the fixed rate")
 }
 
+func TestAHighestRateOfZeroIsALoss(t *testing.T) {
+	etcd, hawser := measurement{Work: "kube", Target: "etcd", HighestRate: 500}, measurement{Work: "kube", Target: "hawser", Steps: []period{{}}}
+	expect(t, render(t, "kubernetes", etcd, hawser), "| 500/s | 0.0/s | **0x** | ≥ 1.5x **missed** |", "`make bench` | **0x**")
+	hawser.HighestRate, etcd.Failure = 1000, "broken"
+	expect(t, render(t, "kubernetes", etcd, hawser), "The search on etcd ended early")
+}
+
+func TestOptionalSectionsAreNotTheWorstLoss(t *testing.T) {
+	expect(t, render(t, "three-nodes", measurement{Work: "get", Target: "etcd", P99Millis: 1}, measurement{Work: "get", Target: "hawser-1", P99Millis: 2}),
+		"**2.00x**", "`make bench` | not measured |")
+}
+
+func TestAFailedRerunWithFewerFiguresIsNotKept(t *testing.T) {
+	empty, partial := record{ID: "history", Failed: true}, record{ID: "history", Failed: true, Figures: map[string]figure{"a": {}}}
+	if got := (results{empty}).with(partial).with(empty).of("history"); len(got.Figures) != 1 {
+		t.Errorf("got %+v", got)
+	}
+}
+
 func TestASoakThatDoesNotLevelOffMissesItsTarget(t *testing.T) {
 	m := measurement{Target: "hawser", RestartSeconds: 0.5}
 	for _, mib := range []float64{100, 800, 1200} {
-		m.Soak = append(m.Soak, period{Writes: 500, Seconds: 1, WriteP99Millis: 9, DiskBytes: 1e9, ResidentBytes: mib * mebibyte, PeakResidentBytes: mib * mebibyte})
+		m.Soak = append(m.Soak, period{Sustained: mib < 1000, Writes: 500, Seconds: 1, WriteP99Millis: 9, DiskBytes: 1e9 + mib*1e5, ResidentBytes: mib * mebibyte, PeakResidentBytes: mib * mebibyte})
 	}
 	expect(t, render(t, soakID, m), "peak memory 1200 MiB (under 1 GiB **missed**); restart 0.50 s (under 2 s)",
-		"memory 1,200 MiB, 1.50x (≤ 1.1x **missed**); disk 1,000 MB, 1.00x (≤ 1.1x)")
+		"1 periods not sustained (target 0 **missed**)",
+		"memory 1,200 MiB, +400 MiB, 1.50x (≤ 1.1x **missed**); disk 1,120 MB, +40 MB, 1.04x (≤ 1.03x **missed**)")
 }
 
 func TestAFailedSectionLosesNothingAndTheOthersRun(t *testing.T) {
@@ -84,10 +105,11 @@ func TestAFailedSectionLosesNothingAndTheOthersRun(t *testing.T) {
 	}
 	const trips = `{"results": [{"work": "put", "target": "etcd, 3", "value": 20}, {"work": "put", "target": "3x8", "value": 21}]}`
 	for name, text := range map[string]string{
-		"README.md":            readmeBegin + readmeEnd,
-		"docs/" + resultsFile:  `[{"id": "history", "version": "old"}]`,
-		"bin/hawser":           "#!/bin/sh\necho '{\"version\": \"new\"}'",
-		"bin/benchmarks/bench": "#!/bin/sh\nexit 1",
+		"README.md":                      readmeBegin + readmeEnd,
+		"docs/" + resultsFile:            `[{"id": "history", "version": "old"}]`,
+		"bin/hawser":                     "#!/bin/sh\necho '{\"version\": \"new\"}'",
+		"bin/benchmarks/bench":           "#!/bin/sh\nexit 1",
+		"bin/bench-results/history.json": "{}",
 		// The last argument is the file for the results.
 		"bin/benchmarks/roundtrips": "#!/bin/sh\nfor last; do :; done; mkdir -p bin/bench-results; echo '" + trips + "' > $last",
 	} {
@@ -100,6 +122,9 @@ func TestAFailedSectionLosesNothingAndTheOthersRun(t *testing.T) {
 	}
 	if err := run(t.Context(), []string{"-run", "history,round-trips"}); err == nil || !strings.Contains(err.Error(), "-run history") {
 		t.Errorf("got %v, want the failed sections", err)
+	}
+	if kept, _ := filepath.Glob("bin/bench-results/history-*.json"); len(kept) != 1 {
+		t.Errorf("the earlier output is kept as %v", kept)
 	}
 	var all results
 	if err := readJSON("docs/"+resultsFile, &all); err != nil {

@@ -44,6 +44,7 @@ func key(r row, c column) string { return r.label + ": " + c.name }
 // soak summarises a soak. Drift has the medians of its middle and of its last third.
 type soak struct {
 	Errors         int               `json:"errors"`
+	Unsustained    int               `json:"unsustainedPeriods"`
 	PeakMiB        float64           `json:"peakMiB"`
 	RestartSeconds float64           `json:"restartSeconds"`
 	Drift          map[string]figure `json:"drift"`
@@ -52,7 +53,7 @@ type soak struct {
 // drifting are the quantities that must level off in a soak, each with the ratio that counts as level.
 var drifting = []column{
 	{quantity{"rate", "/s", true, func(m measurement) float64 { return divide(m.Fixed.Writes, m.Fixed.Seconds) }}, 0.95},
-	{writeP99, 1.5}, {resident, 1.1}, {disk, 1.1},
+	{writeP99, 1.5}, {resident, 1.1}, {disk, 1.03},
 }
 
 // output is what the page needs of the JSON that the programs write.
@@ -67,6 +68,7 @@ type measurement struct {
 	Work, Target                                          string
 	Round                                                 int
 	Operations, Seconds, ServerMicros, P99Millis, PeakMiB float64
+	WrittenBytes                                          float64
 	Extra                                                 map[string]float64
 	// Value is from roundtrips, and the rest from kube.
 	Value                       float64
@@ -74,13 +76,18 @@ type measurement struct {
 	Errors                      int
 	Failure                     string
 	Fixed                       period
-	Soak                        []period
+	Steps, Soak                 []period
+}
+
+// sustainedNothing reports whether a search ended normally with a highest rate of 0.
+func (m measurement) sustainedNothing() bool {
+	return m.HighestRate == 0 && len(m.Steps) > 0 && m.Failure == ""
 }
 
 type period struct {
 	Sustained                                                   bool
 	Writes, Seconds, WriteP99Millis, EventP99Millis             float64
-	BusiestMicrosPerWrite, WrittenBytesPerWrite                 float64
+	BusiestMicrosPerWrite, WrittenBytesPerWrite, ListP50Millis  float64
 	DiskBytes, ResidentBytes, AnonymousBytes, PeakResidentBytes float64
 }
 
@@ -105,6 +112,12 @@ func (s *section) extract(out output, into *record) error {
 	for _, m := range out.Results {
 		if m.Failure != "" {
 			errs = append(errs, fmt.Errorf("%s failed", m.Target))
+		}
+		if m.Failure != "" && m.HighestRate > 0 {
+			into.Caveats = append(into.Caveats, "The search on "+m.Target+" ended early, so its highest rate is a lower bound.")
+		}
+		if m.sustainedNothing() {
+			into.Caveats = append(into.Caveats, m.Target+" sustained none of the rates.")
 		}
 		if m.Fixed.Seconds > 0 && !m.Fixed.Sustained {
 			into.Caveats = append(into.Caveats, m.Target+" did not sustain the fixed rate, so the costs are not comparable.")
@@ -131,7 +144,8 @@ func (s *section) extract(out output, into *record) error {
 func (out output) pairs(work, base, subject string, q quantity) (rounds []figure) {
 	for _, b := range out.Results {
 		for _, m := range out.Results {
-			if b.Work == work && m.Work == work && b.Target == base && m.Target == subject && b.Round == m.Round && min(q.value(b), q.value(m)) > 0 {
+			known := q.value(m) > 0 || q.name == highestRate.name && m.sustainedNothing()
+			if b.Work == work && m.Work == work && b.Target == base && m.Target == subject && b.Round == m.Round && q.value(b) > 0 && known {
 				rounds = append(rounds, figure{q.value(b), q.value(m), q.value(m) / q.value(b)})
 			}
 		}
@@ -157,6 +171,9 @@ func extractSoak(out output, into *record) error {
 	into.Soak = &soak{Errors: m.Errors, RestartSeconds: hundredths(m.RestartSeconds), Drift: map[string]figure{}}
 	for _, p := range m.Soak {
 		into.Soak.PeakMiB = max(into.Soak.PeakMiB, math.Round(p.PeakResidentBytes/mebibyte))
+		if !p.Sustained {
+			into.Soak.Unsustained++
+		}
 	}
 	n := len(m.Soak)
 	for _, c := range drifting {
@@ -181,13 +198,21 @@ func (all results) of(id string) record {
 	return record{}
 }
 
-// with adds or replaces a record. A failed run does not replace a complete one.
+// size counts a record's figures.
+func (r record) size() int {
+	if r.Soak != nil {
+		return len(r.Soak.Drift)
+	}
+	return len(r.Figures)
+}
+
+// with adds or replaces a record. A failed run replaces neither a complete one nor one with more figures.
 func (all results) with(r record) results {
 	i := slices.IndexFunc(all, func(old record) bool { return old.ID == r.ID })
 	if i < 0 {
 		return append(all, r)
 	}
-	if !r.Failed || all[i].Failed {
+	if !r.Failed || all[i].Failed && r.size() >= all[i].size() {
 		all[i] = r
 	}
 	return all

@@ -86,7 +86,7 @@ func (o *options) runSections(ctx context.Context, chosen []*section) error {
 	}
 	fmt.Println("\nThe page is", filepath.Join(o.out, pageFile))
 	if len(failed) > 0 {
-		return fmt.Errorf("some sections failed; repeat them with -run %s", strings.Join(failed, ","))
+		return fmt.Errorf("some sections failed; repeat them with %s -run %s", filepath.Join(o.programs, "report"), strings.Join(failed, ","))
 	}
 	return nil
 }
@@ -100,8 +100,10 @@ func (o *options) measure(ctx context.Context, s *section, dir string, into *rec
 	}
 	words := strings.Fields(args + " " + o.args)
 	into.Command = s.command(strings.Join(words, " "))
-	if err := os.RemoveAll(raw); err != nil {
-		return err
+	if earlier, err := os.Stat(raw); err == nil {
+		if err := os.Rename(raw, filepath.Join(o.raw, s.id+earlier.ModTime().UTC().Format("-20060102-150405.000")+".json")); err != nil {
+			return err
+		}
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, s.limit, fmt.Errorf("not done within %s", s.limit))
 	defer cancel()

@@ -23,6 +23,7 @@ type section struct {
 }
 
 // row is a line of a table. Its first column is shown with both values, and the others as ratios.
+// It may lack the last columns of the table's first row.
 type row struct {
 	work, label string
 	// subject replaces the section's, if not empty.
@@ -54,10 +55,12 @@ var (
 	p99     = quantity{"p99", " ms", false, func(m measurement) float64 { return m.P99Millis }}
 	latency = quantity{"latency", " ms", false, func(m measurement) float64 { return m.Value }}
 
+	bytesWritten = quantity{"bytes written", " B", false, func(m measurement) float64 { return m.WrittenBytes }}
+
 	peakMemory = quantity{"peak", " MiB", false, func(m measurement) float64 { return m.PeakMiB / 3 }}
 	idleMemory = quantity{"idle", " MiB", false, func(m measurement) float64 { return m.Extra["resident MiB when idle"] / 3 }}
 
-	highestRate = quantity{"rate", "/s", true, func(m measurement) float64 { return m.HighestRate }}
+	highestRate = quantity{"highest rate", "/s", true, func(m measurement) float64 { return m.HighestRate }}
 	busiestCPU  = quantity{"busiest", " µs", false, func(m measurement) float64 { return m.Fixed.BusiestMicrosPerWrite }}
 	written     = quantity{"written", " KB", false, func(m measurement) float64 { return m.Fixed.WrittenBytesPerWrite / 1e3 }}
 	disk        = quantity{"disk", " MB", false, func(m measurement) float64 { return m.Fixed.DiskBytes / 1e6 }}
@@ -65,11 +68,17 @@ var (
 	anonymous   = quantity{"anonymous", " MiB", false, func(m measurement) float64 { return m.Fixed.AnonymousBytes / mebibyte }}
 	writeP99    = quantity{"write p99", " ms", false, func(m measurement) float64 { return m.Fixed.WriteP99Millis }}
 	eventP99    = quantity{"event p99", " ms", false, func(m measurement) float64 { return m.Fixed.EventP99Millis }}
+	listP50     = quantity{"list p50", " ms", false, func(m measurement) float64 { return m.Fixed.ListP50Millis }}
 )
 
 // load returns the columns of a closed-loop load, with the targets of its rate and its CPU.
 func load(rateTarget, cpuTarget float64) []column {
 	return []column{{rate, rateTarget}, {cpu, cpuTarget}, {p99, 0}}
+}
+
+// writeLoad adds the bytes written to the columns of load.
+func writeLoad(rateTarget, cpuTarget float64) []column {
+	return append(load(rateTarget, cpuTarget), column{bytesWritten, 0})
 }
 
 const (
@@ -81,7 +90,7 @@ const (
 // sections run in this order.
 var sections = []section{
 	{
-		id: "kubernetes", title: "Kubernetes workload", program: "kube", limit: 35 * time.Minute, base: "etcd", subject: "hawser", members: 3,
+		id: "kubernetes", title: "Kubernetes workload", program: "kube", limit: 60 * time.Minute, base: "etcd", subject: "hawser", members: 3,
 		args: "-size 4GB -common 500 -compact-every 45s -duration 90s -step 20s", quick: quickKube + " -step 1s -rates 100,200",
 		rows: []row{
 			{work: "kube", label: "highest write rate", columns: highestRate.to(1.5)},
@@ -92,6 +101,7 @@ var sections = []section{
 			{work: "kube", label: "memory without mapped files", columns: anonymous.to(0)},
 			{work: "kube", label: "p99 of writes", columns: writeP99.to(0)},
 			{work: "kube", label: "p99 of event delivery", columns: eventP99.to(0)},
+			{work: "kube", label: "median list latency", columns: listP50.to(0)},
 		},
 	},
 	{
@@ -99,8 +109,8 @@ var sections = []section{
 		args:  "-works objects -targets etcd,hawser-1 -members 3 -conns 12 -store-mb 1000 -object-time 15s -rounds 2",
 		quick: "-store-mb 5 -object-time 1s -rounds 1",
 		rows: []row{
-			{work: "obj-put", label: "4 KB put", columns: load(1.1, 0.95)},
-			{work: "obj-update", label: "4 KB guarded update", columns: load(0, 0)},
+			{work: "obj-put", label: "4 KB put", columns: writeLoad(1.1, 0.95)},
+			{work: "obj-update", label: "4 KB guarded update", columns: writeLoad(0, 0)},
 			{work: "obj-get", label: "4 KB get", columns: load(0, 0)},
 			{work: "obj-list", label: "page of 500 keys", columns: load(0, 0)},
 		},
@@ -125,7 +135,7 @@ var sections = []section{
 	},
 	{
 		id: "memory", title: "Memory of a small member", limit: 6 * time.Minute, base: "etcd", subject: "hawser-1", members: 3,
-		args:  "-works random -targets etcd,hawser-1 -members 3 -conns 12 -keys 20000 -random-clients 16 -turns 16 -settle 0 -idle 60s",
+		args:  "-works random -targets etcd,hawser-1 -members 3 -conns 12 -keys 20000 -random-clients 16 -turns 16 -settle 0 -idle 130s",
 		quick: quickLoads + " -idle 1s",
 		rows: []row{
 			{work: "random16", label: "peak under load", columns: peakMemory.to(0)},
@@ -136,8 +146,8 @@ var sections = []section{
 		id: "one-node", title: "One node", limit: 6 * time.Minute, base: "etcd", subject: "hawser-1", members: 1,
 		args: "-works put,put1,get,cas,watch -targets etcd,hawser-1 -keys 50000 -ops 50000 -watch-puts 3000 -rounds 2", quick: quickLoads,
 		rows: []row{
-			{work: "put", label: "put", columns: load(0, 0)},
-			{work: "put1", label: "put, 1 client", columns: load(0, 0)},
+			{work: "put", label: "put", columns: writeLoad(0, 0)},
+			{work: "put1", label: "put, 1 client", columns: writeLoad(0, 0)},
 			{work: "get", label: "get", columns: load(0, 0)},
 			{work: "cas", label: "compare-and-swap", columns: load(0, 0)},
 			{work: "watch", label: "watch events", columns: load(0, 0)},
