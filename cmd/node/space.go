@@ -1,6 +1,8 @@
 package node
 
 import (
+	"context"
+
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/space/alarm"
@@ -12,7 +14,11 @@ import (
 func wireSpace(c *Core) {
 	set := alarm.NewSet(c.NodeID, c.Client)
 	c.Quota = quota.New(quota.Config{
-		Bytes: c.cfg.QuotaBytes, InUse: func() int64 { return quotaSize(c).InUse }, Flush: c.engine.Flush,
+		Bytes: c.cfg.QuotaBytes, InUse: func() int64 { return quotaSize(c).InUse },
+		Flush: func(ctx context.Context) error {
+			defer c.Statistics.Settle(ctx)
+			return c.engine.Flush(ctx)
+		},
 		Alarms: set, Logger: c.log,
 	})
 	c.Frontend.Alarms = &alarms{Set: set, quota: c.Quota}

@@ -37,5 +37,8 @@ func (c *Core) LowSpace() bool { return c.Store.LowSpace() }
 // Defragment rewrites the engine so that what is deleted takes no room. Reads
 // and writes go on meanwhile.
 func (c *Core) Defragment(ctx context.Context) error {
+	if c.cfg.QuotaBytes > 0 {
+		defer c.Statistics.Settle(ctx)
+	}
 	return integrity.ClientError(c.engine.Defragment(ctx))
 }

@@ -1,5 +1,7 @@
 package stats
 
+import "context"
+
 // Compression is how much the compression of large values saves in a node's versions.
 type Compression struct {
 	// Bytes is the size of the versions before compression, and Saved the part that is not stored.
@@ -31,4 +33,29 @@ func (m *Monitor) Compression() (c Compression) {
 		}
 	}
 	return c
+}
+
+// Settle does the scans that are due without their pace, or until ctx ends. Call it before a
+// decision that rests on Compression.
+func (m *Monitor) Settle(ctx context.Context) {
+	for first := true; ctx.Err() == nil && m.settleStep(first); first = false {
+	}
+}
+
+// settleStep takes the turn for one step only, so that ticks go on.
+func (m *Monitor) settleStep(first bool) (more bool) {
+	m.turn.Lock()
+	defer m.turn.Unlock()
+	m.inbox.Lock()
+	running := m.inbox.running
+	m.inbox.Unlock()
+	if !running {
+		return false
+	}
+	if first {
+		m.refresh()
+	}
+	m.rescanBudget = rescanBurst
+	m.scanSome()
+	return m.hasScans()
 }

@@ -82,3 +82,16 @@ func TestHurryLiftsThePaceOfScansAfterACompaction(t *testing.T) {
 		}
 	}
 }
+
+func TestSettleNeedsNoTime(t *testing.T) {
+	f := newFixture(t, 1<<20)
+	for i := range 40 {
+		f.put(fmt.Sprint("k", i%20), 1<<20)
+	}
+	f.pass(5 * time.Second)
+	f.compact()
+	f.m.Settle(t.Context())
+	if got := f.m.Compression().Bytes; got>>20 != 20 {
+		t.Errorf("%d bytes are counted, want 20 MiB", got)
+	}
+}

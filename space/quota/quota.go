@@ -27,7 +27,7 @@ type Config struct {
 	Bytes int64
 	// InUse measures what counts against the quota.
 	InUse func() int64
-	// Flush flushes the memtables.
+	// Flush makes InUse as exact as it can be, which takes a flush of the memtables.
 	Flush  func(context.Context) error
 	Alarms Alarms
 	Logger *zap.Logger

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -61,4 +62,30 @@ func rawVersions(t *testing.T, db *pebble.DB, value string) (raw, all int) {
 		t.Fatal(err)
 	}
 	return raw, all
+}
+
+// The manual's way out of NOSPACE, when only the compressible values go and writes resume at once.
+func TestQuotaIsFreeRightAfterCompressedValuesAreRemoved(t *testing.T) {
+	t.Parallel()
+	const quota, size = 16 * mib, 256 * kib
+	n := testcluster.Start(t, testcluster.Options{Configure: func(cfg *config.Config) { cfg.QuotaBackendBytes = quota }})
+	ctx, client := t.Context(), n.Client()
+	zeros, random := string(make([]byte, size)), string(testcluster.Incompressible(size))
+	const each = quota / size * 7 / 16
+	for i := range each {
+		must(t)(client.Put(ctx, fmt.Sprint("r", i), random))
+		must(t)(client.Put(ctx, fmt.Sprint("z", i), zeros))
+	}
+	deleted, err := client.Delete(ctx, "z", clientv3.WithPrefix())
+	if err != nil {
+		t.Fatal(err)
+	}
+	must(t)(client.Compact(ctx, deleted.Header.Revision, clientv3.WithCompactPhysical()))
+	must(t)(client.Defragment(ctx, client.Endpoints()[0]))
+	if _, inUse := n.Inside().Core().Size(); inUse > each*size*9/8 {
+		t.Errorf("%d bytes are in use, and %d are left", inUse, each*size)
+	}
+	for i := range each {
+		must(t)(client.Put(ctx, fmt.Sprint("n", i), zeros))
+	}
 }
