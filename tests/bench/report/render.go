@@ -277,12 +277,15 @@ func (p *page) Command(id string) string {
 // SixMembers renders the line of that run.
 func (p *page) SixMembers() string {
 	const id = "six-members"
-	c := p.rows(id)[0][0]
-	text := notMeasured
-	if c.measured() {
-		text = fmt.Sprintf("%s (%s against %s)", c.ratio(), c.amount(c.Value), c.amount(c.Base))
+	rows := p.rows(id)
+	text := func(c cell) string {
+		if !c.measured() {
+			return notMeasured
+		}
+		return fmt.Sprintf("%s (%s against %s)", c.ratio(), c.amount(c.Value), c.amount(c.Base))
 	}
-	return fmt.Sprintf("%s; target %s.%s", text, c.goal(), p.Notes(id))
+	return fmt.Sprintf("%s; target %s. CPU of all nodes: %s. p99 of writes: %s.%s",
+		text(rows[0][0]), rows[0][0].goal(), text(rows[1][0]), text(rows[2][0]), p.Notes(id))
 }
 
 // Soak renders the line of that run.

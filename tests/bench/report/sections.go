@@ -167,7 +167,11 @@ var sections = []section{
 	{
 		id: "six-members", title: "Six members", program: "kube", limit: 20 * time.Minute, optional: true, base: "hawser-3", subject: "hawser-6",
 		args: "-size 2.3GB -range-max 128MiB -members 3,6 -replicas 3 -common 500 -search=false", quick: quickKube + " -range-max 2MiB",
-		rows: []row{{work: "kube", label: "busiest node's CPU per write", columns: busiestCPU.to(0.65)}},
+		rows: []row{
+			{work: "kube", label: "busiest node's CPU per write", columns: busiestCPU.to(0.65)},
+			{work: "kube", label: "CPU per write", columns: cpu.to(0)},
+			{work: "kube", label: "p99 of writes", columns: writeP99.to(0)},
+		},
 	},
 	{
 		id: soakID, title: "Soak", program: "kube", limit: 90 * time.Minute, optional: true,
