@@ -16,9 +16,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // calls is what happens around every RPC: one interceptor for unary ones and
@@ -188,6 +189,7 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 		defer c.kvInFlight.Add(-1)
 	}
 	start := time.Now()
+	ctx, _ = stages.With(ctx, background.Uptime)
 	_, err := c.admit(ctx, &c.unary)
 	if c.members.IsLearner() && !learnerServes(info.FullMethod, req) {
 		err = rpctypes.ErrGRPCNotSupportedForLearner
@@ -202,36 +204,6 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 		c.logSlow(ctx, info.FullMethod, took, req, resp)
 	}
 	return resp, err
-}
-
-// logSlow logs a slow request as etcd does (etcd/X11), keys but no values.
-func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, req, resp any) {
-	remote := "unknown"
-	if p, ok := peer.FromContext(ctx); ok {
-		remote = p.Addr.String()
-		// Over the JSON gateway the peer is this process.
-		if from := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); p.Addr.Network() == inProcessNetwork && len(from) > 0 {
-			remote = from[0]
-		}
-	}
-	fields := []zap.Field{zap.Duration("time spent", took), zap.String("remote", remote), zap.String("response type", method)}
-	if m, ok := req.(proto.Message); ok {
-		fields = append(fields, zap.Int("request size", proto.Size(m)))
-	}
-	if m, ok := resp.(proto.Message); ok && m.ProtoReflect().IsValid() {
-		fields = append(fields, zap.Int("response size", proto.Size(m)))
-	}
-	switch r := req.(type) {
-	case *pb.RangeRequest:
-		fields = append(fields, zap.ByteString("key", r.Key), zap.ByteString("range end", r.RangeEnd), zap.Int64("limit", r.Limit))
-	case *pb.PutRequest:
-		fields = append(fields, zap.ByteString("key", r.Key), zap.Int("value size", len(r.Value)))
-	case *pb.DeleteRangeRequest:
-		fields = append(fields, zap.ByteString("key", r.Key), zap.ByteString("range end", r.RangeEnd))
-	case *pb.TxnRequest:
-		fields = append(fields, zap.Int("compares", len(r.Compare)), zap.Int("success", len(r.Success)), zap.Int("failure", len(r.Failure)))
-	}
-	c.logger.Warn("request stats", fields...)
 }
 
 func (c *calls) streamInterceptor(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {

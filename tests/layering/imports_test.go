@@ -33,6 +33,9 @@ durable                                                                    !time
 # the seam for time and goroutines, which any package that may import "time" may use
 background                                                                 !net !os
 
+# where a request's time goes; it has no clock of its own, so any package may use it
+stages                                                                     !net !os
+
 # the limit on repeated log lines
 loglimit                                                                   !net !os
 
@@ -195,7 +198,7 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 		}
 		return "", false
 	}
-	if ours == "background" && !slices.Contains(r.forbidden, "time") {
+	if ours == "stages" || ours == "background" && !slices.Contains(r.forbidden, "time") {
 		return "", false
 	}
 	for _, a := range r.allowed {

@@ -1,0 +1,52 @@
+package proxy
+
+import (
+	"context"
+	"strconv"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.uber.org/zap"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/stages"
+)
+
+// logSlow logs a slow request as etcd does (etcd/X11), keys but no values.
+func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, req, resp any) {
+	remote := "unknown"
+	if p, ok := peer.FromContext(ctx); ok {
+		remote = p.Addr.String()
+		// Over the JSON gateway the peer is this process.
+		if from := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); p.Addr.Network() == inProcessNetwork && len(from) > 0 {
+			remote = from[0]
+		}
+	}
+	fields := []zap.Field{zap.Duration("time spent", took), zap.String("remote", remote), zap.String("response type", method)}
+	if m, ok := req.(proto.Message); ok {
+		fields = append(fields, zap.Int("request size", proto.Size(m)))
+	}
+	if m, ok := resp.(proto.Message); ok && m.ProtoReflect().IsValid() {
+		fields = append(fields, zap.Int("response size", proto.Size(m)))
+	}
+	switch r := req.(type) {
+	case *pb.RangeRequest:
+		fields = append(fields, zap.ByteString("key", r.Key), zap.ByteString("range end", r.RangeEnd), zap.Int64("limit", r.Limit))
+	case *pb.PutRequest:
+		fields = append(fields, zap.ByteString("key", r.Key), zap.Int("value size", len(r.Value)))
+	case *pb.DeleteRangeRequest:
+		fields = append(fields, zap.ByteString("key", r.Key), zap.ByteString("range end", r.RangeEnd))
+	case *pb.TxnRequest:
+		fields = append(fields, zap.Int("compares", len(r.Compare)), zap.Int("success", len(r.Success)), zap.Int("failure", len(r.Failure)))
+	}
+	spent := stages.From(ctx).Finish()
+	for _, s := range stages.All {
+		fields = append(fields, zap.Duration(s.String(), spent.Spent(s)))
+	}
+	if spent.Node != 0 {
+		fields = append(fields, zap.String("forwarded to", strconv.FormatUint(spent.Node, 16)))
+	}
+	c.logger.Warn("request stats", fields...)
+}

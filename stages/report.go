@@ -1,0 +1,73 @@
+package stages
+
+import "time"
+
+// Report is the time that a forwarded request spent on the node that answers it. Each element is
+// a number of microseconds, shifted left over the number of a stage. Durations need no agreement
+// between the two clocks.
+type Report = []uint64
+
+const stageBits = 4
+
+// Report ends the current stage and returns the stages in order, for the sender of the request.
+func (r *Record) Report() Report {
+	if r == nil {
+		return nil
+	}
+	r.Leave()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	report := make(Report, 0, len(All))
+	for _, s := range r.order {
+		if s != none {
+			report = append(report, uint64(r.spent[s].Microseconds())<<stageBits|uint64(s))
+		}
+	}
+	return report
+}
+
+// Forwarded begins the wait for another node.
+func (r *Record) Forwarded(node uint64) {
+	if r == nil {
+		return
+	}
+	now := r.clock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.enter(Forward, now)
+	r.node = node
+}
+
+// Answered ends the wait for another node, and moves the time that it reports from Forward to the
+// stages that it names. Unknown stages, and time beyond the wait, are ignored. An older release
+// reports nothing.
+func (r *Record) Answered(report Report) {
+	if r == nil {
+		return
+	}
+	now := r.clock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.open != Forward {
+		return // the request has gone on without the answer
+	}
+	start := r.since
+	r.enter(none, now)
+	var remote [count]Interval
+	n, left := 0, r.since-start
+	for _, v := range report[:min(len(report), len(remote))] {
+		if s := Stage(v & (1<<stageBits - 1)); s != none && s < Forward {
+			d := time.Duration(min(v>>stageBits, uint64(left.Microseconds()))) * time.Microsecond
+			remote[n] = Interval{Stage: s, End: d, Node: r.node}
+			n, left = n+1, left-d
+		}
+	}
+	// The way there is taken to be as long as the way back.
+	at := start + left/2
+	for _, in := range remote[:n] {
+		r.spent[Forward] -= in.End
+		in.Start, in.End = at, at+in.End
+		r.count(in)
+		at = in.End
+	}
+}

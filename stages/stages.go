@@ -1,0 +1,219 @@
+// Package stages records where the time of a request goes, for the slow-request log and traces.
+//
+// A Record is a stopwatch that travels with its request. The request is in at most one stage at a
+// time, so a request that times out shows the stage in which it was stuck. Whoever creates a record
+// supplies its clock; the state machines that advance it have none. Nothing may base a decision
+// about a request on its record.
+//
+// All methods of a Record are safe for concurrent use, and do nothing on a nil record.
+package stages
+
+import (
+	"context"
+	"sync"
+	"time"
+)
+
+// Stage is a part of a request's life. The numbers are sent between nodes and keep their meaning.
+type Stage uint8
+
+const (
+	// none is the time outside all stages.
+	none Stage = iota
+	// Queue is the wait for admission, a leader, latches, memory or a retry.
+	Queue
+	// Grant is the wait for the sequencer to give a write its revision, or to answer a read's query.
+	Grant
+	// Replication is the wait for a Raft log to commit the request.
+	Replication
+	// Apply is the wait for committed entries to become visible.
+	Apply
+	// Read is the evaluation of a request on stored data.
+	Read
+	// Forward is the wait for another node, less the stages that it reported.
+	Forward
+
+	count
+)
+
+// All lists the stages.
+var All = [...]Stage{Queue, Grant, Replication, Apply, Read, Forward}
+
+func (s Stage) String() string {
+	return [count]string{"none", "queue", "grant", "replication", "apply", "read", "forward"}[s]
+}
+
+// Clock returns the monotonic time since a fixed moment. All records of a node share one.
+type Clock func() time.Duration
+
+// Interval is one stay in a stage, in the time of the record's clock.
+type Interval struct {
+	Stage      Stage
+	Start, End time.Duration
+	// Node is where the stage ran, or the destination of Forward. It is 0 for this node.
+	Node uint64
+}
+
+// maxIntervals bounds the intervals of a request that retries many times.
+const maxIntervals = 64
+
+// Record is the time that one request has spent in each stage.
+type Record struct {
+	clock Clock
+
+	mu sync.Mutex
+	// The request has been in stage open since then.
+	open Stage
+	// order has the stages in the order in which they first ended, followed by none.
+	order [count]Stage
+	since time.Duration
+	spent [count]time.Duration
+	// node is the last one that the request was forwarded to.
+	node uint64
+	// intervals is nil unless the request is traced.
+	intervals *[]Interval
+}
+
+// New returns an empty record, or nil if there is no clock.
+func New(clock Clock) *Record {
+	if clock == nil {
+		return nil
+	}
+	return &Record{clock: clock}
+}
+
+type contextKey struct{}
+
+// carrier is a context and its record in one allocation.
+type carrier struct {
+	context.Context
+	record Record
+}
+
+func (c *carrier) Value(key any) any {
+	if _, ok := key.(contextKey); ok {
+		return &c.record
+	}
+	return c.Context.Value(key)
+}
+
+// With returns a context that carries a new record.
+func With(ctx context.Context, clock Clock) (context.Context, *Record) {
+	c := &carrier{Context: ctx, record: Record{clock: clock}}
+	return c, &c.record
+}
+
+// From returns the record of a context, or nil.
+func From(ctx context.Context) *Record {
+	r, _ := ctx.Value(contextKey{}).(*Record)
+	return r
+}
+
+// KeepIntervals makes the record keep each stay in a stage from now on, for a trace.
+func (r *Record) KeepIntervals() {
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.intervals = new([]Interval)
+}
+
+// Add counts a wait of d that has just ended, and that the caller has measured outside all stages.
+func (r *Record) Add(s Stage, d time.Duration) {
+	if r == nil || d <= 0 {
+		return
+	}
+	now := r.clock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.count(Interval{Stage: s, Start: now - d, End: now})
+}
+
+// Enter ends the current stage and begins s.
+func (r *Record) Enter(s Stage) {
+	var now Stamp
+	r.EnterAt(s, &now)
+}
+
+// Leave ends the current stage.
+func (r *Record) Leave() { r.Enter(none) }
+
+// Stamp is one reading of the clock for a batch of requests. The zero value is read on first use.
+type Stamp struct {
+	at   time.Duration
+	read bool
+}
+
+// Read sets the stamp from the record's clock, unless it is set.
+func (t *Stamp) Read(r *Record) {
+	if r != nil && !t.read {
+		t.at, t.read = r.clock(), true
+	}
+}
+
+// EnterAt is Enter at the time of a stamp.
+func (r *Record) EnterAt(s Stage, t *Stamp) {
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	if r.open != s {
+		t.Read(r)
+		r.enter(s, t.at)
+	}
+	r.mu.Unlock()
+}
+
+func (r *Record) enter(s Stage, at time.Duration) {
+	at = max(at, r.since) // a batch's stamp may be older than the request
+	if r.open != none {
+		in := Interval{Stage: r.open, Start: r.since, End: at}
+		if r.open == Forward {
+			in.Node = r.node
+		}
+		r.count(in)
+	}
+	r.open, r.since = s, at
+}
+
+func (r *Record) count(in Interval) {
+	r.spent[in.Stage] += in.End - in.Start
+	for i, s := range r.order {
+		if s == none || s == in.Stage {
+			r.order[i] = in.Stage
+			break
+		}
+	}
+	if r.intervals != nil && len(*r.intervals) < maxIntervals {
+		*r.intervals = append(*r.intervals, in)
+	}
+}
+
+// Summary is a record at the end of its request.
+type Summary struct {
+	// Node is the last node that the request was forwarded to, or 0.
+	Node uint64
+	// Intervals is empty without KeepIntervals. The stages of another node lie inside a Forward.
+	Intervals []Interval
+
+	spent [count]time.Duration
+}
+
+// Spent returns the time in a stage, on all nodes.
+func (s *Summary) Spent(stage Stage) time.Duration { return s.spent[stage] }
+
+// Finish ends the current stage and returns the result.
+func (r *Record) Finish() Summary {
+	if r == nil {
+		return Summary{}
+	}
+	r.Leave()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := Summary{Node: r.node, spent: r.spent}
+	if r.intervals != nil {
+		s.Intervals = *r.intervals // only ever appended to
+	}
+	return s
+}
