@@ -5,6 +5,8 @@ import (
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // Request is one of etcd's KV requests; exactly one of the pointers is set. The request
@@ -21,6 +23,8 @@ type Request struct {
 	// Abandoned, if not nil, is set when the client has left. A replica on the same node then
 	// drops the request unless it has evaluated it. This package does not look at it either.
 	Abandoned *atomic.Bool
+	// Stages, if not nil, records where the request's time goes. This package only carries it.
+	Stages *stages.Record
 }
 
 // Access is a span of keys that a request may touch.

@@ -139,6 +139,9 @@ func (r *Record) Enter(s Stage) {
 // Leave ends the current stage.
 func (r *Record) Leave() { r.Enter(none) }
 
+// LeaveAt is Leave at the time of a stamp.
+func (r *Record) LeaveAt(t *Stamp) { r.EnterAt(none, t) }
+
 // Stamp is one reading of the clock for a batch of requests. The zero value is read on first use.
 type Stamp struct {
 	at   time.Duration

@@ -44,6 +44,7 @@ import (
 	"github.com/hawser-kv/hawser/range/store"
 	"github.com/hawser-kv/hawser/space/quota"
 	"github.com/hawser-kv/hawser/space/reclaim"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // CoreConfig says what a Core is made of.
@@ -53,6 +54,8 @@ type CoreConfig struct {
 	Store     store.Config // DB, Loader, Fault are filled in
 	Sequencer sequencer.Config
 	Limits    replica.Limits
+	// Clock times the stages of the requests of other nodes. May be nil.
+	Clock stages.Clock
 	// PlanningDelay is placement.Config.TaskDelay.
 	PlanningDelay func() time.Duration
 	// KeepEntries and MaxLogBytes bound what the Raft groups keep of their logs: see

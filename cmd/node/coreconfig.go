@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/lease"
@@ -107,6 +108,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		Founding: foundingOf(cluster, c.Replicas),
 		Replicas: c.Replicas,
 		Connect:  n.connect,
+		Clock:    background.Uptime,
 		Heap:     c.Heap,
 		Store: store.Config{
 			Shards: c.Shards, MetaShard: true,

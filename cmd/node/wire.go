@@ -48,7 +48,7 @@ func (c *Core) wire() error {
 	if err := c.Ranges.Snapshots.Recover(ids); err != nil {
 		return c.explain("replicas of this node", err)
 	}
-	c.Remote = rangeremote.NewServer(rangeremote.Config{ClusterID: c.ClusterID, Ranges: c.Ranges, Transfer: c.Ranges.Leaders.Transfer})
+	c.Remote = rangeremote.NewServer(rangeremote.Config{ClusterID: c.ClusterID, Ranges: c.Ranges, Transfer: c.Ranges.Leaders.Transfer, Clock: c.cfg.Clock})
 	if err := c.Ranges.EnsureBoundaries(ids); err != nil {
 		return c.explain("boundaries of the counts", err)
 	}

@@ -609,7 +609,10 @@ type WriteResponse struct {
 	NoEffect bool                   `protobuf:"varint,2,opt,name=no_effect,json=noEffect,proto3" json:"no_effect,omitempty"`
 	Revision int64                  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	// result is the finished response (see rangewire), empty unless it was applied.
-	Result        []byte `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"`
+	Result []byte `protobuf:"bytes,4,opt,name=result,proto3" json:"result,omitempty"`
+	// stages says where the request's time went on this node (stages.Report). Older releases
+	// leave it out and ignore it.
+	Stages        []uint64 `protobuf:"varint,5,rep,packed,name=stages,proto3" json:"stages,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -668,6 +671,13 @@ func (x *WriteResponse) GetRevision() int64 {
 func (x *WriteResponse) GetResult() []byte {
 	if x != nil {
 		return x.Result
+	}
+	return nil
+}
+
+func (x *WriteResponse) GetStages() []uint64 {
+	if x != nil {
+		return x.Stages
 	}
 	return nil
 }
@@ -3005,12 +3015,13 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x06permit\x18\a \x01(\x04R\x06permit\x12(\n" +
 	"\x10answer_no_effect\x18\b \x01(\bR\x0eanswerNoEffect\x12\x1c\n" +
 	"\tdelegated\x18\t \x01(\bR\tdelegatedB\t\n" +
-	"\arequest\"\x93\x01\n" +
+	"\arequest\"\xab\x01\n" +
 	"\rWriteResponse\x121\n" +
 	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\x12\x1b\n" +
 	"\tno_effect\x18\x02 \x01(\bR\bnoEffect\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x16\n" +
-	"\x06result\x18\x04 \x01(\fR\x06result\"F\n" +
+	"\x06result\x18\x04 \x01(\fR\x06result\x12\x16\n" +
+	"\x06stages\x18\x05 \x03(\x04R\x06stages\"F\n" +
 	"\rWritesRequest\x125\n" +
 	"\x06writes\x18\x01 \x03(\v2\x1d.hawser.rangepb.NumberedWriteR\x06writes\"[\n" +
 	"\rNumberedWrite\x12\x16\n" +

@@ -6,6 +6,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // Delegator sends whole requests to other nodes. It implements router.Peers.
@@ -66,13 +67,13 @@ func (d Delegator) Delegate(node, rangeID uint64, req *mvcc.Request, done func(*
 		answered(nil, errors.Join(ErrNotSent, err))
 		return nothing
 	}
-	return r.contacts.get(node).send(m, answered)
+	return r.contacts.get(node).send(m, req.Stages, answered)
 }
 
 var errNoDelegate = errors.New("remote: no other node is known to have the sequencer")
 
 // DelegateRevoke has the sequencer's node revoke a lease.
-func (d Delegator) DelegateRevoke(permit uint64, lease int64, done func(rangepb.WriteAnswer)) (withdraw func()) {
+func (d Delegator) DelegateRevoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer)) (withdraw func()) {
 	r := d.Ranges
 	node := r.home()
 	if node == 0 || node == r.cfg.NodeID {
@@ -80,7 +81,7 @@ func (d Delegator) DelegateRevoke(permit uint64, lease int64, done func(rangepb.
 		return nothing
 	}
 	m := &rangepb.WriteRequest{ClusterId: r.cfg.ClusterID, Permit: permit, Delegated: true, Request: &rangepb.WriteRequest_RevokeLease{RevokeLease: lease}}
-	return r.contacts.get(node).send(m, func(out *rangepb.WriteResponse, err error) {
+	return r.contacts.get(node).send(m, timing, func(out *rangepb.WriteResponse, err error) {
 		switch {
 		case errors.Is(err, ErrNotSent):
 			err = failed(rangepb.Dropped, 0, err)

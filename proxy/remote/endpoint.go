@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // endpoint is one node's replicas, as routing sees them: localEndpoint for this node, and contact
@@ -42,6 +43,7 @@ func nothing() {}
 type localEndpoint struct{ cfg *Config }
 
 func (l localEndpoint) write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) func() {
+	req.Stages.Enter(stages.Queue) // another node may have refused it
 	l.cfg.Local.Write(rangeID, epoch, req, done)
 	return nothing
 }
@@ -79,18 +81,22 @@ func (c *contact) write(rangeID, epoch uint64, req *mvcc.Request, done func(*mvc
 		done(answerOf(rangeID, req, nil, err))
 		return nothing
 	}
-	return c.send(m, func(out *rangepb.WriteResponse, err error) { done(answerOf(rangeID, req, out, err)) })
+	return c.send(m, req.Stages, func(out *rangepb.WriteResponse, err error) { done(answerOf(rangeID, req, out, err)) })
 }
 
 // send sends a message on the node's stream of writes.
-func (c *contact) send(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, error)) (withdraw func()) {
+func (c *contact) send(m *rangepb.WriteRequest, timing *stages.Record, done func(*rangepb.WriteResponse, error)) (withdraw func()) {
 	peer, err := c.peer()
 	if err != nil {
 		done(nil, err)
 		return nothing
 	}
 	call := &leaderCall{rangeID: m.RangeId}
-	pending := peer.Write(m, func(out *rangepb.WriteResponse, err error) { done(out, c.leaderCalls.end(call, err)) })
+	timing.Forwarded(c.node)
+	pending := peer.Write(m, func(out *rangepb.WriteResponse, err error) {
+		timing.Answered(out.GetStages())
+		done(out, c.leaderCalls.end(call, err))
+	})
 	c.leaderCalls.watch(call, pending.Cancel)
 	return pending.Withdraw
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // A request that needs several exchanges with one other node is delegated: that node's router runs
@@ -26,7 +27,7 @@ type Peers interface {
 	Delegate(node, rangeID uint64, req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer)) (withdraw func())
 	// DelegateRevoke has the sequencer's node revoke a lease. If that is this node, or unknown,
 	// the error is of kind Dropped.
-	DelegateRevoke(permit uint64, lease int64, done func(rangepb.WriteAnswer)) (withdraw func())
+	DelegateRevoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer)) (withdraw func())
 }
 
 // peers returns Config.Peers once every node understands delegation and latches that do not
@@ -80,7 +81,7 @@ func (o *write) delegateRevoke() bool {
 	}
 	o.kept = true
 	try := o.call.begin()
-	o.call.made(try, peers.DelegateRevoke(o.req.Permit, rv.leases[0], func(a rangepb.WriteAnswer) {
+	o.call.made(try, peers.DelegateRevoke(o.req.Permit, rv.leases[0], o.req.Stages, func(a rangepb.WriteAnswer) {
 		switch {
 		case a.Err == nil:
 			o.r.sawRevision(a.Revision)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // delegatedBudget bounds the evaluation of a delegated write, and so its response, like that of
@@ -77,10 +78,10 @@ func (d *Delegated) AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, ra
 }
 
 // Revoke revokes a lease. The answer's revision is not below that of the revoke.
-func (d *Delegated) Revoke(permit uint64, lease int64, done func(rangepb.WriteAnswer)) {
+func (d *Delegated) Revoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer)) {
 	d.run(func(_ *mvcc.Result, a rangepb.WriteAnswer) { done(a) }, func(x *delegation, end func(*mvcc.Result, error)) func() {
 		o, cancel := d.r.Leasing().newRevoke(&revoke{leases: []int64{lease}}, permit, x.exec, func(err error) { end(nil, err) })
-		o.kept, o.delegated = true, true
+		o.kept, o.delegated, o.req.Stages = true, true, timing
 		o.begin()
 		return cancel
 	})

@@ -82,7 +82,7 @@ func (l Leasing) List(ctx context.Context) ([]int64, error) {
 	if l.r.cfg.Leases == nil {
 		return nil, ErrNoLeases
 	}
-	res, err := wait(ctx, l.r, false, func(_ Exec, done func(*placementpb.LeaseListed, error)) func() {
+	res, err := waitForSequencer(ctx, l.r, false, func(_ Exec, done func(*placementpb.LeaseListed, error)) func() {
 		o := &ask[*placementpb.LeaseListed]{r: l.r, done: done,
 			send: func(_ int, f func(*placementpb.LeaseListed, error)) func() { return l.r.cfg.Leases.ListLeases(f) }}
 		o.start()
@@ -96,7 +96,7 @@ func (l Leasing) ask(ctx context.Context, isWrite bool, send func(func(*placemen
 	if l.r.cfg.Leases == nil {
 		return nil, ErrNoLeases
 	}
-	a, err := wait(ctx, l.r, isWrite, func(_ Exec, done func(*placementpb.LeaseAnswer, error)) func() {
+	a, err := waitForSequencer(ctx, l.r, isWrite, func(_ Exec, done func(*placementpb.LeaseAnswer, error)) func() {
 		o := &ask[*placementpb.LeaseAnswer]{r: l.r, done: done, send: func(_ int, f func(*placementpb.LeaseAnswer, error)) func() { return send(f) }}
 		o.start()
 		return o.cancel

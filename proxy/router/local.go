@@ -6,6 +6,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // localRead is a serializable read: served from the newest revision that is
@@ -79,7 +80,7 @@ func (o *localRead) finish(err error) {
 func (o *localRead) askS(bounded bool) {
 	rd := &read{
 		r: o.r, spans: o.plan.spans, rev: o.plan.rev, permit: o.plan.permit, exec: o.exec, noView: o.plan.noView,
-		share: o.plan.share, eval: o.plan.eval,
+		share: o.plan.share, eval: o.plan.eval, timing: o.plan.timing,
 	}
 	if bounded {
 		// Only the wait is bounded: a long evaluation would be done twice.
@@ -167,6 +168,7 @@ func (o *localRead) tryHere() {
 	case errors.Is(err, errAskAgain), passes(err): // a piece on another node is refused only when it is read
 		o.askS(false)
 	case errors.Is(err, errNoRoom):
+		o.plan.timing.Enter(stages.Queue)
 		o.r.whenRoom(o.plan.share, func(err error) {
 			if err != nil {
 				o.finish(err)
@@ -182,6 +184,7 @@ func (o *localRead) tryHere() {
 // evaluate serves the read; errAskAgain when this node cannot. With c it reads an older state if
 // remote replicas are behind the frontier.
 func (o *localRead) evaluate(c Confirmer) error {
+	o.plan.timing.Enter(stages.Read)
 	p, ok := o.r.localPoint(o.plan.spans)
 	dir := o.r.dir.Load()
 	if !ok || dir == nil {

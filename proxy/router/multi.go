@@ -10,6 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/txn"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // multi drives one attempt of a transaction over several ranges: it performs
@@ -33,6 +34,7 @@ type multi struct {
 
 // coordinate begins an attempt.
 func (o *write) coordinate() {
+	o.req.Stages.Enter(stages.Queue)
 	parts, pieces := o.dir.participants(o.spans)
 	m := &multi{
 		o:        o,
@@ -117,6 +119,7 @@ func (m *multi) perform(a txn.Action) {
 	case txn.ActCommit:
 		// The transaction has its latches: to refuse it now would help nobody.
 		m.o.hold(true)
+		m.o.req.Stages.Enter(stages.Replication)
 		a.Commit.Permit = m.o.req.Permit
 		spans := m.spans
 		m.spans = 0
@@ -248,6 +251,7 @@ func from(key []byte, spans []mvcc.Access) (out []mvcc.Access) {
 
 // evaluate runs on Exec's goroutine, on the committed values under the latches.
 func (m *multi) evaluate() {
+	m.o.req.Stages.Enter(stages.Read)
 	steps, err := m.evaluateLatched()
 	retry := passes(err) || m.o.revoke != nil || errors.Is(err, errManySpans) || errors.Is(err, errAskAgain)
 	m.step(func() []txn.Action { return m.coord.Evaluated(steps, err, retry) })

@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // Exec runs f, which may take its time: on the goroutine that waits for the
@@ -68,6 +69,8 @@ type read struct {
 	noView bool
 	// share: see readPlan.
 	share *Share
+	// timing may be nil.
+	timing *stages.Record
 	// leases are asked about (Point.leaseExists).
 	leases []int64
 	// done is called once, unless the read is cancelled.
@@ -160,6 +163,7 @@ func (o *read) begin() {
 		o.again(attempt)
 		return
 	}
+	o.timing.Enter(stages.Grant)
 	o.pieces = o.dir.Pieces(o.spans)
 	done := func(a *placementpb.QueryAnswer, err error) { o.answered(attempt, a, err) }
 	try := o.call.begin()
@@ -192,6 +196,7 @@ func (o *read) again(attempt int) {
 	o.stopNudgeLocked()
 	dir := o.dir
 	o.mu.Unlock()
+	o.timing.Enter(stages.Queue)
 	o.r.counters.readRetries.Add(1)
 	o.r.retryLater(dir, attempt+1, o.begin)
 }
@@ -206,6 +211,7 @@ func (o *read) waitForRoom(attempt int) {
 	o.mu.attempt++
 	o.stopNudgeLocked()
 	o.mu.Unlock()
+	o.timing.Enter(stages.Queue)
 	o.r.whenRoom(o.share, func(err error) {
 		if err != nil {
 			o.finish(err)
@@ -278,6 +284,7 @@ func (o *read) await(attempt int) {
 	}
 	o.mu.resolved, o.mu.left = make([]bool, len(o.pieces)), len(o.pieces)
 	o.mu.Unlock()
+	o.timing.Enter(stages.Apply)
 	for i, p := range o.pieces {
 		o.r.cfg.Ranges.Await(p.RangeID, p.Epoch, p.Resolve, func(err error) { o.resolved(attempt, i, err) })
 	}
@@ -369,6 +376,7 @@ func (o *read) evaluate(attempt int) {
 	if !o.current(attempt) {
 		return
 	}
+	o.timing.Enter(stages.Read)
 	o.share.again()
 	var v mvcc.OpenView
 	if !o.noView {

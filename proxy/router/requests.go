@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // Start begins a request and returns how to leave it. done is called once, unless
@@ -63,6 +64,7 @@ func (r *Router) startQuery(req *mvcc.Request, share *Share, exec Exec, done fun
 	if req.Range != nil {
 		plan = planRange(req, share, &res)
 	}
+	plan.timing = req.Stages
 	return r.startRead(plan, exec, func(err error) {
 		if err != nil {
 			res = nil
@@ -77,6 +79,10 @@ func (r *Router) startQuery(req *mvcc.Request, share *Share, exec Exec, done fun
 // an error it is nil.
 func (r *Router) DoShared(ctx context.Context, req *mvcc.Request) (*mvcc.Result, *Share, error) {
 	share := r.cfg.Responses.NewShare()
+	if timing := stages.From(ctx); timing != nil {
+		req.Stages = timing
+		defer timing.Leave()
+	}
 	res, err := wait(ctx, r, !req.IsReadOnly(), func(exec Exec, done func(*mvcc.Result, error)) func() {
 		return r.start(req, share, exec, done)
 	})
@@ -242,6 +248,8 @@ type readPlan struct {
 	// little.
 	share *Share
 	eval  func(Point, mvcc.OpenView, []rangepb.Piece) error
+	// timing may be nil.
+	timing *stages.Record
 }
 
 // startRead begins a read. eval runs through exec, again when the read starts
@@ -252,13 +260,15 @@ func (r *Router) startRead(plan readPlan, exec Exec, done func(error)) (cancel f
 		o.start()
 		return o.cancel
 	}
-	o := &read{r: r, spans: plan.spans, rev: plan.rev, permit: plan.permit, exec: exec, noView: plan.noView, share: plan.share, eval: plan.eval, done: done}
+	o := &read{r: r, spans: plan.spans, rev: plan.rev, permit: plan.permit, exec: exec, noView: plan.noView, share: plan.share, eval: plan.eval, timing: plan.timing, done: done}
 	o.begin()
 	return o.cancel
 }
 
 // readAt runs a read and waits for it; eval runs on this goroutine.
 func (r *Router) readAt(ctx context.Context, plan readPlan) error {
+	plan.timing = stages.From(ctx)
+	defer plan.timing.Leave()
 	_, err := wait(ctx, r, false, func(exec Exec, done func(struct{}, error)) func() {
 		return r.startRead(plan, exec, func(err error) { done(struct{}{}, err) })
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/txn"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // revoke is the end of a lease, or of several that have expired, as a write (R8):
@@ -103,8 +104,11 @@ func (l Leasing) newRevoke(rv *revoke, permit uint64, exec Exec, done func(error
 // if there are any (etcd/L3). check, if any, is given all its keys, to which none is
 // added any more; its error ends the request, and the lease lives on.
 func (l Leasing) Revoke(ctx context.Context, permit uint64, lease int64, check func(keys [][]byte) error) error {
+	timing := stages.From(ctx)
+	defer timing.Leave()
 	_, err := wait(ctx, l.r, true, func(exec Exec, done func(struct{}, error)) func() {
 		o, leave := l.newRevoke(&revoke{leases: []int64{lease}, check: check}, permit, exec, func(err error) { done(struct{}{}, err) })
+		o.req.Stages = timing
 		o.begin()
 		return leave
 	})
@@ -298,6 +302,7 @@ func (d *Directory) keyAccesses(keys [][]byte, few int64) (out []mvcc.Access) {
 
 // commitRevoke ends leases to which nothing is attached.
 func (o *write) commitRevoke() {
+	o.req.Stages.Enter(stages.Replication)
 	owner := o.newOwner()
 	if owner == nil {
 		return // the write was left meanwhile, and the leases are open

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // errManySpans: a request would delete spans, and as many as there may be are not
@@ -56,6 +57,7 @@ func (o *write) waitForSpans() {
 	case o.waited >= o.r.cfg.RequestTimeout/2:
 		o.finish(nil, fmt.Errorf("%w (%w)", ErrTooManyRequests, errManySpans))
 	default:
+		o.req.Stages.Enter(stages.Queue)
 		o.waited += spansPause
 		o.r.cfg.After(spansPause, func() {
 			if o.r.roomForSpans(o.r.spansUnderWay.Load()) {

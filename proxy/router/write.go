@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // write is one request that may change something:
@@ -156,6 +157,7 @@ func (o *write) begin() {
 	o.mu.multi, o.mu.read = nil, nil
 	o.dir = o.r.dir.Load()
 	o.mu.Unlock()
+	o.req.Stages.Enter(stages.Queue)
 
 	if o.dir == nil {
 		o.again(nil)
@@ -202,6 +204,7 @@ func (o *write) env() mvcc.Env {
 
 // again starts over: with the newer directory, or after a backoff.
 func (o *write) again(err error) {
+	o.req.Stages.Enter(stages.Queue)
 	var re *rangepb.Error
 	if errors.As(err, &re) {
 		o.r.learn(re.Descriptors)
@@ -232,6 +235,7 @@ func (o *write) takeTurn() {
 
 // waitForRoom starts over when there is room for the response.
 func (o *write) waitForRoom() {
+	o.req.Stages.Enter(stages.Queue)
 	o.r.whenRoom(o.share, func(err error) {
 		if err != nil {
 			o.finish(nil, err)
@@ -346,6 +350,7 @@ func (o *write) startRead(rd *read) {
 	}
 	o.mu.multi, o.mu.read = nil, rd
 	o.mu.Unlock()
+	rd.timing = o.req.Stages
 	rd.begin()
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 const (
@@ -96,7 +97,9 @@ func (h *Host) prefetchQueued(t *background.Task) {
 		if !ok {
 			return
 		}
+		j.write.Req.Stages.Enter(stages.Read)
 		h.readAhead(j)
+		j.write.Req.Stages.Enter(stages.Queue)
 		h.Store.Post(j.rangeID, j.write)
 	}
 }

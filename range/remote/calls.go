@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // The calls in this file wait for a replica. Each has a Start form that does not block, which the
@@ -40,11 +41,12 @@ type WriteResult struct {
 	rangeID uint64
 	res     *mvcc.Result
 	a       rangepb.WriteAnswer
+	timing  *stages.Record
 }
 
 // Encode returns the answer as a message.
 func (w WriteResult) Encode() (*rangepb.WriteResponse, error) {
-	out := &rangepb.WriteResponse{}
+	out := &rangepb.WriteResponse{Stages: w.timing.Report()}
 	if err := rangewire.AppendAnswer(out, w.res, w.a, w.rangeID); err != nil {
 		return nil, status.Errorf(codes.Internal, "answer of a write: %v", err)
 	}
@@ -57,7 +59,8 @@ func (s *Server) StartWrite(m *rangepb.WriteRequest, done func(WriteResult)) err
 	if err := s.checkWrite(m); err != nil {
 		return err
 	}
-	if err := s.submit(m, func(res *mvcc.Result, a rangepb.WriteAnswer) { done(WriteResult{id, res, a}) }); err != nil {
+	timing := stages.New(s.cfg.Clock)
+	if err := s.submit(m, timing, func(res *mvcc.Result, a rangepb.WriteAnswer) { done(WriteResult{id, res, a, timing}) }); err != nil {
 		return malformed(err)
 	}
 	return nil

@@ -6,13 +6,14 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // Delegated runs whole requests for other nodes: router.Delegated. No method blocks.
 type Delegated interface {
 	Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer))
 	AnswerNoEffect(req *mvcc.Request, done func(*mvcc.Result, rangepb.WriteAnswer))
-	Revoke(permit uint64, lease int64, done func(rangepb.WriteAnswer))
+	Revoke(permit uint64, lease int64, timing *stages.Record, done func(rangepb.WriteAnswer))
 }
 
 // AcceptDelegation makes the server take delegated requests. It must be called before the server
@@ -29,14 +30,16 @@ func (s *Server) checkWrite(m *rangepb.WriteRequest) error {
 
 // submit gives a write to its range's leader, or a delegated request to the router. It either
 // returns why the message is malformed, or calls done once.
-func (s *Server) submit(m *rangepb.WriteRequest, done func(*mvcc.Result, rangepb.WriteAnswer)) error {
+func (s *Server) submit(m *rangepb.WriteRequest, timing *stages.Record, done func(*mvcc.Result, rangepb.WriteAnswer)) error {
+	timing.Enter(stages.Queue)
 	if m.GetDelegated() {
-		return s.submitDelegated(m, done)
+		return s.submitDelegated(m, timing, done)
 	}
 	req, err := rangewire.WriteOf(m)
 	if err != nil {
 		return err
 	}
+	req.Stages = timing
 	answered := done
 	if m.GetAnswerNoEffect() && s.delegated != nil {
 		answered = func(res *mvcc.Result, a rangepb.WriteAnswer) {
@@ -51,14 +54,14 @@ func (s *Server) submit(m *rangepb.WriteRequest, done func(*mvcc.Result, rangepb
 	return nil
 }
 
-func (s *Server) submitDelegated(m *rangepb.WriteRequest, done func(*mvcc.Result, rangepb.WriteAnswer)) error {
+func (s *Server) submitDelegated(m *rangepb.WriteRequest, timing *stages.Record, done func(*mvcc.Result, rangepb.WriteAnswer)) error {
 	if s.delegated == nil {
 		return fmt.Errorf("%w: this node takes no delegated requests", rangewire.ErrMalformed)
 	}
 	decode := rangewire.WriteOf
 	switch b := m.GetRequest().(type) {
 	case *rangepb.WriteRequest_RevokeLease:
-		s.delegated.Revoke(m.GetPermit(), b.RevokeLease, func(a rangepb.WriteAnswer) { done(nil, a) })
+		s.delegated.Revoke(m.GetPermit(), b.RevokeLease, timing, func(a rangepb.WriteAnswer) { done(nil, a) })
 		return nil
 	case *rangepb.WriteRequest_Range:
 		decode = rangewire.GetOf
@@ -67,6 +70,7 @@ func (s *Server) submitDelegated(m *rangepb.WriteRequest, done func(*mvcc.Result
 	if err != nil {
 		return err
 	}
+	req.Stages = timing
 	s.delegated.Run(req, done)
 	return nil
 }

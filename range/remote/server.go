@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // Ranges are the ranges of this node: range/host. The rules are those of the methods of
@@ -65,6 +66,8 @@ type Config struct {
 	Ranges    Ranges
 	// Transfer has this node's replica hand a range over: host.Leaders.Transfer.
 	Transfer func(rangeID, node uint64, done func(error))
+	// Clock times the stages of writes for their senders. nil: they are not reported.
+	Clock stages.Clock
 }
 
 // Server serves the ranges of a node to others.

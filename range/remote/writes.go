@@ -10,6 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proto/rangewire"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // answeredWrite is an answer that is not encoded yet: the workers that give it do not do
@@ -19,6 +20,7 @@ type answeredWrite struct {
 	res             *mvcc.Result
 	a               rangepb.WriteAnswer
 	malformed       string
+	timing          *stages.Record
 }
 
 // answers are those of one stream of writes that wait to be sent.
@@ -67,7 +69,7 @@ func (q *answers) send(ctx context.Context, g grpc.BidiStreamingServer[rangepb.W
 		for _, x := range q.take() {
 			m := &rangepb.NumberedAnswer{Number: x.number, Malformed: x.malformed}
 			if x.malformed == "" {
-				m.Answer = &rangepb.WriteResponse{}
+				m.Answer = &rangepb.WriteResponse{Stages: x.timing.Report()}
 				if err := rangewire.AppendAnswer(m.Answer, x.res, x.a, x.rangeID); err != nil {
 					m.Malformed = "answer of a write: " + err.Error()
 				}
@@ -110,9 +112,10 @@ func (s *Server) Writes(g grpc.BidiStreamingServer[rangepb.WritesRequest, rangep
 			if err := s.checkWrite(m); err != nil {
 				return err
 			}
-			x := answeredWrite{number: w.GetNumber(), rangeID: m.GetRangeId()}
-			if err := s.submit(m, func(res *mvcc.Result, a rangepb.WriteAnswer) {
+			x := answeredWrite{number: w.GetNumber(), rangeID: m.GetRangeId(), timing: stages.New(s.cfg.Clock)}
+			if err := s.submit(m, x.timing, func(res *mvcc.Result, a rangepb.WriteAnswer) {
 				x := x
+				x.timing.Leave()
 				x.res, x.a = res, a
 				q.add(x)
 			}); err != nil {

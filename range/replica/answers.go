@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // answers is what the leader has to say, and to whom, once an outcome is visible:
@@ -92,8 +93,10 @@ func (l *leader) say(a *answers) {
 			l.distrust("a command was refused at apply")
 		}
 	}
+	var now stages.Stamp
 	for i := range a.writes {
 		w := &a.writes[i]
+		w.request.timing().LeaveAt(&now)
 		if w.err != nil {
 			l.requests.finish(w.request, nil, rangepb.WriteAnswer{Err: w.err})
 			continue

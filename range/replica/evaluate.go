@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/shortage"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // evaluate evaluates free writes on the log plus the queue and asks the sequencer for
@@ -61,6 +62,9 @@ func (l *leader) requestGrant(q *request, weight int64, effects int) {
 
 // evaluateWrite gives a write its effects, or else answers it and returns false.
 func (l *leader) evaluateWrite(view mvcc.View, q *request) bool {
+	if q.write.Req.Put == nil { // a put reads too little to be worth a reading of the clock
+		q.timing().Enter(stages.Read)
+	}
 	l.budget = mvcc.Budget{Rows: int64(l.limits.MaxEvaluationRows), Bytes: int64(l.limits.MaxEvaluationBytes), Deletes: int64(l.limits.MaxDeletedKeys)}
 	res, err := mvcc.Evaluate(view, q.write.Req, mvcc.Env{Budget: &l.budget})
 	switch {

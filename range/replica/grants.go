@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/stages"
 )
 
 // grantQueue holds the writes of a leadership that wait for a revision, in the
@@ -62,6 +63,7 @@ func (g *grantQueue) ask(send func(*placementpb.GrantRequest)) {
 		return
 	}
 	all := g.queue.all()
+	var now stages.Stamp
 	for batch := all[len(all)-g.unasked:]; len(batch) > 0; {
 		n, permit := 1, batch[0].write.Req.Permit
 		for n < len(batch) && batch[n].write.Req.Permit == permit {
@@ -69,6 +71,7 @@ func (g *grantQueue) ask(send func(*placementpb.GrantRequest)) {
 		}
 		r := &placementpb.GrantRequest{Seq: batch[0].seq, Count: uint32(n), Permit: permit}
 		for i, q := range batch[:n] {
+			q.timing().EnterAt(stages.Grant, &now)
 			before := len(r.Leases)
 			r.Leases = appendLeases(r.Leases, q)
 			for range r.Leases[before:] {
@@ -113,6 +116,7 @@ func (l *leader) handleGrant(g *placementpb.Grant) {
 		return
 	}
 	next, refusals := g.First, g.Refusals
+	var now stages.Stamp
 	for i := range g.Count {
 		seq := g.Seq + uint64(i)
 		q, ok := l.grants.take(seq)
@@ -151,6 +155,7 @@ func (l *leader) handleGrant(g *placementpb.Grant) {
 			continue
 		}
 		q.stage = stageGranted
+		q.timing().EnterAt(stages.Replication, &now)
 		l.proposals.stage(command{kind: commandWrite, revision: rev}, proposed{request: q})
 		l.requests.conflicts.leave(&q.ticket)
 	}

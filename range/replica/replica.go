@@ -238,6 +238,7 @@ func (r *Replica) Flush(b *pebble.Batch, round Round) {
 
 // advance gives raft its turn.
 func (r *Replica) advance(b *pebble.Batch, round Round) {
+	began := r.leader.proposals.stamp()
 	work, err := r.raft.Advance(b, round)
 	if err != nil {
 		r.fail(err)
@@ -261,6 +262,7 @@ func (r *Replica) advance(b *pebble.Batch, round Round) {
 		r.fail(err)
 		return
 	}
+	a.applying(began)
 	round.OnCommitted(func() {
 		r.group.BatchCommitted()
 		r.committed(&o, &a)
