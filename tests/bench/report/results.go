@@ -24,6 +24,8 @@ type record struct {
 	Caveats []string          `json:"caveats,omitempty"`
 	Figures map[string]figure `json:"figures,omitempty"`
 	Soak    *soak             `json:"soak,omitempty"`
+	// Isolation replaces Figures in the sections of that program.
+	Isolation *isolation `json:"isolation,omitempty"`
 
 	// A figure of an earlier build is text, with the commit that published it.
 	Title  string `json:"title,omitempty"`
@@ -59,7 +61,10 @@ var drifting = []column{
 // output is what the page needs of the JSON that the programs write.
 type output struct {
 	Machine *harness.Machine
-	Options struct{ Members int }
+	Options struct {
+		Members          int
+		MemoryLimitBytes float64
+	}
 	Results []measurement
 }
 
@@ -70,6 +75,10 @@ type measurement struct {
 	Operations, Seconds, ServerMicros, P99Millis, PeakMiB float64
 	WrittenBytes                                          float64
 	Extra                                                 map[string]float64
+	// These are from isolation.
+	P50Millis  float64
+	LeasesLost int
+	Loads      []neighbour
 	// Value is from roundtrips, and the rest from kube.
 	Value                       float64
 	HighestRate, RestartSeconds float64
@@ -107,6 +116,9 @@ func (s *section) extract(out output, into *record) error {
 	}
 	if s.id == soakID {
 		return extractSoak(out, into)
+	}
+	if s.id == isolationID || s.id == memoryLimitID {
+		return s.extractIsolation(out, into)
 	}
 	var errs []error
 	for _, m := range out.Results {
@@ -202,6 +214,9 @@ func (all results) of(id string) record {
 func (r record) size() int {
 	if r.Soak != nil {
 		return len(r.Soak.Drift)
+	}
+	if r.Isolation != nil {
+		return len(r.Isolation.Runs)
 	}
 	return len(r.Figures)
 }

@@ -82,9 +82,10 @@ func writeLoad(rateTarget, cpuTarget float64) []column {
 }
 
 const (
-	soakID     = "soak"
-	quickKube  = "-size 8MB -common 50 -compact-every 1s -duration 2s -settle 1s"
-	quickLoads = "-rounds 1 -keys 1000 -ops 1000 -one-ops 500 -watch-puts 50 -turns 1 -settle 0"
+	soakID          = "soak"
+	quickKube       = "-size 8MB -common 50 -compact-every 1s -duration 2s -settle 1s"
+	quickLoads      = "-rounds 1 -keys 1000 -ops 1000 -one-ops 500 -watch-puts 50 -turns 1 -settle 0"
+	quickNeighbours = "-duration 1s -warmup 200ms -compact-every 300ms -list-size 3MB -writers 3 -listers 2 -pagers 2 -putters 4 -watchers 40 -watch-conns 4"
 )
 
 // sections run in this order.
@@ -176,6 +177,14 @@ var sections = []section{
 	{
 		id: soakID, title: "Soak", program: "kube", limit: 90 * time.Minute, optional: true,
 		args: "-size 30GB -soak 30m -common 500 -compact-every 5m", quick: quickKube + " -soak 12s -report-every 2s",
+	},
+	{
+		id: isolationID, title: "Isolation", program: "isolation", limit: 20 * time.Minute, optional: true, members: 3,
+		args: "-baseline bin/releases/740263f/hawser", quick: quickNeighbours,
+	},
+	{
+		id: memoryLimitID, title: "Memory limit", program: "isolation", limit: 20 * time.Minute, optional: true, members: 3,
+		args: "-memory -memory-limit-bytes 512MiB", quick: quickNeighbours,
 	},
 	// The page has these only if they were recorded.
 	{

@@ -1,0 +1,187 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+const (
+	isolationID   = "isolation"
+	memoryLimitID = "memory-limit"
+)
+
+// isolation is what the page needs of the output of tests/bench/isolation.
+type isolation struct {
+	LimitMiB float64    `json:"limitMiB,omitempty"`
+	Runs     []scenario `json:"runs"`
+}
+
+// scenario is the quiet client beside some loads, on one target.
+type scenario struct {
+	Work         string      `json:"work"`
+	Target       string      `json:"target"`
+	Seconds      float64     `json:"seconds"`
+	P50Millis    float64     `json:"p50Millis"`
+	P99Millis    float64     `json:"p99Millis"`
+	Errors       int         `json:"errors"`
+	LeasesLost   int         `json:"leasesLost"`
+	PeakMiB      float64     `json:"peakMiB"`
+	ServerMicros float64     `json:"serverMicros"`
+	Loads        []neighbour `json:"loads,omitempty"`
+}
+
+// neighbour has the outcomes of a load's calls. Failures counts them by message.
+type neighbour struct {
+	Name       string         `json:"name"`
+	Operations float64        `json:"operations"`
+	Bytes      float64        `json:"bytes"`
+	Failures   map[string]int `json:"failures,omitempty"`
+}
+
+var (
+	isolationTargets = []string{"etcd", "baseline", "hawser"}
+	// isolationWorks are in the order of the tables. The last has no quiet client.
+	isolationWorks  = []string{"alone", "bulk", "bulk2", "list", "storm", "puts"}
+	neighbourLabels = map[string]string{
+		"alone": "none", "bulk": "64 bulk writers", "bulk2": "2 bulk writers", "list": "16 unlimited listers",
+		"pages": "16 paginated listers", "storm": "reconnect storm", "compact": "compaction",
+	}
+)
+
+func (s *section) extractIsolation(out output, into *record) error {
+	found := &isolation{LimitMiB: out.Options.MemoryLimitBytes / mebibyte}
+	var errs []error
+	for _, m := range out.Results {
+		if m.Failure != "" {
+			errs = append(errs, fmt.Errorf("%s failed on %s", m.Work, m.Target))
+		}
+		if m.Seconds > 0 {
+			found.Runs = append(found.Runs, scenario{
+				m.Work, m.Target, hundredths(m.Seconds), hundredths(m.P50Millis), hundredths(m.P99Millis),
+				m.Errors, m.LeasesLost, hundredths(m.PeakMiB), hundredths(m.ServerMicros), m.Loads,
+			})
+		}
+	}
+	into.Isolation = found
+	works, targets := isolationWorks, isolationTargets
+	if s.id == memoryLimitID {
+		works, targets = []string{"all"}, []string{"hawser"}
+	}
+	for _, work := range works {
+		for _, target := range targets {
+			if found.of(work, target).Seconds == 0 {
+				errs = append(errs, fmt.Errorf("%s was not measured on %s", work, target))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// of returns an empty scenario if there is none. all may be nil.
+func (all *isolation) of(work, target string) scenario {
+	if all != nil {
+		if i := slices.IndexFunc(all.Runs, func(s scenario) bool { return s.Work == work && s.Target == target }); i >= 0 {
+			return all.Runs[i]
+		}
+	}
+	return scenario{}
+}
+
+// rate is that of the first load.
+func (s scenario) rate() float64 {
+	if len(s.Loads) == 0 {
+		return 0
+	}
+	return divide(s.Loads[0].Operations, s.Seconds)
+}
+
+// cells renders a load's throughput, rejections and other errors.
+func (n neighbour) cells(seconds float64) string {
+	throughput := fmt.Sprintf("%.1f MB/s", n.Bytes/1e6/seconds)
+	switch n.Name {
+	case "storm":
+		throughput = fmt.Sprintf("%.0f watchers/s", n.Operations/seconds)
+	case "compact":
+		throughput = fmt.Sprintf("%.0f in total", n.Operations)
+	}
+	var rejections, others int
+	for message, count := range n.Failures {
+		if strings.Contains(message, "too many requests") {
+			rejections += count
+		} else {
+			others += count
+		}
+	}
+	return fmt.Sprintf("%s | %d | %d", throughput, rejections, others)
+}
+
+// against renders value/base with its target, which is a lower bound if higher is set.
+func against(value, base, target float64, higher bool) string {
+	if base == 0 {
+		return notMeasured
+	}
+	c := cell{column: column{quantity{higher: higher}, target}, figure: figure{base, value, max(value/base, 1e-9)}}
+	return fmt.Sprintf("%s (%s)", c.plainRatio(), c.goal())
+}
+
+// Isolation renders the figures of each scenario and target, and Hawser's ratios.
+func (p *page) Isolation() string {
+	all := p.results.of(isolationID).Isolation
+	text := fmt.Sprintf("`%s`%s\n\n", p.Command(isolationID), p.Notes(isolationID))
+	if all == nil {
+		return text + "This is not measured yet."
+	}
+	text += "| Neighbour | Server | Put p50 | Put p99 | Failed puts | Leases lost | Neighbour's throughput | Rejected | Other errors | Peak memory of a node |\n" +
+		"|---|---|---|---|---|---|---|---|---|---|\n"
+	ratios := "| Neighbour | p50, relative to none | p99, relative to etcd | Neighbour's throughput, relative to the baseline |\n|---|---|---|---|\n"
+	for _, work := range isolationWorks[:len(isolationWorks)-1] {
+		for _, target := range isolationTargets {
+			s, load := all.of(work, target), "- | - | -"
+			if s.Seconds == 0 {
+				continue
+			}
+			if len(s.Loads) > 0 {
+				load = s.Loads[0].cells(s.Seconds)
+			}
+			text += fmt.Sprintf("| %s | %s | %.1f ms | %.1f ms | %d | %d%s | %s | %.0f MiB |\n", neighbourLabels[work], strings.Replace(target, "hawser", "Hawser", 1),
+				s.P50Millis, s.P99Millis, s.Errors, s.LeasesLost, missedIf(target == "hawser" && s.LeasesLost > 0), load, s.PeakMiB)
+		}
+		s := all.of(work, "hawser")
+		if len(s.Loads) == 0 {
+			continue
+		}
+		base, throughput := all.of(work, "baseline").rate(), notMeasured
+		if strings.HasPrefix(work, "bulk") {
+			throughput = against(s.rate(), base, 0.7, true)
+		} else if base > 0 {
+			throughput = fmt.Sprintf("%.2fx", s.rate()/base)
+		}
+		ratios += fmt.Sprintf("| %s | %s | %s | %s |\n", neighbourLabels[work],
+			against(s.P50Millis, all.of("alone", "hawser").P50Millis, 10, false), against(s.P99Millis, all.of(work, "etcd").P99Millis, 0.2, false), throughput)
+	}
+	puts, base, cost := all.of("puts", "hawser"), all.of("puts", "baseline"), notMeasured
+	if puts.ServerMicros > 0 && base.ServerMicros > 0 {
+		cost = fmt.Sprintf("%.0f µs against %.0f µs, or %s, at %.0f puts/s against %.0f",
+			puts.ServerMicros, base.ServerMicros, against(puts.ServerMicros, base.ServerMicros, 1.03, false), puts.rate(), base.rate())
+	}
+	return text + "\nHawser's ratios, with their targets:\n\n" + ratios + "\nCPU per put of 256 B from 64 clients, relative to the baseline: " + cost + "."
+}
+
+// MemoryLimit renders the run of all loads under a memory limit.
+func (p *page) MemoryLimit() string {
+	all := p.results.of(memoryLimitID).Isolation
+	text := fmt.Sprintf("`%s`%s\n\n", p.Command(memoryLimitID), p.Notes(memoryLimitID))
+	s := all.of("all", "hawser")
+	if s.Seconds == 0 {
+		return text + "This is not measured yet."
+	}
+	text += fmt.Sprintf("In %.0f s, the peak resident memory of a node was %.0f MiB (under %.0f MiB%s). The quiet client's puts had a p50 of %.1f ms and a p99 of %.1f ms. Failed puts: %d. Leases lost: %d%s.\n\n",
+		s.Seconds, s.PeakMiB, all.LimitMiB, missedIf(s.PeakMiB >= all.LimitMiB), s.P50Millis, s.P99Millis, s.Errors, s.LeasesLost, missedIf(s.LeasesLost > 0))
+	text += "| Neighbour | Throughput | Rejected | Other errors |\n|---|---|---|---|"
+	for _, n := range s.Loads {
+		text += fmt.Sprintf("\n| %s | %s |", neighbourLabels[n.Name], n.cells(s.Seconds))
+	}
+	return text
+}
