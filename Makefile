@@ -182,7 +182,7 @@ fuzz: ## every fuzz target for FUZZTIME each
 .PHONY: bench-programs
 bench-programs:
 	$(MAKE) build STATIC=$(or $(STATIC),1)
-	go build -o bin/benchmarks/ $(addprefix ./tests/bench/,. kube roundtrips report)
+	go build -o bin/benchmarks/ $(addprefix ./tests/bench/,. isolation kube roundtrips report)
 
 # With BENCH_STORES_MB or BENCHCOUNT, bench-micro follows.
 .PHONY: bench
@@ -201,6 +201,10 @@ bench-six-members: bench-programs ## the Kubernetes workload on three members an
 .PHONY: bench-soak
 bench-soak: bench-programs ## 30 minutes of the Kubernetes workload on one node with 30 GB; updates docs/benchmarks.md
 	bin/benchmarks/report -run soak $(BENCHFLAGS)
+
+.PHONY: bench-isolation
+bench-isolation: bench-programs bin/releases/740263f/hawser ## a quiet client beside heavy ones, then ten minutes under a memory limit; updates docs/benchmarks.md
+	bin/benchmarks/report -run isolation,memory-limit $(BENCHFLAGS)
 
 .PHONY: bench-micro
 bench-micro: build $(TOOLS)/.bench ## the Go benchmarks, BENCHCOUNT times each
