@@ -33,6 +33,10 @@ func lock(t testing.TB, path string) *Dir {
 	return d
 }
 
+func pathOf(f *File) string { return filepath.Join(f.location.Store.String(), f.name) }
+
+func partialOf(w *Writer) *os.File { return w.file.upload.(*partialFile).file }
+
 // timeOf is the time of a file that ends with a revision.
 func timeOf(revision int64) time.Time { return time.Unix(1000*revision, 0).UTC() }
 
@@ -140,7 +144,7 @@ func TestMissingAndForeignFiles(t *testing.T) {
 		"is missing":                os.Remove,
 		"is not a Hawser backup":    func(path string) error { return os.WriteFile(path, make([]byte, 4096), 0o600) },
 		"is not a regular file":     func(path string) error { return errors.Join(os.Remove(path), os.Mkdir(path, 0o700)) },
-		"belongs to another backup": func(path string) error { return errors.Join(os.Remove(path), os.Link(foreign.File.path, path)) },
+		"belongs to another backup": func(path string) error { return errors.Join(os.Remove(path), os.Link(pathOf(foreign.File), path)) },
 	} {
 		for sequence := range 2 {
 			dir := t.TempDir()
@@ -235,7 +239,7 @@ func TestUnfinishedFileIsIgnoredAndRemoved(t *testing.T) {
 	d := lock(t, dir)
 	w := d.NewWriter()
 	defer w.Discard()
-	check(t, errors.Join(w.Add(versionAt(2)), w.flush(), w.file.Close(), d.Close()))
+	check(t, errors.Join(w.Add(versionAt(2)), w.flush(), partialOf(w).Close(), d.Close()))
 	if _, err := List(dir); !errors.Is(err, ErrNotCovered) {
 		t.Error(err)
 	}

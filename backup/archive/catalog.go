@@ -4,9 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -62,18 +60,21 @@ type Catalog struct {
 }
 
 // List reads the summaries of all files of a directory. Errors: ErrNotCovered if it has no backup.
-func List(dir string) (*Catalog, error) {
-	chains, strays, err := scan(dir)
+func List(dir string) (*Catalog, error) { return Location{Store: directory(dir)}.List() }
+
+// List reads the summaries of all files. Errors: ErrNotCovered if there is no backup.
+func (l Location) List() (*Catalog, error) {
+	chains, strays, err := l.scan()
 	if err != nil {
 		return nil, err
 	}
-	extents, err := extentsOf(dir, chains)
+	extents, err := extentsOf(chains)
 	if err != nil {
 		return nil, err
 	}
 	c := &Catalog{Strays: strays}
 	for _, i := range rank(extents).order {
-		b, err := chains[i].load(dir)
+		b, err := chains[i].load()
 		if err != nil {
 			return nil, err
 		}
@@ -96,59 +97,73 @@ func (c *Catalog) Newest() (*Backup, error) {
 	return c.Backups[i], nil
 }
 
-// chain holds the sorted names of the files of one backup.
+// chain holds the files of one backup, sorted by name.
 type chain struct {
-	id    string
-	names []string
+	location *Location
+	id       string
+	objects  []Object
 }
 
-func scan(dir string) (chains []chain, strays []string, _ error) {
-	if info, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir() {
-		return nil, nil, fmt.Errorf("%w: %s is not a directory; give one that 'hawser backup create' wrote", ErrNotCovered, dir)
-	}
-	entries, err := os.ReadDir(dir)
+func (l *Location) scan() (chains []chain, strays []string, _ error) {
+	objects, err := l.Store.List()
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, entry := range entries {
-		name := entry.Name()
-		switch m, last := namePattern.FindStringSubmatch(name), len(chains)-1; {
+	for _, o := range objects {
+		switch m, last := namePattern.FindStringSubmatch(o.Name), len(chains)-1; {
 		case m != nil && last >= 0 && chains[last].id == m[1]:
-			chains[last].names = append(chains[last].names, name)
+			chains[last].objects = append(chains[last].objects, o)
 		case m != nil:
-			chains = append(chains, chain{m[1], []string{name}})
-		case strings.HasSuffix(name, suffix) && !strings.HasPrefix(name, "."):
-			strays = append(strays, name)
+			chains = append(chains, chain{l, m[1], []Object{o}})
+		case strings.HasSuffix(o.Name, suffix) && !strings.HasPrefix(o.Name, "."):
+			strays = append(strays, o.Name)
 		}
 	}
 	if len(chains) == 0 {
-		return nil, nil, fmt.Errorf("%w in %s; give a directory that 'hawser backup create' wrote", ErrNotCovered, dir)
+		return nil, nil, fmt.Errorf("%w in %s; give a location that 'hawser backup create' wrote", ErrNotCovered, l.Store)
 	}
 	return chains, strays, nil
 }
 
-func (c chain) load(dir string) (*Backup, error) {
+// readWindow files are read before the first of them is checked.
+const readWindow = 64
+
+// each calls read for each number below n, concurrently if the store asks for that.
+func (l *Location) each(n int, read func(i int)) {
+	if store, ok := l.Store.(Concurrent); ok {
+		store.Each(n, read)
+		return
+	}
+	for i := range n {
+		read(i)
+	}
+}
+
+func (c chain) load() (*Backup, error) {
 	b := &Backup{ID: c.id}
-	for sequence, name := range c.names {
-		if want := fileName(c.id, sequence); name != want {
-			b.Problem = damaged(want, "is missing; if the directory is being synced, wait until that has finished")
-			break
+	files, errs := make([]*File, readWindow), make([]error, readWindow)
+	for objects := range slices.Chunk(c.objects, readWindow) {
+		c.location.each(len(objects), func(i int) { files[i], errs[i] = c.location.readSummary(objects[i]) })
+		for i, o := range objects {
+			f, err, sequence := files[i], errs[i], len(b.Files)
+			if want := fileName(c.id, sequence); o.Name != want {
+				err = damaged(want, "is missing; if the directory is being synced, wait until that has finished")
+			} else if err == nil && (f.Name() != o.Name || sequence > 0 && !f.follows(b.Last())) {
+				err = f.damaged("belongs to another backup, or does not follow the file before it")
+			}
+			if errors.Is(err, ErrDamaged) {
+				b.Problem = err
+				return b, nil
+			} else if err != nil {
+				return nil, err
+			}
+			b.Files = append(b.Files, f)
 		}
-		f, err := readSummary(filepath.Join(dir, name))
-		if err == nil && (f.Name() != name || sequence > 0 && !f.follows(b.Last())) {
-			err = f.damaged("belongs to another backup, or does not follow the file before it")
-		}
-		if errors.Is(err, ErrDamaged) {
-			b.Problem = err
-			break
-		} else if err != nil {
-			return nil, err
-		}
-		b.Files = append(b.Files, f)
 	}
 	return b, nil
 }
 
 func (f *File) follows(parent *File) bool {
-	return bytes.Equal(f.Parent, parent.digest) && f.After == parent.Revision && f.ClusterID == parent.ClusterID
+	return bytes.Equal(f.Parent, parent.digest) && bytes.Equal(f.Recipients, parent.Recipients) &&
+		f.After == parent.Revision && f.ClusterID == parent.ClusterID
 }

@@ -1,94 +1,91 @@
 package archive
 
 import (
-	"cmp"
+	"bytes"
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
+	"io"
 	"slices"
 )
 
 // maxBackupNumber fills the digits that an ID has for it.
 const maxBackupNumber = 999_999
 
-// ErrBusy means that another process writes to the directory.
-var ErrBusy = errors.New("another process is writing a backup to this directory; wait for it, or use another directory")
+// ErrBusy means that another process writes to the location.
+var ErrBusy = errors.New("another process is writing a backup to this location; wait for it, or use another location")
 
-// Dir is a backup directory that is locked for writing.
+// Dir is a location that is locked for writing.
 type Dir struct {
-	path   string
-	handle *os.File
-	// partialPrefix starts the names of this writer's unfinished files.
-	partialPrefix string
+	location *Location
+	session  Session
 }
 
-// Lock creates the directory if needed, locks it and removes the remains of interrupted writers.
-func Lock(path string) (*Dir, error) {
-	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, err
-	}
-	handle, err := os.Open(path)
+// Lock creates a directory if needed, locks it and removes the remains of interrupted writers.
+func Lock(path string) (*Dir, error) { return Location{Store: directory(path)}.Lock() }
+
+// Lock locks the location and removes the remains of interrupted writers. Errors: ErrBusy.
+func (l Location) Lock() (*Dir, error) {
+	session, err := l.Store.Lock()
 	if err != nil {
 		return nil, err
 	}
-	d := &Dir{path: path, handle: handle}
-	locked, err := lockExclusive(handle)
-	if err == nil {
-		scope := rand.Text() // Without a lock, no other writer is known to have ended.
-		if locked {
-			scope = cmp.Or(lockScope(handle), scope)
-		}
-		d.partialPrefix = partialPrefixOf(scope)
-		err = d.removeAbandoned(true)
-	}
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("%s: %w", path, err), d.Close())
-	}
-	return d, nil
+	return &Dir{location: &l, session: session}, nil
 }
 
-// Close unlocks the directory.
-func (d *Dir) Close() error { return d.handle.Close() }
+// Close unlocks the location.
+func (d *Dir) Close() error { return d.session.Close() }
 
 // Head returns the end of the newest backup. If that is ambiguous it takes the candidate with the
 // highest ID, so that a backup which was started because of the ambiguity is continued. It checks
-// the summaries and states of the files, but does not read their versions. Errors: ErrNotCovered if
-// there is no backup, ErrDamaged.
+// the summaries and states of the files, but does not read their versions, and decrypts nothing.
+// Errors: ErrNotCovered if there is no backup, ErrDamaged.
 func (d *Dir) Head() (*Head, error) {
-	chains, _, err := scan(d.path)
+	chains, _, err := d.location.scan()
 	if err != nil {
 		return nil, err
 	}
-	extents, err := extentsOf(d.path, chains)
+	extents, err := extentsOf(chains)
 	if err != nil {
 		return nil, err
 	}
-	b, err := chains[slices.Max(rank(extents).leading)].load(d.path)
+	b, err := chains[slices.Max(rank(extents).leading)].load()
 	if err != nil {
 		return nil, err
 	}
 	if b.Problem != nil {
 		return nil, b.Problem
 	}
-	state, _, err := b.End().State()
-	if err != nil {
-		return nil, err
+	var state State
+	for _, f := range b.Files {
+		if _, err := f.applyPublicState(&state); err != nil {
+			return nil, err
+		}
 	}
 	return &Head{File: b.Last(), State: state, Started: b.Files[0].Time}, nil
 }
 
-// Holds reports whether the first and the last file of a backup still exist.
+// Holds reports whether the first and the last file of a backup still exist. During an outage it
+// assumes so.
 func (d *Dir) Holds(h *Head) bool {
-	_, first := os.Stat(filepath.Join(d.path, fileName(h.File.Backup, 0)))
-	_, last := os.Stat(h.File.path)
-	return first == nil && last == nil
+	for _, name := range []string{fileName(h.File.Backup, 0), h.File.Name()} {
+		r, err := d.location.Store.Open(name, 0, 1)
+		if err != nil {
+			return errors.Is(err, ErrUnavailable)
+		}
+		_ = r.Close()
+	}
+	return true
+}
+
+// SameRecipients reports whether a backup is encrypted as new files are. Only then can it be
+// continued.
+func (d *Dir) SameRecipients(h *Head) bool {
+	return bytes.Equal(h.File.Recipients, d.location.Recipients.digest)
 }
 
 func (d *Dir) newID() (string, error) {
-	chains, _, err := scan(d.path)
+	chains, _, err := d.location.scan()
 	if err != nil && !errors.Is(err, ErrNotCovered) {
 		return "", err
 	}
@@ -97,27 +94,13 @@ func (d *Dir) newID() (string, error) {
 		number = numberOf(chains[len(chains)-1].id)
 	}
 	if number == maxBackupNumber {
-		return "", fmt.Errorf("%s has no backup numbers left; use another directory", d.path)
+		return "", fmt.Errorf("%s has no backup numbers left; use another directory", d.location.Store)
+	}
+	source := d.location.Random
+	if source == nil {
+		source = rand.Reader
 	}
 	var random [4]byte
-	_, _ = rand.Read(random[:]) // It never fails.
-	return fmt.Sprintf("%06d-%x", number+1, random), nil
-}
-
-// publish gives a temporary file its name. It never replaces a file, because the lock may not reach
-// a writer on another machine.
-func (d *Dir) publish(temporary, name string) error {
-	path := filepath.Join(d.path, name)
-	err := os.Link(temporary, path)
-	if err != nil { // The name is taken, or the file system has no hard links.
-		if _, err = os.Lstat(path); err == nil {
-			return fmt.Errorf("%s: %w", d.path, ErrBusy)
-		} else if errors.Is(err, fs.ErrNotExist) {
-			err = os.Rename(temporary, path)
-		}
-	}
-	if err == nil {
-		err = syncDir(d.handle)
-	}
-	return writeError(err)
+	_, err = io.ReadFull(source, random[:])
+	return fmt.Sprintf("%06d-%x", number+1, random), err
 }

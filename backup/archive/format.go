@@ -1,9 +1,11 @@
-// Package archive reads and writes backup directories. docs/formats.md specifies the files.
+// Package archive reads and writes backups in directories and other stores.
+// docs/formats.md specifies the files.
 package archive
 
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -18,9 +20,12 @@ import (
 )
 
 const (
-	fileFormat = 1
-	magic      = "HAWSERBK"
-	suffix     = ".hbk"
+	// fileFormat is the newest format. Only encrypted files have it, so that earlier releases can read
+	// the others.
+	fileFormat  = 2
+	plainFormat = 1
+	magic       = "HAWSERBK"
+	suffix      = ".hbk"
 
 	// The preamble is the magic, the format and their CRC. The footer is the offsets of the state
 	// and the summary, and the SHA-256 of all that precedes it.
@@ -66,6 +71,21 @@ type Summary struct {
 	Time      time.Time `json:"time"`
 	Versions  int64     `json:"versions"`
 	Witnesses Witnesses `json:"witnesses"`
+	// Recipients identifies the keys to which the file is encrypted. It is empty if the file is not.
+	Recipients []byte `json:"recipients,omitempty"`
+	// LastChange replaces the witnesses of an encrypted file; see MatchesChange. It is empty if the
+	// backup has no change at Revision.
+	LastChange []byte `json:"last_change,omitempty"`
+}
+
+// Encrypted reports whether the file is encrypted.
+func (s *Summary) Encrypted() bool { return len(s.Recipients) > 0 }
+
+// MatchesChange reports whether a change at Revision may be the one of LastChange. A cluster that has
+// no such change has another history. A delete has version 0 and no value.
+func (s *Summary) MatchesChange(key []byte, version int64, value []byte) bool {
+	w := Witness{Key: key, Revision: s.Revision, Version: version, ValueCRC: crc32.Checksum(value, castagnoli)}
+	return bytes.Equal(s.LastChange, changeSum(s.Backup, w))
 }
 
 // Name returns the name of the file.
@@ -127,29 +147,52 @@ type State struct {
 	Leases map[int64]int64
 	// Auth is an encoded placementpb.AuthSnapshot.
 	Auth []byte
+
+	// authDigest is the SHA-256 of Auth if that was not decrypted.
+	authDigest []byte
+}
+
+func (s State) sameAuth(other State) bool {
+	if s.authDigest == nil && other.authDigest == nil {
+		return bytes.Equal(s.Auth, other.Auth)
+	}
+	return bytes.Equal(s.digest(), other.digest())
+}
+
+func (s State) digest() []byte {
+	if s.authDigest != nil {
+		return s.authDigest
+	}
+	sum := sha256.Sum256(s.Auth)
+	return sum[:]
 }
 
 // Equal reports whether two states are the same.
 func (s State) Equal(other State) bool {
-	return bytes.Equal(s.Auth, other.Auth) && maps.Equal(s.Leases, other.Leases)
+	return s.sameAuth(other) && maps.Equal(s.Leases, other.Leases)
 }
 
 // appendChanges encodes how s differs from old. A TTL of 0 ends a lease.
 func (s State) appendChanges(dst []byte, old State) []byte {
-	if bytes.Equal(s.Auth, old.Auth) {
+	if s.sameAuth(old) {
 		dst = appendBytes(dst, nil)
 	} else {
 		dst = appendBytes(dst, s.Auth)
 	}
+	var changed []int64
 	for id, ttl := range s.Leases {
 		if ttl != old.Leases[id] {
-			dst = appendNumbers(dst, id, ttl)
+			changed = append(changed, id)
 		}
 	}
 	for id := range old.Leases {
-		if s.Leases[id] == 0 {
-			dst = appendNumbers(dst, id, 0)
+		if _, kept := s.Leases[id]; !kept {
+			changed = append(changed, id)
 		}
+	}
+	slices.Sort(changed) // The same state gives the same bytes.
+	for _, id := range changed {
+		dst = appendNumbers(dst, id, s.Leases[id])
 	}
 	return dst
 }

@@ -42,13 +42,15 @@ func FuzzPayloads(f *testing.F) {
 	summary, err := json.Marshal(s)
 	check(f, err)
 	f.Add(appendVersion(appendVersion(nil, versionAt(2)), versionAt(3)), stateAt(3).appendChanges(nil, stateAt(9)), summary)
-	d := lock(f, f.TempDir())
+	dir := f.TempDir()
+	d := lock(f, dir)
 	f.Fuzz(func(t *testing.T, versions, state, summary []byte) {
 		w := d.NewWriter()
 		defer w.Discard()
 		w.block = bytes.Clone(versions)
-		check(t, w.finish(state, summary))
-		check(t, os.Rename(w.file.Name(), filepath.Join(d.path, s.Name())))
-		_ = readFuzzed(t, d.path) // Either outcome is fine.
+		_, err := w.finish(state, summary)
+		check(t, err)
+		check(t, os.Rename(partialOf(w).Name(), filepath.Join(dir, s.Name())))
+		_ = readFuzzed(t, dir) // Either outcome is fine.
 	})
 }

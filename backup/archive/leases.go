@@ -33,7 +33,7 @@ func (p *Point) FindTTLs(ctx context.Context, ids []int64) (map[int64]int64, err
 			break
 		}
 		var granted State
-		if _, err := f.applyState(&granted); errors.Is(err, ErrDamaged) && i >= len(files) {
+		if _, err := f.applyPublicState(&granted); errors.Is(err, ErrDamaged) && i >= len(files) {
 			continue
 		} else if err != nil {
 			return nil, err

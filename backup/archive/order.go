@@ -1,8 +1,9 @@
 package archive
 
 import (
+	"context"
+	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,23 +29,23 @@ func numberOf(id string) int {
 }
 
 // extent reads two files of an intact chain.
-func (c chain) extent(dir string) (e extent, err error) {
-	read := func(name string) *Summary {
-		f, failed := readSummary(filepath.Join(dir, name))
-		if durable.IsNewer(failed) {
+func (c chain) extent() (e extent, err error) {
+	read := func(o Object) *Summary {
+		f, failed := c.location.readSummary(o)
+		if durable.IsNewer(failed) || errors.Is(failed, ErrUnavailable) || errors.Is(failed, context.Canceled) {
 			err = failed
 		}
-		if failed != nil || f.Name() != name {
+		if failed != nil || f.Name() != o.Name {
 			return nil
 		}
 		return &f.Summary
 	}
 	e = extent{id: c.id, number: numberOf(c.id)}
-	for i := 0; i < len(c.names) && e.first == nil; i++ {
-		e.first = read(c.names[i])
+	for i := 0; i < len(c.objects) && e.first == nil && err == nil; i++ {
+		e.first = read(c.objects[i])
 	}
-	for i := len(c.names) - 1; i >= 0 && e.first != nil && e.last == nil; i-- {
-		e.last = read(c.names[i])
+	for i := len(c.objects) - 1; i >= 0 && e.first != nil && e.last == nil && err == nil; i-- {
+		e.last = read(c.objects[i])
 	}
 	if e.last == nil {
 		e.first = nil // It was deleted meanwhile.
@@ -52,9 +53,9 @@ func (c chain) extent(dir string) (e extent, err error) {
 	return e, err
 }
 
-func extentsOf(dir string, chains []chain) (all []extent, _ error) {
+func extentsOf(chains []chain) (all []extent, _ error) {
 	for _, c := range chains {
-		e, err := c.extent(dir)
+		e, err := c.extent()
 		if err != nil {
 			return nil, err
 		}

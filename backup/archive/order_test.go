@@ -41,7 +41,7 @@ func fillBucket(t *testing.T, backups []saved) (bucket string, ids []string) {
 			s := Summary{Lineage: lineages[b.directory], ClusterID: b.cluster, Revision: f[0], Time: timeOf(f[1])}
 			head, err = dirs[b.directory].NewWriter().Commit(head, s, State{})
 			if check(t, err); !b.pruned {
-				check(t, os.Link(head.File.path, filepath.Join(bucket, head.File.Name())))
+				check(t, os.Link(pathOf(head.File), filepath.Join(bucket, head.File.Name())))
 			}
 		}
 		for _, sequence := range b.truncated {
@@ -137,10 +137,10 @@ func TestTTLsAreFoundInAnyFile(t *testing.T) {
 	write(write(nil, map[int64]int64{1: 10, 2: 20}), map[int64]int64{2: 21, 3: 30})
 	point := write(write(write(nil, map[int64]int64{3: 31}), nil), nil)
 	write(point, map[int64]int64{3: 32, 4: 40})
-	content, err := os.ReadFile(damaged.path)
+	content, err := os.ReadFile(pathOf(damaged))
 	check(t, err)
 	content[damaged.summaryAt-1]++
-	overwrite(t, damaged.path, content)
+	overwrite(t, pathOf(damaged), content)
 	catalog, err := List(dir)
 	check(t, err)
 	p, err := catalog.Find(Selector{Revision: point.File.Revision})
@@ -168,17 +168,17 @@ func TestUnfinishedFileOfAWriterBeyondTheLockIsKept(t *testing.T) {
 			dir := t.TempDir()
 			first := lock(t, dir)
 			if c.prefix != "" {
-				first.partialPrefix = c.prefix
+				first.session.(*lockedDirectory).partialPrefix = c.prefix
 			}
 			w := first.NewWriter()
 			defer w.Discard()
 			check(t, errors.Join(w.Add(versionAt(2)), w.flush(), first.Close()))
 			if !c.fileLocked {
-				check(t, w.file.Close())
+				check(t, partialOf(w).Close())
 			}
-			check(t, os.Chtimes(w.file.Name(), time.Time{}, time.Now().Add(-c.age)))
+			check(t, os.Chtimes(partialOf(w).Name(), time.Time{}, time.Now().Add(-c.age)))
 			writeBackup(t, lock(t, dir), "", -1, 4)
-			if _, err := os.Stat(w.file.Name()); (err == nil) != c.kept {
+			if _, err := os.Stat(partialOf(w).Name()); (err == nil) != c.kept {
 				t.Errorf("after a second writer: %v", err)
 			}
 		})

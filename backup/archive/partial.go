@@ -26,7 +26,7 @@ func partialPrefixOf(lockScope string) string {
 
 // createPartial returns a new unfinished file. It is locked, because NFS shows other machines the
 // locks of files, though not those of directories.
-func (d *Dir) createPartial() (*os.File, error) {
+func (d *lockedDirectory) createPartial() (*os.File, error) {
 	f, err := os.CreateTemp(d.path, d.partialPrefix)
 	if err == nil {
 		_, _ = lockExclusive(f) // Its name and its age protect it too.
@@ -36,7 +36,7 @@ func (d *Dir) createPartial() (*os.File, error) {
 
 // removeAbandoned removes the unfinished files that no writer can still need: old ones, and with
 // predecessors those of earlier holders of the directory's lock.
-func (d *Dir) removeAbandoned(predecessors bool) error {
+func (d *lockedDirectory) removeAbandoned(predecessors bool) error {
 	entries, err := os.ReadDir(d.path)
 	for _, entry := range entries {
 		if !strings.HasPrefix(entry.Name(), partialPrefix) {

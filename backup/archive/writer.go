@@ -1,44 +1,85 @@
 package archive
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"hash"
 	"hash/crc32"
-	"os"
-	"path/filepath"
+	"io"
 	"slices"
 	"time"
 
+	"filippo.io/age"
 	"github.com/golang/snappy"
 
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
-// Writer builds one file under a temporary name. Finish it with Commit or Discard.
+// Writer builds one file, which readers do not see. Finish it with Commit or Discard.
 type Writer struct {
 	dir *Dir
-	// file is nil until the first block is written.
-	file   *os.File
-	sum    hash.Hash
-	size   int64
-	syncer syncer
+	// backup is empty until the ID of a new backup is needed.
+	backup   string
+	sequence int
+	// file has no upload until the first block is written.
+	file output
+	// encrypter is nil unless the file is encrypted. It writes to file.
+	encrypter io.WriteCloser
 
 	block, packed []byte
 	versions      int64
 	witnesses     Witnesses
 }
 
-// NewWriter returns a writer of a new file in the directory.
-func (d *Dir) NewWriter() *Writer { return &Writer{dir: d, sum: sha256.New()} }
+// output counts and hashes what is uploaded.
+type output struct {
+	upload Upload
+	sum    hash.Hash
+	size   int64
+}
+
+func (o *output) Write(b []byte) (int, error) {
+	o.sum.Write(b)
+	o.size += int64(len(b))
+	return o.upload.Write(b)
+}
+
+// NewWriter returns the writer of a full backup. In a directory, it can also write an increment.
+func (d *Dir) NewWriter() *Writer { return d.newWriter("", 0) }
+
+// NewIncrement returns the writer of the file that follows parent.
+func (d *Dir) NewIncrement(parent *Head) *Writer {
+	return d.newWriter(parent.File.Backup, parent.File.Sequence+1)
+}
+
+func (d *Dir) newWriter(backup string, sequence int) *Writer {
+	return &Writer{dir: d, backup: backup, sequence: sequence, file: output{sum: sha256.New()}}
+}
+
+// Next returns the writer of the file that will follow this one.
+func (w *Writer) Next() (*Writer, error) {
+	if err := w.chooseID(); err != nil {
+		return nil, err
+	}
+	return w.dir.newWriter(w.backup, w.sequence+1), nil
+}
+
+func (w *Writer) chooseID() (err error) {
+	if w.backup == "" {
+		w.backup, err = w.dir.newID()
+	}
+	return err
+}
 
 // Versions returns the number of versions that were added.
 func (w *Writer) Versions() int64 { return w.versions }
 
 // Size returns the number of bytes that were written.
-func (w *Writer) Size() int64 { return w.size }
+func (w *Writer) Size() int64 { return w.file.size }
 
 // Add appends a version. Versions may come in any order.
 func (w *Writer) Add(v *mvcc.Version) error {
@@ -55,47 +96,56 @@ func (w *Writer) Add(v *mvcc.Version) error {
 	return w.flush()
 }
 
-// flush writes the buffered versions.
-func (w *Writer) flush() (err error) {
-	if w.file == nil {
-		if w.file, err = w.dir.createPartial(); err != nil {
-			return writeError(err)
-		}
-		preamble := binary.BigEndian.AppendUint32([]byte(magic), fileFormat)
-		if err := w.write(binary.BigEndian.AppendUint32(preamble, crc32.Checksum(preamble, castagnoli))); err != nil {
-			return err
+// begin starts the upload.
+func (w *Writer) begin() (err error) {
+	if err := w.chooseID(); err != nil {
+		return err
+	}
+	if w.file.upload, err = w.dir.session.Create(fileName(w.backup, w.sequence)); err != nil {
+		return err
+	}
+	recipients, format := w.dir.location.Recipients, uint32(fileFormat)
+	if recipients.Empty() {
+		format = plainFormat
+	}
+	preamble := binary.BigEndian.AppendUint32([]byte(magic), format)
+	_, err = w.file.Write(binary.BigEndian.AppendUint32(preamble, crc32.Checksum(preamble, castagnoli)))
+	if err == nil && !recipients.Empty() {
+		// age writes its header in small pieces, and does not wrap every error.
+		var header bytes.Buffer
+		target := &struct{ io.Writer }{&header}
+		if w.encrypter, err = age.Encrypt(target, recipients.keys...); err == nil {
+			target.Writer = &w.file
+			_, err = header.WriteTo(target)
 		}
 	}
-	if len(w.block) > 0 {
-		err = w.writeBlock(w.block)
+	return err
+}
+
+// flush writes the buffered versions.
+func (w *Writer) flush() (err error) {
+	if w.file.upload == nil {
+		err = w.begin()
+	}
+	if err == nil && len(w.block) > 0 {
+		var out io.Writer = &w.file
+		if w.encrypter != nil {
+			out = w.encrypter
+		}
+		err = w.writeBlock(out, w.block)
 	}
 	w.block = w.block[:0]
 	return err
 }
 
-func (w *Writer) writeBlock(payload []byte) error {
+func (w *Writer) writeBlock(out io.Writer, payload []byte) error {
 	room := blockHeaderBytes + snappy.MaxEncodedLen(len(payload))
 	w.packed = slices.Grow(w.packed[:0], room)[:room]
 	packed := snappy.Encode(w.packed[blockHeaderBytes:], payload)
 	binary.BigEndian.PutUint32(w.packed, uint32(len(packed)))
 	binary.BigEndian.PutUint32(w.packed[4:], crc32.Checksum(packed, castagnoli))
-	return w.write(w.packed[:blockHeaderBytes+len(packed)])
-}
-
-func (w *Writer) write(b []byte) error {
-	w.sum.Write(b)
-	_, err := w.file.Write(b)
-	if w.size += int64(len(b)); err == nil {
-		err = w.syncer.grown(w.file, w.size)
-	}
-	return writeError(err)
-}
-
-func writeError(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("cannot write the backup: %w; earlier files are intact, so check the disk and run the command again", err)
+	_, err := out.Write(w.packed[:blockHeaderBytes+len(packed)])
+	return err
 }
 
 // Head is the end of a backup: its last file and the state that it reaches.
@@ -114,66 +164,92 @@ func (w *Writer) Commit(parent *Head, s Summary, state State) (_ *Head, err erro
 	var old State
 	started := s.Time
 	if parent == nil {
-		if s.Backup, err = w.dir.newID(); err != nil {
+		if err := w.chooseID(); err != nil {
 			return nil, err
 		}
-		_ = w.dir.removeAbandoned(false) // A follower locks only once. The next Lock reports a failure.
-		if s.Lineage == "" {
+		if s.Backup = w.backup; s.Lineage == "" {
 			s.Lineage = s.Backup
 		}
 	} else {
+		if !w.dir.SameRecipients(parent) {
+			return nil, errors.New("an increment must have the recipients of its full backup")
+		}
 		p := parent.File
 		started = parent.Started
 		s.Backup, s.Sequence, s.Parent, s.Lineage, s.After, old = p.Backup, p.Sequence+1, p.digest, p.Lineage, p.Revision, parent.State
+		w.backup, w.sequence = s.Backup, s.Sequence
 		for _, witness := range p.Witnesses {
 			w.witnesses = w.witnesses.offer(witness)
 		}
 	}
 	s.Versions, s.Witnesses = w.versions, w.witnesses
+	stored := state
+	if recipients := w.dir.location.Recipients; !recipients.Empty() {
+		s.Recipients, s.Witnesses, s.LastChange = recipients.digest, nil, w.lastChange(parent, s.Revision)
+		// A full backup always has the field, so that a wrong key shows before the versions are read.
+		if parent == nil || !state.sameAuth(old) {
+			if stored.Auth, err = recipients.seal(state.Auth); err != nil {
+				return nil, err
+			}
+		}
+	}
 	summary, err := json.Marshal(s)
 	if err != nil {
 		return nil, err
 	}
-	if err := w.finish(state.appendChanges(nil, old), summary); err != nil {
-		return nil, err
-	}
-	if err := w.dir.publish(w.file.Name(), s.Name()); err != nil {
-		return nil, err
-	}
-	file, err := readSummary(filepath.Join(w.dir.path, s.Name()))
+	file, err := w.finish(stored.appendChanges(nil, old), summary)
 	if err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(summary, &file.Summary); err != nil || !file.valid() {
+		return nil, fmt.Errorf("the summary of %s is invalid", s.Name())
+	}
+	if err := w.file.upload.Commit(file.name); err != nil {
 		return nil, err
 	}
 	return &Head{File: file, State: state, Started: started}, nil
 }
 
-func (w *Writer) finish(state, summary []byte) error {
-	if err := w.flush(); err != nil {
-		return err
+// lastChange returns Summary.LastChange.
+func (w *Writer) lastChange(parent *Head, revision int64) []byte {
+	if n := len(w.witnesses); n > 0 && w.witnesses[n-1].Revision == revision {
+		return changeSum(w.backup, w.witnesses[n-1])
+	} else if parent != nil && parent.File.Revision == revision {
+		return parent.File.LastChange
 	}
-	var offsets []byte
-	for _, payload := range [][]byte{state, summary} {
-		offsets = binary.BigEndian.AppendUint64(offsets, uint64(w.size))
-		if err := w.writeBlock(payload); err != nil {
-			return err
-		}
-	}
-	if err := w.write(offsets); err != nil {
-		return err
-	}
-	if err := w.write(w.sum.Sum(nil)); err != nil {
-		return err
-	}
-	if err := w.file.Sync(); err != nil {
-		return writeError(err)
-	}
-	return writeError(w.file.Close())
+	return nil
 }
 
-// Discard removes the temporary file. It may follow Commit.
+// finish writes the rest of the file. The result has no summary.
+func (w *Writer) finish(state, summary []byte) (*File, error) {
+	err := w.flush()
+	if err == nil && w.encrypter != nil {
+		err = w.encrypter.Close()
+	}
+	if err != nil {
+		return nil, err
+	}
+	f := &File{location: w.dir.location, name: fileName(w.backup, w.sequence), stateAt: w.file.size}
+	if err := w.writeBlock(&w.file, state); err != nil {
+		return nil, err
+	}
+	f.summaryAt = w.file.size
+	if err := w.writeBlock(&w.file, summary); err != nil {
+		return nil, err
+	}
+	if _, err := w.file.Write(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(f.stateAt)), uint64(f.summaryAt))); err != nil {
+		return nil, err
+	}
+	f.digest = w.file.sum.Sum(nil)
+	_, err = w.file.Write(f.digest)
+	f.Size = w.file.size
+	return f, err
+}
+
+// Discard removes what is unfinished. It may follow Commit.
 func (w *Writer) Discard() {
-	if w.file != nil {
-		_, _ = w.file.Close(), os.Remove(w.file.Name()) // The next Lock removes what is left.
-		w.file = nil
+	if w.file.upload != nil {
+		w.file.upload.Discard()
+		w.file.upload = nil
 	}
 }

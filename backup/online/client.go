@@ -1,5 +1,5 @@
 // Package online is the client side of backups: it copies a running cluster into a backup
-// directory, and writes a prefix of a backup into a running cluster.
+// location, and writes a prefix of a backup into a running cluster.
 package online
 
 import (
@@ -116,12 +116,13 @@ type Reason string
 
 // The reasons for a full backup.
 const (
-	First        Reason = "first"
-	Requested    Reason = "requested"
-	Aged         Reason = "aged"
-	Compacted    Reason = "compacted"
-	OtherCluster Reason = "other-cluster"
-	Damaged      Reason = "damaged"
+	First           Reason = "first"
+	Requested       Reason = "requested"
+	Aged            Reason = "aged"
+	Compacted       Reason = "compacted"
+	OtherCluster    Reason = "other-cluster"
+	Damaged         Reason = "damaged"
+	OtherRecipients Reason = "other-recipients"
 )
 
 // breakError means that a backup cannot be continued.
@@ -159,14 +160,59 @@ func (c Cluster) continues(ctx context.Context, last *archive.File) error {
 	if err := sameCluster(info.ClusterId, last.ClusterID); err != nil {
 		return err
 	}
+	if len(last.LastChange) > 0 {
+		return c.hasLastChange(ctx, last)
+	}
 	for _, w := range last.Witnesses {
 		found, err := call(ctx, c, pb.NewKVClient(c.Conn).Range, &pb.RangeRequest{Key: w.Key, Revision: last.Revision})
 		if err != nil {
 			return asBreak(err, last.Revision)
 		}
 		if kv := append(found.Kvs, nil)[0]; !w.Matches(kv.GetModRevision(), kv.GetVersion(), kv.GetValue()) {
-			return &breakError{OtherCluster, fmt.Sprintf("the cluster has other data at revision %d than the backup, so it was replaced or rolled back", last.Revision)}
+			return otherHistory(last.Revision)
 		}
 	}
 	return nil
+}
+
+func otherHistory(revision int64) error {
+	return &breakError{OtherCluster, fmt.Sprintf("the cluster has other data at revision %d than the backup, so it was replaced or rolled back", revision)}
+}
+
+// hasLastChange is continues for an encrypted file, which names no key. It looks for the file's last
+// change among the events of that revision.
+func (c Cluster) hasLastChange(ctx context.Context, last *archive.File) error {
+	// A watch would wait for a future revision. A read fails.
+	if _, err := call(ctx, c, pb.NewKVClient(c.Conn).Range, &pb.RangeRequest{Key: []byte{0}, Revision: last.Revision, CountOnly: true}); err != nil {
+		return asBreak(err, last.Revision)
+	}
+	ctx, cancel := context.WithTimeout(ctx, max(c.Timeout, minSilence))
+	defer cancel()
+	watch, err := pb.NewWatchClient(c.Conn).Watch(ctx)
+	if err != nil {
+		return err
+	}
+	create := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, StartRevision: last.Revision, Fragment: true}
+	_ = watch.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}) // Recv returns the cause.
+	for {
+		m, err := watch.Recv()
+		switch {
+		case err != nil:
+			return err
+		case m.CompactRevision != 0:
+			return asBreak(rpctypes.ErrGRPCCompacted, last.Revision)
+		case m.Canceled:
+			return status.Errorf(codes.Unavailable, "the server canceled a watch: %s", m.CancelReason)
+		}
+		for _, event := range m.Events {
+			if kv := event.GetKv(); kv.GetModRevision() != last.Revision {
+				return otherHistory(last.Revision)
+			} else if last.MatchesChange(kv.Key, kv.Version, kv.Value) {
+				return nil
+			}
+		}
+		if len(m.Events) > 0 && !m.Fragment {
+			return otherHistory(last.Revision)
+		}
+	}
 }

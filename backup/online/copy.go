@@ -35,9 +35,9 @@ type increment struct {
 	attached map[int64]bool
 }
 
-func newIncrement(dir *archive.Dir, clusterID uint64, after int64) *increment {
+func newIncrement(w *archive.Writer, clusterID uint64, after int64) *increment {
 	return &increment{
-		draft:    draft{dir.NewWriter(), &adminpb.BackupHeader{ClusterId: clusterID, Revision: after}},
+		draft:    draft{w, &adminpb.BackupHeader{ClusterId: clusterID, Revision: after}},
 		attached: make(map[int64]bool),
 	}
 }

@@ -23,6 +23,9 @@ const (
 // ErrUnreachable marks an error of Dial after which dialling again may succeed.
 var ErrUnreachable = errors.New("no server is reachable")
 
+// ErrRecipientsNeeded keeps a forgotten option from adding readable files to encrypted ones.
+var ErrRecipientsNeeded = errors.New("the newest backup is encrypted; give its recipients, or --full to start one that is not")
+
 // Options configure Create.
 type Options struct {
 	// Dial connects to a server. It is called again after each failure, and should then prefer
@@ -36,6 +39,14 @@ type Options struct {
 	// Interval is the pause between two reads of the changes.
 	Interval time.Duration
 	Observer Observer
+	// Open opens the location. The default is archive.OpenDirectory.
+	Open archive.Opener
+	// Recipients, unless empty, are those to whom the files are encrypted.
+	Recipients archive.Recipients
+	// Retention, unless 0, is how far back the cluster's backups must reach; see archive.Dir.Prune.
+	// Pruned, unless nil, is told the result of each pruning. Its failure does not end Create.
+	Retention time.Duration
+	Pruned    func(removed []string, err error)
 }
 
 // Observer is told what Create does.
@@ -48,31 +59,48 @@ type Observer interface {
 	Wrote(f *archive.File, reason Reason)
 	// Unchanged reports that the backup ends with last and was up to date.
 	Unchanged(last *archive.File)
-	// Retrying reports the failure of a server.
+	// Retrying reports the failure of a server or of an object store.
 	Retrying(err error)
 }
 
-// Create brings the backup in a directory up to date. With Follow, the end of ctx is no error once
+// Create brings the backup at a path or URL up to date. With Follow, the end of ctx is no error once
 // the backup has been up to date.
 func Create(ctx context.Context, path string, opts Options) error {
+	if opts.Open == nil {
+		opts.Open = archive.OpenDirectory
+	}
+	storeCtx, endCalls := context.WithCancel(ctx)
+	defer endCalls()
+	store, err := opts.Open(storeCtx, path)
+	if err != nil {
+		return err
+	}
 	cluster, err := opts.Dial(ctx)
 	if err != nil {
 		return err
 	}
-	dir, err := archive.Lock(path)
+	dir, err := archive.Location{Store: store, Recipients: opts.Recipients}.Lock()
 	if err != nil {
 		return err
 	}
 	defer dir.Close()
+	expiry := &pruner{dir: dir, retention: opts.Retention, report: opts.Pruned}
+	defer expiry.wait(storeCtx)
+	defer endCalls()
 	j := &job{Options: opts, dir: dir, cluster: cluster}
 	for failures, succeeded := 0, false; ; {
 		pause := opts.Interval
 		switch err := j.update(ctx); {
-		case err == nil && !opts.Follow:
-			return nil
 		case err == nil:
-			succeeded = true
+			expiry.poll(ctx, j.head.File.ClusterID)
+			if succeeded = true; !opts.Follow {
+				expiry.wait(ctx)
+				return nil
+			}
 		case ctx.Err() != nil:
+		case errors.Is(err, archive.ErrUnavailable) && succeeded: // The store has retried by itself.
+			opts.Observer.Retrying(err)
+			j.head, pause = nil, retryPause // The file may have been committed.
 		case !isTransient(err) || !succeeded && failures+1 == attempts:
 			return err
 		default:
@@ -128,16 +156,21 @@ func (j *job) addChanges(ctx context.Context) error {
 		return err
 	}
 	last := j.head.File
+	if last.Encrypted() && j.Recipients.Empty() && !j.Full {
+		return ErrRecipientsNeeded
+	}
 	if err := j.cluster.continues(ctx, last); err != nil {
 		return err
 	}
 	switch {
 	case j.Full:
 		return &breakError{Requested, "--full was given"}
+	case !j.dir.SameRecipients(j.head):
+		return &breakError{OtherRecipients, "the last one is not encrypted to the same recipients"}
 	case j.FullInterval > 0 && time.Since(j.head.Started) >= j.FullInterval:
 		return &breakError{Aged, fmt.Sprintf("the last one is older than %v", j.FullInterval)}
 	}
-	in := newIncrement(j.dir, last.ClusterID, last.Revision)
+	in := newIncrement(j.dir.NewIncrement(j.head), last.ClusterID, last.Revision)
 	defer in.Discard()
 	if err := in.fetch(ctx, j.cluster, j.progress); err != nil {
 		return err
@@ -178,11 +211,15 @@ func (j *job) commit(ctx context.Context, in *increment) error {
 func (j *job) addFull(ctx context.Context, reason Reason) error {
 	full := draft{Writer: j.dir.NewWriter()}
 	defer full.Discard()
+	next, err := full.Next()
+	if err != nil {
+		return err
+	}
 	var state archive.State
 	var later *catchUp
-	err := j.cluster.stream(ctx, 0, func(h *adminpb.BackupHeader) (err error) {
+	err = j.cluster.stream(ctx, 0, func(h *adminpb.BackupHeader) (err error) {
 		full.header, state.Auth = h, h.Auth
-		later = startCatchUp(ctx, j.cluster, newIncrement(j.dir, h.ClusterId, h.Revision), j.Interval)
+		later = startCatchUp(ctx, j.cluster, newIncrement(next, h.ClusterId, h.Revision), j.Interval)
 		state.Leases, err = j.cluster.leases(ctx, func(int64) int64 { return 0 })
 		return err
 	}, func(v *adminpb.BackupVersion) error {

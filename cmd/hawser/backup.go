@@ -18,6 +18,9 @@ import (
 // exitDamagedBackup means that a file of a backup is truncated, altered, missing or foreign.
 const exitDamagedBackup = 8
 
+// exitDenied means that an object store rejects the credentials, or that no key decrypts a backup.
+const exitDenied = 12
+
 // timeLayout is RFC 3339 with milliseconds.
 const timeLayout = "2006-01-02T15:04:05.000Z07:00"
 
@@ -28,10 +31,14 @@ func (a *app) backupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "backup",
 		Short: "Create, check and restore incremental backups",
-		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		Long: `Create, check and restore incremental backups.
+
+A LOCATION is a directory or s3://bucket/prefix. The endpoint, region and credentials
+of an object store come from the AWS_* variables and from AWS's shared files.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.backupCreateCommand(), a.backupListCommand(), a.backupVerifyCommand(), a.backupRestoreCommand())
+	cmd.AddCommand(a.backupCreateCommand(), a.backupListCommand(), a.backupVerifyCommand(), a.backupRestoreCommand(), a.backupPruneCommand())
 	return cmd
 }
 
@@ -40,9 +47,14 @@ func withBackupExitCode(err error) error {
 	switch {
 	case errors.Is(err, archive.ErrDamaged):
 		return &exitError{exitDamagedBackup, err}
-	case errors.Is(err, archive.ErrNotCovered):
+	case errors.Is(err, archive.ErrNotCovered), errors.Is(err, archive.ErrNoBucket):
 		return &exitError{exitNotFound, err}
-	case errors.Is(err, archive.ErrBusy), errors.Is(err, online.ErrPrefixNotEmpty), errors.Is(err, datadir.ErrNotEmpty):
+	case errors.Is(err, archive.ErrUnavailable):
+		return &exitError{exitNoAnswer, err}
+	case errors.Is(err, archive.ErrDenied), errors.Is(err, archive.ErrKey):
+		return &exitError{exitDenied, err}
+	case errors.Is(err, archive.ErrBusy), errors.Is(err, online.ErrRecipientsNeeded),
+		errors.Is(err, online.ErrPrefixNotEmpty), errors.Is(err, datadir.ErrNotEmpty):
 		return &exitError{exitPrecondition, err}
 	}
 	return err
@@ -66,16 +78,17 @@ type (
 		LastTime      string `json:"last_time"`
 		Files         int    `json:"files"`
 		Bytes         int64  `json:"bytes"`
+		Encrypted     bool   `json:"encrypted"`
 		Problem       string `json:"problem,omitempty"`
 	}
 )
 
 func (a *app) backupListCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "list DIR", Short: "List the backups of a directory and the revisions that they cover", Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{Use: "list LOCATION", Short: "List the backups of a location and the revisions that they cover", Args: cobra.ExactArgs(1)}
 	var format outputFormat
 	format.addFlag(cmd)
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		catalog, err := archive.List(args[0])
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		catalog, err := a.listBackups(cmd.Context(), args[0], nil)
 		if err == nil {
 			err = a.writeBackups(catalog, format)
 		}
@@ -85,17 +98,21 @@ func (a *app) backupListCommand() *cobra.Command {
 }
 
 func (a *app) backupVerifyCommand() *cobra.Command {
-	cmd := &cobra.Command{Use: "verify DIR", Short: "Read every file of a backup directory and check it", Args: cobra.ExactArgs(1)}
+	cmd := &cobra.Command{Use: "verify LOCATION", Short: "Read every file of a backup location and check it", Args: cobra.ExactArgs(1)}
+	var identityFiles []string
+	addIdentityFlag(cmd, &identityFiles)
 	var format outputFormat
 	format.addFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		return withBackupExitCode(a.untilSignal(cmd.Context(), func(ctx context.Context) error { return a.verifyBackups(ctx, args[0], format) }))
+		return withBackupExitCode(a.untilSignal(cmd.Context(), func(ctx context.Context) error {
+			return a.verifyBackups(ctx, args[0], identityFiles, format)
+		}))
 	}
 	return cmd
 }
 
-func (a *app) verifyBackups(ctx context.Context, dir string, format outputFormat) error {
-	catalog, err := archive.List(dir)
+func (a *app) verifyBackups(ctx context.Context, url string, identityFiles []string, format outputFormat) error {
+	catalog, err := a.listBackups(ctx, url, identityFiles)
 	if err != nil {
 		return err
 	}
@@ -124,6 +141,7 @@ func (a *app) writeBackups(catalog *archive.Catalog, format outputFormat) error 
 		if len(b.Files) > 0 {
 			j.ClusterID, j.FirstRevision, j.LastRevision = b.Last().ClusterID, b.FirstRevision(), b.Last().Revision
 			j.FirstTime, j.LastTime, j.Bytes = timeText(b.Files[0].Time), timeText(b.Last().Time), b.End().Size()
+			j.Encrypted = b.Last().Encrypted()
 			copy(row[1:], []string{
 				strconv.FormatUint(j.ClusterID, 16), fmt.Sprintf("%d-%d", j.FirstRevision, j.LastRevision),
 				j.FirstTime, j.LastTime, strconv.Itoa(j.Files), strconv.FormatInt(j.Bytes, 10),

@@ -20,7 +20,7 @@ import (
 
 func (a *app) backupCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "create DIR",
+		Use:   "create LOCATION",
 		Short: "Write a full backup, or add the changes since the last run",
 		Args:  cobra.ExactArgs(1),
 	}
@@ -34,15 +34,23 @@ func (a *app) backupCreateCommand() *cobra.Command {
 	flags.DurationVar(&opts.Interval, "interval", 10*time.Second, "pause between two reads of the changes")
 	flags.BoolVar(&opts.Full, "full", false, "start a new full backup")
 	flags.DurationVar(&opts.FullInterval, "full-interval", 0, "start a new full backup when the last one is this old (default: never)")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	flags.DurationVar(&opts.Retention, "retention", 0, "remove the backups that a restore within this period does not need (default: keep all)")
+	recipients := flags.StringArray("recipient", nil, "encrypt to this age public key; may be repeated")
+	recipientFiles := flags.StringArray("recipients-file", nil, "encrypt to the age public keys in this file; may be repeated")
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if opts.Interval <= 0 || opts.FullInterval < 0 {
 			return failf(exitUsage, "--interval must be above zero, and --full-interval must not be negative")
+		} else if opts.Retention < 0 {
+			return failf(exitUsage, "--retention must not be negative")
+		}
+		if opts.Recipients, err = readRecipients(*recipients, *recipientFiles); err != nil {
+			return err
 		}
 		defer holdBallast(a.environ)()
 		dialer := &backupDialer{conn: conn}
 		defer dialer.close()
 		report := &backupReport{stdout: a.stdout, stderr: a.stderr, format: format}
-		opts.Dial, opts.Observer = dialer.dial, report
+		opts.Dial, opts.Observer, opts.Open, opts.Pruned = dialer.dial, report, a.openBackupStore, report.pruned
 		return a.untilSignal(cmd.Context(), func(ctx context.Context) error {
 			err := online.Create(ctx, args[0], opts)
 			if errors.Is(err, context.Canceled) {
@@ -131,6 +139,15 @@ func (r *backupReport) StartingFull(why string) {
 
 func (r *backupReport) Retrying(err error) {
 	fmt.Fprintf(r.stderr, "Warning: %s; trying again.\n", config.PlainText(status.Convert(err).Message()))
+}
+
+func (r *backupReport) pruned(removed []string, err error) {
+	for _, id := range removed {
+		fmt.Fprintf(r.stderr, "Removed the expired backup %s.\n", id)
+	}
+	if err != nil {
+		fmt.Fprintf(r.stderr, "Warning: cannot remove expired backups: %s.\n", config.PlainText(err.Error()))
+	}
 }
 
 func (r *backupReport) Progress(versions, bytes int64) {

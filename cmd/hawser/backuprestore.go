@@ -22,10 +22,11 @@ import (
 // backupRestore holds the flags of `backup restore`.
 type backupRestore struct {
 	*app
-	dir      string
-	selector archive.Selector
-	time     string
-	format   outputFormat
+	dir           string
+	identityFiles []string
+	selector      archive.Selector
+	time          string
+	format        outputFormat
 	// unknownTTL is for leases whose TTL no file has.
 	unknownTTL time.Duration
 
@@ -38,7 +39,7 @@ type backupRestore struct {
 
 func (a *app) backupRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "restore DIR",
+		Use:   "restore LOCATION",
 		Short: "Create a member's data directory from a backup, or restore a prefix into a running cluster",
 		Long: `Without --prefix, run this on every member of the new cluster, with the same files and
 the same flags except --name, --data-dir and --initial-advertise-peer-urls.
@@ -53,6 +54,7 @@ With --prefix, the keys are written to the cluster at --endpoints as new writes.
 	flags.StringVar(&r.time, "time", "", "restore the newest file written at or before this RFC 3339 time")
 	flags.StringVar(&r.selector.Backup, "backup", "", "consider only the backup with this ID")
 	flags.DurationVar(&r.unknownTTL, "unknown-lease-ttl", backup.DefaultUnknownLeaseTTL*time.Second, "TTL of a lease that has keys at the revision and is in no file")
+	addIdentityFlag(cmd, &r.identityFiles)
 	r.format.addFlag(cmd)
 	r.member.addMemberFlags(r.memberFlags)
 	flags.AddFlagSet(r.memberFlags)
@@ -69,7 +71,7 @@ With --prefix, the keys are written to the cluster at --endpoints as new writes.
 			restore = r.restorePrefix
 		}
 		return withBackupExitCode(a.untilSignal(cmd.Context(), func(ctx context.Context) error {
-			catalog, err := archive.List(r.dir)
+			catalog, err := a.listBackups(ctx, r.dir, r.identityFiles)
 			if err != nil {
 				return err
 			}
@@ -198,8 +200,12 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	}
 	bar := newStageMeter(r.stderr)
 	var unknown []int64
+	fallbacks := []string{"."}
+	if !archive.IsURL(r.dir) {
+		fallbacks = append(fallbacks, r.dir)
+	}
 	done, err := online.RestorePrefix(ctx, cluster, point, online.PrefixOptions{
-		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Temporary(".", r.dir), Progress: bar.update,
+		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Temporary(fallbacks...), Progress: bar.update,
 		UnknownLeaseTTL: int64(r.unknownTTL / time.Second), GrantedUnknown: func(id int64) { unknown = append(unknown, id) },
 	})
 	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)

@@ -1,0 +1,199 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// directory is a Store in the file system.
+type directory string
+
+// cancelable is a directory whose reads end with a context.
+type cancelable struct {
+	directory
+	ctx context.Context
+}
+
+func (c cancelable) Open(name string, offset, length int64) (io.ReadCloser, error) {
+	r, err := c.directory.Open(name, offset, length)
+	if err != nil {
+		return nil, err
+	}
+	return cancelableReader{r, c.ctx}, nil
+}
+
+type cancelableReader struct {
+	io.ReadCloser
+	ctx context.Context
+}
+
+func (r cancelableReader) Read(b []byte) (int, error) {
+	if err := r.ctx.Err(); err != nil {
+		return 0, err
+	}
+	return r.ReadCloser.Read(b)
+}
+
+// OpenDirectory is an Opener of paths.
+func OpenDirectory(ctx context.Context, path string) (Store, error) {
+	if err := CheckURL(path); err != nil {
+		return nil, err
+	} else if IsURL(path) {
+		return nil, errors.New("this program can keep backups only in directories")
+	}
+	return cancelable{directory(path), ctx}, nil
+}
+
+func (d directory) String() string { return string(d) }
+
+func (d directory) List() (objects []Object, _ error) {
+	if info, err := os.Stat(string(d)); errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir() {
+		return nil, fmt.Errorf("%w: %s is not a directory; give one that 'hawser backup create' wrote", ErrNotCovered, d)
+	}
+	entries, err := os.ReadDir(string(d))
+	if err != nil {
+		return nil, err
+	}
+	for _, entry := range entries {
+		if !strings.HasSuffix(entry.Name(), suffix) {
+			continue
+		}
+		o := Object{Name: entry.Name(), Size: -1}
+		if info, err := os.Stat(filepath.Join(string(d), o.Name)); err == nil && info.Mode().IsRegular() {
+			o.Size = info.Size()
+		} else if errors.Is(err, fs.ErrNotExist) && entry.Type().IsRegular() {
+			continue // It was deleted meanwhile.
+		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+		objects = append(objects, o)
+	}
+	return objects, nil
+}
+
+func (d directory) Open(name string, offset, length int64) (io.ReadCloser, error) {
+	file, err := os.Open(filepath.Join(string(d), name))
+	if err != nil {
+		return nil, err
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{io.NewSectionReader(file, offset, length), file}, nil
+}
+
+// lockedDirectory is the Session of a directory.
+type lockedDirectory struct {
+	path   string
+	handle *os.File
+	// partialPrefix starts the names of this writer's unfinished files.
+	partialPrefix string
+}
+
+// Lock creates the directory if needed.
+func (d directory) Lock() (Session, error) {
+	if err := os.MkdirAll(string(d), 0o700); err != nil {
+		return nil, err
+	}
+	handle, err := os.Open(string(d))
+	if err != nil {
+		return nil, err
+	}
+	l := &lockedDirectory{path: string(d), handle: handle}
+	locked, err := lockExclusive(handle)
+	if err == nil {
+		scope := rand.Text() // Without a lock, no other writer is known to have ended.
+		if locked {
+			scope = cmp.Or(lockScope(handle), scope)
+		}
+		l.partialPrefix = partialPrefixOf(scope)
+		err = l.removeAbandoned(true)
+	}
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("%s: %w", d, err), l.Close())
+	}
+	return l, nil
+}
+
+func (d *lockedDirectory) Close() error { return d.handle.Close() }
+
+func (d *lockedDirectory) Create(name string) (Upload, error) {
+	if strings.HasSuffix(name, fileName("", 0)) {
+		_ = d.removeAbandoned(false) // A follower locks only once. The next Lock reports a failure.
+	}
+	file, err := d.createPartial()
+	if err != nil {
+		return nil, writeError(err)
+	}
+	return &partialFile{dir: d, file: file}, nil
+}
+
+func (d *lockedDirectory) Delete(name string) error {
+	if err := os.Remove(filepath.Join(d.path, name)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// publish gives a temporary file its name. It never replaces a file, because the lock may not reach
+// a writer on another machine.
+func (d *lockedDirectory) publish(temporary, name string) error {
+	path := filepath.Join(d.path, name)
+	err := os.Link(temporary, path)
+	if err != nil { // The name is taken, or the file system has no hard links.
+		if _, err = os.Lstat(path); err == nil {
+			return fmt.Errorf("%s: %w", d.path, ErrBusy)
+		} else if errors.Is(err, fs.ErrNotExist) {
+			err = os.Rename(temporary, path)
+		}
+	}
+	if err == nil {
+		err = syncDir(d.handle)
+	}
+	return writeError(err)
+}
+
+// partialFile is the Upload of a directory.
+type partialFile struct {
+	dir    *lockedDirectory
+	file   *os.File
+	size   int64
+	syncer syncer
+}
+
+func (p *partialFile) Write(b []byte) (int, error) {
+	n, err := p.file.Write(b)
+	if p.size += int64(n); err == nil {
+		err = p.syncer.grown(p.file, p.size)
+	}
+	return n, writeError(err)
+}
+
+func (p *partialFile) Commit(name string) error {
+	if err := p.file.Sync(); err != nil {
+		return writeError(err)
+	}
+	if err := p.file.Close(); err != nil {
+		return writeError(err)
+	}
+	return p.dir.publish(p.file.Name(), name)
+}
+
+func (p *partialFile) Discard() {
+	_, _ = p.file.Close(), os.Remove(p.file.Name()) // The next Lock removes what is left.
+}
+
+func writeError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("cannot write the backup: %w; earlier files are intact, so check the disk and run the command again", err)
+}

@@ -1,0 +1,76 @@
+package archive
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// Prune removes the backups of a cluster that no restore of a time from before on needs, and returns
+// their IDs. Cluster 0 means all. A backup goes only if a newer one of its lineage had begun by then
+// and is intact, which Prune checks by reading all of it. So a cluster that starts again empty never
+// removes what its predecessor left. Prune decrypts nothing, and may run beside a Writer. Errors:
+// ErrDamaged if a backup stays because the newer ones are corrupt.
+func (d *Dir) Prune(before time.Time, clusterID uint64) (removed []string, _ error) {
+	chains, _, err := d.location.scan()
+	if errors.Is(err, ErrNotCovered) || err == nil && len(chains) == 1 {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	extents, err := extentsOf(chains)
+	if err != nil {
+		return nil, err
+	}
+	order := slices.DeleteFunc(rank(extents).order, func(i int) bool {
+		return extents[i].last == nil || clusterID != 0 && extents[i].last.ClusterID != clusterID
+	})
+	gone := make(map[int]bool)
+	var problem error
+	for at := len(order) - 1; at > 0; at-- {
+		keeper := extents[order[at]]
+		older := slices.DeleteFunc(slices.Clone(order[:at]), func(i int) bool {
+			last := extents[i].last
+			return gone[i] || last.Lineage != keeper.last.Lineage || last.ClusterID != keeper.last.ClusterID ||
+				!keeper.supersedes(extents[i]) || last.Time.After(before)
+		})
+		if gone[order[at]] || keeper.first.Time.After(before) || len(older) == 0 {
+			continue
+		}
+		if err := chains[order[at]].checkDigests(); errors.Is(err, ErrDamaged) {
+			problem = fmt.Errorf("the backup before %s was not removed: %w", keeper.id, err)
+			continue
+		} else if err != nil {
+			return removed, err
+		}
+		for _, i := range older {
+			// The last file goes first, so that an interruption leaves a valid backup.
+			for _, o := range slices.Backward(chains[i].objects) {
+				if err := d.session.Delete(o.Name); err != nil {
+					return removed, err
+				}
+			}
+			gone[i], removed = true, append(removed, chains[i].id)
+		}
+	}
+	return removed, problem
+}
+
+// checkDigests reads all files of the chain.
+func (c chain) checkDigests() error {
+	b, err := c.load()
+	if err != nil {
+		return err
+	} else if b.Problem != nil {
+		return b.Problem
+	}
+	errs := make([]error, readWindow)
+	for files := range slices.Chunk(b.Files, readWindow) {
+		c.location.each(len(files), func(i int) { errs[i] = files[i].checkDigest() })
+		if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
+			return errs[i]
+		}
+	}
+	return nil
+}

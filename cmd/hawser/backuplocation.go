@@ -1,0 +1,99 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+)
+
+// maxKeyFileBytes is far above any list of keys.
+const maxKeyFileBytes = 1 << 20
+
+// openBackupStore is an archive.Opener.
+func (a *app) openBackupStore(ctx context.Context, url string) (archive.Store, error) {
+	if err := archive.CheckURL(url); err != nil {
+		return nil, failf(exitUsage, "%w", err)
+	}
+	return archive.OpenDirectory(ctx, url)
+}
+
+// listBackups reads the catalog at a path or URL.
+func (a *app) listBackups(ctx context.Context, url string, identityFiles []string) (*archive.Catalog, error) {
+	identities, err := readIdentities(identityFiles)
+	if err != nil {
+		return nil, err
+	}
+	store, err := a.openBackupStore(ctx, url)
+	if err != nil {
+		return nil, err
+	}
+	return archive.Location{Store: store, Identities: identities}.List()
+}
+
+func addIdentityFlag(cmd *cobra.Command, paths *[]string) {
+	cmd.Flags().StringArrayVar(paths, "identity-file", nil, "age identity file that decrypts the backup; may be repeated")
+}
+
+func readKeyFile(path string) (string, error) {
+	if strings.Contains(strings.ToUpper(path), "AGE-SECRET-KEY-") {
+		return "", failf(exitUsage, "give the path of a file, not a private key")
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return "", failf(exitUsage, "%w", err)
+	}
+	defer file.Close()
+	content, err := io.ReadAll(io.LimitReader(file, maxKeyFileBytes+1))
+	if err == nil && len(content) > maxKeyFileBytes {
+		err = fmt.Errorf("%s is too large for a file of keys", path)
+	}
+	if err != nil {
+		return "", failf(exitUsage, "%w", err)
+	}
+	return string(content), nil
+}
+
+func readIdentities(paths []string) (all archive.Identities, _ error) {
+	for _, path := range paths {
+		text, err := readKeyFile(path)
+		if err != nil {
+			return nil, err
+		}
+		identities, err := archive.ParseIdentities(text)
+		if err != nil {
+			return nil, failf(exitUsage, "%s: %w", path, err)
+		}
+		all = append(all, identities...)
+	}
+	return all, nil
+}
+
+// readRecipients refuses an empty key or file, which would leave the backup unencrypted.
+func readRecipients(keys, paths []string) (r archive.Recipients, err error) {
+	for _, path := range paths {
+		text, err := readKeyFile(path)
+		if err != nil {
+			return r, err
+		}
+		keys = append(keys, text)
+	}
+	for _, text := range keys {
+		if r, err = archive.ParseRecipients(text); err == nil && r.Empty() {
+			err = errors.New("--recipient and --recipients-file must each give at least one key")
+		}
+		if err != nil {
+			return r, failf(exitUsage, "%w", err)
+		}
+	}
+	if r, err = archive.ParseRecipients(strings.Join(keys, "\n")); err != nil {
+		return r, failf(exitUsage, "%w", err)
+	}
+	return r, nil
+}
