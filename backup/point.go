@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
@@ -25,10 +22,12 @@ func NewPointRestore(ctx context.Context, p *archive.Point, space scratch.Space,
 
 // NewPrefixRestore is NewPointRestore for the keys that have a prefix, without users and roles.
 func NewPrefixRestore(ctx context.Context, p *archive.Point, prefix []byte, space scratch.Space, opts RestoreOptions) (*Restore, error) {
-	return newPointRestore(ctx, p, prefix, func([]byte) (*auth.State, error) { return auth.New(), nil }, space, opts)
+	return newPointRestore(ctx, p, prefix, noAuth, space, opts)
 }
 
-type authDecoder func(encoded []byte) (*auth.State, error)
+type authDecoder func(encoded []byte) (*auth.State, *placementpb.Configuration, error)
+
+func noAuth([]byte) (*auth.State, *placementpb.Configuration, error) { return auth.New(), nil, nil }
 
 func newPointRestore(ctx context.Context, p *archive.Point, prefix []byte, decode authDecoder, space scratch.Space, opts RestoreOptions) (*Restore, error) {
 	r := newRestore(space, opts)
@@ -51,7 +50,7 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, prefix []byte
 	if err := r.adopt(p.Revision, min(p.File().Compacted, p.Revision), leases); err != nil {
 		return err
 	}
-	if r.Meta.Auth, err = decode(state.Auth); err != nil {
+	if r.Meta.Auth, r.Meta.Configuration, err = decode(state.Auth); err != nil {
 		return err
 	}
 	return r.sortPoint(ctx, p, prefix, state.Leases)
@@ -88,17 +87,6 @@ func (r *Restore) eachLive(revision int64, step func(bytes int) error, visit fun
 	})
 }
 
-func decodeAuth(encoded []byte) (state *auth.State, err error) {
-	var all placementpb.AuthSnapshot
-	if err = proto.Unmarshal(encoded, &all); err == nil {
-		state, err = auth.FromSnapshot(&all)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%w: its users and roles are invalid: %w", archive.ErrDamaged, err)
-	}
-	return state, nil
-}
-
 // Verify reads and checks everything that a restore of the backup reads. If a file is damaged, it
 // cuts b before that file and sets b.Problem.
 func Verify(ctx context.Context, b *archive.Backup, progress func(Stage, float64)) error {
@@ -107,7 +95,7 @@ func Verify(ctx context.Context, b *archive.Backup, progress func(Stage, float64
 	}
 	r := Restore{opts: RestoreOptions{Progress: progress}}
 	return b.Verify(r.stage(ctx, Verifying, b.End().Size()), func(encoded []byte) error {
-		_, err := decodeAuth(encoded)
+		_, _, err := decodeAuth(encoded)
 		return err
 	})
 }

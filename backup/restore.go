@@ -169,7 +169,9 @@ func (r *Restore) adopt(revision, compacted int64, leases []etcdfile.Lease) erro
 // fingerprint covers the content and not the file, because etcdutl rewrites a snapshot differently
 // for each member.
 func (r *Restore) fingerprint(versionsSum uint32) error {
-	state, err := proto.MarshalOptions{Deterministic: true}.Marshal(r.Meta.Auth.Snapshot())
+	all := r.Meta.Auth.Snapshot()
+	all.Configuration = r.Meta.Configuration
+	state, err := proto.MarshalOptions{Deterministic: true}.Marshal(all)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // State is a keyspace without history.
@@ -15,6 +16,8 @@ type State struct {
 	Revision int64
 	Leases   []etcdfile.Lease
 	Auth     *auth.State
+	// Configuration may be nil. A snapshot has no place for it.
+	Configuration *placementpb.Configuration
 	// Bytes is the size of the keys and values.
 	Bytes int64
 	// Each visits the live keys.
@@ -24,7 +27,7 @@ type State struct {
 // NewStateRestore is NewRestore for a state. The restored revision is marked as compacted.
 func NewStateRestore(ctx context.Context, s *State, space scratch.Space, opts RestoreOptions) (*Restore, error) {
 	r := newRestore(space, opts)
-	r.Meta.Auth = s.Auth
+	r.Meta.Auth, r.Meta.Configuration = s.Auth, s.Configuration
 	step := r.stage(ctx, Reading, s.Bytes)
 	err := r.adopt(s.Revision, s.Revision, s.Leases)
 	if err == nil {

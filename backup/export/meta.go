@@ -3,9 +3,11 @@ package export
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 
+	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -44,6 +46,29 @@ func (a Auth) Snapshot(ctx context.Context) (*placementpb.AuthSnapshot, error) {
 		return nil, err
 	}
 	return state.Snapshot(), nil
+}
+
+// BackupState reads what a backup keeps besides keys and leases.
+type BackupState struct {
+	Auth Auth
+	// Members and Policy return the server's copies, which follow the cuts.
+	Members func() *placementpb.NodeList
+	Policy  func() *placementpb.Policy
+}
+
+// Snapshot returns users, roles and the configuration, with every change acknowledged before the
+// call: the cuts that show those precede the sequencer's answer.
+func (b BackupState) Snapshot(ctx context.Context) (*placementpb.AuthSnapshot, error) {
+	state, err := b.Auth.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// The copies are read one after the other, so a limit may be of a user that the state lacks.
+	policy := b.Policy()
+	limits := slices.DeleteFunc(slices.Clone(policy.GetLimits()), func(l *placementpb.UserLimit) bool { return state.User(l.User) == nil })
+	all := state.Snapshot()
+	all.Configuration = backup.NewConfiguration(b.Members(), &placementpb.Policy{Quotas: policy.GetQuotas(), Limits: limits})
+	return all, nil
 }
 
 // leaseReaders is the number of lease queries that a save has in flight.

@@ -249,6 +249,7 @@ func (p *Plan) State(ctx context.Context) (backup.State, error) {
 	}
 	e := p.evidence
 	s := backup.State{Revision: max(p.Newest, e.meta.state.Bound), Auth: e.meta.state.Auth(), Bytes: p.Bytes}
+	s.Configuration = backup.NewConfiguration(e.meta.state.Members(), e.meta.state.Policy())
 	for _, survivor := range e.survivors {
 		s.Revision = max(s.Revision, survivor.cut)
 	}

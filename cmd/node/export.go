@@ -57,5 +57,6 @@ func (c *Core) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFi
 
 // BackupSource implements proxy.BackupStorage.
 func (f *Frontend) BackupSource() proxy.BackupSource {
-	return proxy.BackupSource{Keyspace: f.Keyspace, LocalPin: f.local.pin, Auth: export.Auth{Copy: f.Auth, Change: f.Router.ChangeAuth}.Snapshot}
+	state := export.BackupState{Auth: export.Auth{Copy: f.Auth, Change: f.Router.ChangeAuth}, Members: f.Members.List, Policy: f.Policy.Current}
+	return proxy.BackupSource{Keyspace: f.Keyspace, LocalPin: f.local.pin, Auth: state.Snapshot}
 }

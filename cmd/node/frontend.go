@@ -36,6 +36,8 @@ type Frontend struct {
 	Version clusterVersion
 	Meta    metaStatus
 	Members *members
+	// Policy is the quotas and limits.
+	Policy *policy
 	// Keyspace is the ranges of all nodes. Frontier, Watch and Router are its parts.
 	Keyspace *proxy.Keyspace
 	Frontier *watch.Frontier
@@ -74,6 +76,7 @@ func (c *CoreConfig) ensureDefaults() {
 // A member opens its own parts in between. dir is nil on a proxy.
 func newFrontend(cfg CoreConfig, clusterID, nodeID uint64, dir membership.Directory) *Frontend {
 	f := &Frontend{ClusterID: clusterID, NodeID: nodeID, Auth: auth.NewCopy(), log: cfg.Logger, cfg: cfg}
+	f.Policy = newPolicy(f)
 	f.Meta.contact = new(contact.Tracker)
 	f.Version.Version = membership.NewVersion(membership.VersionConfig{
 		Supported: cfg.MaxVersion, Directory: dir, Logger: f.log,
@@ -155,6 +158,7 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	}
 	f.Version.WarnOfWeakTokens(f.Auth.View().Enabled())
 	f.Alarms.Cut(cut)
+	f.Policy.Cut(cut)
 	f.Members.Set(cut.Nodes)
 	if err := f.Keyspace.Cut(cut); err != nil {
 		// The sequencer (S) would have to be wrong: serving on would break the order of

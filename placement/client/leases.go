@@ -5,9 +5,14 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 // GrantLease asks S for a lease of so many seconds (R8). After ErrSessionOver it may have
 // been granted.
 func (c *Client) GrantLease(lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
+	return c.GrantUserLease("", lease, ttl, done)
+}
+
+// GrantUserLease is GrantLease for a lease that counts against a user's limit.
+func (c *Client) GrantUserLease(user string, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func()) {
 	return c.call(false, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_LeaseGrant{
-			LeaseGrant: &placementpb.LeaseGrant{Id: id, Lease: lease, Ttl: ttl}}}
+			LeaseGrant: &placementpb.LeaseGrant{Id: id, Lease: lease, Ttl: ttl, User: user}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetLease(), err) })
 }
 

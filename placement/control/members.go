@@ -251,8 +251,10 @@ func withRole(m *placementpb.Node, role placementpb.MemberRole) *placementpb.Nod
 func nextMembers(v *view) *placementpb.NodeList {
 	before := v.records().Proposed
 	next := proto.CloneOf(before)
-	if next.Header == nil {
-		next.Header = &placementpb.MembershipHeader{Replicas: uint32(v.cfg.Replicas), NextMetaReplica: uint64(len(next.Nodes) + 1)}
+	if next.Generation() == 0 {
+		next.Header = &placementpb.MembershipHeader{
+			Replicas: uint32(v.cfg.Replicas), NextMetaReplica: uint64(len(next.Nodes) + 1), Settings: next.GetHeader().GetSettings(),
+		}
 		for _, m := range next.Nodes {
 			m.MetaReplica = before.MetaReplica(m.NodeId)
 		}

@@ -11,6 +11,8 @@ type authentication struct {
 	state *auth.State
 	// loading takes the rows at a start, until check.
 	loading *auth.Loader
+	// changed is told of each applied change.
+	changed func(*entry, *placementpb.AuthChange)
 }
 
 // Auth returns the state of authentication, which is immutable.
@@ -26,6 +28,7 @@ func (a *authentication) apply(e *entry, cmd *placementpb.MetaCommand) (mine boo
 		return true, e.invalid("change of authentication: %v", err)
 	}
 	a.state = next
+	a.changed(e, c.Auth)
 	if rows.Header != nil {
 		e.set(rowKey(authRow), rows.Header)
 	}

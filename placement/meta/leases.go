@@ -28,6 +28,8 @@ type Lease struct {
 	// TTL in seconds. Remaining, if not 0, is what of it was left at the last
 	// checkpoint.
 	TTL, Remaining int64
+	// Owner is the id of the user who asked for it, or 0.
+	Owner uint64
 	// Pairs are in the order in which they were recorded, or loaded.
 	Pairs []LeasePair
 }
@@ -79,7 +81,7 @@ func (ls *leases) grant(e *entry, g *placementpb.GrantLeases) error {
 		}
 	}
 	for _, l := range g.Leases {
-		ls.all[l.Lease] = &Lease{TTL: l.Ttl}
+		ls.all[l.Lease] = &Lease{TTL: l.Ttl, Owner: l.Owner}
 		e.setLease(l.Lease, ls.all[l.Lease])
 	}
 	return nil
@@ -154,7 +156,7 @@ func (ls *leases) revoke(e *entry, id int64) {
 
 // setLease stages the row of a lease as it is now.
 func (e *entry) setLease(id int64, l *Lease) {
-	e.set(rowKey(leaseRow, uint64(id)), &placementpb.MetaLease{Lease: id, Ttl: l.TTL, Remaining: l.Remaining})
+	e.set(rowKey(leaseRow, uint64(id)), &placementpb.MetaLease{Lease: id, Ttl: l.TTL, Remaining: l.Remaining, Owner: l.Owner})
 }
 
 // rows: leases are loaded before their pairs, for 'l' sorts before 'n'.
@@ -170,7 +172,7 @@ func (ls *leases) loadLease(r *row) error {
 	if m.Lease != int64(r.ids[0]) || m.Lease == 0 || m.Ttl <= 0 || m.Remaining < 0 || m.Remaining > m.Ttl {
 		return r.corrupt("lease %x with %d s of %d", uint64(m.Lease), m.Remaining, m.Ttl)
 	}
-	ls.all[m.Lease] = &Lease{TTL: m.Ttl, Remaining: m.Remaining}
+	ls.all[m.Lease] = &Lease{TTL: m.Ttl, Remaining: m.Remaining, Owner: m.Owner}
 	return nil
 }
 

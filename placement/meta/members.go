@@ -8,7 +8,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// membershipRow holds the MembershipHeader. A cluster whose members never changed has none.
+// membershipRow holds the MembershipHeader. A cluster whose members never changed has none,
+// unless it was restored with settings.
 const membershipRow byte = 'c'
 
 // members is the part that adds, changes and removes members. Their rows belong to nodes.
@@ -87,7 +88,7 @@ func (m *members) rows() []rowKind {
 }
 
 func (m *members) check() error {
-	if m.header == nil {
+	if m.header == nil || proto.Equal(m.header, &placementpb.MembershipHeader{Settings: m.header.Settings}) && m.header.Settings != nil {
 		return nil
 	}
 	if wrong := CheckMembers(&placementpb.NodeList{Nodes: m.nodes.all, Header: m.header}); wrong != "" {

@@ -14,6 +14,8 @@ type Restored struct {
 	Revision, Compacted int64
 	Leases              []RestoredLease
 	Auth                *auth.State
+	// Configuration may be nil.
+	Configuration *placementpb.Configuration
 }
 
 // RestoredLease is a lease and the ranges that hold its keys.
@@ -40,6 +42,10 @@ func StageRestored(b *pebble.Batch, bootstrap *placementpb.Bootstrap, r *Restore
 		e.setRange(one)
 	}
 	e.setAuth(r.Auth.Snapshot())
+	e.setPolicy(r.Configuration.GetPolicy())
+	if settings := r.Configuration.GetSettings(); settings != nil {
+		e.set(rowKey(membershipRow), &placementpb.MembershipHeader{Settings: settings})
+	}
 	if err := s.Stage(b, e.changes); err != nil {
 		return err
 	}

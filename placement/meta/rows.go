@@ -28,6 +28,8 @@ import (
 //	'n' | lease (8) | range id (8)       MetaLeasePair
 //	'o' | role id (8)                    AuthRole
 //	'p' | role id (8) | id (8)           AuthPermission
+//	'q' | hash of the prefix (16)        PrefixQuota
+//	't' | hash of the name (16)          UserLimit
 //	'u' | user id (8)                    AuthUser
 //	'w' | kind (8) | member id (8)       Alarm
 //

@@ -34,6 +34,7 @@ type State struct {
 	nodes          nodes
 	members        members
 	fast           fast
+	policy         policy
 
 	parts []part
 	kinds map[byte]rowKind
@@ -63,7 +64,7 @@ func New() *State {
 	s.add(cluster{&s.Header})
 	s.add(&s.directory)
 	s.add(&s.leases)
-	s.authentication = authentication{state: auth.New(), loading: auth.NewLoader()}
+	s.authentication = authentication{state: auth.New(), loading: auth.NewLoader(), changed: s.policy.authChanged}
 	s.add(&s.authentication)
 	s.add(&s.version)
 	s.add(&s.alarms)
@@ -71,6 +72,8 @@ func New() *State {
 	s.members.nodes = &s.nodes
 	s.add(&s.members)
 	s.add(&s.fast)
+	s.policy = policy{current: &placementpb.Policy{}, authentication: &s.authentication}
+	s.add(&s.policy)
 	return s
 }
 

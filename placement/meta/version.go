@@ -26,7 +26,9 @@ func needsVersion2(cmd *placementpb.MetaCommand) bool {
 }
 
 // needsVersion3 reports whether a command is valid only from cluster version 3 on.
-func needsVersion3(cmd *placementpb.MetaCommand) bool { return cmd.GetFastRanges() != nil }
+func needsVersion3(cmd *placementpb.MetaCommand) bool {
+	return cmd.GetFastRanges() != nil || cmd.GetPolicy() != nil
+}
 
 // checkGate rejects a command that the cluster version does not allow yet. The command that
 // raises the version is the one exception.

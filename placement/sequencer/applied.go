@@ -89,6 +89,7 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 	case *placementpb.MetaCommand_Auth:
 		s.changes.elsewhere()
 		s.authentication.commit(c.Auth, s.changes.newest)
+		s.policy.commit(meta.PolicyAfterAuth(s.policy.committed, c.Auth), &s.changes)
 		// All nodes hear of it before the client does (R9).
 		s.changes.now = true
 		m := s.speech.to(p.node)
@@ -102,6 +103,9 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 
 	case *placementpb.MetaCommand_Alarm:
 		s.alarms.applied(&p, c.Alarm, &s.changes, &s.speech)
+
+	case *placementpb.MetaCommand_Policy:
+		s.policy.applied(c.Policy, s.authentication.committed, &s.changes)
 
 	case *placementpb.MetaCommand_RegisterNode:
 		s.membership.applied(&p, c.RegisterNode, &s.changes, &s.speech)

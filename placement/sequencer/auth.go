@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -92,6 +93,7 @@ func (s *Sequencer) changeAuth(n *node, r *placementpb.AuthRequest) {
 		s.speech.authResult(n, &placementpb.AuthResult{Id: r.Id, Revision: s.bound.revision()}, s.speech.rounds.needed(), a.barrier)
 	default:
 		a.proposed = next
+		s.policy.proposed = meta.PolicyAfterAuth(s.policy.proposed, r.Change)
 		a.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Auth{Auth: r.Change}},
 			proposal{node: n, session: n.session, request: r.Id})
 	}

@@ -67,6 +67,11 @@ func (s *Sequencer) askMembers(n *node, r *placementpb.MemberRequest) {
 
 func (s *Sequencer) askPlacement(n *node, r *placementpb.PlacementRequest) {
 	m, send := s.answerLater(n)
+	if r.Action == placementpb.PlacementRequest_ACTION_SET_POLICY {
+		m.Body = &placementpb.FromSequencer_Placement{Placement: s.policy.asked(r, &s.authentication, s.control.Upgrade, &s.proposals)}
+		send()
+		return
+	}
 	s.control.Operator.Ask(r, func() bool { return n.in(m.Session) }, func(result *placementpb.PlacementResult) {
 		m.Body = &placementpb.FromSequencer_Placement{Placement: result}
 		send()

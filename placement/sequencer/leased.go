@@ -98,6 +98,7 @@ func (g *leasing) committed(t *placementpb.TxnCommit, number uint64) {
 		}
 		g.counts.Revoked++
 		g.table.Remove(l)
+		g.owners.remove(id)
 		g.gone[id] = number
 		g.reopen(id)
 	}

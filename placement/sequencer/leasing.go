@@ -25,6 +25,7 @@ type leasing struct {
 	directory *directory
 	sessions  *sessions
 	alarms    *alarms
+	owners    leaseOwners
 
 	// closed are the leases that are being revoked, by id.
 	closed map[int64]closing
@@ -55,6 +56,7 @@ func (g *leasing) init(s *Sequencer) {
 		table: lease.NewTable(s.cfg.Leases), speech: &s.speech, proposals: &s.proposals, directory: &s.directory, sessions: &s.sessions, alarms: &s.alarms,
 		closed: map[int64]closing{}, renewals: map[int64][]*leaseAsker{}, gone: map[int64]uint64{},
 		former: map[uint64]formerRange{},
+		owners: leaseOwners{policy: &s.policy, users: &s.authentication, owner: map[int64]uint64{}, count: map[uint64]int64{}},
 	}
 }
 
@@ -74,6 +76,7 @@ func (g *leasing) load(st *meta.State) {
 			}
 		}
 		g.table.Restore(id, l.TTL, l.Remaining, pairs)
+		g.owners.add(id, l.Owner)
 	})
 	g.table.Restored()
 }
@@ -138,10 +141,16 @@ func (g *leasing) grant(n *node, q *placementpb.LeaseGrant) {
 		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_LEASE_EXISTS, barrier)
 		return
 	}
+	owner, allowed := g.owners.admit(q.User)
+	if !allowed {
+		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_TOO_MANY_LEASES, 0)
+		return
+	}
+	g.owners.add(q.Lease, owner)
 	l := g.table.Grant(q.Lease, q.Ttl)
 	l.Pending = true
 	answer := g.speech.leaseAnswer(n, &placementpb.LeaseAnswer{Id: q.Id, Granted: l.TTL()})
-	row := &placementpb.MetaLease{Lease: l.ID(), Ttl: l.TTL()}
+	row := &placementpb.MetaLease{Lease: l.ID(), Ttl: l.TTL(), Owner: owner}
 	if last := g.proposals.open(); last != nil {
 		// Grants of one Ready share an entry.
 		if c, ok := last.command.Command.(*placementpb.MetaCommand_GrantLeases); ok {

@@ -36,6 +36,7 @@ type Sequencer struct {
 	authentication authentication
 	version        clusterVersion
 	alarms         alarms
+	policy         policy
 	membership     membership
 	directory      directory
 	sessions       sessions
@@ -158,6 +159,7 @@ func (s *Sequencer) load(st *meta.State) {
 	s.authentication = newAuthentication(st.Auth())
 	s.version = clusterVersion{proposed: st.VersionRecord(), committed: st.VersionRecord()}
 	s.alarms = newAlarms(st.Alarms())
+	s.policy = policy{proposed: st.Policy(), committed: st.Policy()}
 	s.membership = newMembership(st.Members())
 	s.directory.nextID = st.NextRangeID
 	for _, r := range st.Ranges() {

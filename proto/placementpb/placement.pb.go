@@ -84,38 +84,41 @@ const (
 	RefusalReason_REFUSAL_REASON_NOT_ENOUGH_STARTED RefusalReason = 76
 	// After the change, some Raft group would have no live quorum.
 	RefusalReason_REFUSAL_REASON_UNHEALTHY RefusalReason = 77
+	// The user has as many leases as the limit allows.
+	RefusalReason_REFUSAL_REASON_TOO_MANY_LEASES RefusalReason = 130
 )
 
 // Enum value maps for RefusalReason.
 var (
 	RefusalReason_name = map[int32]string{
-		0:  "REFUSAL_REASON_UNSPECIFIED",
-		1:  "REFUSAL_REASON_NOT_REGISTERED",
-		2:  "REFUSAL_REASON_STALE_EPOCH",
-		3:  "REFUSAL_REASON_LEASE_NOT_FOUND",
-		4:  "REFUSAL_REASON_NO_SPACE",
-		5:  "REFUSAL_REASON_NOT_SERVING",
-		6:  "REFUSAL_REASON_ABORTED",
-		7:  "REFUSAL_REASON_COMPACTED",
-		8:  "REFUSAL_REASON_FUTURE_REVISION",
-		9:  "REFUSAL_REASON_BOUNDARY_EXISTS",
-		10: "REFUSAL_REASON_UNKNOWN_RANGE",
-		11: "REFUSAL_REASON_BUSY",
-		12: "REFUSAL_REASON_INVALID",
-		20: "REFUSAL_REASON_STALE_PERMIT",
-		21: "REFUSAL_REASON_CLUSTER_VERSION",
-		30: "REFUSAL_REASON_LEASE_EXISTS",
-		31: "REFUSAL_REASON_LEASE_CLOSED",
-		50: "REFUSAL_REASON_OTHER_INCARNATION",
-		51: "REFUSAL_REASON_UNKNOWN_NODE",
-		70: "REFUSAL_REASON_REMOVED_NODE",
-		71: "REFUSAL_REASON_MEMBER_EXISTS",
-		72: "REFUSAL_REASON_PEER_URL_EXISTS",
-		73: "REFUSAL_REASON_TOO_MANY_LEARNERS",
-		74: "REFUSAL_REASON_NOT_LEARNER",
-		75: "REFUSAL_REASON_LEARNER_NOT_READY",
-		76: "REFUSAL_REASON_NOT_ENOUGH_STARTED",
-		77: "REFUSAL_REASON_UNHEALTHY",
+		0:   "REFUSAL_REASON_UNSPECIFIED",
+		1:   "REFUSAL_REASON_NOT_REGISTERED",
+		2:   "REFUSAL_REASON_STALE_EPOCH",
+		3:   "REFUSAL_REASON_LEASE_NOT_FOUND",
+		4:   "REFUSAL_REASON_NO_SPACE",
+		5:   "REFUSAL_REASON_NOT_SERVING",
+		6:   "REFUSAL_REASON_ABORTED",
+		7:   "REFUSAL_REASON_COMPACTED",
+		8:   "REFUSAL_REASON_FUTURE_REVISION",
+		9:   "REFUSAL_REASON_BOUNDARY_EXISTS",
+		10:  "REFUSAL_REASON_UNKNOWN_RANGE",
+		11:  "REFUSAL_REASON_BUSY",
+		12:  "REFUSAL_REASON_INVALID",
+		20:  "REFUSAL_REASON_STALE_PERMIT",
+		21:  "REFUSAL_REASON_CLUSTER_VERSION",
+		30:  "REFUSAL_REASON_LEASE_EXISTS",
+		31:  "REFUSAL_REASON_LEASE_CLOSED",
+		50:  "REFUSAL_REASON_OTHER_INCARNATION",
+		51:  "REFUSAL_REASON_UNKNOWN_NODE",
+		70:  "REFUSAL_REASON_REMOVED_NODE",
+		71:  "REFUSAL_REASON_MEMBER_EXISTS",
+		72:  "REFUSAL_REASON_PEER_URL_EXISTS",
+		73:  "REFUSAL_REASON_TOO_MANY_LEARNERS",
+		74:  "REFUSAL_REASON_NOT_LEARNER",
+		75:  "REFUSAL_REASON_LEARNER_NOT_READY",
+		76:  "REFUSAL_REASON_NOT_ENOUGH_STARTED",
+		77:  "REFUSAL_REASON_UNHEALTHY",
+		130: "REFUSAL_REASON_TOO_MANY_LEASES",
 	}
 	RefusalReason_value = map[string]int32{
 		"REFUSAL_REASON_UNSPECIFIED":        0,
@@ -145,6 +148,7 @@ var (
 		"REFUSAL_REASON_LEARNER_NOT_READY":  75,
 		"REFUSAL_REASON_NOT_ENOUGH_STARTED": 76,
 		"REFUSAL_REASON_UNHEALTHY":          77,
+		"REFUSAL_REASON_TOO_MANY_LEASES":    130,
 	}
 )
 
@@ -542,7 +546,7 @@ func (x MemberRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberRequest_Action.Descriptor instead.
 func (MemberRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64, 0}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65, 0}
 }
 
 type Job_Kind int32
@@ -595,7 +599,7 @@ func (x Job_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Job_Kind.Descriptor instead.
 func (Job_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66, 0}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67, 0}
 }
 
 // ToSequencer is one message of a node to S.
@@ -1858,7 +1862,9 @@ type Cut struct {
 	Alarms *AlarmList `protobuf:"bytes,40,opt,name=alarms,proto3" json:"alarms,omitempty"`
 	// nodes of the cluster; with the first cut of a subscription, and when they have
 	// changed since the cut before.
-	Nodes         *NodeList `protobuf:"bytes,50,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	Nodes *NodeList `protobuf:"bytes,50,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// policy comes when it has changed, and with the first cut unless it is empty.
+	Policy        *Policy `protobuf:"bytes,130,opt,name=policy,proto3" json:"policy,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1973,6 +1979,13 @@ func (x *Cut) GetAlarms() *AlarmList {
 func (x *Cut) GetNodes() *NodeList {
 	if x != nil {
 		return x.Nodes
+	}
+	return nil
+}
+
+func (x *Cut) GetPolicy() *Policy {
+	if x != nil {
+		return x.Policy
 	}
 	return nil
 }
@@ -5072,11 +5085,13 @@ func (x *AuthInterval) GetRangeEnd() []byte {
 
 // AuthSnapshot is the state of authentication as a whole.
 type AuthSnapshot struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        *AuthHeader            `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	Roles         []*AuthRole            `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`
-	Permissions   []*AuthPermission      `protobuf:"bytes,3,rep,name=permissions,proto3" json:"permissions,omitempty"`
-	Users         []*AuthUser            `protobuf:"bytes,4,rep,name=users,proto3" json:"users,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Header      *AuthHeader            `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
+	Roles       []*AuthRole            `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`
+	Permissions []*AuthPermission      `protobuf:"bytes,3,rep,name=permissions,proto3" json:"permissions,omitempty"`
+	Users       []*AuthUser            `protobuf:"bytes,4,rep,name=users,proto3" json:"users,omitempty"`
+	// configuration is set only in backups. Here, earlier releases store it and ignore it.
+	Configuration *Configuration `protobuf:"bytes,130,opt,name=configuration,proto3" json:"configuration,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5135,6 +5150,13 @@ func (x *AuthSnapshot) GetPermissions() []*AuthPermission {
 func (x *AuthSnapshot) GetUsers() []*AuthUser {
 	if x != nil {
 		return x.Users
+	}
+	return nil
+}
+
+func (x *AuthSnapshot) GetConfiguration() *Configuration {
+	if x != nil {
+		return x.Configuration
 	}
 	return nil
 }
@@ -5932,7 +5954,8 @@ func (x *NodeList) GetHeader() *MembershipHeader {
 	return nil
 }
 
-// MembershipHeader is the durable row of what the members have in common.
+// MembershipHeader is the durable row of what the members have in common. At generation 0, which
+// only a restored cluster stores, it has nothing but settings.
 type MembershipHeader struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// generation counts the changes of members. Of two lists, the higher one is newer.
@@ -6012,6 +6035,59 @@ func (x *MembershipHeader) GetSettings() *Settings {
 	return nil
 }
 
+// Configuration is what operators have set in a cluster, as backups keep it.
+type Configuration struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Settings      *Settings              `protobuf:"bytes,1,opt,name=settings,proto3" json:"settings,omitempty"`
+	Policy        *Policy                `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Configuration) Reset() {
+	*x = Configuration{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Configuration) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Configuration) ProtoMessage() {}
+
+func (x *Configuration) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
+func (*Configuration) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *Configuration) GetSettings() *Settings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *Configuration) GetPolicy() *Policy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
 // PlacementResult answers PlacementRequest when what it proposed is committed.
 type PlacementResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -6036,7 +6112,7 @@ type PlacementResult struct {
 
 func (x *PlacementResult) Reset() {
 	*x = PlacementResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6048,7 +6124,7 @@ func (x *PlacementResult) String() string {
 func (*PlacementResult) ProtoMessage() {}
 
 func (x *PlacementResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6061,7 +6137,7 @@ func (x *PlacementResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementResult.ProtoReflect.Descriptor instead.
 func (*PlacementResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PlacementResult) GetId() uint64 {
@@ -6147,7 +6223,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6159,7 +6235,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6172,7 +6248,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *MemberRequest) GetId() uint64 {
@@ -6242,7 +6318,7 @@ type MemberResult struct {
 
 func (x *MemberResult) Reset() {
 	*x = MemberResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6254,7 +6330,7 @@ func (x *MemberResult) String() string {
 func (*MemberResult) ProtoMessage() {}
 
 func (x *MemberResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6267,7 +6343,7 @@ func (x *MemberResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberResult.ProtoReflect.Descriptor instead.
 func (*MemberResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *MemberResult) GetId() uint64 {
@@ -6336,7 +6412,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6348,7 +6424,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6361,7 +6437,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *Job) GetKind() Job_Kind {
@@ -6421,7 +6497,7 @@ type ReplicaIntent struct {
 
 func (x *ReplicaIntent) Reset() {
 	*x = ReplicaIntent{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6433,7 +6509,7 @@ func (x *ReplicaIntent) String() string {
 func (*ReplicaIntent) ProtoMessage() {}
 
 func (x *ReplicaIntent) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6446,7 +6522,7 @@ func (x *ReplicaIntent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaIntent.ProtoReflect.Descriptor instead.
 func (*ReplicaIntent) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReplicaIntent) GetRangeId() uint64 {
@@ -6481,7 +6557,7 @@ type ReplicaPoll struct {
 
 func (x *ReplicaPoll) Reset() {
 	*x = ReplicaPoll{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6493,7 +6569,7 @@ func (x *ReplicaPoll) String() string {
 func (*ReplicaPoll) ProtoMessage() {}
 
 func (x *ReplicaPoll) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6506,7 +6582,7 @@ func (x *ReplicaPoll) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPoll.ProtoReflect.Descriptor instead.
 func (*ReplicaPoll) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReplicaPoll) GetRangeId() uint64 {
@@ -6534,7 +6610,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6546,7 +6622,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6559,7 +6635,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReplicaReport) GetDesc() *rangepb.RangeDescriptor {
@@ -6588,7 +6664,7 @@ type ChangeReplicas struct {
 
 func (x *ChangeReplicas) Reset() {
 	*x = ChangeReplicas{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6600,7 +6676,7 @@ func (x *ChangeReplicas) String() string {
 func (*ChangeReplicas) ProtoMessage() {}
 
 func (x *ChangeReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6613,7 +6689,7 @@ func (x *ChangeReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicas.ProtoReflect.Descriptor instead.
 func (*ChangeReplicas) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ChangeReplicas) GetEnded() []*rangepb.RangeDescriptor {
@@ -6642,7 +6718,7 @@ type NodeRegister struct {
 
 func (x *NodeRegister) Reset() {
 	*x = NodeRegister{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6654,7 +6730,7 @@ func (x *NodeRegister) String() string {
 func (*NodeRegister) ProtoMessage() {}
 
 func (x *NodeRegister) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6667,7 +6743,7 @@ func (x *NodeRegister) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRegister.ProtoReflect.Descriptor instead.
 func (*NodeRegister) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *NodeRegister) GetId() uint64 {
@@ -6699,7 +6775,7 @@ type NodeResult struct {
 
 func (x *NodeResult) Reset() {
 	*x = NodeResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6711,7 +6787,7 @@ func (x *NodeResult) String() string {
 func (*NodeResult) ProtoMessage() {}
 
 func (x *NodeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6724,7 +6800,7 @@ func (x *NodeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResult.ProtoReflect.Descriptor instead.
 func (*NodeResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *NodeResult) GetId() uint64 {
@@ -6760,15 +6836,17 @@ type LeaseGrant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// lease is its id, not 0; ttl in seconds.
-	Lease         int64 `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`
-	Ttl           int64 `protobuf:"varint,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	Lease int64 `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`
+	Ttl   int64 `protobuf:"varint,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	// user is who asks, or empty. The lease counts against that user's limit.
+	User          string `protobuf:"bytes,4,opt,name=user,proto3" json:"user,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LeaseGrant) Reset() {
 	*x = LeaseGrant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6780,7 +6858,7 @@ func (x *LeaseGrant) String() string {
 func (*LeaseGrant) ProtoMessage() {}
 
 func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6793,7 +6871,7 @@ func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseGrant.ProtoReflect.Descriptor instead.
 func (*LeaseGrant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *LeaseGrant) GetId() uint64 {
@@ -6817,6 +6895,13 @@ func (x *LeaseGrant) GetTtl() int64 {
 	return 0
 }
 
+func (x *LeaseGrant) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
 // LeaseKeepAlive asks to renew a lease.
 type LeaseKeepAlive struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -6828,7 +6913,7 @@ type LeaseKeepAlive struct {
 
 func (x *LeaseKeepAlive) Reset() {
 	*x = LeaseKeepAlive{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6840,7 +6925,7 @@ func (x *LeaseKeepAlive) String() string {
 func (*LeaseKeepAlive) ProtoMessage() {}
 
 func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6853,7 +6938,7 @@ func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeepAlive.ProtoReflect.Descriptor instead.
 func (*LeaseKeepAlive) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *LeaseKeepAlive) GetId() uint64 {
@@ -6881,7 +6966,7 @@ type LeaseQuery struct {
 
 func (x *LeaseQuery) Reset() {
 	*x = LeaseQuery{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6893,7 +6978,7 @@ func (x *LeaseQuery) String() string {
 func (*LeaseQuery) ProtoMessage() {}
 
 func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6906,7 +6991,7 @@ func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseQuery.ProtoReflect.Descriptor instead.
 func (*LeaseQuery) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LeaseQuery) GetId() uint64 {
@@ -6933,7 +7018,7 @@ type LeaseList struct {
 
 func (x *LeaseList) Reset() {
 	*x = LeaseList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6945,7 +7030,7 @@ func (x *LeaseList) String() string {
 func (*LeaseList) ProtoMessage() {}
 
 func (x *LeaseList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6958,7 +7043,7 @@ func (x *LeaseList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseList.ProtoReflect.Descriptor instead.
 func (*LeaseList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *LeaseList) GetId() uint64 {
@@ -6985,7 +7070,7 @@ type LeaseClose struct {
 
 func (x *LeaseClose) Reset() {
 	*x = LeaseClose{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6997,7 +7082,7 @@ func (x *LeaseClose) String() string {
 func (*LeaseClose) ProtoMessage() {}
 
 func (x *LeaseClose) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7010,7 +7095,7 @@ func (x *LeaseClose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseClose.ProtoReflect.Descriptor instead.
 func (*LeaseClose) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LeaseClose) GetId() uint64 {
@@ -7052,7 +7137,7 @@ type LeaseOpen struct {
 
 func (x *LeaseOpen) Reset() {
 	*x = LeaseOpen{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7064,7 +7149,7 @@ func (x *LeaseOpen) String() string {
 func (*LeaseOpen) ProtoMessage() {}
 
 func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7077,7 +7162,7 @@ func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseOpen.ProtoReflect.Descriptor instead.
 func (*LeaseOpen) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LeaseOpen) GetLeases() []int64 {
@@ -7115,7 +7200,7 @@ type LeaseAnswer struct {
 
 func (x *LeaseAnswer) Reset() {
 	*x = LeaseAnswer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7127,7 +7212,7 @@ func (x *LeaseAnswer) String() string {
 func (*LeaseAnswer) ProtoMessage() {}
 
 func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7140,7 +7225,7 @@ func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseAnswer.ProtoReflect.Descriptor instead.
 func (*LeaseAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LeaseAnswer) GetId() uint64 {
@@ -7203,7 +7288,7 @@ type LeaseSpan struct {
 
 func (x *LeaseSpan) Reset() {
 	*x = LeaseSpan{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7215,7 +7300,7 @@ func (x *LeaseSpan) String() string {
 func (*LeaseSpan) ProtoMessage() {}
 
 func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7228,7 +7313,7 @@ func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseSpan.ProtoReflect.Descriptor instead.
 func (*LeaseSpan) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LeaseSpan) GetStart() []byte {
@@ -7258,7 +7343,7 @@ type LeaseListed struct {
 
 func (x *LeaseListed) Reset() {
 	*x = LeaseListed{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7270,7 +7355,7 @@ func (x *LeaseListed) String() string {
 func (*LeaseListed) ProtoMessage() {}
 
 func (x *LeaseListed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7283,7 +7368,7 @@ func (x *LeaseListed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseListed.ProtoReflect.Descriptor instead.
 func (*LeaseListed) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *LeaseListed) GetId() uint64 {
@@ -7324,7 +7409,7 @@ type LeaseExpired struct {
 
 func (x *LeaseExpired) Reset() {
 	*x = LeaseExpired{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7336,7 +7421,7 @@ func (x *LeaseExpired) String() string {
 func (*LeaseExpired) ProtoMessage() {}
 
 func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7349,7 +7434,7 @@ func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseExpired.ProtoReflect.Descriptor instead.
 func (*LeaseExpired) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *LeaseExpired) GetLeases() []int64 {
@@ -7390,6 +7475,7 @@ type MetaCommand struct {
 	//	*MetaCommand_Merge
 	//	*MetaCommand_PinBoundary
 	//	*MetaCommand_FastRanges
+	//	*MetaCommand_Policy
 	Command       isMetaCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7397,7 +7483,7 @@ type MetaCommand struct {
 
 func (x *MetaCommand) Reset() {
 	*x = MetaCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7409,7 +7495,7 @@ func (x *MetaCommand) String() string {
 func (*MetaCommand) ProtoMessage() {}
 
 func (x *MetaCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7422,7 +7508,7 @@ func (x *MetaCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaCommand.ProtoReflect.Descriptor instead.
 func (*MetaCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *MetaCommand) GetFormat() uint32 {
@@ -7635,6 +7721,15 @@ func (x *MetaCommand) GetFastRanges() *FastRanges {
 	return nil
 }
 
+func (x *MetaCommand) GetPolicy() *PolicyChange {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_Policy); ok {
+			return x.Policy
+		}
+	}
+	return nil
+}
+
 type isMetaCommand_Command interface {
 	isMetaCommand_Command()
 }
@@ -7724,6 +7819,10 @@ type MetaCommand_FastRanges struct {
 	FastRanges *FastRanges `protobuf:"bytes,120,opt,name=fast_ranges,json=fastRanges,proto3,oneof"`
 }
 
+type MetaCommand_Policy struct {
+	Policy *PolicyChange `protobuf:"bytes,130,opt,name=policy,proto3,oneof"`
+}
+
 func (*MetaCommand_Bootstrap) isMetaCommand_Command() {}
 
 func (*MetaCommand_RaiseBound) isMetaCommand_Command() {}
@@ -7766,6 +7865,8 @@ func (*MetaCommand_PinBoundary) isMetaCommand_Command() {}
 
 func (*MetaCommand_FastRanges) isMetaCommand_Command() {}
 
+func (*MetaCommand_Policy) isMetaCommand_Command() {}
+
 // Bootstrap makes the first state of a cluster.
 type Bootstrap struct {
 	state     protoimpl.MessageState     `protogen:"open.v1"`
@@ -7779,7 +7880,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7791,7 +7892,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7804,7 +7905,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Bootstrap) GetClusterId() uint64 {
@@ -7838,7 +7939,7 @@ type RaiseBound struct {
 
 func (x *RaiseBound) Reset() {
 	*x = RaiseBound{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7850,7 +7951,7 @@ func (x *RaiseBound) String() string {
 func (*RaiseBound) ProtoMessage() {}
 
 func (x *RaiseBound) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7863,7 +7964,7 @@ func (x *RaiseBound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseBound.ProtoReflect.Descriptor instead.
 func (*RaiseBound) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *RaiseBound) GetBound() int64 {
@@ -7883,7 +7984,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7895,7 +7996,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7908,7 +8009,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *HandOver) GetLast() int64 {
@@ -7928,7 +8029,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7940,7 +8041,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7953,7 +8054,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Activate) GetRangeIds() []uint64 {
@@ -7974,7 +8075,7 @@ type DeactivateRange struct {
 
 func (x *DeactivateRange) Reset() {
 	*x = DeactivateRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7986,7 +8087,7 @@ func (x *DeactivateRange) String() string {
 func (*DeactivateRange) ProtoMessage() {}
 
 func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7999,7 +8100,7 @@ func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeactivateRange.ProtoReflect.Descriptor instead.
 func (*DeactivateRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DeactivateRange) GetRangeId() uint64 {
@@ -8033,7 +8134,7 @@ type Transaction struct {
 
 func (x *Transaction) Reset() {
 	*x = Transaction{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8045,7 +8146,7 @@ func (x *Transaction) String() string {
 func (*Transaction) ProtoMessage() {}
 
 func (x *Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8058,7 +8159,7 @@ func (x *Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transaction.ProtoReflect.Descriptor instead.
 func (*Transaction) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Transaction) GetOwner() *TxnID {
@@ -8102,7 +8203,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8114,7 +8215,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8127,7 +8228,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Split) GetLeft() *rangepb.RangeDescriptor {
@@ -8162,7 +8263,7 @@ type Reported struct {
 
 func (x *Reported) Reset() {
 	*x = Reported{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8174,7 +8275,7 @@ func (x *Reported) String() string {
 func (*Reported) ProtoMessage() {}
 
 func (x *Reported) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8187,7 +8288,7 @@ func (x *Reported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reported.ProtoReflect.Descriptor instead.
 func (*Reported) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Reported) GetRangeId() uint64 {
@@ -8214,7 +8315,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8226,7 +8327,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8239,7 +8340,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Compact) GetRevision() int64 {
@@ -8259,7 +8360,7 @@ type GrantLeases struct {
 
 func (x *GrantLeases) Reset() {
 	*x = GrantLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8271,7 +8372,7 @@ func (x *GrantLeases) String() string {
 func (*GrantLeases) ProtoMessage() {}
 
 func (x *GrantLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8284,7 +8385,7 @@ func (x *GrantLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeases.ProtoReflect.Descriptor instead.
 func (*GrantLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *GrantLeases) GetLeases() []*MetaLease {
@@ -8304,7 +8405,7 @@ type RecordLeases struct {
 
 func (x *RecordLeases) Reset() {
 	*x = RecordLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8316,7 +8417,7 @@ func (x *RecordLeases) String() string {
 func (*RecordLeases) ProtoMessage() {}
 
 func (x *RecordLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8329,7 +8430,7 @@ func (x *RecordLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLeases.ProtoReflect.Descriptor instead.
 func (*RecordLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RecordLeases) GetPairs() []*MetaLeasePair {
@@ -8349,7 +8450,7 @@ type CheckpointLeases struct {
 
 func (x *CheckpointLeases) Reset() {
 	*x = CheckpointLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8361,7 +8462,7 @@ func (x *CheckpointLeases) String() string {
 func (*CheckpointLeases) ProtoMessage() {}
 
 func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8374,7 +8475,7 @@ func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeases.ProtoReflect.Descriptor instead.
 func (*CheckpointLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *CheckpointLeases) GetLeases() []*LeaseCheckpoint {
@@ -8395,7 +8496,7 @@ type LeaseCheckpoint struct {
 
 func (x *LeaseCheckpoint) Reset() {
 	*x = LeaseCheckpoint{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8407,7 +8508,7 @@ func (x *LeaseCheckpoint) String() string {
 func (*LeaseCheckpoint) ProtoMessage() {}
 
 func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8420,7 +8521,7 @@ func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseCheckpoint.ProtoReflect.Descriptor instead.
 func (*LeaseCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *LeaseCheckpoint) GetLease() int64 {
@@ -8442,15 +8543,17 @@ type MetaLease struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Lease int64                  `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
 	// ttl in seconds; remaining, if not 0, is what a checkpoint said was left of it.
-	Ttl           int64 `protobuf:"varint,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	Remaining     int64 `protobuf:"varint,3,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	Ttl       int64 `protobuf:"varint,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
+	Remaining int64 `protobuf:"varint,3,opt,name=remaining,proto3" json:"remaining,omitempty"`
+	// owner is the id of the user who asked for it, or 0.
+	Owner         uint64 `protobuf:"varint,4,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MetaLease) Reset() {
 	*x = MetaLease{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8462,7 +8565,7 @@ func (x *MetaLease) String() string {
 func (*MetaLease) ProtoMessage() {}
 
 func (x *MetaLease) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8475,7 +8578,7 @@ func (x *MetaLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLease.ProtoReflect.Descriptor instead.
 func (*MetaLease) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *MetaLease) GetLease() int64 {
@@ -8499,6 +8602,13 @@ func (x *MetaLease) GetRemaining() int64 {
 	return 0
 }
 
+func (x *MetaLease) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
+}
+
 // MetaLeasePair is the durable row that says: keys of the span that the range had at
 // the epoch may be attached to the lease.
 type MetaLeasePair struct {
@@ -8512,7 +8622,7 @@ type MetaLeasePair struct {
 
 func (x *MetaLeasePair) Reset() {
 	*x = MetaLeasePair{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8524,7 +8634,7 @@ func (x *MetaLeasePair) String() string {
 func (*MetaLeasePair) ProtoMessage() {}
 
 func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8537,7 +8647,7 @@ func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLeasePair.ProtoReflect.Descriptor instead.
 func (*MetaLeasePair) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *MetaLeasePair) GetLease() int64 {
@@ -8574,7 +8684,7 @@ type MetaFormerEnd struct {
 
 func (x *MetaFormerEnd) Reset() {
 	*x = MetaFormerEnd{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8586,7 +8696,7 @@ func (x *MetaFormerEnd) String() string {
 func (*MetaFormerEnd) ProtoMessage() {}
 
 func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8599,7 +8709,7 @@ func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaFormerEnd.ProtoReflect.Descriptor instead.
 func (*MetaFormerEnd) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *MetaFormerEnd) GetRangeId() uint64 {
@@ -8639,7 +8749,7 @@ type MetaRange struct {
 
 func (x *MetaRange) Reset() {
 	*x = MetaRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8651,7 +8761,7 @@ func (x *MetaRange) String() string {
 func (*MetaRange) ProtoMessage() {}
 
 func (x *MetaRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8664,7 +8774,7 @@ func (x *MetaRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaRange.ProtoReflect.Descriptor instead.
 func (*MetaRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *MetaRange) GetDesc() *rangepb.RangeDescriptor {
@@ -8716,7 +8826,7 @@ type MetaHeader struct {
 
 func (x *MetaHeader) Reset() {
 	*x = MetaHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8728,7 +8838,7 @@ func (x *MetaHeader) String() string {
 func (*MetaHeader) ProtoMessage() {}
 
 func (x *MetaHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8741,7 +8851,7 @@ func (x *MetaHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaHeader.ProtoReflect.Descriptor instead.
 func (*MetaHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *MetaHeader) GetFormat() uint32 {
@@ -8796,7 +8906,7 @@ type Founding struct {
 
 func (x *Founding) Reset() {
 	*x = Founding{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8808,7 +8918,7 @@ func (x *Founding) String() string {
 func (*Founding) ProtoMessage() {}
 
 func (x *Founding) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8821,7 +8931,7 @@ func (x *Founding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founding.ProtoReflect.Descriptor instead.
 func (*Founding) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Founding) GetMembers() []*FoundingMember {
@@ -8857,7 +8967,7 @@ type FoundingMember struct {
 
 func (x *FoundingMember) Reset() {
 	*x = FoundingMember{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8869,7 +8979,7 @@ func (x *FoundingMember) String() string {
 func (*FoundingMember) ProtoMessage() {}
 
 func (x *FoundingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8882,7 +8992,7 @@ func (x *FoundingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingMember.ProtoReflect.Descriptor instead.
 func (*FoundingMember) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{103}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *FoundingMember) GetNodeId() uint64 {
@@ -8910,7 +9020,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/confirmation.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xb6\x0f\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/confirmation.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xb6\x0f\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -9008,7 +9118,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12\x14\n" +
-	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xce\x04\n" +
+	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\x83\x05\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12.\n" +
 	"\x05marks\x18\x02 \x03(\v2\x18.hawser.placementpb.MarkR\x05marks\x12A\n" +
@@ -9021,7 +9131,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x0fcluster_version\x18\x16 \x01(\v2\".hawser.placementpb.ClusterVersionR\x0eclusterVersion\x129\n" +
 	"\aupgrade\x18\x17 \x01(\v2\x1f.hawser.placementpb.UpgradeStepR\aupgrade\x125\n" +
 	"\x06alarms\x18( \x01(\v2\x1d.hawser.placementpb.AlarmListR\x06alarms\x122\n" +
-	"\x05nodes\x182 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\"=\n" +
+	"\x05nodes\x182 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\x123\n" +
+	"\x06policy\x18\x82\x01 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\"=\n" +
 	"\x04Mark\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\"=\n" +
@@ -9241,12 +9352,13 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\binterval\x18\x02 \x01(\v2 .hawser.placementpb.AuthIntervalR\binterval\"=\n" +
 	"\fAuthInterval\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
-	"\trange_end\x18\x02 \x01(\fR\brangeEnd\"\xf4\x01\n" +
+	"\trange_end\x18\x02 \x01(\fR\brangeEnd\"\xbe\x02\n" +
 	"\fAuthSnapshot\x126\n" +
 	"\x06header\x18\x01 \x01(\v2\x1e.hawser.placementpb.AuthHeaderR\x06header\x122\n" +
 	"\x05roles\x18\x02 \x03(\v2\x1c.hawser.placementpb.AuthRoleR\x05roles\x12D\n" +
 	"\vpermissions\x18\x03 \x03(\v2\".hawser.placementpb.AuthPermissionR\vpermissions\x122\n" +
-	"\x05users\x18\x04 \x03(\v2\x1c.hawser.placementpb.AuthUserR\x05users\"[\n" +
+	"\x05users\x18\x04 \x03(\v2\x1c.hawser.placementpb.AuthUserR\x05users\x12H\n" +
+	"\rconfiguration\x18\x82\x01 \x01(\v2!.hawser.placementpb.ConfigurationR\rconfiguration\"[\n" +
 	"\n" +
 	"AuthHeader\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12\x1a\n" +
@@ -9310,7 +9422,10 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x12*\n" +
 	"\x11next_meta_replica\x18\x03 \x01(\x04R\x0fnextMetaReplica\x12\x18\n" +
 	"\aremoved\x18\x04 \x03(\x04R\aremoved\x128\n" +
-	"\bsettings\x18\x05 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\"\xb7\x03\n" +
+	"\bsettings\x18\x05 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\"}\n" +
+	"\rConfiguration\x128\n" +
+	"\bsettings\x18\x01 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\x122\n" +
+	"\x06policy\x18\x02 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\"\xb7\x03\n" +
 	"\x0fPlacementResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
@@ -9378,12 +9493,13 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x122\n" +
-	"\x05nodes\x18\x04 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\"D\n" +
+	"\x05nodes\x18\x04 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\"X\n" +
 	"\n" +
 	"LeaseGrant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x03R\x05lease\x12\x10\n" +
-	"\x03ttl\x18\x03 \x01(\x03R\x03ttl\"6\n" +
+	"\x03ttl\x18\x03 \x01(\x03R\x03ttl\x12\x12\n" +
+	"\x04user\x18\x04 \x01(\tR\x04user\"6\n" +
 	"\x0eLeaseKeepAlive\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x03R\x05lease\"2\n" +
@@ -9419,7 +9535,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\arefused\x18\x03 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x04 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\"*\n" +
 	"\fLeaseExpired\x12\x1a\n" +
-	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xaa\v\n" +
+	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xe7\v\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -9448,7 +9564,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05merge\x18Z \x01(\v2\x19.hawser.placementpb.MergeH\x00R\x05merge\x12D\n" +
 	"\fpin_boundary\x18[ \x01(\v2\x1f.hawser.placementpb.PinBoundaryH\x00R\vpinBoundary\x12A\n" +
 	"\vfast_ranges\x18x \x01(\v2\x1e.hawser.placementpb.FastRangesH\x00R\n" +
-	"fastRangesB\t\n" +
+	"fastRanges\x12;\n" +
+	"\x06policy\x18\x82\x01 \x01(\v2 .hawser.placementpb.PolicyChangeH\x00R\x06policyB\t\n" +
 	"\acommand\"\x93\x01\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -9488,11 +9605,12 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06leases\x18\x01 \x03(\v2#.hawser.placementpb.LeaseCheckpointR\x06leases\"E\n" +
 	"\x0fLeaseCheckpoint\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x03R\x05lease\x12\x1c\n" +
-	"\tremaining\x18\x02 \x01(\x03R\tremaining\"Q\n" +
+	"\tremaining\x18\x02 \x01(\x03R\tremaining\"g\n" +
 	"\tMetaLease\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x03R\x05lease\x12\x10\n" +
 	"\x03ttl\x18\x02 \x01(\x03R\x03ttl\x12\x1c\n" +
-	"\tremaining\x18\x03 \x01(\x03R\tremaining\"V\n" +
+	"\tremaining\x18\x03 \x01(\x03R\tremaining\x12\x14\n" +
+	"\x05owner\x18\x04 \x01(\x04R\x05owner\"V\n" +
 	"\rMetaLeasePair\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x03R\x05lease\x12\x19\n" +
 	"\brange_id\x18\x02 \x01(\x04R\arangeId\x12\x14\n" +
@@ -9522,7 +9640,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x0eFoundingMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
-	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\x92\a\n" +
+	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\xb7\a\n" +
 	"\rRefusalReason\x12\x1e\n" +
 	"\x1aREFUSAL_REASON_UNSPECIFIED\x10\x00\x12!\n" +
 	"\x1dREFUSAL_REASON_NOT_REGISTERED\x10\x01\x12\x1e\n" +
@@ -9551,7 +9669,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x1aREFUSAL_REASON_NOT_LEARNER\x10J\x12$\n" +
 	" REFUSAL_REASON_LEARNER_NOT_READY\x10K\x12%\n" +
 	"!REFUSAL_REASON_NOT_ENOUGH_STARTED\x10L\x12\x1c\n" +
-	"\x18REFUSAL_REASON_UNHEALTHY\x10M*\xfb\x04\n" +
+	"\x18REFUSAL_REASON_UNHEALTHY\x10M\x12#\n" +
+	"\x1eREFUSAL_REASON_TOO_MANY_LEASES\x10\x82\x01*\xfb\x04\n" +
 	"\vAuthRefusal\x12\x1c\n" +
 	"\x18AUTH_REFUSAL_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eAUTH_REFUSAL_ROOT_USER_MISSING\x10\x01\x12\"\n" +
@@ -9607,7 +9726,7 @@ func file_proto_placementpb_placement_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_placement_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 104)
+var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
 var file_proto_placementpb_placement_proto_goTypes = []any{
 	(RefusalReason)(0),              // 0: hawser.placementpb.RefusalReason
 	(AuthRefusal)(0),                // 1: hawser.placementpb.AuthRefusal
@@ -9680,70 +9799,73 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*Node)(nil),                    // 68: hawser.placementpb.Node
 	(*NodeList)(nil),                // 69: hawser.placementpb.NodeList
 	(*MembershipHeader)(nil),        // 70: hawser.placementpb.MembershipHeader
-	(*PlacementResult)(nil),         // 71: hawser.placementpb.PlacementResult
-	(*MemberRequest)(nil),           // 72: hawser.placementpb.MemberRequest
-	(*MemberResult)(nil),            // 73: hawser.placementpb.MemberResult
-	(*Job)(nil),                     // 74: hawser.placementpb.Job
-	(*ReplicaIntent)(nil),           // 75: hawser.placementpb.ReplicaIntent
-	(*ReplicaPoll)(nil),             // 76: hawser.placementpb.ReplicaPoll
-	(*ReplicaReport)(nil),           // 77: hawser.placementpb.ReplicaReport
-	(*ChangeReplicas)(nil),          // 78: hawser.placementpb.ChangeReplicas
-	(*NodeRegister)(nil),            // 79: hawser.placementpb.NodeRegister
-	(*NodeResult)(nil),              // 80: hawser.placementpb.NodeResult
-	(*LeaseGrant)(nil),              // 81: hawser.placementpb.LeaseGrant
-	(*LeaseKeepAlive)(nil),          // 82: hawser.placementpb.LeaseKeepAlive
-	(*LeaseQuery)(nil),              // 83: hawser.placementpb.LeaseQuery
-	(*LeaseList)(nil),               // 84: hawser.placementpb.LeaseList
-	(*LeaseClose)(nil),              // 85: hawser.placementpb.LeaseClose
-	(*LeaseOpen)(nil),               // 86: hawser.placementpb.LeaseOpen
-	(*LeaseAnswer)(nil),             // 87: hawser.placementpb.LeaseAnswer
-	(*LeaseSpan)(nil),               // 88: hawser.placementpb.LeaseSpan
-	(*LeaseListed)(nil),             // 89: hawser.placementpb.LeaseListed
-	(*LeaseExpired)(nil),            // 90: hawser.placementpb.LeaseExpired
-	(*MetaCommand)(nil),             // 91: hawser.placementpb.MetaCommand
-	(*Bootstrap)(nil),               // 92: hawser.placementpb.Bootstrap
-	(*RaiseBound)(nil),              // 93: hawser.placementpb.RaiseBound
-	(*HandOver)(nil),                // 94: hawser.placementpb.HandOver
-	(*Activate)(nil),                // 95: hawser.placementpb.Activate
-	(*DeactivateRange)(nil),         // 96: hawser.placementpb.DeactivateRange
-	(*Transaction)(nil),             // 97: hawser.placementpb.Transaction
-	(*Split)(nil),                   // 98: hawser.placementpb.Split
-	(*Reported)(nil),                // 99: hawser.placementpb.Reported
-	(*Compact)(nil),                 // 100: hawser.placementpb.Compact
-	(*GrantLeases)(nil),             // 101: hawser.placementpb.GrantLeases
-	(*RecordLeases)(nil),            // 102: hawser.placementpb.RecordLeases
-	(*CheckpointLeases)(nil),        // 103: hawser.placementpb.CheckpointLeases
-	(*LeaseCheckpoint)(nil),         // 104: hawser.placementpb.LeaseCheckpoint
-	(*MetaLease)(nil),               // 105: hawser.placementpb.MetaLease
-	(*MetaLeasePair)(nil),           // 106: hawser.placementpb.MetaLeasePair
-	(*MetaFormerEnd)(nil),           // 107: hawser.placementpb.MetaFormerEnd
-	(*MetaRange)(nil),               // 108: hawser.placementpb.MetaRange
-	(*MetaHeader)(nil),              // 109: hawser.placementpb.MetaHeader
-	(*Founding)(nil),                // 110: hawser.placementpb.Founding
-	(*FoundingMember)(nil),          // 111: hawser.placementpb.FoundingMember
-	(*VersionReport)(nil),           // 112: hawser.placementpb.VersionReport
-	(*PlacementRequest)(nil),        // 113: hawser.placementpb.PlacementRequest
-	(*StoreReport)(nil),             // 114: hawser.placementpb.StoreReport
-	(*ReplicaPosition)(nil),         // 115: hawser.placementpb.ReplicaPosition
-	(*Probe)(nil),                   // 116: hawser.placementpb.Probe
-	(*RangeTerm)(nil),               // 117: hawser.placementpb.RangeTerm
-	(*Quorum)(nil),                  // 118: hawser.placementpb.Quorum
-	(*SplitOrder)(nil),              // 119: hawser.placementpb.SplitOrder
-	(*Witness)(nil),                 // 120: hawser.placementpb.Witness
-	(*Confirmed)(nil),               // 121: hawser.placementpb.Confirmed
-	(*rangepb.RangeDescriptor)(nil), // 122: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 123: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 124: hawser.placementpb.UpgradeStep
-	(*Merge)(nil),                   // 125: hawser.placementpb.Merge
-	(*UpgradeBlocker)(nil),          // 126: hawser.placementpb.UpgradeBlocker
-	(*Settings)(nil),                // 127: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 128: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 129: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 130: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 131: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 132: hawser.rangepb.ReplicaProgress
-	(*PinBoundary)(nil),             // 133: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 134: hawser.placementpb.FastRanges
+	(*Configuration)(nil),           // 71: hawser.placementpb.Configuration
+	(*PlacementResult)(nil),         // 72: hawser.placementpb.PlacementResult
+	(*MemberRequest)(nil),           // 73: hawser.placementpb.MemberRequest
+	(*MemberResult)(nil),            // 74: hawser.placementpb.MemberResult
+	(*Job)(nil),                     // 75: hawser.placementpb.Job
+	(*ReplicaIntent)(nil),           // 76: hawser.placementpb.ReplicaIntent
+	(*ReplicaPoll)(nil),             // 77: hawser.placementpb.ReplicaPoll
+	(*ReplicaReport)(nil),           // 78: hawser.placementpb.ReplicaReport
+	(*ChangeReplicas)(nil),          // 79: hawser.placementpb.ChangeReplicas
+	(*NodeRegister)(nil),            // 80: hawser.placementpb.NodeRegister
+	(*NodeResult)(nil),              // 81: hawser.placementpb.NodeResult
+	(*LeaseGrant)(nil),              // 82: hawser.placementpb.LeaseGrant
+	(*LeaseKeepAlive)(nil),          // 83: hawser.placementpb.LeaseKeepAlive
+	(*LeaseQuery)(nil),              // 84: hawser.placementpb.LeaseQuery
+	(*LeaseList)(nil),               // 85: hawser.placementpb.LeaseList
+	(*LeaseClose)(nil),              // 86: hawser.placementpb.LeaseClose
+	(*LeaseOpen)(nil),               // 87: hawser.placementpb.LeaseOpen
+	(*LeaseAnswer)(nil),             // 88: hawser.placementpb.LeaseAnswer
+	(*LeaseSpan)(nil),               // 89: hawser.placementpb.LeaseSpan
+	(*LeaseListed)(nil),             // 90: hawser.placementpb.LeaseListed
+	(*LeaseExpired)(nil),            // 91: hawser.placementpb.LeaseExpired
+	(*MetaCommand)(nil),             // 92: hawser.placementpb.MetaCommand
+	(*Bootstrap)(nil),               // 93: hawser.placementpb.Bootstrap
+	(*RaiseBound)(nil),              // 94: hawser.placementpb.RaiseBound
+	(*HandOver)(nil),                // 95: hawser.placementpb.HandOver
+	(*Activate)(nil),                // 96: hawser.placementpb.Activate
+	(*DeactivateRange)(nil),         // 97: hawser.placementpb.DeactivateRange
+	(*Transaction)(nil),             // 98: hawser.placementpb.Transaction
+	(*Split)(nil),                   // 99: hawser.placementpb.Split
+	(*Reported)(nil),                // 100: hawser.placementpb.Reported
+	(*Compact)(nil),                 // 101: hawser.placementpb.Compact
+	(*GrantLeases)(nil),             // 102: hawser.placementpb.GrantLeases
+	(*RecordLeases)(nil),            // 103: hawser.placementpb.RecordLeases
+	(*CheckpointLeases)(nil),        // 104: hawser.placementpb.CheckpointLeases
+	(*LeaseCheckpoint)(nil),         // 105: hawser.placementpb.LeaseCheckpoint
+	(*MetaLease)(nil),               // 106: hawser.placementpb.MetaLease
+	(*MetaLeasePair)(nil),           // 107: hawser.placementpb.MetaLeasePair
+	(*MetaFormerEnd)(nil),           // 108: hawser.placementpb.MetaFormerEnd
+	(*MetaRange)(nil),               // 109: hawser.placementpb.MetaRange
+	(*MetaHeader)(nil),              // 110: hawser.placementpb.MetaHeader
+	(*Founding)(nil),                // 111: hawser.placementpb.Founding
+	(*FoundingMember)(nil),          // 112: hawser.placementpb.FoundingMember
+	(*VersionReport)(nil),           // 113: hawser.placementpb.VersionReport
+	(*PlacementRequest)(nil),        // 114: hawser.placementpb.PlacementRequest
+	(*StoreReport)(nil),             // 115: hawser.placementpb.StoreReport
+	(*ReplicaPosition)(nil),         // 116: hawser.placementpb.ReplicaPosition
+	(*Probe)(nil),                   // 117: hawser.placementpb.Probe
+	(*RangeTerm)(nil),               // 118: hawser.placementpb.RangeTerm
+	(*Quorum)(nil),                  // 119: hawser.placementpb.Quorum
+	(*SplitOrder)(nil),              // 120: hawser.placementpb.SplitOrder
+	(*Witness)(nil),                 // 121: hawser.placementpb.Witness
+	(*Confirmed)(nil),               // 122: hawser.placementpb.Confirmed
+	(*rangepb.RangeDescriptor)(nil), // 123: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 124: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 125: hawser.placementpb.UpgradeStep
+	(*Policy)(nil),                  // 126: hawser.placementpb.Policy
+	(*Merge)(nil),                   // 127: hawser.placementpb.Merge
+	(*UpgradeBlocker)(nil),          // 128: hawser.placementpb.UpgradeBlocker
+	(*Settings)(nil),                // 129: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 130: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 131: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 132: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 133: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 134: hawser.rangepb.ReplicaProgress
+	(*PinBoundary)(nil),             // 135: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 136: hawser.placementpb.FastRanges
+	(*PolicyChange)(nil),            // 137: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	11,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -9758,24 +9880,24 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	38,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
 	42,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
 	40,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
-	112, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
+	113, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
 	65,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
-	81,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
-	82,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
-	83,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
-	84,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
-	85,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
-	86,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
-	79,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
-	72,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
-	77,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
-	113, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
-	114, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
+	82,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
+	83,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
+	84,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
+	85,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
+	86,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
+	87,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
+	80,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
+	73,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
+	78,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
+	114, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
+	115, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
 	10,  // 25: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
-	115, // 26: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
-	116, // 27: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
-	117, // 28: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
-	118, // 29: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
+	116, // 26: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
+	117, // 27: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
+	118, // 28: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
+	119, // 29: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
 	12,  // 30: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
 	16,  // 31: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
 	18,  // 32: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
@@ -9790,152 +9912,157 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	43,  // 41: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
 	41,  // 42: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
 	66,  // 43: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	87,  // 44: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	89,  // 45: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	90,  // 46: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	80,  // 47: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	73,  // 48: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	76,  // 49: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	71,  // 50: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	119, // 51: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	115, // 52: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	120, // 53: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
-	121, // 54: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
-	117, // 55: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
+	88,  // 44: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	90,  // 45: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	91,  // 46: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	81,  // 47: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	74,  // 48: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	77,  // 49: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	72,  // 50: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	120, // 51: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	116, // 52: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	121, // 53: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
+	122, // 54: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
+	118, // 55: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
 	13,  // 56: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	122, // 57: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	123, // 57: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
 	57,  // 58: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
 	44,  // 59: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	123, // 60: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	124, // 61: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	124, // 60: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	125, // 61: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
 	64,  // 62: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
 	69,  // 63: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	28,  // 64: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 65: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	19,  // 66: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 67: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	14,  // 68: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 69: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	122, // 70: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	23,  // 71: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	24,  // 72: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 73: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	24,  // 74: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 75: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 76: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	29,  // 77: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	30,  // 78: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	125, // 79: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	24,  // 80: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 81: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	122, // 82: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	122, // 83: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	24,  // 84: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 85: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	122, // 86: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	122, // 87: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	0,   // 88: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 89: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	126, // 90: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	44,  // 91: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 92: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 93: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	45,  // 94: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	46,  // 95: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	47,  // 96: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	48,  // 97: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	49,  // 98: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	50,  // 99: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	51,  // 100: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	52,  // 101: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	53,  // 102: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	54,  // 103: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	55,  // 104: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	56,  // 105: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 106: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	56,  // 107: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	58,  // 108: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	61,  // 109: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	62,  // 110: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	59,  // 111: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	60,  // 112: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	56,  // 113: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 114: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	63,  // 115: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 116: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	63,  // 117: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 118: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	64,  // 119: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	63,  // 120: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 121: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	68,  // 122: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	70,  // 123: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	127, // 124: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	0,   // 125: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	126, // 126: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	128, // 127: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	129, // 128: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	129, // 129: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	130, // 130: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 131: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 132: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 133: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	74,  // 134: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	126, // 135: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 136: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	131, // 137: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	75,  // 138: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	122, // 139: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	132, // 140: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	122, // 141: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	75,  // 142: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	68,  // 143: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 144: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 145: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	24,  // 146: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 147: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 148: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	88,  // 149: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 150: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	92,  // 151: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	93,  // 152: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	94,  // 153: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	95,  // 154: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	96,  // 155: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	97,  // 156: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	98,  // 157: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	99,  // 158: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	100, // 159: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	44,  // 160: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	123, // 161: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	67,  // 162: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	101, // 163: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	102, // 164: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	103, // 165: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	68,  // 166: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	69,  // 167: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	78,  // 168: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	125, // 169: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	133, // 170: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	134, // 171: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	122, // 172: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	68,  // 173: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	24,  // 174: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 175: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	122, // 176: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	122, // 177: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	105, // 178: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	106, // 179: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	104, // 180: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	122, // 181: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	75,  // 182: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	111, // 183: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	69,  // 184: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	185, // [185:185] is the sub-list for method output_type
-	185, // [185:185] is the sub-list for method input_type
-	185, // [185:185] is the sub-list for extension type_name
-	185, // [185:185] is the sub-list for extension extendee
-	0,   // [0:185] is the sub-list for field type_name
+	126, // 64: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
+	28,  // 65: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 66: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	19,  // 67: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 68: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	14,  // 69: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 70: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	123, // 71: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	23,  // 72: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	24,  // 73: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 74: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	24,  // 75: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 76: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 77: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	29,  // 78: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	30,  // 79: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	127, // 80: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	24,  // 81: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 82: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	123, // 83: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	123, // 84: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	24,  // 85: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 86: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	123, // 87: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	123, // 88: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	0,   // 89: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 90: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	128, // 91: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	44,  // 92: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 93: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 94: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	45,  // 95: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	46,  // 96: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	47,  // 97: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	48,  // 98: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	49,  // 99: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	50,  // 100: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	51,  // 101: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	52,  // 102: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	53,  // 103: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	54,  // 104: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	55,  // 105: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	56,  // 106: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 107: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	56,  // 108: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	58,  // 109: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	61,  // 110: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	62,  // 111: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	59,  // 112: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	71,  // 113: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	60,  // 114: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	56,  // 115: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 116: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	63,  // 117: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 118: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	63,  // 119: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 120: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	64,  // 121: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	63,  // 122: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 123: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	68,  // 124: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	70,  // 125: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	129, // 126: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	129, // 127: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	126, // 128: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 129: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	128, // 130: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	130, // 131: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	131, // 132: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	131, // 133: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	132, // 134: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 135: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 136: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 137: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	75,  // 138: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	128, // 139: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 140: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	133, // 141: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	76,  // 142: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	123, // 143: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	134, // 144: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	123, // 145: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	76,  // 146: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	68,  // 147: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 148: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 149: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	24,  // 150: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 151: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 152: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	89,  // 153: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 154: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	93,  // 155: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	94,  // 156: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	95,  // 157: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	96,  // 158: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	97,  // 159: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	98,  // 160: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	99,  // 161: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	100, // 162: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	101, // 163: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	44,  // 164: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	124, // 165: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	67,  // 166: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	102, // 167: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	103, // 168: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	104, // 169: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	68,  // 170: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	69,  // 171: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	79,  // 172: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	127, // 173: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	135, // 174: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	136, // 175: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	137, // 176: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	123, // 177: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	68,  // 178: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	24,  // 179: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 180: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	123, // 181: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	123, // 182: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	106, // 183: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	107, // 184: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	105, // 185: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	123, // 186: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	76,  // 187: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	112, // 188: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	69,  // 189: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	190, // [190:190] is the sub-list for method output_type
+	190, // [190:190] is the sub-list for method input_type
+	190, // [190:190] is the sub-list for extension type_name
+	190, // [190:190] is the sub-list for extension extendee
+	0,   // [0:190] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -9946,6 +10073,7 @@ func file_proto_placementpb_placement_proto_init() {
 	file_proto_placementpb_confirmation_proto_init()
 	file_proto_placementpb_merge_proto_init()
 	file_proto_placementpb_planning_proto_init()
+	file_proto_placementpb_policy_proto_init()
 	file_proto_placementpb_version_proto_init()
 	file_proto_placementpb_placement_proto_msgTypes[0].OneofWrappers = []any{
 		(*ToSequencer_Subscribe)(nil),
@@ -10024,7 +10152,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*AuthChange_GrantPermission)(nil),
 		(*AuthChange_RevokePermission)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[83].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[84].OneofWrappers = []any{
 		(*MetaCommand_Bootstrap)(nil),
 		(*MetaCommand_RaiseBound)(nil),
 		(*MetaCommand_HandOver)(nil),
@@ -10046,6 +10174,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_Merge)(nil),
 		(*MetaCommand_PinBoundary)(nil),
 		(*MetaCommand_FastRanges)(nil),
+		(*MetaCommand_Policy)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -10053,7 +10182,7 @@ func file_proto_placementpb_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_placement_proto_rawDesc), len(file_proto_placementpb_placement_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   104,
+			NumMessages:   105,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

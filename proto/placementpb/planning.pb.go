@@ -115,31 +115,35 @@ const (
 	PlacementRequest_ACTION_REBALANCE PlacementRequest_Action = 7
 	// ACTION_CANCEL cancels job_id.
 	PlacementRequest_ACTION_CANCEL PlacementRequest_Action = 8
+	// ACTION_SET_POLICY changes a quota or limit. It needs cluster version 3.
+	PlacementRequest_ACTION_SET_POLICY PlacementRequest_Action = 30
 )
 
 // Enum value maps for PlacementRequest_Action.
 var (
 	PlacementRequest_Action_name = map[int32]string{
-		0: "ACTION_STATUS",
-		1: "ACTION_SET",
-		2: "ACTION_MOVE",
-		3: "ACTION_MERGE",
-		4: "ACTION_DRAIN",
-		5: "ACTION_UNDRAIN",
-		6: "ACTION_PLAN",
-		7: "ACTION_REBALANCE",
-		8: "ACTION_CANCEL",
+		0:  "ACTION_STATUS",
+		1:  "ACTION_SET",
+		2:  "ACTION_MOVE",
+		3:  "ACTION_MERGE",
+		4:  "ACTION_DRAIN",
+		5:  "ACTION_UNDRAIN",
+		6:  "ACTION_PLAN",
+		7:  "ACTION_REBALANCE",
+		8:  "ACTION_CANCEL",
+		30: "ACTION_SET_POLICY",
 	}
 	PlacementRequest_Action_value = map[string]int32{
-		"ACTION_STATUS":    0,
-		"ACTION_SET":       1,
-		"ACTION_MOVE":      2,
-		"ACTION_MERGE":     3,
-		"ACTION_DRAIN":     4,
-		"ACTION_UNDRAIN":   5,
-		"ACTION_PLAN":      6,
-		"ACTION_REBALANCE": 7,
-		"ACTION_CANCEL":    8,
+		"ACTION_STATUS":     0,
+		"ACTION_SET":        1,
+		"ACTION_MOVE":       2,
+		"ACTION_MERGE":      3,
+		"ACTION_DRAIN":      4,
+		"ACTION_UNDRAIN":    5,
+		"ACTION_PLAN":       6,
+		"ACTION_REBALANCE":  7,
+		"ACTION_CANCEL":     8,
+		"ACTION_SET_POLICY": 30,
 	}
 )
 
@@ -625,7 +629,8 @@ type PlacementRequest struct {
 	// so a job that was cancelled meanwhile is not started again.
 	Poll bool `protobuf:"varint,10,opt,name=poll,proto3" json:"poll,omitempty"`
 	// with_ranges asks ACTION_STATUS for the figures of every range.
-	WithRanges bool `protobuf:"varint,11,opt,name=with_ranges,json=withRanges,proto3" json:"with_ranges,omitempty"`
+	WithRanges bool          `protobuf:"varint,11,opt,name=with_ranges,json=withRanges,proto3" json:"with_ranges,omitempty"`
+	Policy     *PolicyChange `protobuf:"bytes,30,opt,name=policy,proto3" json:"policy,omitempty"`
 	// permit under which the request was checked (R9).
 	Permit        uint64 `protobuf:"varint,15,opt,name=permit,proto3" json:"permit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -737,6 +742,13 @@ func (x *PlacementRequest) GetWithRanges() bool {
 		return x.WithRanges
 	}
 	return false
+}
+
+func (x *PlacementRequest) GetPolicy() *PolicyChange {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
 }
 
 func (x *PlacementRequest) GetPermit() uint64 {
@@ -1073,7 +1085,7 @@ var File_proto_placementpb_planning_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\n" +
-	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x19proto/rangepb/range.proto\"\x80\x02\n" +
+	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\x1a\x19proto/rangepb/range.proto\"\x80\x02\n" +
 	"\bSettings\x12+\n" +
 	"\x0frange_max_bytes\x18\x01 \x01(\x04H\x00R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
 	"\x0emerge_after_ms\x18\x02 \x01(\x04H\x01R\fmergeAfterMs\x88\x01\x01\x12+\n" +
@@ -1110,7 +1122,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"SplitOrder\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x17\n" +
-	"\aby_load\x18\x03 \x01(\bR\x06byLoad\"\xd2\x04\n" +
+	"\aby_load\x18\x03 \x01(\bR\x06byLoad\"\xa3\x05\n" +
 	"\x10PlacementRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12C\n" +
 	"\x06action\x18\x02 \x01(\x0e2+.hawser.placementpb.PlacementRequest.ActionR\x06action\x12\x19\n" +
@@ -1124,8 +1136,9 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x04poll\x18\n" +
 	" \x01(\bR\x04poll\x12\x1f\n" +
 	"\vwith_ranges\x18\v \x01(\bR\n" +
-	"withRanges\x12\x16\n" +
-	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\xae\x01\n" +
+	"withRanges\x128\n" +
+	"\x06policy\x18\x1e \x01(\v2 .hawser.placementpb.PolicyChangeR\x06policy\x12\x16\n" +
+	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\xc5\x01\n" +
 	"\x06Action\x12\x11\n" +
 	"\rACTION_STATUS\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -1136,7 +1149,8 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x0eACTION_UNDRAIN\x10\x05\x12\x0f\n" +
 	"\vACTION_PLAN\x10\x06\x12\x14\n" +
 	"\x10ACTION_REBALANCE\x10\a\x12\x11\n" +
-	"\rACTION_CANCEL\x10\b\"\xe9\x03\n" +
+	"\rACTION_CANCEL\x10\b\x12\x15\n" +
+	"\x11ACTION_SET_POLICY\x10\x1e\"\xe9\x03\n" +
 	"\fPlacementJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x129\n" +
 	"\x04kind\x18\x02 \x01(\x0e2%.hawser.placementpb.PlacementJob.KindR\x04kind\x12\x19\n" +
@@ -1214,25 +1228,27 @@ var file_proto_placementpb_planning_proto_goTypes = []any{
 	(*PlacementJob)(nil),         // 9: hawser.placementpb.PlacementJob
 	(*StoreStatus)(nil),          // 10: hawser.placementpb.StoreStatus
 	(*PlacementStatus)(nil),      // 11: hawser.placementpb.PlacementStatus
-	(rangepb.MoveReason)(0),      // 12: hawser.rangepb.MoveReason
+	(*PolicyChange)(nil),         // 12: hawser.placementpb.PolicyChange
+	(rangepb.MoveReason)(0),      // 13: hawser.rangepb.MoveReason
 }
 var file_proto_placementpb_planning_proto_depIdxs = []int32{
 	6,  // 0: hawser.placementpb.StoreReport.ranges:type_name -> hawser.placementpb.RangeStats
 	5,  // 1: hawser.placementpb.StoreReport.corrupt:type_name -> hawser.placementpb.ReplicaRef
 	1,  // 2: hawser.placementpb.PlacementRequest.action:type_name -> hawser.placementpb.PlacementRequest.Action
 	3,  // 3: hawser.placementpb.PlacementRequest.settings:type_name -> hawser.placementpb.Settings
-	2,  // 4: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
-	12, // 5: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
-	5,  // 6: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
-	3,  // 7: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
-	10, // 8: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
-	9,  // 9: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
-	6,  // 10: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	12, // 4: hawser.placementpb.PlacementRequest.policy:type_name -> hawser.placementpb.PolicyChange
+	2,  // 5: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
+	13, // 6: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
+	5,  // 7: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
+	3,  // 8: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
+	10, // 9: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
+	9,  // 10: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
+	6,  // 11: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_planning_proto_init() }
@@ -1240,6 +1256,7 @@ func file_proto_placementpb_planning_proto_init() {
 	if File_proto_placementpb_planning_proto != nil {
 		return
 	}
+	file_proto_placementpb_policy_proto_init()
 	file_proto_placementpb_planning_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -1,0 +1,43 @@
+package backup
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// decodeAuth returns the users and roles of a backup, and the configuration that is stored with
+// them. That is nil if the cluster had none, or if its release did not save it.
+func decodeAuth(encoded []byte) (state *auth.State, _ *placementpb.Configuration, err error) {
+	var all placementpb.AuthSnapshot
+	if err = proto.Unmarshal(encoded, &all); err == nil {
+		state, err = auth.FromSnapshot(&all)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("%w: its users and roles are invalid: %w", archive.ErrDamaged, err)
+	}
+	if err := meta.CheckPolicy(all.Configuration.GetPolicy(), state); err != nil {
+		return nil, nil, fmt.Errorf("%w: its quotas or limits are invalid: %w", archive.ErrDamaged, err)
+	}
+	return state, all.Configuration, nil
+}
+
+// NewConfiguration returns a cluster's configuration as a backup keeps it: nil if nothing is set.
+func NewConfiguration(members *placementpb.NodeList, policy *placementpb.Policy) *placementpb.Configuration {
+	c := &placementpb.Configuration{}
+	if settings := members.GetHeader().GetSettings(); proto.Size(settings) > 0 {
+		c.Settings = settings
+	}
+	if proto.Size(policy) > 0 {
+		c.Policy = policy
+	}
+	if proto.Size(c) == 0 {
+		return nil
+	}
+	return c
+}
