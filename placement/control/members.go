@@ -78,7 +78,7 @@ func (c *Members) decide(r *placementpb.MemberRequest, found *findings, live fun
 			except = r.NodeId
 		}
 		var ok bool
-		switch ok, result.Blockers = c.upgrade.Require(placementpb.Version2, except); {
+		switch ok, result.Blockers = c.upgrade.Require(neededVersion(r), except); {
 		case ok && quorumRegistered(c.view.meta.Desc, c.proposed()):
 			c.propose(v.member)
 			answer(v)
@@ -105,6 +105,8 @@ func (c *Members) validate(r *placementpb.MemberRequest, found *findings) verdic
 		return c.validateAdd(r, roleVoter)
 	case r.Action == placementpb.MemberRequest_ACTION_ADD_LEARNER:
 		return c.validateAdd(r, roleLearner)
+	case r.Action == placementpb.MemberRequest_ACTION_JOIN:
+		return c.validateJoin(r)
 	case member == nil:
 		return refusal(placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_NODE)
 	case r.Action == placementpb.MemberRequest_ACTION_UPDATE:
@@ -113,6 +115,8 @@ func (c *Members) validate(r *placementpb.MemberRequest, found *findings) verdic
 		return c.validatePromote(r, member)
 	case r.Action == placementpb.MemberRequest_ACTION_REMOVE:
 		return c.validateRemove(r, member, found)
+	case r.Action == placementpb.MemberRequest_ACTION_REPLACE:
+		return c.validateReplace(r, member, found)
 	}
 	return refusal(placementpb.RefusalReason_REFUSAL_REASON_INVALID)
 }
@@ -171,7 +175,7 @@ func (c *Members) validateAdd(r *placementpb.MemberRequest, role placementpb.Mem
 	}
 	learners := 0
 	for _, m := range c.proposed().Nodes {
-		if m.Role.IsLearner() && !m.Role.Leaving() {
+		if m.Role.IsLearner() && !m.Role.Leaving() && !c.abandoned(m) {
 			learners++
 		}
 	}
@@ -242,7 +246,7 @@ func (c *Members) validateRemove(r *placementpb.MemberRequest, m *placementpb.No
 
 func withRole(m *placementpb.Node, role placementpb.MemberRole) *placementpb.Node {
 	m = proto.CloneOf(m)
-	m.Role = role
+	m.Role, m.AutoPromote = role, m.AutoPromote && role != roleVoter
 	return m
 }
 
@@ -267,13 +271,17 @@ func nextMembers(v *view) *placementpb.NodeList {
 func (c *Members) propose(m *placementpb.Node) {
 	next := nextMembers(c.view)
 	if known := next.Get(m.NodeId); known != nil {
-		known.PeerUrls, known.Role = m.PeerUrls, m.Role
+		known.PeerUrls, known.Role, known.AutoPromote, known.Successor = m.PeerUrls, m.Role, m.AutoPromote, m.Successor
 	} else {
-		m.MetaReplica = next.Header.NextMetaReplica
-		next.Header.NextMetaReplica++
-		next.Nodes = meta.Nodes(next.Nodes).With(m)
+		addMember(next, m)
 	}
 	c.cluster.ProposeMembers(next)
+}
+
+func addMember(next *placementpb.NodeList, m *placementpb.Node) {
+	m.MetaReplica = next.Header.NextMetaReplica
+	next.Header.NextMetaReplica++
+	next.Nodes = meta.Nodes(next.Nodes).With(m)
 }
 
 // finishRemovals ends the membership of leaving nodes that have no replica left.
@@ -283,14 +291,18 @@ func (c *Members) finishRemovals() {
 			next := nextMembers(c.view)
 			next.Nodes = slices.DeleteFunc(next.Nodes, func(n *placementpb.Node) bool { return n.NodeId == m.NodeId })
 			next.Header.Removed = append(next.Header.Removed, m.NodeId)
+			addSuccessor(next, m)
 			c.cluster.ProposeRemoval(next, m.NodeId)
 		}
 	}
 }
 
-// tick undoes promotions that nobody asks for any more.
+// tick promotes learners that have added themselves, and undoes promotions that nobody asks for any more.
 func (c *Members) tick() {
 	for _, m := range c.proposed().Nodes {
+		if c.promoteJoined(m) {
+			continue
+		}
 		if m.Role != rolePromoting {
 			delete(c.promotionAge, m.NodeId)
 		} else if c.promotionAge[m.NodeId]++; c.promotionAge[m.NodeId] >= c.view.cfg.PromoteTicks {

@@ -23,7 +23,8 @@ type Policy struct {
 // status if it must not. canListen returns why a lone node could not accept peers. It may be nil.
 func (m *View) Prepare(r *placementpb.MemberRequest, policy Policy, canListen func() error) error {
 	r.Strict, r.MaxLearners = !policy.Lax, uint32(min(policy.MaxLearners, 1<<16))
-	if r.Action == placementpb.MemberRequest_ACTION_ADD || r.Action == placementpb.MemberRequest_ACTION_ADD_LEARNER {
+	switch r.Action {
+	case placementpb.MemberRequest_ACTION_ADD, placementpb.MemberRequest_ACTION_ADD_LEARNER, placementpb.MemberRequest_ACTION_JOIN:
 		return m.prepareToGrow(r.PeerUrls, canListen)
 	}
 	return nil

@@ -67,6 +67,7 @@ func (s Nodes) Register(n *placementpb.Node) (_ Nodes, record *placementpb.Node,
 	known := s[at]
 	record = proto.CloneOf(n)
 	record.Role, record.MetaReplica, record.Draining = known.Role, known.MetaReplica, known.Draining
+	record.AutoPromote, record.Successor = known.AutoPromote, known.Successor
 	if len(known.PeerUrls) > 0 {
 		record.PeerUrls = known.PeerUrls
 	}

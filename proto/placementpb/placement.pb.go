@@ -84,6 +84,8 @@ const (
 	RefusalReason_REFUSAL_REASON_NOT_ENOUGH_STARTED RefusalReason = 76
 	// After the change, some Raft group would have no live quorum.
 	RefusalReason_REFUSAL_REASON_UNHEALTHY RefusalReason = 77
+	// The member to be replaced is not known to be down.
+	RefusalReason_REFUSAL_REASON_MEMBER_ALIVE RefusalReason = 78
 	// The user has as many leases as the limit allows.
 	RefusalReason_REFUSAL_REASON_TOO_MANY_LEASES RefusalReason = 130
 )
@@ -118,6 +120,7 @@ var (
 		75:  "REFUSAL_REASON_LEARNER_NOT_READY",
 		76:  "REFUSAL_REASON_NOT_ENOUGH_STARTED",
 		77:  "REFUSAL_REASON_UNHEALTHY",
+		78:  "REFUSAL_REASON_MEMBER_ALIVE",
 		130: "REFUSAL_REASON_TOO_MANY_LEASES",
 	}
 	RefusalReason_value = map[string]int32{
@@ -148,6 +151,7 @@ var (
 		"REFUSAL_REASON_LEARNER_NOT_READY":  75,
 		"REFUSAL_REASON_NOT_ENOUGH_STARTED": 76,
 		"REFUSAL_REASON_UNHEALTHY":          77,
+		"REFUSAL_REASON_MEMBER_ALIVE":       78,
 		"REFUSAL_REASON_TOO_MANY_LEASES":    130,
 	}
 )
@@ -500,6 +504,10 @@ const (
 	MemberRequest_ACTION_UPDATE      MemberRequest_Action = 3
 	MemberRequest_ACTION_PROMOTE     MemberRequest_Action = 4
 	MemberRequest_ACTION_REMOVE      MemberRequest_Action = 5
+	// Adds a learner with auto_promote, unless an unstarted member has the peer URLs.
+	MemberRequest_ACTION_JOIN MemberRequest_Action = 6
+	// Removes a member that is down, in favour of successor.
+	MemberRequest_ACTION_REPLACE MemberRequest_Action = 7
 )
 
 // Enum value maps for MemberRequest_Action.
@@ -511,6 +519,8 @@ var (
 		3: "ACTION_UPDATE",
 		4: "ACTION_PROMOTE",
 		5: "ACTION_REMOVE",
+		6: "ACTION_JOIN",
+		7: "ACTION_REPLACE",
 	}
 	MemberRequest_Action_value = map[string]int32{
 		"ACTION_LIST_JOBS":   0,
@@ -519,6 +529,8 @@ var (
 		"ACTION_UPDATE":      3,
 		"ACTION_PROMOTE":     4,
 		"ACTION_REMOVE":      5,
+		"ACTION_JOIN":        6,
+		"ACTION_REPLACE":     7,
 	}
 )
 
@@ -5795,7 +5807,12 @@ type Node struct {
 	// zone is its --zone label. A range's replicas are spread over zones.
 	Zone string `protobuf:"bytes,80,opt,name=zone,proto3" json:"zone,omitempty"`
 	// draining: it gives up its replicas of ranges and receives none.
-	Draining      bool `protobuf:"varint,81,opt,name=draining,proto3" json:"draining,omitempty"`
+	Draining bool `protobuf:"varint,81,opt,name=draining,proto3" json:"draining,omitempty"`
+	// auto_promote: the learner has added itself, and the sequencer promotes it. Since version 3.
+	AutoPromote bool `protobuf:"varint,90,opt,name=auto_promote,json=autoPromote,proto3" json:"auto_promote,omitempty"`
+	// successor is the id of the learner that takes the peer URLs and auto_promote of this leaving
+	// member once it is removed. Since version 3.
+	Successor     uint64 `protobuf:"varint,91,opt,name=successor,proto3" json:"successor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5898,6 +5915,20 @@ func (x *Node) GetDraining() bool {
 		return x.Draining
 	}
 	return false
+}
+
+func (x *Node) GetAutoPromote() bool {
+	if x != nil {
+		return x.AutoPromote
+	}
+	return false
+}
+
+func (x *Node) GetSuccessor() uint64 {
+	if x != nil {
+		return x.Successor
+	}
+	return 0
 }
 
 // NodeList is all nodes of the cluster, by id.
@@ -6215,6 +6246,8 @@ type MemberRequest struct {
 	// strict and max_learners are the caller's --strict-reconfig-check and --max-learners.
 	Strict      bool   `protobuf:"varint,5,opt,name=strict,proto3" json:"strict,omitempty"`
 	MaxLearners uint32 `protobuf:"varint,6,opt,name=max_learners,json=maxLearners,proto3" json:"max_learners,omitempty"`
+	// successor is a new member id, for ACTION_REPLACE.
+	Successor uint64 `protobuf:"varint,7,opt,name=successor,proto3" json:"successor,omitempty"`
 	// permit under which the request was checked (R9).
 	Permit        uint64 `protobuf:"varint,15,opt,name=permit,proto3" json:"permit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -6289,6 +6322,13 @@ func (x *MemberRequest) GetStrict() bool {
 func (x *MemberRequest) GetMaxLearners() uint32 {
 	if x != nil {
 		return x.MaxLearners
+	}
+	return 0
+}
+
+func (x *MemberRequest) GetSuccessor() uint64 {
+	if x != nil {
+		return x.Successor
 	}
 	return 0
 }
@@ -8899,7 +8939,9 @@ type Founding struct {
 	Replicas uint32 `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	// joined is set instead of the other fields on a node that joined a running cluster:
 	// the members at that time.
-	Joined        *NodeList `protobuf:"bytes,3,opt,name=joined,proto3" json:"joined,omitempty"`
+	Joined *NodeList `protobuf:"bytes,3,opt,name=joined,proto3" json:"joined,omitempty"`
+	// agreement is set if the cluster was founded with --join.
+	Agreement     *FoundingAgreement `protobuf:"bytes,4,opt,name=agreement,proto3" json:"agreement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8955,6 +8997,68 @@ func (x *Founding) GetJoined() *NodeList {
 	return nil
 }
 
+func (x *Founding) GetAgreement() *FoundingAgreement {
+	if x != nil {
+		return x.Agreement
+	}
+	return nil
+}
+
+// FoundingAgreement is what the first founder decides for all of them.
+type FoundingAgreement struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// cluster_id is that of an empty cluster. A restore derives another.
+	ClusterId uint64 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// seed names the backup from which every founder starts. It is empty for an empty cluster.
+	Seed          []byte `protobuf:"bytes,2,opt,name=seed,proto3" json:"seed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FoundingAgreement) Reset() {
+	*x = FoundingAgreement{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FoundingAgreement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FoundingAgreement) ProtoMessage() {}
+
+func (x *FoundingAgreement) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FoundingAgreement.ProtoReflect.Descriptor instead.
+func (*FoundingAgreement) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{104}
+}
+
+func (x *FoundingAgreement) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
+}
+
+func (x *FoundingAgreement) GetSeed() []byte {
+	if x != nil {
+		return x.Seed
+	}
+	return nil
+}
+
 // FoundingMember is a node of a new cluster.
 type FoundingMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8967,7 +9071,7 @@ type FoundingMember struct {
 
 func (x *FoundingMember) Reset() {
 	*x = FoundingMember{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8979,7 +9083,7 @@ func (x *FoundingMember) String() string {
 func (*FoundingMember) ProtoMessage() {}
 
 func (x *FoundingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8992,7 +9096,7 @@ func (x *FoundingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingMember.ProtoReflect.Descriptor instead.
 func (*FoundingMember) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{104}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *FoundingMember) GetNodeId() uint64 {
@@ -9399,7 +9503,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06alarms\x18\x05 \x01(\v2\x1d.hawser.placementpb.AlarmListR\x06alarms\"V\n" +
 	"\vAlarmChange\x12/\n" +
 	"\x05alarm\x18\x01 \x01(\v2\x19.hawser.placementpb.AlarmR\x05alarm\x12\x16\n" +
-	"\x06disarm\x18\x02 \x01(\bR\x06disarm\"\xb4\x02\n" +
+	"\x06disarm\x18\x02 \x01(\bR\x06disarm\"\xf5\x02\n" +
 	"\x04Node\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
@@ -9411,7 +9515,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x04role\x18F \x01(\x0e2\x1e.hawser.placementpb.MemberRoleR\x04role\x12!\n" +
 	"\fmeta_replica\x18G \x01(\x04R\vmetaReplica\x12\x12\n" +
 	"\x04zone\x18P \x01(\tR\x04zone\x12\x1a\n" +
-	"\bdraining\x18Q \x01(\bR\bdraining\"x\n" +
+	"\bdraining\x18Q \x01(\bR\bdraining\x12!\n" +
+	"\fauto_promote\x18Z \x01(\bR\vautoPromote\x12\x1c\n" +
+	"\tsuccessor\x18[ \x01(\x04R\tsuccessor\"x\n" +
 	"\bNodeList\x12.\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x18.hawser.placementpb.NodeR\x05nodes\x12<\n" +
 	"\x06header\x18F \x01(\v2$.hawser.placementpb.MembershipHeaderR\x06header\"\xce\x01\n" +
@@ -9435,15 +9541,16 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\amessage\x18\x06 \x01(\tR\amessage\x122\n" +
 	"\x03job\x18\a \x01(\v2 .hawser.placementpb.PlacementJobR\x03job\x124\n" +
 	"\x04plan\x18\b \x03(\v2 .hawser.placementpb.PlacementJobR\x04plan\x12;\n" +
-	"\x06status\x18\t \x01(\v2#.hawser.placementpb.PlacementStatusR\x06status\"\xed\x02\n" +
+	"\x06status\x18\t \x01(\v2#.hawser.placementpb.PlacementStatusR\x06status\"\xb0\x03\n" +
 	"\rMemberRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12@\n" +
 	"\x06action\x18\x02 \x01(\x0e2(.hawser.placementpb.MemberRequest.ActionR\x06action\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x1b\n" +
 	"\tpeer_urls\x18\x04 \x03(\tR\bpeerUrls\x12\x16\n" +
 	"\x06strict\x18\x05 \x01(\bR\x06strict\x12!\n" +
-	"\fmax_learners\x18\x06 \x01(\rR\vmaxLearners\x12\x16\n" +
-	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\x80\x01\n" +
+	"\fmax_learners\x18\x06 \x01(\rR\vmaxLearners\x12\x1c\n" +
+	"\tsuccessor\x18\a \x01(\x04R\tsuccessor\x12\x16\n" +
+	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\xa5\x01\n" +
 	"\x06Action\x12\x14\n" +
 	"\x10ACTION_LIST_JOBS\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -9451,7 +9558,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x12ACTION_ADD_LEARNER\x10\x02\x12\x11\n" +
 	"\rACTION_UPDATE\x10\x03\x12\x12\n" +
 	"\x0eACTION_PROMOTE\x10\x04\x12\x11\n" +
-	"\rACTION_REMOVE\x10\x05\"\xae\x02\n" +
+	"\rACTION_REMOVE\x10\x05\x12\x0f\n" +
+	"\vACTION_JOIN\x10\x06\x12\x12\n" +
+	"\x0eACTION_REPLACE\x10\a\"\xae\x02\n" +
 	"\fMemberResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
@@ -9632,15 +9741,20 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12\x14\n" +
 	"\x05bound\x18\x03 \x01(\x03R\x05bound\x12\x1c\n" +
 	"\tcompacted\x18\x04 \x01(\x03R\tcompacted\x12\"\n" +
-	"\rnext_range_id\x18\x05 \x01(\x04R\vnextRangeId\"\x9a\x01\n" +
+	"\rnext_range_id\x18\x05 \x01(\x04R\vnextRangeId\"\xdf\x01\n" +
 	"\bFounding\x12<\n" +
 	"\amembers\x18\x01 \x03(\v2\".hawser.placementpb.FoundingMemberR\amembers\x12\x1a\n" +
 	"\breplicas\x18\x02 \x01(\rR\breplicas\x124\n" +
-	"\x06joined\x18\x03 \x01(\v2\x1c.hawser.placementpb.NodeListR\x06joined\"Z\n" +
+	"\x06joined\x18\x03 \x01(\v2\x1c.hawser.placementpb.NodeListR\x06joined\x12C\n" +
+	"\tagreement\x18\x04 \x01(\v2%.hawser.placementpb.FoundingAgreementR\tagreement\"F\n" +
+	"\x11FoundingAgreement\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x12\n" +
+	"\x04seed\x18\x02 \x01(\fR\x04seed\"Z\n" +
 	"\x0eFoundingMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
-	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\xb7\a\n" +
+	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\xd8\a\n" +
 	"\rRefusalReason\x12\x1e\n" +
 	"\x1aREFUSAL_REASON_UNSPECIFIED\x10\x00\x12!\n" +
 	"\x1dREFUSAL_REASON_NOT_REGISTERED\x10\x01\x12\x1e\n" +
@@ -9669,7 +9783,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x1aREFUSAL_REASON_NOT_LEARNER\x10J\x12$\n" +
 	" REFUSAL_REASON_LEARNER_NOT_READY\x10K\x12%\n" +
 	"!REFUSAL_REASON_NOT_ENOUGH_STARTED\x10L\x12\x1c\n" +
-	"\x18REFUSAL_REASON_UNHEALTHY\x10M\x12#\n" +
+	"\x18REFUSAL_REASON_UNHEALTHY\x10M\x12\x1f\n" +
+	"\x1bREFUSAL_REASON_MEMBER_ALIVE\x10N\x12#\n" +
 	"\x1eREFUSAL_REASON_TOO_MANY_LEASES\x10\x82\x01*\xfb\x04\n" +
 	"\vAuthRefusal\x12\x1c\n" +
 	"\x18AUTH_REFUSAL_UNSPECIFIED\x10\x00\x12\"\n" +
@@ -9726,7 +9841,7 @@ func file_proto_placementpb_placement_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_placement_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 105)
+var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
 var file_proto_placementpb_placement_proto_goTypes = []any{
 	(RefusalReason)(0),              // 0: hawser.placementpb.RefusalReason
 	(AuthRefusal)(0),                // 1: hawser.placementpb.AuthRefusal
@@ -9840,32 +9955,33 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*MetaRange)(nil),               // 109: hawser.placementpb.MetaRange
 	(*MetaHeader)(nil),              // 110: hawser.placementpb.MetaHeader
 	(*Founding)(nil),                // 111: hawser.placementpb.Founding
-	(*FoundingMember)(nil),          // 112: hawser.placementpb.FoundingMember
-	(*VersionReport)(nil),           // 113: hawser.placementpb.VersionReport
-	(*PlacementRequest)(nil),        // 114: hawser.placementpb.PlacementRequest
-	(*StoreReport)(nil),             // 115: hawser.placementpb.StoreReport
-	(*ReplicaPosition)(nil),         // 116: hawser.placementpb.ReplicaPosition
-	(*Probe)(nil),                   // 117: hawser.placementpb.Probe
-	(*RangeTerm)(nil),               // 118: hawser.placementpb.RangeTerm
-	(*Quorum)(nil),                  // 119: hawser.placementpb.Quorum
-	(*SplitOrder)(nil),              // 120: hawser.placementpb.SplitOrder
-	(*Witness)(nil),                 // 121: hawser.placementpb.Witness
-	(*Confirmed)(nil),               // 122: hawser.placementpb.Confirmed
-	(*rangepb.RangeDescriptor)(nil), // 123: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 124: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 125: hawser.placementpb.UpgradeStep
-	(*Policy)(nil),                  // 126: hawser.placementpb.Policy
-	(*Merge)(nil),                   // 127: hawser.placementpb.Merge
-	(*UpgradeBlocker)(nil),          // 128: hawser.placementpb.UpgradeBlocker
-	(*Settings)(nil),                // 129: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 130: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 131: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 132: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 133: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 134: hawser.rangepb.ReplicaProgress
-	(*PinBoundary)(nil),             // 135: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 136: hawser.placementpb.FastRanges
-	(*PolicyChange)(nil),            // 137: hawser.placementpb.PolicyChange
+	(*FoundingAgreement)(nil),       // 112: hawser.placementpb.FoundingAgreement
+	(*FoundingMember)(nil),          // 113: hawser.placementpb.FoundingMember
+	(*VersionReport)(nil),           // 114: hawser.placementpb.VersionReport
+	(*PlacementRequest)(nil),        // 115: hawser.placementpb.PlacementRequest
+	(*StoreReport)(nil),             // 116: hawser.placementpb.StoreReport
+	(*ReplicaPosition)(nil),         // 117: hawser.placementpb.ReplicaPosition
+	(*Probe)(nil),                   // 118: hawser.placementpb.Probe
+	(*RangeTerm)(nil),               // 119: hawser.placementpb.RangeTerm
+	(*Quorum)(nil),                  // 120: hawser.placementpb.Quorum
+	(*SplitOrder)(nil),              // 121: hawser.placementpb.SplitOrder
+	(*Witness)(nil),                 // 122: hawser.placementpb.Witness
+	(*Confirmed)(nil),               // 123: hawser.placementpb.Confirmed
+	(*rangepb.RangeDescriptor)(nil), // 124: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 125: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 126: hawser.placementpb.UpgradeStep
+	(*Policy)(nil),                  // 127: hawser.placementpb.Policy
+	(*Merge)(nil),                   // 128: hawser.placementpb.Merge
+	(*UpgradeBlocker)(nil),          // 129: hawser.placementpb.UpgradeBlocker
+	(*Settings)(nil),                // 130: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 131: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 132: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 133: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 134: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 135: hawser.rangepb.ReplicaProgress
+	(*PinBoundary)(nil),             // 136: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 137: hawser.placementpb.FastRanges
+	(*PolicyChange)(nil),            // 138: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	11,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -9880,7 +9996,7 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	38,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
 	42,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
 	40,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
-	113, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
+	114, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
 	65,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
 	82,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
 	83,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
@@ -9891,13 +10007,13 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	80,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
 	73,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
 	78,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
-	114, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
-	115, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
+	115, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
+	116, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
 	10,  // 25: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
-	116, // 26: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
-	117, // 27: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
-	118, // 28: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
-	119, // 29: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
+	117, // 26: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
+	118, // 27: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
+	119, // 28: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
+	120, // 29: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
 	12,  // 30: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
 	16,  // 31: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
 	18,  // 32: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
@@ -9919,27 +10035,27 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	74,  // 48: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
 	77,  // 49: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
 	72,  // 50: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	120, // 51: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	116, // 52: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	121, // 53: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
-	122, // 54: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
-	118, // 55: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
+	121, // 51: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	117, // 52: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	122, // 53: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
+	123, // 54: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
+	119, // 55: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
 	13,  // 56: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	123, // 57: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	124, // 57: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
 	57,  // 58: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
 	44,  // 59: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	124, // 60: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	125, // 61: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	125, // 60: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	126, // 61: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
 	64,  // 62: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
 	69,  // 63: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	126, // 64: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
+	127, // 64: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
 	28,  // 65: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
 	0,   // 66: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
 	19,  // 67: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
 	0,   // 68: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
 	14,  // 69: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
 	0,   // 70: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	123, // 71: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	124, // 71: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
 	23,  // 72: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
 	24,  // 73: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
 	22,  // 74: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
@@ -9948,18 +10064,18 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	0,   // 77: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
 	29,  // 78: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
 	30,  // 79: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	127, // 80: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	128, // 80: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
 	24,  // 81: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
 	23,  // 82: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	123, // 83: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	123, // 84: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	124, // 83: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	124, // 84: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
 	24,  // 85: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
 	0,   // 86: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	123, // 87: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	123, // 88: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	124, // 87: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	124, // 88: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
 	0,   // 89: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
 	0,   // 90: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	128, // 91: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	129, // 91: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
 	44,  // 92: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
 	0,   // 93: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
 	1,   // 94: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
@@ -9994,26 +10110,26 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	5,   // 123: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
 	68,  // 124: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
 	70,  // 125: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	129, // 126: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	129, // 127: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	126, // 128: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	130, // 126: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	130, // 127: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	127, // 128: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
 	0,   // 129: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	128, // 130: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	130, // 131: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	131, // 132: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	131, // 133: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	132, // 134: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	129, // 130: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	131, // 131: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	132, // 132: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	132, // 133: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	133, // 134: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
 	6,   // 135: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
 	0,   // 136: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
 	69,  // 137: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
 	75,  // 138: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	128, // 139: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	129, // 139: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
 	7,   // 140: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	133, // 141: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	134, // 141: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
 	76,  // 142: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	123, // 143: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	134, // 144: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	123, // 145: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	124, // 143: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	135, // 144: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	124, // 145: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
 	76,  // 146: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
 	68,  // 147: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
 	0,   // 148: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
@@ -10033,7 +10149,7 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	100, // 162: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
 	101, // 163: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
 	44,  // 164: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	124, // 165: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	125, // 165: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
 	67,  // 166: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
 	102, // 167: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
 	103, // 168: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
@@ -10041,28 +10157,29 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	68,  // 170: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
 	69,  // 171: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
 	79,  // 172: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	127, // 173: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	135, // 174: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	136, // 175: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	137, // 176: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	123, // 177: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	128, // 173: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	136, // 174: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	137, // 175: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	138, // 176: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	124, // 177: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
 	68,  // 178: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
 	24,  // 179: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
 	22,  // 180: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	123, // 181: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	123, // 182: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	124, // 181: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	124, // 182: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
 	106, // 183: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
 	107, // 184: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
 	105, // 185: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	123, // 186: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	124, // 186: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
 	76,  // 187: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	112, // 188: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	113, // 188: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
 	69,  // 189: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	190, // [190:190] is the sub-list for method output_type
-	190, // [190:190] is the sub-list for method input_type
-	190, // [190:190] is the sub-list for extension type_name
-	190, // [190:190] is the sub-list for extension extendee
-	0,   // [0:190] is the sub-list for field type_name
+	112, // 190: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	191, // [191:191] is the sub-list for method output_type
+	191, // [191:191] is the sub-list for method input_type
+	191, // [191:191] is the sub-list for extension type_name
+	191, // [191:191] is the sub-list for extension extendee
+	0,   // [0:191] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -10182,7 +10299,7 @@ func file_proto_placementpb_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_placement_proto_rawDesc), len(file_proto_placementpb_placement_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   105,
+			NumMessages:   106,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

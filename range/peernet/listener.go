@@ -125,6 +125,9 @@ func (l *listener) dispatch(conn net.Conn, tunnelled bool) (net.Conn, error) {
 	}
 	from, err := n.peer(h.From)
 	if err != nil || h.Cluster != n.cfg.ClusterID || h.Purpose != purposeRelay && h.To != n.cfg.NodeID {
+		if h.Purpose == purposeProbe && h.Cluster != 0 && n.cfg.ProbedByStranger != nil {
+			n.cfg.ProbedByStranger()
+		}
 		return nil, reply(conn, refusedStranger)
 	}
 	switch h.Purpose {

@@ -41,6 +41,8 @@ type Config struct {
 	Proxy func(*http.Request) (*url.URL, error)
 	// Misdirected is told of a refused connection that was meant for another node. May be nil.
 	Misdirected func(from net.Addr, why WrongNodeError)
+	// ProbedByStranger is told when a member of some cluster takes this node for its peer. May be nil.
+	ProbedByStranger func()
 	// Logger may be nil.
 	Logger *zap.Logger
 }
