@@ -1,0 +1,261 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+const (
+	rootPasswordVariable    = "HAWSER_ROOT_PASSWORD"
+	currentReplicasVariable = "HAWSER_CURRENT_REPLICAS"
+)
+
+func (a *app) statefulSetCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "statefulset",
+		Short: "Match the cluster to a Kubernetes StatefulSet; the Helm chart's hooks",
+		Long: `The commands act on the members whose peer URLs have the host NAME-ORDINAL.DOMAIN, and never call
+Kubernetes. They retry until --timeout, and are safe to interrupt and repeat.`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	h := &hook{app: a, conn: &connection{environ: a.environ}}
+	h.conn.addFlags(cmd)
+	prepare := &cobra.Command{
+		Use:   "prepare [SETTING=VALUE...]",
+		Short: "Drain and remove the members whose pods are about to go",
+		Long: `Run it before the StatefulSet changes. The settings are only validated.
+
+If ` + currentReplicasVariable + ` is no more than --replicas, no member is removed, and a cluster that does
+not answer is no error: the change may be its repair.`,
+		RunE: h.command(h.prepare),
+	}
+	prepare.Flags().BoolVar(&h.checkHealth, "check-health", true, "wait while a member is down, if a removal or a rolling update would make that worse")
+	reconcile := &cobra.Command{
+		Use:   "reconcile [SETTING=VALUE...]",
+		Short: "Apply settings, and wait until every pod is a voting member",
+		Long:  `Run it after the StatefulSet has changed. It also removes members without a pod, and undrains the others.`,
+		RunE:  h.command(h.reconcile),
+	}
+	reconcile.Flags().BoolVar(&h.enableAuth, "enable-auth", false, "give root the password in "+rootPasswordVariable+", and enable authentication")
+	for _, sub := range []*cobra.Command{prepare, reconcile} {
+		f := sub.Flags()
+		f.StringVar(&h.set.name, "name", "", "name of the StatefulSet; required")
+		f.StringVar(&h.set.domain, "domain", "", "DNS name of its headless Service, as in the peer URLs; required")
+		f.IntVar(&h.set.replicas, "replicas", 0, "its new number of pods; required")
+		f.DurationVar(&h.timeout, "timeout", 5*time.Minute, "how long to keep trying")
+		cmd.AddCommand(sub)
+	}
+	return cmd
+}
+
+// hook is one run of a statefulset command.
+type hook struct {
+	app                     *app
+	conn                    *connection
+	set                     statefulSet
+	timeout                 time.Duration
+	checkHealth, enableAuth bool
+	// settings is nil if none is given.
+	settings *adminpb.ClusterSettings
+
+	// srv is nil between a failure and the next connection.
+	srv *admin
+	// said is the last line of progress.
+	said string
+}
+
+// pending is what a hook waits for in a cluster that answers.
+type pending string
+
+func (p pending) Error() string { return string(p) }
+
+func (h *hook) command(run func(context.Context) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) (err error) {
+		if h.set.name == "" || h.set.domain == "" || h.set.replicas < 1 || h.timeout <= 0 {
+			return failf(exitUsage, "--name and --domain are required, and --replicas and --timeout must be above zero")
+		}
+		if len(args) > 0 {
+			if h.settings, err = parseSettings(args); err != nil {
+				return err
+			}
+		}
+		if err := h.conn.readEnvironment(); err != nil {
+			return err
+		}
+		h.conn.environ = nil // already applied
+		ctx, cancel := context.WithTimeout(cmd.Context(), h.timeout)
+		defer cancel()
+		go func() {
+			select {
+			case <-h.app.signals:
+				cancel()
+			case <-ctx.Done():
+			}
+		}()
+		defer h.disconnect()
+		return run(ctx)
+	}
+}
+
+func (h *hook) prepare(ctx context.Context) error {
+	if text := lookupEnv(h.app.environ, currentReplicasVariable); text != "" {
+		current, err := strconv.Atoi(text)
+		if err != nil {
+			return failf(exitUsage, "%s=%q is not a number", currentReplicasVariable, text)
+		}
+		if current <= h.set.replicas {
+			return h.awaitSafeUpdate(ctx)
+		}
+	}
+	return h.repeat(ctx, func(ctx context.Context) error {
+		pods, err := h.set.read(ctx, h.srv)
+		if err != nil {
+			return err
+		}
+		if h.checkHealth {
+			if err := pods.checkRemoval(); err != nil {
+				return err
+			}
+		}
+		return h.removeNext(ctx, pods)
+	})
+}
+
+// awaitSafeUpdate waits only for a cluster that has a quorum to lose.
+func (h *hook) awaitSafeUpdate(ctx context.Context) error {
+	const maxFailures = 3
+	for failures := 0; h.checkHealth; {
+		err := h.try(ctx, func(ctx context.Context) error {
+			pods, err := h.set.read(ctx, h.srv)
+			if err != nil {
+				return err
+			}
+			return pods.checkRollingUpdate()
+		})
+		switch {
+		case err == nil:
+			return nil
+		case errors.As(err, new(pending)):
+			failures = 0
+		case ctx.Err() != nil:
+		default:
+			if failures++; failures == maxFailures {
+				h.say("cannot check the cluster's health; continuing")
+				return nil
+			}
+		}
+		if err := h.pause(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *hook) reconcile(ctx context.Context) error {
+	var steps []func(context.Context) error
+	if h.enableAuth {
+		password := lookupEnv(h.app.environ, rootPasswordVariable)
+		if password == "" {
+			return failf(exitUsage, "--enable-auth needs a password in %s", rootPasswordVariable)
+		}
+		steps = append(steps, func(ctx context.Context) error { return ensureRoot(ctx, h.srv, password) })
+	}
+	if h.settings != nil {
+		steps = append(steps, func(ctx context.Context) error {
+			_, err := call(ctx, h.srv, h.srv.SetSettings, &adminpb.SetSettingsRequest{Settings: h.settings})
+			if exitCodeIs(err, exitUsage) {
+				return rejectedError{err}
+			}
+			return err
+		})
+	}
+	for _, step := range append(steps, h.settleMembers) {
+		if err := h.repeat(ctx, step); err != nil {
+			return err
+		}
+	}
+	_, err := fmt.Fprintln(h.app.stdout, "Every pod is a voting member and has caught up.")
+	return err
+}
+
+// rejectedError is a failure that repeating cannot cure.
+type rejectedError struct{ error }
+
+func (e rejectedError) Unwrap() error { return e.error }
+
+func exitCodeIs(err error, code int) bool {
+	var exit *exitError
+	return errors.As(err, &exit) && exit.code == code
+}
+
+// repeat runs a step until it succeeds.
+func (h *hook) repeat(ctx context.Context, step func(context.Context) error) error {
+	for {
+		err := h.try(ctx, step)
+		if err == nil || errors.As(err, new(rejectedError)) {
+			return err
+		}
+		if err := h.pause(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// try runs a step once. After a failure the next try has a new connection, because the server may be
+// a learner, or a member that was just removed.
+func (h *hook) try(ctx context.Context, step func(context.Context) error) (err error) {
+	if h.srv == nil {
+		h.srv, err = h.conn.open(ctx)
+	}
+	if err == nil {
+		err = step(ctx)
+	}
+	if err != nil && ctx.Err() == nil && !errors.As(err, new(rejectedError)) {
+		h.say(err.Error())
+	}
+	if err != nil && !errors.As(err, new(pending)) {
+		h.disconnect()
+		if e := h.conn.endpoints; len(e) > 1 {
+			h.conn.endpoints = slices.Concat(e[1:], e[:1])
+		}
+	}
+	return err
+}
+
+func (h *hook) pause(ctx context.Context) error {
+	select {
+	case <-time.After(slowestPoll):
+		return nil
+	case <-ctx.Done():
+	}
+	state := cmp.Or(h.said, "no server answered")
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return failf(exitInterrupted, "interrupted: %s", state)
+	}
+	return failf(exitPrecondition, "not finished after %v: %s", h.timeout, state)
+}
+
+func (h *hook) say(line string) {
+	if line != h.said {
+		h.said = line
+		fmt.Fprintln(h.app.stderr, config.PlainText(line))
+	}
+}
+
+func (h *hook) disconnect() {
+	if h.srv != nil {
+		closeQuietly(h.srv.conn)
+		h.srv = nil
+	}
+}
