@@ -53,6 +53,8 @@ type (
 		Settings              settingsJSON     `json:"settings"`
 		Problems              []problemJSON    `json:"problems"`
 		Unknown               []string         `json:"unknown"`
+		// Backup is null while scheduled backups are off.
+		Backup *backupStatusJSON `json:"backup"`
 	}
 	nodeStatusJSON struct {
 		ID              uint64   `json:"id"`
@@ -100,7 +102,7 @@ func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 		Health: r.Health, ClusterID: r.ClusterId, ClusterVersion: r.ClusterVersion, Quorum: r.Quorum, SequencerNodeID: r.SequencerNodeId,
 		Ranges: r.Ranges, UnavailableRanges: r.UnavailableRanges, UnderReplicatedRanges: r.UnderReplicatedRanges,
 		FailuresSurvived: r.FailuresSurvived, Bytes: r.Bytes, Imbalance: r.Imbalance, Jobs: r.Jobs, Settings: settingsOf(r.Settings),
-		Nodes: []nodeStatusJSON{}, Problems: []problemJSON{}, Unknown: orEmpty(r.Unknown),
+		Nodes: []nodeStatusJSON{}, Problems: []problemJSON{}, Unknown: orEmpty(r.Unknown), Backup: backupStatusOf(r.Backup),
 	}
 	for _, n := range r.Nodes {
 		st.Nodes = append(st.Nodes, nodeStatusJSON{
@@ -174,6 +176,7 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON) error {
 		{"Size", known(st.Bytes, "unknown", func(n uint64) string { return sizeText(n) + " before replication" })},
 		{"Balance", known(st.Imbalance, "unknown", func(f float64) string { return fmt.Sprintf("every node within %.0f%% of the mean", 100*f) })},
 		{"Jobs", known(st.Jobs, "unknown", decimal)},
+		{"Backup", known(st.Backup, "off", backupStatusJSON.text)},
 	})
 	b.WriteByte('\n')
 	_ = writeTable(&b, []string{"NODE", "ZONE", "STATUS", "ROLE", "REPLICAS", "LEADERS", "DATA", "WRITES/S", "DISK USED", "DISK FREE"}, nodes)

@@ -24,7 +24,9 @@ type setting struct {
 	format func(settingsJSON) string
 }
 
-var clusterSettings = []setting{
+var clusterSettings = slices.Concat(placementSettings, backupSettings)
+
+var placementSettings = []setting{
 	{
 		"replicas",
 		func(text string, s *adminpb.ClusterSettings) (err error) {
@@ -80,6 +82,7 @@ type (
 		MergeAfterMs  uint64  `json:"merge_after_ms"`
 		RepairAfterMs uint64  `json:"repair_after_ms"`
 		Planner       bool    `json:"planner"`
+		backupSettingsJSON
 	}
 	settingsResponseJSON struct {
 		settingsJSON
@@ -89,6 +92,7 @@ type (
 
 func settingsOf(s *adminpb.ClusterSettings) settingsJSON {
 	j := settingsJSON{RangeMaxBytes: s.GetRangeMaxBytes(), MergeAfterMs: s.GetMergeAfterMs(), RepairAfterMs: s.GetRepairAfterMs(), Planner: s.GetPlanner()}
+	j.backupSettingsJSON = backupSettingsOf(s)
 	if s.GetReplicas() != 0 {
 		j.Replicas = s.Replicas
 	}
@@ -128,7 +132,8 @@ func (a *app) clusterSetCommand(conn *connection) *cobra.Command {
   range-max-bytes=SIZE       a larger range is split; for example 64MiB
   merge-after=DURATION|off   how long two small ranges are idle before they are merged
   repair-after=DURATION|off  how long a node is down before its replicas are rebuilt elsewhere
-  planner=on|off             off stops automatic repair, splits, balancing and merges`,
+  planner=on|off             off stops automatic repair, splits, balancing and merges
+` + backupSettingsHelp,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			settings, err := parseSettings(args)
@@ -139,6 +144,9 @@ func (a *app) clusterSetCommand(conn *connection) *cobra.Command {
 				resp, err := call(cmd.Context(), srv, srv.SetSettings, &adminpb.SetSettingsRequest{Settings: settings})
 				if exit := (*exitError)(nil); errors.As(err, &exit) && exit.code == exitNoAnswer {
 					err = fmt.Errorf("%w; the settings may still have changed; check with \"hawser cluster get\"", err)
+				}
+				if err == nil {
+					err = checkKnowsBackups(args, resp.Settings)
 				}
 				return resp, err
 			})
@@ -205,7 +213,9 @@ func parseSettings(args []string) (*adminpb.ClusterSettings, error) {
 			return nil, failf(exitUsage, "%s is given twice, as %q and %q", name, first, value)
 		}
 		given[name] = value
-		if err := s.parse(value, parsed); err != nil {
+		if err := s.parse(value, parsed); errors.As(err, new(unquotedError)) {
+			return nil, failf(exitUsage, "%s %w", name, err)
+		} else if err != nil {
 			return nil, failf(exitUsage, "%s=%q: %w", name, value, err)
 		}
 	}

@@ -126,7 +126,11 @@ func (o *Operator) admit(r *placementpb.PlacementRequest) (placementpb.RefusalRe
 	if changesMembers && !quorumRegistered(o.view.meta.Desc, o.view.records().Proposed) {
 		return placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, nil
 	}
-	switch ok, blockers := o.upgrade.Require(placementpb.Version2, 0); {
+	version := placementpb.Version2
+	if r.Settings.HasBackupFields() {
+		version = placementpb.Version3
+	}
+	switch ok, blockers := o.upgrade.Require(version, 0); {
 	case ok:
 		return 0, nil
 	case len(blockers) > 0:
@@ -181,6 +185,9 @@ func (o *Operator) ruleOnSettings(r *placementpb.PlacementRequest) ruling {
 	}
 	if size := r.Settings.WithDefaults().GetRangeMaxBytes(); size < o.view.cfg.MinRangeMaxBytes || size > maxRangeMaxBytes {
 		return rejection(outcomeInvalid, "range-max-bytes must be between %d KiB and 1 PiB", o.view.cfg.MinRangeMaxBytes>>10)
+	}
+	if err := r.Settings.BackupPolicy().Check(); err != nil {
+		return rejection(outcomeInvalid, "%v", err)
 	}
 	return ruling{apply: func() *placementpb.PlacementJob {
 		next := nextMembers(o.view)

@@ -34,6 +34,7 @@ type State struct {
 	nodes          nodes
 	members        members
 	fast           fast
+	backup         backup
 	policy         policy
 
 	parts []part
@@ -72,6 +73,7 @@ func New() *State {
 	s.members.nodes = &s.nodes
 	s.add(&s.members)
 	s.add(&s.fast)
+	s.add(&s.backup)
 	s.policy = policy{current: &placementpb.Policy{}, authentication: &s.authentication}
 	s.add(&s.policy)
 	return s

@@ -107,6 +107,9 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 	case *placementpb.MetaCommand_Policy:
 		s.policy.applied(c.Policy, s.authentication.committed, &s.changes)
 
+	case *placementpb.MetaCommand_Backup:
+		s.backup.applied(c.Backup, &s.changes)
+
 	case *placementpb.MetaCommand_RegisterNode:
 		s.membership.applied(&p, c.RegisterNode, &s.changes, &s.speech)
 		s.control.ReconcileSoon()

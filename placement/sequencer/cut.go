@@ -28,6 +28,7 @@ func (s *Sequencer) flushCuts() {
 			s.authentication.fill(cut, n.cut)
 			s.version.fill(cut, n.cut, s.control.Upgrade.Step())
 			s.alarms.fill(cut, n.cut)
+			s.backup.fill(cut, n.cut)
 			s.policy.fill(cut, n.cut)
 			s.membership.fill(cut, n.cut)
 			s.speech.cut(n, cut)
@@ -55,6 +56,7 @@ func (s *Sequencer) firstCut(n *node) {
 	cut.Auth = s.authentication.committed.Snapshot()
 	s.version.fill(cut, 0, s.control.Upgrade.Step())
 	cut.Alarms = s.alarms.committed.List()
+	cut.Backup = s.backup.committed
 	s.policy.fill(cut, 0)
 	cut.Nodes = s.membership.committedList()
 	s.speech.cut(n, cut)

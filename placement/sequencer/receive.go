@@ -100,6 +100,8 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 		s.askPlacement(n, b.Placement)
 	case *placementpb.ToSequencer_StoreReport:
 		s.control.Directory.StoreReported(n.id, b.StoreReport)
+	case *placementpb.ToSequencer_BackupReport:
+		s.backup.reported(n, b.BackupReport, s.version.committed.Number(), &s.proposals, s.speech.voters.self)
 	default:
 		s.leasing.receive(n, m)
 	}
@@ -164,6 +166,7 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 	case *placementpb.ToSequencer_Placement:
 		s.speech.placementResult(n, &placementpb.PlacementResult{Id: b.Placement.Id, Refused: true, Reason: reason}, 0, 0)
 	case *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_MergeReport: // the next poll brings another
+	case *placementpb.ToSequencer_BackupReport: // its node repeats it
 	default:
 		s.leasing.refuseUnjudged(n, m, reason)
 	}

@@ -36,6 +36,7 @@ type Sequencer struct {
 	authentication authentication
 	version        clusterVersion
 	alarms         alarms
+	backup         backupProgress
 	policy         policy
 	membership     membership
 	directory      directory
@@ -159,6 +160,7 @@ func (s *Sequencer) load(st *meta.State) {
 	s.authentication = newAuthentication(st.Auth())
 	s.version = clusterVersion{proposed: st.VersionRecord(), committed: st.VersionRecord()}
 	s.alarms = newAlarms(st.Alarms())
+	s.backup = backupProgress{proposed: st.Backup(), committed: st.Backup()}
 	s.policy = policy{proposed: st.Policy(), committed: st.Policy()}
 	s.membership = newMembership(st.Members())
 	s.directory.nextID = st.NextRangeID

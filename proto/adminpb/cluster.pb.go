@@ -86,8 +86,17 @@ type ClusterSettings struct {
 	MergeAfterMs  *uint64 `protobuf:"varint,3,opt,name=merge_after_ms,json=mergeAfterMs,proto3,oneof" json:"merge_after_ms,omitempty"`
 	RepairAfterMs *uint64 `protobuf:"varint,4,opt,name=repair_after_ms,json=repairAfterMs,proto3,oneof" json:"repair_after_ms,omitempty"`
 	Planner       *bool   `protobuf:"varint,5,opt,name=planner,proto3,oneof" json:"planner,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// The settings of scheduled backups need cluster version 3. backup_url is empty for off.
+	BackupUrl            *string `protobuf:"bytes,10,opt,name=backup_url,json=backupUrl,proto3,oneof" json:"backup_url,omitempty"`
+	BackupIntervalMs     *uint64 `protobuf:"varint,11,opt,name=backup_interval_ms,json=backupIntervalMs,proto3,oneof" json:"backup_interval_ms,omitempty"`
+	BackupFullIntervalMs *uint64 `protobuf:"varint,12,opt,name=backup_full_interval_ms,json=backupFullIntervalMs,proto3,oneof" json:"backup_full_interval_ms,omitempty"`
+	// backup_retention_ms and backup_hold_ms are 0 for off.
+	BackupRetentionMs *uint64 `protobuf:"varint,13,opt,name=backup_retention_ms,json=backupRetentionMs,proto3,oneof" json:"backup_retention_ms,omitempty"`
+	BackupHoldMs      *uint64 `protobuf:"varint,14,opt,name=backup_hold_ms,json=backupHoldMs,proto3,oneof" json:"backup_hold_ms,omitempty"`
+	// backup_recipients are age public keys, separated by commas.
+	BackupRecipients *string `protobuf:"bytes,15,opt,name=backup_recipients,json=backupRecipients,proto3,oneof" json:"backup_recipients,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ClusterSettings) Reset() {
@@ -153,6 +162,48 @@ func (x *ClusterSettings) GetPlanner() bool {
 		return *x.Planner
 	}
 	return false
+}
+
+func (x *ClusterSettings) GetBackupUrl() string {
+	if x != nil && x.BackupUrl != nil {
+		return *x.BackupUrl
+	}
+	return ""
+}
+
+func (x *ClusterSettings) GetBackupIntervalMs() uint64 {
+	if x != nil && x.BackupIntervalMs != nil {
+		return *x.BackupIntervalMs
+	}
+	return 0
+}
+
+func (x *ClusterSettings) GetBackupFullIntervalMs() uint64 {
+	if x != nil && x.BackupFullIntervalMs != nil {
+		return *x.BackupFullIntervalMs
+	}
+	return 0
+}
+
+func (x *ClusterSettings) GetBackupRetentionMs() uint64 {
+	if x != nil && x.BackupRetentionMs != nil {
+		return *x.BackupRetentionMs
+	}
+	return 0
+}
+
+func (x *ClusterSettings) GetBackupHoldMs() uint64 {
+	if x != nil && x.BackupHoldMs != nil {
+		return *x.BackupHoldMs
+	}
+	return 0
+}
+
+func (x *ClusterSettings) GetBackupRecipients() string {
+	if x != nil && x.BackupRecipients != nil {
+		return *x.BackupRecipients
+	}
+	return ""
 }
 
 type GetSettingsRequest struct {
@@ -1012,7 +1063,9 @@ type ClusterStatusResponse struct {
 	// problems, the critical ones first.
 	Problems []*Problem `protobuf:"bytes,15,rep,name=problems,proto3" json:"problems,omitempty"`
 	// unknown says in sentences what the server could not find out.
-	Unknown       []string `protobuf:"bytes,16,rep,name=unknown,proto3" json:"unknown,omitempty"`
+	Unknown []string `protobuf:"bytes,16,rep,name=unknown,proto3" json:"unknown,omitempty"`
+	// backup is absent while scheduled backups are off.
+	Backup        *BackupStatus `protobuf:"bytes,30,opt,name=backup,proto3" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1155,6 +1208,13 @@ func (x *ClusterStatusResponse) GetProblems() []*Problem {
 func (x *ClusterStatusResponse) GetUnknown() []string {
 	if x != nil {
 		return x.Unknown
+	}
+	return nil
+}
+
+func (x *ClusterStatusResponse) GetBackup() *BackupStatus {
+	if x != nil {
+		return x.Backup
 	}
 	return nil
 }
@@ -1399,19 +1459,34 @@ var File_proto_adminpb_cluster_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\"\xaa\x02\n" +
+	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\"\xd2\x05\n" +
 	"\x0fClusterSettings\x12\x1f\n" +
 	"\breplicas\x18\x01 \x01(\rH\x00R\breplicas\x88\x01\x01\x12+\n" +
 	"\x0frange_max_bytes\x18\x02 \x01(\x04H\x01R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
 	"\x0emerge_after_ms\x18\x03 \x01(\x04H\x02R\fmergeAfterMs\x88\x01\x01\x12+\n" +
 	"\x0frepair_after_ms\x18\x04 \x01(\x04H\x03R\rrepairAfterMs\x88\x01\x01\x12\x1d\n" +
-	"\aplanner\x18\x05 \x01(\bH\x04R\aplanner\x88\x01\x01B\v\n" +
+	"\aplanner\x18\x05 \x01(\bH\x04R\aplanner\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"backup_url\x18\n" +
+	" \x01(\tH\x05R\tbackupUrl\x88\x01\x01\x121\n" +
+	"\x12backup_interval_ms\x18\v \x01(\x04H\x06R\x10backupIntervalMs\x88\x01\x01\x12:\n" +
+	"\x17backup_full_interval_ms\x18\f \x01(\x04H\aR\x14backupFullIntervalMs\x88\x01\x01\x123\n" +
+	"\x13backup_retention_ms\x18\r \x01(\x04H\bR\x11backupRetentionMs\x88\x01\x01\x12)\n" +
+	"\x0ebackup_hold_ms\x18\x0e \x01(\x04H\tR\fbackupHoldMs\x88\x01\x01\x120\n" +
+	"\x11backup_recipients\x18\x0f \x01(\tH\n" +
+	"R\x10backupRecipients\x88\x01\x01B\v\n" +
 	"\t_replicasB\x12\n" +
 	"\x10_range_max_bytesB\x11\n" +
 	"\x0f_merge_after_msB\x12\n" +
 	"\x10_repair_after_msB\n" +
 	"\n" +
-	"\b_planner\"\x14\n" +
+	"\b_plannerB\r\n" +
+	"\v_backup_urlB\x15\n" +
+	"\x13_backup_interval_msB\x1a\n" +
+	"\x18_backup_full_interval_msB\x16\n" +
+	"\x14_backup_retention_msB\x11\n" +
+	"\x0f_backup_hold_msB\x14\n" +
+	"\x12_backup_recipients\"\x14\n" +
 	"\x12GetSettingsRequest\"Q\n" +
 	"\x12SetSettingsRequest\x12;\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1f.hawser.adminpb.ClusterSettingsR\bsettings\"e\n" +
@@ -1469,7 +1544,7 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x10CancelJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
 	"\x11CancelJobResponse\"\x16\n" +
-	"\x14ClusterStatusRequest\"\x9d\x05\n" +
+	"\x14ClusterStatusRequest\"\xd3\x05\n" +
 	"\x15ClusterStatusResponse\x12\x16\n" +
 	"\x06health\x18\x01 \x01(\tR\x06health\x12\x1d\n" +
 	"\n" +
@@ -1488,7 +1563,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\bsettings\x18\r \x01(\v2\x1f.hawser.adminpb.ClusterSettingsR\bsettings\x12\x17\n" +
 	"\x04jobs\x18\x0e \x01(\x04H\x02R\x04jobs\x88\x01\x01\x123\n" +
 	"\bproblems\x18\x0f \x03(\v2\x17.hawser.adminpb.ProblemR\bproblems\x12\x18\n" +
-	"\aunknown\x18\x10 \x03(\tR\aunknownB\b\n" +
+	"\aunknown\x18\x10 \x03(\tR\aunknown\x124\n" +
+	"\x06backup\x18\x1e \x01(\v2\x1c.hawser.adminpb.BackupStatusR\x06backupB\b\n" +
 	"\x06_bytesB\f\n" +
 	"\n" +
 	"_imbalanceB\a\n" +
@@ -1563,6 +1639,7 @@ var file_proto_adminpb_cluster_proto_goTypes = []any{
 	(*NodeStatus)(nil),            // 19: hawser.adminpb.NodeStatus
 	(*Problem)(nil),               // 20: hawser.adminpb.Problem
 	nil,                           // 21: hawser.adminpb.PlanRebalanceResponse.NodesEntry
+	(*BackupStatus)(nil),          // 22: hawser.adminpb.BackupStatus
 }
 var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	1,  // 0: hawser.adminpb.SetSettingsRequest.settings:type_name -> hawser.adminpb.ClusterSettings
@@ -1574,11 +1651,12 @@ var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	19, // 6: hawser.adminpb.ClusterStatusResponse.nodes:type_name -> hawser.adminpb.NodeStatus
 	1,  // 7: hawser.adminpb.ClusterStatusResponse.settings:type_name -> hawser.adminpb.ClusterSettings
 	20, // 8: hawser.adminpb.ClusterStatusResponse.problems:type_name -> hawser.adminpb.Problem
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	22, // 9: hawser.adminpb.ClusterStatusResponse.backup:type_name -> hawser.adminpb.BackupStatus
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_cluster_proto_init() }
@@ -1586,6 +1664,7 @@ func file_proto_adminpb_cluster_proto_init() {
 	if File_proto_adminpb_cluster_proto != nil {
 		return
 	}
+	file_proto_adminpb_backupstatus_proto_init()
 	file_proto_adminpb_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_adminpb_cluster_proto_msgTypes[17].OneofWrappers = []any{}
 	file_proto_adminpb_cluster_proto_msgTypes[18].OneofWrappers = []any{}

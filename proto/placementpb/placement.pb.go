@@ -656,6 +656,7 @@ type ToSequencer struct {
 	//	*ToSequencer_MergeReport
 	//	*ToSequencer_Witness
 	//	*ToSequencer_FenceReport
+	//	*ToSequencer_BackupReport
 	Body          isToSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -987,6 +988,15 @@ func (x *ToSequencer) GetFenceReport() *RangeTerm {
 	return nil
 }
 
+func (x *ToSequencer) GetBackupReport() *BackupReport {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_BackupReport); ok {
+			return x.BackupReport
+		}
+	}
+	return nil
+}
+
 type isToSequencer_Body interface {
 	isToSequencer_Body()
 }
@@ -1109,6 +1119,10 @@ type ToSequencer_FenceReport struct {
 	FenceReport *RangeTerm `protobuf:"bytes,120,opt,name=fence_report,json=fenceReport,proto3,oneof"`
 }
 
+type ToSequencer_BackupReport struct {
+	BackupReport *BackupReport `protobuf:"bytes,150,opt,name=backup_report,json=backupReport,proto3,oneof"`
+}
+
 func (*ToSequencer_Subscribe) isToSequencer_Body() {}
 
 func (*ToSequencer_Register) isToSequencer_Body() {}
@@ -1166,6 +1180,8 @@ func (*ToSequencer_MergeReport) isToSequencer_Body() {}
 func (*ToSequencer_Witness) isToSequencer_Body() {}
 
 func (*ToSequencer_FenceReport) isToSequencer_Body() {}
+
+func (*ToSequencer_BackupReport) isToSequencer_Body() {}
 
 // FromSequencer is one message of S to a node. Without a body it says that S of
 // this epoch does not know the node's session: the node subscribes with a new
@@ -1875,6 +1891,8 @@ type Cut struct {
 	// nodes of the cluster; with the first cut of a subscription, and when they have
 	// changed since the cut before.
 	Nodes *NodeList `protobuf:"bytes,50,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// backup comes with the first cut, if there is one, and after each change.
+	Backup *BackupState `protobuf:"bytes,150,opt,name=backup,proto3" json:"backup,omitempty"`
 	// policy comes when it has changed, and with the first cut unless it is empty.
 	Policy        *Policy `protobuf:"bytes,130,opt,name=policy,proto3" json:"policy,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1991,6 +2009,13 @@ func (x *Cut) GetAlarms() *AlarmList {
 func (x *Cut) GetNodes() *NodeList {
 	if x != nil {
 		return x.Nodes
+	}
+	return nil
+}
+
+func (x *Cut) GetBackup() *BackupState {
+	if x != nil {
+		return x.Backup
 	}
 	return nil
 }
@@ -7515,6 +7540,7 @@ type MetaCommand struct {
 	//	*MetaCommand_Merge
 	//	*MetaCommand_PinBoundary
 	//	*MetaCommand_FastRanges
+	//	*MetaCommand_Backup
 	//	*MetaCommand_Policy
 	Command       isMetaCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
@@ -7761,6 +7787,15 @@ func (x *MetaCommand) GetFastRanges() *FastRanges {
 	return nil
 }
 
+func (x *MetaCommand) GetBackup() *BackupState {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_Backup); ok {
+			return x.Backup
+		}
+	}
+	return nil
+}
+
 func (x *MetaCommand) GetPolicy() *PolicyChange {
 	if x != nil {
 		if x, ok := x.Command.(*MetaCommand_Policy); ok {
@@ -7859,6 +7894,11 @@ type MetaCommand_FastRanges struct {
 	FastRanges *FastRanges `protobuf:"bytes,120,opt,name=fast_ranges,json=fastRanges,proto3,oneof"`
 }
 
+type MetaCommand_Backup struct {
+	// backup needs cluster version 3.
+	Backup *BackupState `protobuf:"bytes,150,opt,name=backup,proto3,oneof"`
+}
+
 type MetaCommand_Policy struct {
 	Policy *PolicyChange `protobuf:"bytes,130,opt,name=policy,proto3,oneof"`
 }
@@ -7904,6 +7944,8 @@ func (*MetaCommand_Merge) isMetaCommand_Command() {}
 func (*MetaCommand_PinBoundary) isMetaCommand_Command() {}
 
 func (*MetaCommand_FastRanges) isMetaCommand_Command() {}
+
+func (*MetaCommand_Backup) isMetaCommand_Command() {}
 
 func (*MetaCommand_Policy) isMetaCommand_Command() {}
 
@@ -9124,7 +9166,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/confirmation.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xb6\x0f\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\x80\x10\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -9168,7 +9210,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\bcut_pace\x18n \x01(\v2\x1b.hawser.placementpb.CutPaceH\x00R\acutPace\x12H\n" +
 	"\fmerge_report\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\vmergeReport\x125\n" +
 	"\awitness\x18\x0f \x01(\v2\x19.hawser.placementpb.ProbeH\x00R\awitness\x12B\n" +
-	"\ffence_report\x18x \x01(\v2\x1d.hawser.placementpb.RangeTermH\x00R\vfenceReportB\x06\n" +
+	"\ffence_report\x18x \x01(\v2\x1d.hawser.placementpb.RangeTermH\x00R\vfenceReport\x12H\n" +
+	"\rbackup_report\x18\x96\x01 \x01(\v2 .hawser.placementpb.BackupReportH\x00R\fbackupReportB\x06\n" +
 	"\x04body\"\x83\x0e\n" +
 	"\rFromSequencer\x12\x1d\n" +
 	"\n" +
@@ -9222,7 +9265,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12\x14\n" +
-	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\x83\x05\n" +
+	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xbd\x05\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12.\n" +
 	"\x05marks\x18\x02 \x03(\v2\x18.hawser.placementpb.MarkR\x05marks\x12A\n" +
@@ -9235,7 +9278,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x0fcluster_version\x18\x16 \x01(\v2\".hawser.placementpb.ClusterVersionR\x0eclusterVersion\x129\n" +
 	"\aupgrade\x18\x17 \x01(\v2\x1f.hawser.placementpb.UpgradeStepR\aupgrade\x125\n" +
 	"\x06alarms\x18( \x01(\v2\x1d.hawser.placementpb.AlarmListR\x06alarms\x122\n" +
-	"\x05nodes\x182 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\x123\n" +
+	"\x05nodes\x182 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\x128\n" +
+	"\x06backup\x18\x96\x01 \x01(\v2\x1f.hawser.placementpb.BackupStateR\x06backup\x123\n" +
 	"\x06policy\x18\x82\x01 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\"=\n" +
 	"\x04Mark\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1a\n" +
@@ -9644,7 +9688,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\arefused\x18\x03 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x04 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\"*\n" +
 	"\fLeaseExpired\x12\x1a\n" +
-	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xe7\v\n" +
+	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xa3\f\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -9673,7 +9717,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05merge\x18Z \x01(\v2\x19.hawser.placementpb.MergeH\x00R\x05merge\x12D\n" +
 	"\fpin_boundary\x18[ \x01(\v2\x1f.hawser.placementpb.PinBoundaryH\x00R\vpinBoundary\x12A\n" +
 	"\vfast_ranges\x18x \x01(\v2\x1e.hawser.placementpb.FastRangesH\x00R\n" +
-	"fastRanges\x12;\n" +
+	"fastRanges\x12:\n" +
+	"\x06backup\x18\x96\x01 \x01(\v2\x1f.hawser.placementpb.BackupStateH\x00R\x06backup\x12;\n" +
 	"\x06policy\x18\x82\x01 \x01(\v2 .hawser.placementpb.PolicyChangeH\x00R\x06policyB\t\n" +
 	"\acommand\"\x93\x01\n" +
 	"\tBootstrap\x12\x1d\n" +
@@ -9963,25 +10008,27 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*ReplicaPosition)(nil),         // 117: hawser.placementpb.ReplicaPosition
 	(*Probe)(nil),                   // 118: hawser.placementpb.Probe
 	(*RangeTerm)(nil),               // 119: hawser.placementpb.RangeTerm
-	(*Quorum)(nil),                  // 120: hawser.placementpb.Quorum
-	(*SplitOrder)(nil),              // 121: hawser.placementpb.SplitOrder
-	(*Witness)(nil),                 // 122: hawser.placementpb.Witness
-	(*Confirmed)(nil),               // 123: hawser.placementpb.Confirmed
-	(*rangepb.RangeDescriptor)(nil), // 124: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 125: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 126: hawser.placementpb.UpgradeStep
-	(*Policy)(nil),                  // 127: hawser.placementpb.Policy
-	(*Merge)(nil),                   // 128: hawser.placementpb.Merge
-	(*UpgradeBlocker)(nil),          // 129: hawser.placementpb.UpgradeBlocker
-	(*Settings)(nil),                // 130: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 131: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 132: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 133: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 134: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 135: hawser.rangepb.ReplicaProgress
-	(*PinBoundary)(nil),             // 136: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 137: hawser.placementpb.FastRanges
-	(*PolicyChange)(nil),            // 138: hawser.placementpb.PolicyChange
+	(*BackupReport)(nil),            // 120: hawser.placementpb.BackupReport
+	(*Quorum)(nil),                  // 121: hawser.placementpb.Quorum
+	(*SplitOrder)(nil),              // 122: hawser.placementpb.SplitOrder
+	(*Witness)(nil),                 // 123: hawser.placementpb.Witness
+	(*Confirmed)(nil),               // 124: hawser.placementpb.Confirmed
+	(*rangepb.RangeDescriptor)(nil), // 125: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 126: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 127: hawser.placementpb.UpgradeStep
+	(*BackupState)(nil),             // 128: hawser.placementpb.BackupState
+	(*Policy)(nil),                  // 129: hawser.placementpb.Policy
+	(*Merge)(nil),                   // 130: hawser.placementpb.Merge
+	(*UpgradeBlocker)(nil),          // 131: hawser.placementpb.UpgradeBlocker
+	(*Settings)(nil),                // 132: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 133: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 134: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 135: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 136: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 137: hawser.rangepb.ReplicaProgress
+	(*PinBoundary)(nil),             // 138: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 139: hawser.placementpb.FastRanges
+	(*PolicyChange)(nil),            // 140: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	11,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -10013,173 +10060,176 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	117, // 26: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
 	118, // 27: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
 	119, // 28: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
-	120, // 29: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
-	12,  // 30: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	16,  // 31: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	18,  // 32: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	21,  // 33: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	27,  // 34: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	28,  // 35: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	31,  // 36: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	34,  // 37: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	35,  // 38: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	37,  // 39: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	39,  // 40: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	43,  // 41: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	41,  // 42: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	66,  // 43: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	88,  // 44: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	90,  // 45: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	91,  // 46: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	81,  // 47: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	74,  // 48: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	77,  // 49: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	72,  // 50: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	121, // 51: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	117, // 52: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	122, // 53: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
-	123, // 54: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
-	119, // 55: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
-	13,  // 56: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	124, // 57: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	57,  // 58: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	44,  // 59: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	125, // 60: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	126, // 61: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	64,  // 62: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	69,  // 63: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	127, // 64: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
-	28,  // 65: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 66: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	19,  // 67: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 68: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	14,  // 69: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 70: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	124, // 71: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	23,  // 72: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	24,  // 73: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 74: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	24,  // 75: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 76: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 77: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	29,  // 78: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	30,  // 79: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	128, // 80: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	24,  // 81: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 82: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	124, // 83: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	124, // 84: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	24,  // 85: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 86: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	124, // 87: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	124, // 88: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	0,   // 89: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 90: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	129, // 91: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	44,  // 92: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 93: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 94: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	45,  // 95: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	46,  // 96: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	47,  // 97: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	48,  // 98: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	49,  // 99: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	50,  // 100: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	51,  // 101: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	52,  // 102: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	53,  // 103: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	54,  // 104: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	55,  // 105: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	56,  // 106: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 107: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	56,  // 108: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	58,  // 109: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	61,  // 110: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	62,  // 111: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	59,  // 112: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	71,  // 113: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	60,  // 114: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	56,  // 115: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 116: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	63,  // 117: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 118: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	63,  // 119: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 120: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	64,  // 121: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	63,  // 122: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 123: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	68,  // 124: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	70,  // 125: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	130, // 126: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	130, // 127: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	127, // 128: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 129: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	129, // 130: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	131, // 131: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	132, // 132: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	132, // 133: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	133, // 134: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 135: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 136: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 137: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	75,  // 138: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	129, // 139: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 140: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	134, // 141: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	76,  // 142: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	124, // 143: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	135, // 144: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	124, // 145: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	76,  // 146: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	68,  // 147: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 148: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 149: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	24,  // 150: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 151: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 152: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	89,  // 153: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 154: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	93,  // 155: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	94,  // 156: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	95,  // 157: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	96,  // 158: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	97,  // 159: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	98,  // 160: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	99,  // 161: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	100, // 162: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	101, // 163: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	44,  // 164: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	125, // 165: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	67,  // 166: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	102, // 167: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	103, // 168: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	104, // 169: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	68,  // 170: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	69,  // 171: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	79,  // 172: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	128, // 173: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	136, // 174: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	137, // 175: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	138, // 176: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	124, // 177: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	68,  // 178: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	24,  // 179: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 180: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	124, // 181: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	124, // 182: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	106, // 183: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	107, // 184: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	105, // 185: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	124, // 186: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	76,  // 187: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	113, // 188: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	69,  // 189: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	112, // 190: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	191, // [191:191] is the sub-list for method output_type
-	191, // [191:191] is the sub-list for method input_type
-	191, // [191:191] is the sub-list for extension type_name
-	191, // [191:191] is the sub-list for extension extendee
-	0,   // [0:191] is the sub-list for field type_name
+	120, // 29: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
+	121, // 30: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
+	12,  // 31: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	16,  // 32: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	18,  // 33: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	21,  // 34: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	27,  // 35: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	28,  // 36: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	31,  // 37: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	34,  // 38: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	35,  // 39: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	37,  // 40: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	39,  // 41: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	43,  // 42: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	41,  // 43: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	66,  // 44: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	88,  // 45: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	90,  // 46: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	91,  // 47: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	81,  // 48: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	74,  // 49: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	77,  // 50: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	72,  // 51: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	122, // 52: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	117, // 53: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	123, // 54: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
+	124, // 55: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
+	119, // 56: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
+	13,  // 57: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	125, // 58: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	57,  // 59: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	44,  // 60: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	126, // 61: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	127, // 62: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	64,  // 63: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	69,  // 64: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	128, // 65: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
+	129, // 66: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
+	28,  // 67: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 68: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	19,  // 69: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 70: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	14,  // 71: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 72: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	125, // 73: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	23,  // 74: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	24,  // 75: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 76: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	24,  // 77: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 78: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 79: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	29,  // 80: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	30,  // 81: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	130, // 82: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	24,  // 83: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 84: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	125, // 85: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	125, // 86: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	24,  // 87: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 88: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	125, // 89: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	125, // 90: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	0,   // 91: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 92: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	131, // 93: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	44,  // 94: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 95: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 96: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	45,  // 97: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	46,  // 98: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	47,  // 99: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	48,  // 100: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	49,  // 101: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	50,  // 102: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	51,  // 103: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	52,  // 104: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	53,  // 105: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	54,  // 106: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	55,  // 107: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	56,  // 108: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 109: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	56,  // 110: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	58,  // 111: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	61,  // 112: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	62,  // 113: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	59,  // 114: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	71,  // 115: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	60,  // 116: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	56,  // 117: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 118: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	63,  // 119: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 120: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	63,  // 121: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 122: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	64,  // 123: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	63,  // 124: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 125: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	68,  // 126: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	70,  // 127: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	132, // 128: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	132, // 129: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	129, // 130: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 131: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	131, // 132: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	133, // 133: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	134, // 134: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	134, // 135: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	135, // 136: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 137: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 138: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 139: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	75,  // 140: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	131, // 141: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 142: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	136, // 143: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	76,  // 144: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	125, // 145: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	137, // 146: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	125, // 147: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	76,  // 148: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	68,  // 149: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 150: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 151: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	24,  // 152: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 153: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 154: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	89,  // 155: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 156: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	93,  // 157: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	94,  // 158: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	95,  // 159: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	96,  // 160: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	97,  // 161: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	98,  // 162: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	99,  // 163: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	100, // 164: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	101, // 165: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	44,  // 166: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	126, // 167: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	67,  // 168: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	102, // 169: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	103, // 170: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	104, // 171: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	68,  // 172: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	69,  // 173: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	79,  // 174: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	130, // 175: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	138, // 176: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	139, // 177: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	128, // 178: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	140, // 179: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	125, // 180: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	68,  // 181: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	24,  // 182: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 183: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	125, // 184: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	125, // 185: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	106, // 186: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	107, // 187: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	105, // 188: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	125, // 189: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	76,  // 190: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	113, // 191: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	69,  // 192: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	112, // 193: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	194, // [194:194] is the sub-list for method output_type
+	194, // [194:194] is the sub-list for method input_type
+	194, // [194:194] is the sub-list for extension type_name
+	194, // [194:194] is the sub-list for extension extendee
+	0,   // [0:194] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -10187,6 +10237,7 @@ func file_proto_placementpb_placement_proto_init() {
 	if File_proto_placementpb_placement_proto != nil {
 		return
 	}
+	file_proto_placementpb_backup_proto_init()
 	file_proto_placementpb_confirmation_proto_init()
 	file_proto_placementpb_merge_proto_init()
 	file_proto_placementpb_planning_proto_init()
@@ -10222,6 +10273,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_MergeReport)(nil),
 		(*ToSequencer_Witness)(nil),
 		(*ToSequencer_FenceReport)(nil),
+		(*ToSequencer_BackupReport)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[1].OneofWrappers = []any{
 		(*FromSequencer_Cut)(nil),
@@ -10291,6 +10343,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_Merge)(nil),
 		(*MetaCommand_PinBoundary)(nil),
 		(*MetaCommand_FastRanges)(nil),
+		(*MetaCommand_Backup)(nil),
 		(*MetaCommand_Policy)(nil),
 	}
 	type x struct{}

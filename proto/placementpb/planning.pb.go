@@ -252,9 +252,18 @@ type Settings struct {
 	// 0 turns that off.
 	RepairAfterMs *uint64 `protobuf:"varint,3,opt,name=repair_after_ms,json=repairAfterMs,proto3,oneof" json:"repair_after_ms,omitempty"`
 	// planner_off stops all work that nobody asked for.
-	PlannerOff    *bool `protobuf:"varint,4,opt,name=planner_off,json=plannerOff,proto3,oneof" json:"planner_off,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	PlannerOff *bool `protobuf:"varint,4,opt,name=planner_off,json=plannerOff,proto3,oneof" json:"planner_off,omitempty"`
+	// The settings of scheduled backups need cluster version 3. backup_url is empty for off.
+	BackupUrl            *string `protobuf:"bytes,10,opt,name=backup_url,json=backupUrl,proto3,oneof" json:"backup_url,omitempty"`
+	BackupIntervalMs     *uint64 `protobuf:"varint,11,opt,name=backup_interval_ms,json=backupIntervalMs,proto3,oneof" json:"backup_interval_ms,omitempty"`
+	BackupFullIntervalMs *uint64 `protobuf:"varint,12,opt,name=backup_full_interval_ms,json=backupFullIntervalMs,proto3,oneof" json:"backup_full_interval_ms,omitempty"`
+	// backup_retention_ms and backup_hold_ms are 0 for off.
+	BackupRetentionMs *uint64 `protobuf:"varint,13,opt,name=backup_retention_ms,json=backupRetentionMs,proto3,oneof" json:"backup_retention_ms,omitempty"`
+	BackupHoldMs      *uint64 `protobuf:"varint,14,opt,name=backup_hold_ms,json=backupHoldMs,proto3,oneof" json:"backup_hold_ms,omitempty"`
+	// backup_recipients are age public keys, separated by commas.
+	BackupRecipients *string `protobuf:"bytes,15,opt,name=backup_recipients,json=backupRecipients,proto3,oneof" json:"backup_recipients,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -313,6 +322,48 @@ func (x *Settings) GetPlannerOff() bool {
 		return *x.PlannerOff
 	}
 	return false
+}
+
+func (x *Settings) GetBackupUrl() string {
+	if x != nil && x.BackupUrl != nil {
+		return *x.BackupUrl
+	}
+	return ""
+}
+
+func (x *Settings) GetBackupIntervalMs() uint64 {
+	if x != nil && x.BackupIntervalMs != nil {
+		return *x.BackupIntervalMs
+	}
+	return 0
+}
+
+func (x *Settings) GetBackupFullIntervalMs() uint64 {
+	if x != nil && x.BackupFullIntervalMs != nil {
+		return *x.BackupFullIntervalMs
+	}
+	return 0
+}
+
+func (x *Settings) GetBackupRetentionMs() uint64 {
+	if x != nil && x.BackupRetentionMs != nil {
+		return *x.BackupRetentionMs
+	}
+	return 0
+}
+
+func (x *Settings) GetBackupHoldMs() uint64 {
+	if x != nil && x.BackupHoldMs != nil {
+		return *x.BackupHoldMs
+	}
+	return 0
+}
+
+func (x *Settings) GetBackupRecipients() string {
+	if x != nil && x.BackupRecipients != nil {
+		return *x.BackupRecipients
+	}
+	return ""
 }
 
 // StoreReport describes a node's store. Each member sends one about every second.
@@ -1085,17 +1136,31 @@ var File_proto_placementpb_planning_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\n" +
-	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\x1a\x19proto/rangepb/range.proto\"\x80\x02\n" +
+	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\x1a\x19proto/rangepb/range.proto\"\xa8\x05\n" +
 	"\bSettings\x12+\n" +
 	"\x0frange_max_bytes\x18\x01 \x01(\x04H\x00R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
 	"\x0emerge_after_ms\x18\x02 \x01(\x04H\x01R\fmergeAfterMs\x88\x01\x01\x12+\n" +
 	"\x0frepair_after_ms\x18\x03 \x01(\x04H\x02R\rrepairAfterMs\x88\x01\x01\x12$\n" +
 	"\vplanner_off\x18\x04 \x01(\bH\x03R\n" +
-	"plannerOff\x88\x01\x01B\x12\n" +
+	"plannerOff\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"backup_url\x18\n" +
+	" \x01(\tH\x04R\tbackupUrl\x88\x01\x01\x121\n" +
+	"\x12backup_interval_ms\x18\v \x01(\x04H\x05R\x10backupIntervalMs\x88\x01\x01\x12:\n" +
+	"\x17backup_full_interval_ms\x18\f \x01(\x04H\x06R\x14backupFullIntervalMs\x88\x01\x01\x123\n" +
+	"\x13backup_retention_ms\x18\r \x01(\x04H\aR\x11backupRetentionMs\x88\x01\x01\x12)\n" +
+	"\x0ebackup_hold_ms\x18\x0e \x01(\x04H\bR\fbackupHoldMs\x88\x01\x01\x120\n" +
+	"\x11backup_recipients\x18\x0f \x01(\tH\tR\x10backupRecipients\x88\x01\x01B\x12\n" +
 	"\x10_range_max_bytesB\x11\n" +
 	"\x0f_merge_after_msB\x12\n" +
 	"\x10_repair_after_msB\x0e\n" +
-	"\f_planner_off\"\xcf\x01\n" +
+	"\f_planner_offB\r\n" +
+	"\v_backup_urlB\x15\n" +
+	"\x13_backup_interval_msB\x1a\n" +
+	"\x18_backup_full_interval_msB\x16\n" +
+	"\x14_backup_retention_msB\x11\n" +
+	"\x0f_backup_hold_msB\x14\n" +
+	"\x12_backup_recipients\"\xcf\x01\n" +
 	"\vStoreReport\x12\x1b\n" +
 	"\tdisk_used\x18\x01 \x01(\x04R\bdiskUsed\x12\x1b\n" +
 	"\tdisk_free\x18\x02 \x01(\x04R\bdiskFree\x12\x14\n" +

@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
@@ -27,6 +28,8 @@ type clusterView struct {
 	// planner and memberJobs are nil if the sequencer did not supply them.
 	planner    *placementpb.PlacementStatus
 	memberJobs *placementpb.MemberResult
+	// backup is nil while scheduled backups are off.
+	backup *adminpb.BackupStatus
 }
 
 // statusService surveys the cluster, for its status, range map and metrics.
@@ -86,6 +89,7 @@ func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterVi
 		return nil, err
 	}
 	v.ranges, v.nodes, v.metaVoters, v.alarms = d.All(), s.placement.Nodes(), s.placement.MetaVoters(), s.alarms()
+	v.backup = backupStatusOf(s.placement, time.Now())
 	if v.quorum {
 		v.sequencer = s.leader()
 	}
@@ -98,7 +102,7 @@ func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterVi
 func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 	resp := &adminpb.ClusterStatusResponse{
 		Health: "healthy", ClusterVersion: uint32(v.version), Quorum: v.quorum, SequencerNodeId: v.sequencer,
-		Ranges: uint64(len(v.ranges)), Nodes: v.nodeStatuses(),
+		Ranges: uint64(len(v.ranges)), Nodes: v.nodeStatuses(), Backup: v.backup,
 		Settings: clusterSettings(v.nodes.GetHeader().GetReplicas(), v.nodes.GetHeader().GetSettings()),
 	}
 	if v.planner != nil {

@@ -62,6 +62,9 @@ func (s *plannerService) askPlanner(ctx context.Context, r *placementpb.Placemen
 	if err != nil {
 		return nil, s.access.Status(err)
 	}
+	if len(result.Blockers) > 0 && r.Settings.HasBackupFields() {
+		return nil, &placementpb.UpgradeError{Version: placementpb.Version3, Blockers: result.Blockers}
+	}
 	return result, s.placementError(result)
 }
 
@@ -186,6 +189,9 @@ func (s *plannerService) SetSettings(ctx context.Context, r *adminpb.SetSettings
 	if given.Planner != nil {
 		settings.PlannerOff = new(!*given.Planner)
 	}
+	if err := s.takeBackupSettings(ctx, given, settings); err != nil {
+		return nil, err
+	}
 	result, err := s.askPlanner(ctx, &placementpb.PlacementRequest{
 		Action: placementpb.PlacementRequest_ACTION_SET, Replicas: given.GetReplicas(), Settings: settings,
 	})
@@ -201,6 +207,7 @@ func clusterSettings(replicas uint32, stored *placementpb.Settings) *adminpb.Clu
 	settings := &adminpb.ClusterSettings{
 		RangeMaxBytes: all.RangeMaxBytes, MergeAfterMs: all.MergeAfterMs, RepairAfterMs: all.RepairAfterMs, Planner: new(!all.GetPlannerOff()),
 	}
+	showBackupSettings(stored.BackupPolicy(), settings)
 	if replicas != 0 {
 		settings.Replicas = &replicas
 	}

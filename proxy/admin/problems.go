@@ -54,6 +54,7 @@ func (v *clusterView) problems(st *adminpb.ClusterStatusResponse, r replication)
 			Kind: "job-blocked", NodeId: j.NodeId, Message: fmt.Sprintf("Job %s is blocked: %s", j.Id, j.Blocked), Command: "hawser job list",
 		})
 	}
+	found = append(found, v.backupProblems()...)
 	if !st.Settings.GetPlanner() {
 		found = append(found, &adminpb.Problem{
 			Kind: "planner-off", Message: "The planner is off, so ranges are not repaired, split or balanced.", Command: "hawser cluster set planner=on",

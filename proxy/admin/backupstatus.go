@@ -1,0 +1,82 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// staleBackupMargin is added to three intervals, to allow for a full backup. The alert has the same.
+const staleBackupMargin = 10 * time.Minute
+
+var errBackupsNeedUpgrade = status.Error(codes.FailedPrecondition,
+	"hawser: scheduled backups need cluster version 3: upgrade every member, then run `hawser upgrade finish`")
+
+// BackupProgress is a Placement that follows scheduled backups.
+type BackupProgress interface {
+	// BackupState returns the state as this server knows it, or nil. The result is immutable.
+	BackupState() *placementpb.BackupState
+}
+
+// backupStatusOf returns nil if backups are off.
+func backupStatusOf(p Placement, now time.Time) *adminpb.BackupStatus {
+	url := p.Nodes().GetHeader().GetSettings().GetBackupUrl()
+	progress, ok := p.(BackupProgress)
+	if !ok || url == "" {
+		return nil
+	}
+	s := progress.BackupState().Of(url)
+	if s == nil {
+		return &adminpb.BackupStatus{Url: url}
+	}
+	return &adminpb.BackupStatus{
+		Url: url, AgeMs: uint64(s.Age(now).Milliseconds()), SuccessUnixMs: s.SuccessUnixMs, Revision: s.Revision, File: s.File,
+		Error: s.Error, NodeId: s.NodeId,
+	}
+}
+
+func (v *clusterView) backupProblems() []*adminpb.Problem {
+	b := v.backup
+	age := time.Duration(b.GetAgeMs()) * time.Millisecond
+	switch {
+	case b.GetError() != "":
+		return []*adminpb.Problem{{
+			Kind: "backup-failing", NodeId: b.NodeId, Command: "hawser cluster get backup-url",
+			Message: fmt.Sprintf("The scheduled backup has failed on node %s: %s", v.nodeLabel(b.NodeId), b.Error),
+		}}
+	case age > 3*v.nodes.GetHeader().GetSettings().BackupPolicy().Interval+staleBackupMargin:
+		return []*adminpb.Problem{{
+			Kind: "backup-stale", Command: "hawser cluster get backup-url",
+			Message: fmt.Sprintf("No scheduled backup has finished for %v; see docs/scheduled-backups.md.", age.Round(time.Second)),
+		}}
+	}
+	return nil
+}
+
+// takeBackupSettings copies the given settings of scheduled backups into a request. It rejects them
+// if the sequencer runs a release that would store them unread.
+func (s *plannerService) takeBackupSettings(ctx context.Context, given *adminpb.ClusterSettings, into *placementpb.Settings) error {
+	into.BackupUrl, into.BackupRecipients = given.BackupUrl, given.BackupRecipients
+	into.BackupIntervalMs, into.BackupFullIntervalMs = given.BackupIntervalMs, given.BackupFullIntervalMs
+	into.BackupRetentionMs, into.BackupHoldMs = given.BackupRetentionMs, given.BackupHoldMs
+	if !into.HasBackupFields() || s.clusterVersion == nil || s.clusterVersion.Current() >= placementpb.Version3 {
+		return nil
+	}
+	if load := s.loads(ctx)[s.leader()]; load != nil && placementpb.VersionOf(load.MaxVersion) < placementpb.Version3 {
+		return errBackupsNeedUpgrade
+	}
+	return nil
+}
+
+func showBackupSettings(p placementpb.BackupPolicy, into *adminpb.ClusterSettings) {
+	ms := func(d time.Duration) *uint64 { return new(uint64(d.Milliseconds())) }
+	into.BackupUrl, into.BackupRecipients = &p.URL, &p.Recipients
+	into.BackupIntervalMs, into.BackupFullIntervalMs = ms(p.Interval), ms(p.FullInterval)
+	into.BackupRetentionMs, into.BackupHoldMs = ms(p.Retention), ms(p.Hold)
+}
