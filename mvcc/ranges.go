@@ -93,8 +93,14 @@ func (p *RangePlan) Read(v View, start, end []byte, limit int64) (piece RangePie
 		return piece, err
 	}
 	all, filter := true, hasFilters(p.req) && !p.rowsFilteredLater
-	err = v.Scan(start, end, ScanOptions{KeysOnly: p.KeysOnly, Limit: limit, Budget: p.budget}, func(kv *mvccpb.KeyValue) (bool, error) {
+	pacer := pacerOf(p.response)
+	err = v.Scan(start, end, ScanOptions{KeysOnly: p.KeysOnly, Limit: limit, Budget: p.budget, Pacer: pacer}, func(kv *mvccpb.KeyValue) (bool, error) {
 		piece.Count++
+		if pacer != nil {
+			if err := pacer.Scanned(kv); err != nil {
+				return false, err
+			}
+		}
 		if !filter || passes(kv, p.req) {
 			if err := hold(p.response, kv); err != nil {
 				return false, err

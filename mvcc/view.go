@@ -53,6 +53,8 @@ type ScanOptions struct {
 	// LiveIsFree charges for keys that are dead only: what is live is work that
 	// has to be done anyway.
 	LiveIsFree bool
+	// Pacer, if not nil, is paused before the scan waits for another node.
+	Pacer Pacer
 }
 
 // step charges for a key, before it is known to live.

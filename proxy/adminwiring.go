@@ -25,7 +25,7 @@ func (s *Server) newAdmin() *admin.Service {
 		Inspector: c.Inspector, NodeLoads: c.NodeLoads, TransferLeader: c.TransferLeader, Diagnose: c.Diagnose,
 	}
 	if storage, ok := c.Storage.(BackupStorage); ok {
-		cfg.Backups = backups{storage, &s.kvInFlight}
+		cfg.Backups = backups{storage, s.cfg.Admission}
 	}
 	return admin.New(cfg)
 }

@@ -2,10 +2,10 @@ package proxy
 
 import (
 	"context"
-	"sync/atomic"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -24,8 +24,8 @@ type BackupStorage interface{ BackupSource() BackupSource }
 
 // backups implements admin.Backups.
 type backups struct {
-	storage    BackupStorage
-	kvInFlight *atomic.Int32
+	storage   BackupStorage
+	admission *admission.Controller
 }
 
 func (b backups) Pin(ctx context.Context) (router.Point, mvcc.PinnedVersions, error) {
@@ -54,4 +54,4 @@ func (b backups) Auth(ctx context.Context) (*placementpb.AuthSnapshot, error) {
 	return b.storage.BackupSource().Auth(ctx)
 }
 
-func (b backups) Pacer() func() { return newBulkPacer(b.kvInFlight).pause }
+func (b backups) Pacer() func() { return newBulkPacer(b.admission).pause }

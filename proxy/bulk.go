@@ -2,8 +2,9 @@ package proxy
 
 import (
 	"runtime"
-	"sync/atomic"
 	"time"
+
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 const (
@@ -17,25 +18,40 @@ const (
 
 // bulkPacer makes a snapshot or a backup give way to requests for keys. The work pauses while one
 // is in flight, but in total no longer than it has run, so that a busy server only halves its rate.
+// It pauses for longer while admission asks it to yield.
 type bulkPacer struct {
-	inFlight *atomic.Int32
-	now      func() time.Time
-	sleep    func(time.Duration)
+	clients interface {
+		Active() bool
+		Yield(worked time.Duration) time.Duration
+	}
+	now   func() time.Time
+	sleep func(time.Duration)
 
 	resumed, yielded time.Time
 	// credit is how long the work may pause. It is negative after a pause that lasted too long.
 	credit time.Duration
+	// worked is the time of work since admission was last asked.
+	worked time.Duration
 }
 
-func newBulkPacer(inFlight *atomic.Int32) *bulkPacer {
-	return &bulkPacer{inFlight: inFlight, now: time.Now, sleep: time.Sleep, resumed: time.Now()}
+func newBulkPacer(clients *admission.Controller) *bulkPacer {
+	return &bulkPacer{clients: clients, now: time.Now, sleep: time.Sleep, resumed: time.Now()}
 }
 
 // pause is called between two short steps of the work.
 func (p *bulkPacer) pause() {
 	now := p.now()
+	if p.worked += now.Sub(p.resumed); p.worked >= bulkSlice {
+		rest := p.clients.Yield(p.worked)
+		if p.worked = 0; rest > 0 {
+			p.sleep(rest)
+			now = p.now()
+			p.resumed, p.yielded, p.credit = now, now, 0
+			return
+		}
+	}
 	p.credit = min(p.credit+now.Sub(p.resumed), maxBulkCredit)
-	for p.credit > 0 && p.inFlight.Load() > 0 {
+	for p.credit > 0 && p.clients.Active() {
 		p.sleep(bulkPoll)
 		p.yielded = p.now()
 		p.credit, now = p.credit-p.yielded.Sub(now), p.yielded

@@ -6,11 +6,34 @@ import (
 	"time"
 )
 
-func TestBulkWorkGivesWayForAtMostHalfOfTheTime(t *testing.T) {
-	var inFlight atomic.Int32
+type fakeClients struct {
+	atomic.Int32
+	yields time.Duration
+}
+
+func (c *fakeClients) Active() bool { return c.Load() > 0 }
+
+func (c *fakeClients) Yield(worked time.Duration) time.Duration { return c.yields * worked }
+
+func TestBulkWorkYieldsToWaitingClients(t *testing.T) {
 	var slept time.Duration
 	now := time.Unix(0, 0)
-	p := &bulkPacer{inFlight: &inFlight, resumed: now, now: func() time.Time { return now }}
+	p := &bulkPacer{clients: &fakeClients{yields: 3}, resumed: now, now: func() time.Time { return now }}
+	p.sleep = func(d time.Duration) { now, slept = now.Add(d), slept+d }
+	for range 10_000 {
+		now = now.Add(100 * time.Microsecond)
+		p.pause()
+	}
+	if slept != 3*time.Second {
+		t.Errorf("paused for %v in a second of work", slept)
+	}
+}
+
+func TestBulkWorkGivesWayForAtMostHalfOfTheTime(t *testing.T) {
+	var inFlight fakeClients
+	var slept time.Duration
+	now := time.Unix(0, 0)
+	p := &bulkPacer{clients: &inFlight, resumed: now, now: func() time.Time { return now }}
 	p.sleep = func(time.Duration) { // Sleeps last longer than they should.
 		now, slept = now.Add(time.Millisecond), slept+time.Millisecond
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -158,6 +159,8 @@ type Config struct {
 	Storage   Storage
 	Alarms    Alarms
 	Replicas  Replicas
+	// Admission is the keyspace's. nil: the server makes its own.
+	Admission *admission.Controller
 	// Ready is closed when the node has joined its cluster. Until then the server answers
 	// only probes and metrics: it does not know yet whether authentication is enabled.
 	// nil: ready from the start.
@@ -258,6 +261,9 @@ func (c *Config) EnsureDefaults() {
 	setDefault(&c.Version, "unknown")
 	if c.Logger == nil {
 		c.Logger = zap.NewNop()
+	}
+	if c.Admission == nil {
+		c.Admission = newAdmission(admission.Config{MaxWait: c.RequestTimeout / 2})
 	}
 	if c.Guard == nil {
 		c.Guard = NewGuard(off{}, nil, false)

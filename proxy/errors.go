@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -66,6 +67,7 @@ var errorTable = []struct{ ours, etcd error }{
 
 	{router.ErrNoSpace, rpctypes.ErrGRPCNoSpace},
 	{router.ErrTooManyRequests, errTooManyRequests},
+	{admission.ErrOverloaded, errTooManyRequests},
 	{router.ErrTimeout, rpctypes.ErrGRPCTimeout},
 	{router.ErrUnknownFate, rpctypes.ErrGRPCTimeoutDueToLeaderFail},
 	{router.ErrCanceled, rpctypes.ErrGRPCCanceled},

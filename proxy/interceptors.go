@@ -5,12 +5,10 @@ import (
 	"errors"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
 	"github.com/prometheus/client_golang/prometheus"
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
@@ -29,9 +27,6 @@ type calls struct {
 	members     Members
 	slowRequest time.Duration
 	logger      *zap.Logger
-
-	// kvInFlight counts the unary calls of the KV service.
-	kvInFlight *atomic.Int32
 
 	methods       map[string]*methodMetrics
 	unary, stream versions
@@ -55,7 +50,6 @@ type methodMetrics struct {
 	handled                 [codes.Unauthenticated + 1]prometheus.Counter
 	// seconds is nil unless extensive metrics are asked for.
 	seconds prometheus.Observer
-	isKV    bool
 }
 
 // done counts the end of a call that began at start.
@@ -102,7 +96,6 @@ func (c *calls) bindMethods(m *Metrics, srv *grpc.Server, extensive bool) {
 				received: received.WithLabelValues(kind, service, method.Name),
 				sent:     sent.WithLabelValues(kind, service, method.Name),
 			}
-			mm.isKV = service == pb.KV_ServiceDesc.ServiceName
 			if extensive {
 				mm.seconds = seconds.WithLabelValues(kind, service, method.Name)
 			}
@@ -184,10 +177,6 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 	m := c.methods[info.FullMethod]
 	m.started.Inc()
 	m.received.Inc()
-	if m.isKV {
-		c.kvInFlight.Add(1)
-		defer c.kvInFlight.Add(-1)
-	}
 	start := time.Now()
 	ctx, _ = stages.With(ctx, background.Uptime)
 	_, err := c.admit(ctx, &c.unary)

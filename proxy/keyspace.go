@@ -5,6 +5,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -17,6 +18,8 @@ type KeyspaceConfig struct {
 	// Router has the way to the sequencer, and the clock. Ranges, Peers, Frontier, PendingSpans and
 	// DeletingSpan are filled in.
 	Router router.Config
+	// Admission may lack its clock and its cores.
+	Admission admission.Config
 	// Watch has the limits of watchers. History, EventsComplete, DemandChanged and Opened are filled in.
 	Watch watch.Config
 	// History has the readers of this node's history. Feeds is filled in. nil: there are none.
@@ -44,12 +47,13 @@ type Deletions interface {
 // everything below the gRPC services. Servers, proxies without data and the simulation all use
 // it. It follows ranges and members through Cut, and takes time through Tick and Router.After.
 type Keyspace struct {
-	Router   *router.Router
-	Ranges   *remote.Ranges
-	Feeds    *remote.Feeds
-	History  *remote.History
-	Frontier *watch.Frontier
-	Watch    *watch.Service
+	Admission *admission.Controller
+	Router    *router.Router
+	Ranges    *remote.Ranges
+	Feeds     *remote.Feeds
+	History   *remote.History
+	Frontier  *watch.Frontier
+	Watch     *watch.Service
 
 	nodeID  uint64
 	damaged func(rangeID uint64) bool
@@ -66,6 +70,7 @@ const releaseTimeouts = 2
 // Watch, stops Router and closes Ranges.
 func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 	k := &Keyspace{History: cfg.History, Frontier: watch.NewFrontier(), nodeID: cfg.Ranges.NodeID, damaged: cfg.Damaged}
+	k.Admission = newAdmission(cfg.Admission)
 	if k.History == nil {
 		k.History = &remote.History{}
 	}

@@ -20,6 +20,7 @@ import (
 type kvServer struct {
 	pb.UnsafeKVServer
 	router  *router.Router
+	gate    gate
 	guard   *Guard
 	hdr     *header
 	storage Storage
@@ -59,7 +60,13 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 			return nil, err
 		}
 	}
-	res, share, err := s.run(ctx, c, &mvcc.Request{Range: r})
+	req := &mvcc.Request{Range: r}
+	ctx, pass, err := s.gate.enterKeys(ctx, c.User, req)
+	if err != nil {
+		return nil, toGRPC(err)
+	}
+	res, share, err := s.run(ctx, c, req)
+	pass.leave(res)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
@@ -88,8 +95,15 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 		if err != nil {
 			return toGRPC(err)
 		}
+		ctx, pass, err := s.gate.enterKeys(stream.Context(), c.User, &mvcc.Request{Range: r})
+		if err != nil {
+			return toGRPC(err)
+		}
+		if pass.scanner != nil {
+			pass.scanner.Streamed = true
+		}
 		sent := false
-		err = s.router.RangeStream(stream.Context(), c.view.Permit(), r, s.maxRequestBytes, func(chunk *pb.RangeResponse) error {
+		err = s.router.RangeStream(ctx, c.view.Permit(), r, s.maxRequestBytes, func(chunk *pb.RangeResponse) error {
 			if !sent && r.Serializable && s.guard.outdated(&c) {
 				return router.ErrStalePermit
 			}
@@ -100,6 +114,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 			}
 			return stream.Send(&pb.RangeStreamResponse{RangeResponse: chunk})
 		})
+		pass.leave(nil)
 		if sent || !s.guard.again(stream.Context(), &c, err) {
 			return toGRPC(err)
 		}
@@ -202,7 +217,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnRespo
 
 // write checks a request as etcd does and runs it. large: its size may exceed
 // the limit and has to be found; entry sets it into etcd's log entry for that.
-func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, entry func(*pb.InternalRaftRequest)) (*mvcc.Result, *router.Share, error) {
+func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, entry func(*pb.InternalRaftRequest)) (res *mvcc.Result, _ *router.Share, _ error) {
 	if err := mvcc.CheckRequest(req, s.limits); err != nil {
 		return nil, nil, toGRPC(err)
 	}
@@ -217,6 +232,11 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 			return nil, nil, toGRPC(errRequestTooLarge)
 		}
 	}
+	ctx, pass, err := s.gate.enterKeys(ctx, c.User, req)
+	if err != nil {
+		return nil, nil, toGRPC(err)
+	}
+	defer func() { pass.leave(res) }()
 	if bytes, charged := QuotaCharge(req); charged {
 		if s.warnings.rejects(ctx, bytes) {
 			return nil, nil, toGRPC(cmp.Or(ctx.Err(), router.ErrNoSpace))

@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -24,6 +25,7 @@ type leaseServer struct {
 	pb.UnsafeLeaseServer
 	leases   router.Leasing
 	renewals renewals
+	gate     gate
 	guard    *Guard
 	fallback Fallback
 	hdr      *header
@@ -34,7 +36,12 @@ type leaseServer struct {
 }
 
 // LeaseGrant grants a lease (etcd/L1, etcd/L2).
-func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
+func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (_ *pb.LeaseGrantResponse, err error) {
+	leave, err := s.gate.enterLease(ctx, s.guard, admission.Write)
+	if err != nil {
+		return nil, err
+	}
+	defer leave(&err)
 	switch {
 	case s.warnings.full(ctx):
 		return nil, toGRPC(router.ErrNoSpace)
@@ -72,7 +79,12 @@ func (s *leaseServer) countFailed(err error) {
 }
 
 // LeaseRevoke ends a lease (etcd/L3).
-func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
+func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (_ *pb.LeaseRevokeResponse, err error) {
+	leave, err := s.gate.enterLease(ctx, s.guard, admission.Write)
+	if err != nil {
+		return nil, err
+	}
+	defer leave(&err)
 	for {
 		c, err := s.guard.authenticated(ctx)
 		if err != nil {
@@ -98,7 +110,12 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 }
 
 // LeaseTimeToLive says how long a lease lives (etcd/L6).
-func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (_ *pb.LeaseTimeToLiveResponse, err error) {
+	leave, err := s.gate.enterLease(ctx, s.guard, admission.Read)
+	if err != nil {
+		return nil, err
+	}
+	defer leave(&err)
 	var l router.Lease
 	for {
 		c, err := s.guard.authenticated(ctx)
@@ -151,7 +168,12 @@ func (s *leaseServer) mayKeepAlive(ctx context.Context, id int64) error {
 }
 
 // LeaseLeases lists all leases (etcd/L7).
-func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
+func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (_ *pb.LeaseLeasesResponse, err error) {
+	leave, err := s.gate.enterLease(ctx, s.guard, admission.Read)
+	if err != nil {
+		return nil, err
+	}
+	defer leave(&err)
 	ids, err := askOrLocal(ctx, s.fallback, s.leases.List, func(ctx context.Context) ([]int64, error) {
 		if ids, ok := s.fallback.Leases(); ok {
 			return ids, nil

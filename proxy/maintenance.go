@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -11,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -34,7 +34,7 @@ type maintenanceServer struct {
 	requestTimeout time.Duration
 	logger         *zap.Logger
 	clusterVersion VersionGate
-	kvInFlight     *atomic.Int32
+	admission      *admission.Controller
 }
 
 // Status describes this member (etcd/MA2). It needs no quorum.
@@ -138,7 +138,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 	if !ok {
 		return errSnapshot
 	}
-	return toGRPC(serveSnapshot(storage, stream, newBulkPacer(s.kvInFlight), s.logger))
+	return toGRPC(serveSnapshot(storage, stream, newBulkPacer(s.admission), s.logger))
 }
 
 func (s *maintenanceServer) MoveLeader(ctx context.Context, r *pb.MoveLeaderRequest) (*pb.MoveLeaderResponse, error) {

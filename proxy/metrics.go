@@ -130,6 +130,11 @@ func (m *Metrics) SentEvents(n int) { m.events.Add(float64(n)) }
 // Registry returns the registry, for what others measure.
 func (m *Metrics) Registry() *prometheus.Registry { return m.registry }
 
+// MemoryLimit publishes the process's memory limit. Call it once.
+func (m *Metrics) MemoryLimit(bytes int64) {
+	m.gauge("hawser_memory_limit_bytes", "Limit of the process's resident memory.").Set(float64(bytes))
+}
+
 func (m *Metrics) counter(name, help string) prometheus.Counter {
 	c := prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 	m.registry.MustRegister(c)

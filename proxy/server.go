@@ -43,9 +43,9 @@ const streamWorkers = 512
 
 // Bytes that a client may send without a word of the server, in one request and on one
 // connection. If they are not given gRPC measures what is best, with a ping to the client
-// for nearly each request where there are few.
+// for nearly each request where there are few. A larger request gets more when its turn comes.
 const (
-	streamWindow = 1 << 20
+	streamWindow = 64 << 10
 	connWindow   = 4 << 20
 )
 
@@ -70,8 +70,6 @@ type Server struct {
 	gateway *jsonGateway
 	// httpLog is for lines that anybody can cause with an HTTP request.
 	httpLog *zap.Logger
-	// kvInFlight counts the requests that snapshots and backups give way to.
-	kvInFlight atomic.Int32
 
 	stop chan struct{}
 	// draining is closed when Drain or Stop begins: streams end.
@@ -104,8 +102,9 @@ func NewServer(cfg Config) (*Server, error) {
 		return nil, fmt.Errorf("proxy: metrics are in use by another server: %w", err)
 	}
 
+	s.metrics.registry.MustRegister(admissionCollector{cfg.Admission})
+
 	around := newCalls(s.metrics, cfg.Meta, cfg.Members, cfg.SlowRequest, cfg.Logger)
-	around.kvInFlight = &s.kvInFlight
 	calls := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(newCountingCodec(s.metrics, cfg.Router.Responses())),
 		grpc.UnaryInterceptor(around.unaryInterceptor),
@@ -117,7 +116,7 @@ func NewServer(cfg Config) (*Server, error) {
 		grpc.WaitForHandlers(true),
 	}
 	s.grpc = grpc.NewServer(append(slices.Clip(calls),
-		grpc.Creds(heldUntilReady{newSecured(), s}),
+		grpc.Creds(heldUntilReady{numbered{newSecured(), new(atomic.Uint64)}, s}),
 		grpc.MaxConcurrentStreams(cfg.MaxConcurrentStreams),
 		grpc.ConnectionTimeout(cfg.HeaderTimeout),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: cfg.KeepaliveMinTime, PermitWithoutStream: false}),
@@ -157,11 +156,11 @@ func (s *Server) register() (*etcdServices, error) {
 	c := &s.cfg
 	hdr := &header{clusterID: c.ClusterID, memberID: c.MemberID, meta: c.Meta, revision: c.Router.LocalRevision}
 	kv := &kvServer{
-		router: c.Router, guard: c.Guard, hdr: hdr, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
+		router: c.Router, gate: gate{c.Admission}, guard: c.Guard, hdr: hdr, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
 		limits: mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
 		logID: c.MemberID<<48 | 1, sampler: c.sampler(), readiness: c.Readiness,
 	}
-	lease := &leaseServer{fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
+	lease := &leaseServer{gate: gate{c.Admission}, fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
 	s.admin = s.newAdmin()
 	adminpb.RegisterAdminServer(s.grpc, s.admin)
 	s.health = health.NewServer()
@@ -177,13 +176,13 @@ func (s *Server) register() (*etcdServices, error) {
 		auth:    &authServer{hdr: hdr, router: c.Router, guard: c.Guard, passwords: c.Passwords, logger: c.Logger, timeout: c.RequestTimeout},
 		cluster: &clusterServer{hdr: hdr, guard: c.Guard, members: c.Members, metrics: s.metrics, requestTimeout: c.RequestTimeout},
 		maintenance: &maintenanceServer{
-			fallback: c.Fallback, kvInFlight: &s.kvInFlight, readiness: c.Readiness,
+			fallback: c.Fallback, admission: c.Admission, readiness: c.Readiness,
 			hdr: hdr, router: c.Router, guard: c.Guard, meta: c.Meta, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
 			quotaBytes: c.QuotaBytes, requestTimeout: c.RequestTimeout, logger: c.Logger, clusterVersion: c.ClusterVersion, isLearner: c.Members.IsLearner,
 		},
 		lock: &lockServer{sessions: own}, election: &electionServer{sessions: own},
 	}
-	services.register(s.grpc)
+	services.register(inTurns{s.grpc})
 	s.auth = services.auth
 	return services, nil
 }

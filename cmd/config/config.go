@@ -196,8 +196,11 @@ type Config struct {
 	// MaxRequestBytes bounds a request as it is stored (etcd/X7).
 	MaxRequestBytes int
 	// MaxResponseBytes bounds the memory that large responses hold together. etcd
-	// has no such bound.
+	// has no such bound. 0: a part of the memory limit, at most DefaultMaxResponseBytes.
 	MaxResponseBytes int64
+	// MemoryLimitBytes is the resident memory that the process aims to stay below. 0: that of its
+	// cgroup or machine.
+	MemoryLimitBytes int64
 	// MaxConcurrentStreams bounds the gRPC streams of one client connection.
 	MaxConcurrentStreams uint32
 
@@ -301,7 +304,6 @@ func (c *Config) EnsureDefaults() {
 	setDefault(&c.Shards, DefaultShards())
 	setDefault(&c.MaxTxnOps, DefaultMaxTxnOps)
 	setDefault(&c.MaxRequestBytes, DefaultMaxRequestBytes)
-	setDefault(&c.MaxResponseBytes, DefaultMaxResponseBytes)
 	setDefault(&c.MaxConcurrentStreams, DefaultMaxConcurrentStreams)
 	setDefault(&c.GRPCKeepAliveMinTime, DefaultGRPCKeepAliveMinTime)
 	setDefault(&c.GRPCKeepAliveInterval, DefaultGRPCKeepAliveInterval)

@@ -29,6 +29,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/range/compactor"
@@ -69,6 +70,10 @@ type CoreConfig struct {
 	Seed   uint64
 	Watch  watch.Config // History is filled in
 	Router router.Config
+	// Requests configures the admission of clients' requests.
+	Requests admission.Config
+	// LogCacheBytes is that of host.Config.
+	LogCacheBytes int64
 	// Compactor says how gently the compactor works; what it works on is filled in.
 	Compactor compactor.Config
 	// AutoCompaction says when the node compacts the keyspace by itself; nil: never.

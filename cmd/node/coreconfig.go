@@ -3,7 +3,6 @@ package node
 import (
 	"crypto/rand"
 	"encoding/binary"
-	"os"
 	"strconv"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/range/compactor"
@@ -69,22 +69,24 @@ func (c *CoreConfig) electionTimeout() time.Duration {
 	return time.Duration(c.ElectionTicks) * c.Store.TickInterval
 }
 
-// limitPerRecentByte shrinks the cache of recent versions under a memory limit below 1 GiB.
-const limitPerRecentByte = 16
-
 // frontendConfig returns the settings that a standalone proxy needs, too.
 func (n *process) frontendConfig() CoreConfig {
-	c := &n.cfg
+	c, memory := &n.cfg, &n.memory
+	requestTimeout := 5*time.Second + 2*c.ElectionTimeout
 	return CoreConfig{
 		Logger:        n.log,
 		MemberPolicy:  MemberPolicy{Lax: c.NoStrictReconfigCheck, MaxLearners: c.LearnerLimit()},
 		Store:         store.Config{TickInterval: c.HeartbeatInterval},
 		ElectionTicks: ticksOf(c.ElectionTimeout, c.HeartbeatInterval),
-		Watch:         watch.Config{ProgressInterval: c.WatchProgressNotifyInterval},
+		Watch: watch.Config{ProgressInterval: c.WatchProgressNotifyInterval, Limits: watch.Limits{
+			BufferBytes: int(memory.WatchBuffer), StreamBytes: int(memory.WatchStream), QueuedBytes: int(memory.WatchQueues),
+		}},
+		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: requestTimeout / 2},
 		Router: router.Config{
-			RequestTimeout: 5*time.Second + 2*c.ElectionTimeout,
+			RequestTimeout: requestTimeout,
+			MaxHeldBytes:   memory.Requests,
 			SpanKeys:       int64(wideDelete()),
-			Responses:      router.NewResponses(c.MaxResponseBytes),
+			Responses:      router.NewResponsesWithReserve(memory.Responses),
 		},
 	}
 }
@@ -94,17 +96,17 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	ticks := func(d time.Duration) int { return ticksOf(d, c.HeartbeatInterval) }
 	// A wait may begin just before a tick, so it needs one more to last d.
 	atLeast := func(d time.Duration) int { return ticks(d) + 1 }
-	memoryLimit := engine.MemoryLimit(os.DirFS("/"))
 	front := n.frontendConfig()
 	return CoreConfig{
 		Logger: front.Logger, MemberPolicy: front.MemberPolicy, ElectionTicks: front.ElectionTicks, Watch: front.Watch, Router: front.Router,
+		Requests: front.Requests, LogCacheBytes: n.memory.RaftLog,
 		Engine: engine.Config{
 			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,
 			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.openFiles, NoSync: c.UnsafeNoFsync,
-			MemoryLimit: memoryLimit,
+			MemoryLimit: n.memory.Total,
 		},
-		MVCC:     mvcc.Options{RecentBytes: min(memoryLimit/limitPerRecentByte, mvcc.DefaultRecentBytes)},
+		MVCC:     mvcc.Options{RecentBytes: n.memory.Versions},
 		Founding: foundingOf(cluster, c.Replicas),
 		Replicas: c.Replicas,
 		Connect:  n.connect,
@@ -130,7 +132,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		Limits: replica.Limits{
 			IdleTicks: ticks(30 * time.Second), SilentTicks: atLeast(5 * time.Second), RetryTicks: ticks(500 * time.Millisecond),
 			AbdicateTicks: ticks(c.ElectionTimeout), WaitTicks: atLeast(10 * time.Second),
-			MaxDeletedKeys: wideDelete(),
+			MaxDeletedKeys: wideDelete(), MaxQueuedBytes: int(n.memory.RangeQueue),
 		},
 		Compactor: compactor.Config{
 			BatchLimit: c.CompactionBatchLimit, Pause: c.CompactionSleepInterval, GraceTicks: atLeast(10 * time.Second),

@@ -35,6 +35,8 @@ type Config struct {
 	TuneServer func(*proxy.Config)
 	// Heap is CoreConfig.Heap.
 	Heap reclaim.Heap
+	// LimitHeap sets the target of Go's collector, in a process that runs nothing else. May be nil.
+	LimitHeap func(bytes int64)
 }
 
 // Node is a running node.
@@ -54,6 +56,7 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if n.process, err = newProcess(cfg); err != nil {
 		return nil, err
 	}
+	n.divideMemory(true)
 	cfg, n.force = n.cfg, forceOf(n)
 	if err := n.force.Run(ctx); err != nil {
 		return nil, err

@@ -51,13 +51,14 @@ func (n *Node) connect(c *Core) (*Peers, error) {
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.transport = transport.New(transport.Config{
 		ClusterID: c.ClusterID, NodeID: c.NodeID,
-		Receive:      p.receive,
-		Unreachable:  func(group, replica uint64) { c.Ranges.Unreachable(group, replica) },
-		Locate:       c.Locate,
-		Snapshots:    p.takeSnapshot,
-		Link:         p.linked,
-		SnapshotRate: n.cfg.SnapshotRateBytes,
-		Network:      n.peerNetwork(),
+		Receive:        p.receive,
+		Unreachable:    func(group, replica uint64) { c.Ranges.Unreachable(group, replica) },
+		Locate:         c.Locate,
+		Snapshots:      p.takeSnapshot,
+		Link:           p.linked,
+		SnapshotRate:   n.cfg.SnapshotRateBytes,
+		MaxQueuedBytes: int(n.memory.PeerQueue),
+		Network:        n.peerNetwork(),
 		DialOptions: []grpc.DialOption{
 			grpc.WithChainStreamInterceptor(p.greet),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32), grpc.MaxCallSendMsgSize(math.MaxInt32)),
@@ -84,7 +85,7 @@ func (p *peering) sendSnapshot(o *host.OutgoingSnapshot) {
 		case <-time.After(p.repeats.pause(to, time.Now())):
 		case <-p.ctx.Done():
 		}
-		err := p.transport.SendSnapshot(p.ctx, node, o.Next)
+		err := p.transport.SendSnapshot(p.ctx, node, yielding(p.ctx, p.core, o))
 		if p.repeats.ended(to, time.Now()) {
 			p.n.log.Warn("replica made no progress after repeated snapshots; backing off",
 				zap.Uint64("group", o.Group), zap.Stringer("node", placementpb.NodeID(node)), zap.NamedError("last", err))

@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/space/budget"
 )
 
 // process is what a node and a standalone proxy both run around their frontend: listeners, etcd's
@@ -25,6 +26,8 @@ type process struct {
 	cfg   Config
 	log   *zap.Logger
 	front *Frontend
+	// memory is set before anything is opened.
+	memory budget.Budget
 
 	server  *proxy.Server
 	metrics *proxy.Metrics

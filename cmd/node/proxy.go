@@ -37,6 +37,7 @@ func StartProxy(ctx context.Context, cfg Config, seeds []url.URL) (_ *Proxy, err
 	if p.process, err = newProcess(cfg); err != nil {
 		return nil, err
 	}
+	p.divideMemory(false)
 	ctx, p.giveUp = context.WithCancel(ctx)
 	defer p.giveUp()
 	if err = p.start(ctx, seeds); err != nil {

@@ -37,7 +37,7 @@ func OpenProxyFrontend(cfg CoreConfig, id ProxyIdentity, peers *Peers) (*Fronten
 		return nil, err
 	}
 	f.Alarms = proxyAlarms(f.NodeID, f.Client)
-	if err := f.openKeyspace(proxy.KeyspaceConfig{History: &remote.History{}}); err != nil {
+	if err := f.openKeyspace(proxy.KeyspaceConfig{Admission: cfg.Requests, History: &remote.History{}}); err != nil {
 		return nil, err
 	}
 	return f, nil

@@ -53,7 +53,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		Guard: n.guard, Passwords: n.passwords,
 		ClusterID: c.ClusterID, MemberID: c.NodeID, Members: c.Members,
 		Version: version.Get().Version, ClusterVersion: &c.Version,
-		Router: c.Router,
+		Router: c.Router, Admission: c.Keyspace.Admission,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
 			Service: c.Watch, Current: c.currentOrLocal, Guard: n.guard,
 			Previous:         c.Keyspace.History.Previous,

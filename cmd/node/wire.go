@@ -125,7 +125,7 @@ func (c *Core) hostConfig() host.Config {
 		NodeID: c.NodeID, DB: c.DB, MVCC: c.MVCC, Link: c.Client, Events: c, Failed: c.Integrity.Reroute,
 		Limits: c.cfg.Limits, KeepEntries: c.cfg.KeepEntries, MaxLogBytes: c.cfg.MaxLogBytes, ElectionTicks: c.cfg.ElectionTicks, Seed: c.cfg.Seed, Logger: c.log,
 	}
-	hc.Meta, hc.Pressure = c.metaMember, c.WritePressure
+	hc.Meta, hc.Pressure, hc.LogCacheBytes = c.metaMember, c.WritePressure, c.cfg.LogCacheBytes
 	hc.Compresses = func() bool { return c.Version.Current() >= placementpb.Version3 }
 	if c.cfg.MaxLogBytes == 0 {
 		hc.LogLimit = func(id uint64) uint64 {
@@ -185,6 +185,7 @@ func (c *Core) wireCompaction() {
 	cc := c.cfg.Compactor
 	cc.Store, cc.Logger = compacting{c}, c.log
 	cc.Complete = c.Integrity.Compactions.Complete
+	cc.Yield = c.Keyspace.Admission.Yield
 	cc.Hurry, cc.Hold = c.reclaimer.Urgent, c.Integrity.Compactions.Hold
 	if c.measures != nil {
 		cc.Stepped, cc.Finished = c.measures.stepped, c.measures.compacted

@@ -65,6 +65,18 @@ type fetch struct {
 	err  error
 }
 
+// await returns when the chunk has come. pacer may be nil.
+func (f *fetch) await(pacer mvcc.Pacer) {
+	select {
+	case <-f.done:
+	default:
+		if pacer != nil {
+			pacer.Pause()
+		}
+		<-f.done
+	}
+}
+
 // begin asks for the rows of a part from a key on.
 func (s *scan) begin(p *part, from []byte, end []byte, maxBytes uint32) *fetch {
 	f := &fetch{done: make(chan struct{})}
@@ -135,7 +147,7 @@ func (s *scan) visit(i int, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (boo
 	for next != nil {
 		f := next
 		next = nil
-		<-f.done
+		f.await(opt.Pacer)
 		if f.err != nil {
 			return false, f.err
 		}

@@ -79,6 +79,9 @@ func (r *Router) startQuery(req *mvcc.Request, share *Share, exec Exec, done fun
 // an error it is nil.
 func (r *Router) DoShared(ctx context.Context, req *mvcc.Request) (*mvcc.Result, *Share, error) {
 	share := r.cfg.Responses.NewShare()
+	if req.Put == nil {
+		share.pacer = pacerFrom(ctx)
+	}
 	if timing := stages.From(ctx); timing != nil {
 		req.Stages = timing
 		defer timing.Leave()

@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // Bounds of responses.
@@ -47,10 +49,12 @@ var errNoRoom = errors.New("router: other responses have the memory")
 // A response that finds no room gives up what it holds and waits for its turn, so no
 // two of them wait for each other; what it needs then is reserved for it in one
 // piece, twice as much at each try, up to the limit. Turns come in the order of
-// waiting, and whoever comes while others wait queues behind them. Safe for
-// concurrent use; it never blocks.
+// waiting, and whoever comes while others wait queues behind them, unless the reserve
+// serves it. Safe for concurrent use; it never blocks.
 type Responses struct {
 	limit int64
+	// reserve comes on top of the limit, for responses of at most half its size.
+	reserve int64
 	// attached has the shares of responses that are on their way to the network, by
 	// message.
 	attached  sync.Map
@@ -58,6 +62,8 @@ type Responses struct {
 	mu        struct {
 		sync.Mutex
 		held int64
+		// reserved is the part of held that comes from the reserve.
+		reserved int64
 		// released counts the bytes that were ever given back.
 		released int64
 		// queue has the *roomWait in the order of their coming.
@@ -67,6 +73,14 @@ type Responses struct {
 
 // NewResponses returns a bound of limit bytes of memory, at least MinResponseBytes.
 func NewResponses(limit int64) *Responses { return &Responses{limit: max(limit, MinResponseBytes)} }
+
+// NewResponsesWithReserve is NewResponses with an eighth more for modest responses, so that they
+// do not wait behind huge ones.
+func NewResponsesWithReserve(limit int64) *Responses {
+	r := NewResponses(limit)
+	r.reserve = r.limit / 8
+	return r
+}
 
 // Held returns the bytes held now, and the sum of all that were given back before.
 func (r *Responses) Held() (held, released int64) {
@@ -89,7 +103,14 @@ type roomWait struct {
 func (r *Responses) take(s *Share, n int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if s.released || r.mu.queue.Len() > 0 || r.mu.held+n > r.limit {
+	switch {
+	case s.released:
+		return false
+	case r.mu.queue.Len() == 0 && r.mu.held-r.mu.reserved+s.reserved+n <= r.limit:
+		r.mu.reserved, s.reserved = r.mu.reserved-s.reserved, 0
+	case s.held+n <= r.reserve/2 && r.mu.reserved+n <= r.reserve:
+		r.mu.reserved, s.reserved = r.mu.reserved+n, s.reserved+n
+	default:
 		return false
 	}
 	r.mu.held += n
@@ -103,6 +124,7 @@ func (r *Responses) giveUp(s *Share, forGood bool) {
 	r.mu.Lock()
 	r.mu.held -= s.held
 	r.mu.released += s.held
+	r.mu.reserved, s.reserved = r.mu.reserved-s.reserved, 0
 	s.held, s.released = 0, s.released || forGood
 	stop := s.stop
 	if forGood {
@@ -122,7 +144,7 @@ func (r *Responses) turnsLocked() (turns []*roomWait) {
 	for e := r.mu.queue.Front(); e != nil; e = r.mu.queue.Front() {
 		w := e.Value.(*roomWait)
 		if !w.share.released {
-			if r.mu.held+w.need > r.limit {
+			if r.mu.held-r.mu.reserved+w.need > r.limit {
 				break
 			}
 			r.mu.held += w.need
@@ -214,8 +236,10 @@ type Share struct {
 	used, wire, room, need int64
 	// Under Responses.mu: what the share was given; and whether it is given nothing
 	// any more.
-	held     int64
-	released bool
+	held, reserved int64
+	released       bool
+	// pacer may be nil.
+	pacer mvcc.Pacer
 	// stop ends ReleaseAfter.
 	stop func() bool
 }
@@ -257,6 +281,7 @@ func (s *Share) holdBytes(n, memory int64) error {
 	}
 	if !s.of.take(s, more) {
 		s.need = min(2*s.used, s.of.limit)
+		pause(s.pacer)
 		return errNoRoom
 	}
 	s.room = room

@@ -48,8 +48,8 @@ type Config struct {
 	// RequestTimeout ends a request on the server's side (etcd/X8). 0:
 	// 7 s, etcd's default of 5 s + 2 election timeouts.
 	RequestTimeout time.Duration
-	// MaxPending bounds the requests under way; above it the answer is
-	// ErrTooManyRequests (etcd/X9). Each costs a few kilobytes. 0: 20,000.
+	// MaxPending bounds the requests that other nodes have delegated to this one. Those of
+	// clients are bounded by admission. 0: 20,000.
 	MaxPending int64
 	// MaxHeldBytes bounds the writes that ranges and S hold, in bytes of
 	// requests: what they were sent and have not answered, though its client
@@ -147,8 +147,8 @@ var (
 	ErrTimeout = errors.New("router: request timed out")
 	// ErrCanceled: the client left a write.
 	ErrCanceled = errors.New("router: request canceled by the client")
-	// ErrTooManyRequests: MaxPending requests are under way, MaxHeldBytes are
-	// held, MaxPendingSpans are pending, or the queue of a range is full.
+	// ErrTooManyRequests: MaxHeldBytes are held, MaxPendingSpans are pending, or
+	// the queue of a range is full.
 	ErrTooManyRequests = errors.New("router: too many requests")
 	// ErrStopped: the router was stopped.
 	ErrStopped = errors.New("router: stopped")

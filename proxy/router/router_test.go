@@ -589,7 +589,6 @@ func TestWaitingEnds(t *testing.T) {
 	w := newWorld(t, 1)
 	w.silent = true
 	w.sendCut()
-	w.router.cfg.MaxPending = 1
 	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	late, cancel := context.WithTimeout(t.Context(), time.Nanosecond)
@@ -612,11 +611,6 @@ func TestWaitingEnds(t *testing.T) {
 			t.Errorf("write: %v, want %v", err, c.write)
 		}
 	}
-	w.router.pending.Add(1)
-	if _, err := w.router.Range(t.Context(), 0, get("a", "").Range); !errors.Is(err, ErrTooManyRequests) {
-		t.Errorf("too many: %v (etcd/X9)", err)
-	}
-	w.router.pending.Add(-1)
 	w.router.Stop()
 	if _, err := w.router.Range(t.Context(), 0, get("a", "").Range); !errors.Is(err, ErrStopped) {
 		t.Errorf("stopped: %v", err)

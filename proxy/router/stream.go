@@ -38,13 +38,14 @@ func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRe
 			return err
 		}
 		defer share.Release()
+		pause(share.pacer)
 		return sendWhole(res.Range, chunkBytes, send)
 	}
 	span := whole.Spans()[0]
 	s := &stream{
 		r: r, req: req, permit: permit, next: span.Start, end: span.End,
 		rev: max(req.GetRevision(), 0), chunkBytes: chunkBytes,
-		left: req.GetLimit(),
+		left: req.GetLimit(), pacer: pacerFrom(ctx),
 	}
 	if empty(req) {
 		s.next, s.end = span.Start, span.Start
@@ -75,6 +76,7 @@ func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRe
 			}
 		}
 		size := proto.Size(resp)
+		pause(s.pacer)
 		if err := r.sendChunk(ctx, resp, size, send); err != nil {
 			return err
 		}
@@ -153,6 +155,8 @@ type stream struct {
 	chunkBytes  int
 	// left is how many keys may still be sent, count how many were.
 	left, count int64
+	// pacer may be nil.
+	pacer mvcc.Pacer
 }
 
 type chunk struct {
@@ -178,7 +182,7 @@ func (s *stream) read(ctx context.Context, keys int64) (chunk, error) {
 				c = chunk{kvs: kvs}
 				size = had
 				// One more key than the chunk takes tells whether there are more.
-				opt := mvcc.ScanOptions{KeysOnly: s.req.GetKeysOnly(), Limit: keys - int64(len(kvs)) + 1}
+				opt := mvcc.ScanOptions{KeysOnly: s.req.GetKeysOnly(), Limit: keys - int64(len(kvs)) + 1, Pacer: s.pacer}
 				return forgotten(v.Scan(segment.Start, segment.End, opt,
 					func(kv *mvccpb.KeyValue) (bool, error) {
 						full := int64(len(c.kvs)) == keys || size >= 2*s.chunkBytes
@@ -188,6 +192,9 @@ func (s *stream) read(ctx context.Context, keys int64) (chunk, error) {
 						}
 						c.kvs = append(c.kvs, kv)
 						size += proto.Size(kv)
+						if s.pacer != nil {
+							return true, s.pacer.Scanned(kv)
+						}
 						return true, nil
 					}))
 			},

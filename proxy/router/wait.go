@@ -98,10 +98,7 @@ func wait[T any](ctx context.Context, r *Router, isWrite bool, start func(exec E
 		err      error
 		finished bool
 	)
-	if r.pending.Add(1) > r.cfg.MaxPending {
-		r.pending.Add(-1)
-		return out, ErrTooManyRequests
-	}
+	r.pending.Add(1)
 	defer r.pending.Add(-1)
 	if isWrite {
 		r.pendingWrites.Add(1)

@@ -67,6 +67,9 @@ type Config struct {
 	GraceTicks int
 	// Hurry says that room is short: nothing is spread or put off. May be nil.
 	Hurry func() bool
+	// Yield returns the least pause after a step that took so long, unless the work is urgent.
+	// May be nil.
+	Yield func(took time.Duration) time.Duration
 	// Stepped is told how long a step took, and Finished how long a compaction did,
 	// rests included. Under Run only. Both or none.
 	Stepped, Finished func(time.Duration)

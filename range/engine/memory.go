@@ -59,6 +59,12 @@ func memoryFor(c Config) memory {
 	return m
 }
 
+// CacheIsOnHeap says whether the cache and the memtables are on Go's heap.
+const CacheIsOnHeap = heapCost > 1
+
+// CacheBytes returns the most that an engine's cache holds, memtables included.
+func CacheBytes(c Config) int64 { return memoryFor(c).cache }
+
 // flushAt returns the size of the WAL at which a store of this size is flushed early, or 0.
 func (m memory) flushAt(storeBytes int64) int64 {
 	return m.flushAtLeast(storeBytes, DefaultMemTableBytes)

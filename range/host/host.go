@@ -5,6 +5,7 @@
 package host
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -55,6 +56,8 @@ type Config struct {
 	Snapshots *SnapshotConfig
 	// KeepEntries and MaxLogBytes are the Raft groups'; zero: raftgroup's defaults.
 	KeepEntries, MaxLogBytes uint64
+	// LogCacheBytes bounds the entries that all logs cache for followers. 0: 64 MiB.
+	LogCacheBytes int64
 	// LogLimit is that of replica.Config. May be nil.
 	LogLimit func(rangeID uint64) uint64
 	// ElectionTicks is Raft's election timeout; 0: raftgroup's default.
@@ -127,6 +130,7 @@ func New(cfg Config) *Host {
 		Readers: replica.NewReaders(cfg.DB, cfg.MVCC), Damaged: newDamagedRanges(),
 		cfg: cfg, log: cfg.Logger, logBudget: replica.NewLogBudget(), roster: newRoster(),
 	}
+	h.logBudget.TailBytes = cmp.Or(uint64(cfg.LogCacheBytes), h.logBudget.TailBytes)
 	h.Waves = &replica.Waves{}
 	h.History = History{h}
 	h.Leaders = Leaders{h}

@@ -259,6 +259,7 @@ func (n *simNode) config() node.CoreConfig {
 		Router: router.Config{SpanKeys: 1, After: func(d time.Duration, f func()) func() {
 			return n.afterIn(life, d, f)
 		}, Go: func(f func()) { n.afterIn(life, 0, f) }},
+		Requests:    n.admissionConfig(),
 		KeepEntries: w.opt.KeepEntries, MaxLogBytes: w.opt.MaxLogBytes,
 		Leaders:        w.leaderPlan(),
 		ProbeDisk:      n.probeDisk,

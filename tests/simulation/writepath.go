@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/range/replica"
 )
 
@@ -22,6 +23,8 @@ const (
 	queueFull
 	tooManyHeld
 	releasedCaches
+	delayedRequest
+	notAdmitted
 	writeEvents
 )
 
@@ -29,6 +32,7 @@ func (e writeEvent) String() string {
 	return [...]string{
 		"prefetched write", "head row", "compressed row", "blob file", "tick of a throttled leader", "tick at the highest pressure",
 		"write refused by a full queue", "write refused for held bytes", "release of caches",
+		"request delayed by admission", "request refused by admission",
 	}[e]
 }
 
@@ -57,6 +61,8 @@ func (c *writeCounts) refused(err error) {
 		c[queueFull]++
 	case strings.Contains(text, "the ranges hold too many writes"):
 		c[tooManyHeld]++
+	case strings.Contains(text, admission.ErrOverloaded.Error()):
+		c[notAdmitted]++
 	}
 }
 

@@ -1,0 +1,42 @@
+package node
+
+import (
+	"cmp"
+	"os"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/space/budget"
+)
+
+// requestsInBudget is how many requests of the largest size fit at least.
+const requestsInBudget = 4
+
+// divideMemory sets the process's budget. A size that the configuration names is kept.
+func (n *process) divideMemory(hasEngine bool) {
+	c := &n.cfg
+	limit := cmp.Or(c.MemoryLimitBytes, engine.MemoryLimit(os.DirFS("/")))
+	var cache int64
+	if hasEngine {
+		cache = engine.CacheBytes(engine.Config{CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MemoryLimit: limit})
+	}
+	b := budget.Divide(limit, cache)
+	if engine.CacheIsOnHeap {
+		b.Heap += cache
+	}
+	if cache > limit/2 || c.MaxResponseBytes > b.Responses && b.Responses < config.DefaultMaxResponseBytes || limit < budget.MinLimit {
+		n.log.Warn("memory limit is too low for the configured sizes; the process may exceed it",
+			zap.Int64("memory-limit-bytes", limit), zap.Int64("engine-cache-bytes", cache), zap.Int64("max-response-bytes", c.MaxResponseBytes))
+	}
+	b.Total, b.Responses = limit, cmp.Or(c.MaxResponseBytes, b.Responses)
+	b.Requests = max(b.Requests, requestsInBudget*int64(c.MaxRequestBytes))
+	n.memory = b
+	n.log.Info("divided the memory limit", zap.Int64("memory-limit-bytes", limit), zap.Int64("heap-bytes", b.Heap),
+		zap.Int64("engine-cache-bytes", cache), zap.Int64("request-bytes", b.Requests), zap.Int64("max-response-bytes", b.Responses))
+	n.metrics.MemoryLimit(limit)
+	if c.LimitHeap != nil {
+		c.LimitHeap(b.Heap)
+	}
+}

@@ -1,0 +1,249 @@
+// Package admission decides when a node starts its clients' requests. It keeps only as much work in
+// flight as the cluster serves without delay, and holds the rest in queues that are fair between
+// clients. See DESIGN.md.
+//
+// The Controller is a state machine with no goroutine or clock of its own.
+package admission
+
+import (
+	"cmp"
+	"container/list"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// ErrOverloaded rejects a request before any of it has run.
+var ErrOverloaded = errors.New("admission: the node cannot serve the request in time")
+
+// Config says what a Controller is made of.
+type Config struct {
+	// Now returns the time since a fixed moment. After calls f once, d from now, never inline.
+	Now   func() time.Duration
+	After func(d time.Duration, f func()) (stop func())
+	// MaxBytes bounds the memory of waiting and running requests. 0: 512 MiB.
+	MaxBytes int64
+	// MaxWait is the longest time that a request waits. 0: 3.5 s.
+	MaxWait time.Duration
+	// Cores is the number of processors, of which scans leave a quarter, or one, to other work.
+	Cores int
+	// Window, if set, is the lowest limit of every lane. The simulation sets it to a few requests.
+	Window int64
+}
+
+const (
+	// A request that runs longer than stuckAfter waits for something other than capacity, such as
+	// a range without a leader. It no longer counts against its window, so other ranges are served.
+	stuckAfter = 250 * time.Millisecond
+	// scanStuckAfter is the same for the slice of a scan, which then waits for the disk.
+	scanStuckAfter = 30 * time.Millisecond
+	// tick is the resolution of these limits and of MaxWait.
+	tick = 10 * time.Millisecond
+)
+
+// Controller admits the requests of one node. It is safe for concurrent use.
+type Controller struct {
+	cfg Config
+	// active counts the admitted requests that have not ended.
+	active atomic.Int64
+
+	mu      sync.Mutex
+	lanes   [laneCount]lane
+	memory  memory
+	ticking bool
+	// contendedUntil and repairingUntil are when background work stops yielding for these reasons.
+	contendedUntil, repairingUntil time.Duration
+}
+
+type lane struct {
+	window     window
+	queue      queue
+	throughput throughput
+	stuckAfter time.Duration
+	// running has the tickets that count against the window, oldest first, and cost is their sum.
+	running list.List
+	cost    int64
+	stats   LaneStats
+}
+
+// New returns a controller.
+func New(cfg Config) *Controller {
+	cfg.MaxBytes, cfg.MaxWait = cmp.Or(cfg.MaxBytes, 512<<20), cmp.Or(cfg.MaxWait, 3500*time.Millisecond)
+	c := &Controller{cfg: cfg}
+	c.memory = memory{limit: cfg.MaxBytes, principals: map[string]account{}, holdings: map[holding]int64{}}
+	open := func(l Lane, lowest int64, slack, stuck time.Duration) {
+		lowest = cmp.Or(cfg.Window, lowest)
+		c.lanes[l].window = window{limit: lowest, lowest: lowest, highest: max(cfg.MaxBytes/8, lowest), slack: slack}
+		c.lanes[l].stuckAfter = stuck
+	}
+	// Small requests are cheap only in batches, so they may queue for longer.
+	open(Read, 256*requestCost, 10*time.Millisecond, stuckAfter)
+	open(Write, 256*requestCost, 10*time.Millisecond, stuckAfter)
+	open(BulkWrite, 512<<10, 2*time.Millisecond, stuckAfter)
+	// Scans need only a processor, so their window is fixed.
+	open(Scan, int64(max(cfg.Cores*3/4, 1))*sliceBytes, 0, scanStuckAfter)
+	return c
+}
+
+// Submit asks for admission. The caller starts the work when the ticket is admitted, and calls Done
+// in any case. The error is ErrOverloaded.
+func (c *Controller) Submit(r Request) (*Ticket, error) { return c.submit(r, nil) }
+
+// submit ends the previous ticket, if there is one, in the same step. So its place goes to the new
+// request if that is next in line.
+func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
+	t, l := &Ticket{Request: r, of: c}, &c.lanes[r.lane]
+	var decided decisions
+	defer func() { decided.announce() }()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.cfg.Now()
+	if previous != nil {
+		c.end(previous)
+	}
+	switch {
+	case r.bytes > 0 && !c.memory.admits(&r), !r.resumed && c.tooLate(l, &r, now):
+		l.stats.Rejected++
+		c.contendedUntil = now + yieldMemory
+		c.dispatch(l, now, &decided)
+		return nil, ErrOverloaded
+	case l.queue.length == 0 && l.fits(t):
+		c.memory.add(holder(&r), r.bytes)
+		c.start(l, t, now)
+		t.immediate = true
+		return t, nil
+	}
+	c.memory.add(holder(&r), r.bytes)
+	if l.queue.length == 0 {
+		l.throughput.restart(now)
+	}
+	t.since = now
+	l.queue.push(t)
+	l.stats.Delayed++
+	c.dispatch(l, now, &decided)
+	if !c.ticking {
+		c.ticking = true
+		c.cfg.After(tick, c.tick)
+	}
+	return t, nil
+}
+
+// tooLate predicts that a request would wait too long. Only a queue that has lasted is evidence:
+// the window may still grow for a sudden burst.
+func (c *Controller) tooLate(l *lane, r *Request, now time.Duration) bool {
+	limit := c.cfg.MaxWait
+	if r.Patience > 0 {
+		limit = min(limit, r.Patience)
+	}
+	oldest := l.queue.oldest()
+	if oldest == nil || now-oldest.since < limit/4 || l.throughput.perSecond == 0 {
+		return false
+	}
+	return float64(l.queue.ahead(r))/l.throughput.perSecond > limit.Seconds()
+}
+
+func (l *lane) fits(t *Ticket) bool { return l.cost == 0 || l.cost+t.cost <= l.window.current() }
+
+func (c *Controller) start(l *lane, t *Ticket, now time.Duration) {
+	t.light = l.cost == 0 || l.cost+t.cost <= l.window.lowest
+	t.state, t.since, t.inOrder = running, now, l.running.PushBack(t)
+	l.cost += t.cost
+	l.stats.Admitted++
+	c.active.Add(1)
+}
+
+// dispatch admits what fits the window.
+func (c *Controller) dispatch(l *lane, now time.Duration, decided *decisions) {
+	for l.queue.length > 0 {
+		if !l.fits(l.queue.peek()) {
+			l.window.limited, c.contendedUntil = true, now+yieldMemory
+			return
+		}
+		t := l.queue.pop()
+		l.stats.Waited += now - t.since
+		l.throughput.served(now, t.cost)
+		c.start(l, t, now)
+		decided.add(t)
+	}
+}
+
+// end removes a ticket from wherever it is.
+func (c *Controller) end(t *Ticket) {
+	l := &c.lanes[t.lane]
+	switch t.state {
+	case ended:
+		return
+	case waiting:
+		l.queue.remove(t)
+	case running:
+		l.leaveWindow(t)
+		fallthrough
+	case stuck:
+		c.active.Add(-1)
+	}
+	t.state = ended
+	c.memory.add(holder(&t.Request), -t.bytes)
+}
+
+func (l *lane) leaveWindow(t *Ticket) {
+	l.running.Remove(t.inOrder)
+	l.cost, t.inOrder = l.cost-t.cost, nil
+}
+
+// tick applies the time limits while any request waits.
+func (c *Controller) tick() {
+	var decided decisions
+	defer func() { decided.announce() }()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.cfg.Now()
+	c.ticking = false
+	for i := range c.lanes {
+		l := &c.lanes[i]
+		for e := l.running.Front(); e != nil; e = l.running.Front() {
+			t := e.Value.(*Ticket)
+			if now-t.since < l.stuckAfter+2*l.window.baselines[t.class].latency {
+				break
+			}
+			l.leaveWindow(t)
+			t.state = stuck
+		}
+		for t := l.queue.oldest(); t != nil && now-t.since >= c.cfg.MaxWait; t = l.queue.oldest() {
+			c.end(t)
+			t.err = ErrOverloaded
+			l.stats.Rejected++
+			decided.add(t)
+		}
+		c.dispatch(l, now, &decided)
+		c.ticking = c.ticking || l.queue.length > 0
+	}
+	if c.ticking {
+		c.cfg.After(tick, c.tick)
+	}
+}
+
+// Active reports whether any admitted request is under way.
+func (c *Controller) Active() bool { return c.active.Load() > 0 }
+
+// LaneStats are the figures of one lane.
+type LaneStats struct {
+	// Window and InFlight are costs, and Waiting is a number of requests.
+	Window, InFlight int64
+	Waiting          int
+	// These count since the start. Delayed requests were queued, for a total of Waited.
+	Admitted, Delayed, Rejected uint64
+	Waited                      time.Duration
+}
+
+// Stats returns the figures of all lanes, and the bytes that requests hold.
+func (c *Controller) Stats() (lanes [laneCount]LaneStats, heldBytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i := range c.lanes {
+		l := &c.lanes[i]
+		lanes[i] = l.stats
+		lanes[i].Window, lanes[i].InFlight, lanes[i].Waiting = l.window.limit, l.cost, l.queue.length
+	}
+	return lanes, c.memory.held
+}

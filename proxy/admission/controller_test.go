@@ -1,0 +1,314 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+// model is a cluster on a virtual clock: one queue that serves in order, and a network delay.
+type model struct {
+	now    time.Duration
+	timers []timer
+	// bytesPerSecond is the capacity, and free the time at which the queue is empty.
+	bytesPerSecond int64
+	delay, free    time.Duration
+}
+
+type timer struct {
+	at time.Duration
+	f  func()
+}
+
+func (m *model) after(d time.Duration, f func()) func() {
+	at := m.now + d
+	i, _ := slices.BinarySearchFunc(m.timers, at+1, func(t timer, at time.Duration) int { return cmp.Compare(t.at, at) })
+	m.timers = slices.Insert(m.timers, i, timer{at, f})
+	return nil
+}
+
+func (m *model) run(d time.Duration) {
+	end := m.now + d
+	for len(m.timers) > 0 && m.timers[0].at <= end {
+		t := m.timers[0]
+		m.timers, m.now = m.timers[1:], t.at
+		t.f()
+	}
+	m.now = end
+}
+
+func (m *model) node(cfg Config) *Controller {
+	cfg.Now, cfg.After = func() time.Duration { return m.now }, m.after
+	return New(cfg)
+}
+
+// load is what a closed loop of requests has seen since the last reset.
+type load struct {
+	served, rejected int
+	cost             int64
+	slowest          time.Duration
+}
+
+// loop keeps n requests under way.
+func (m *model) loop(c *Controller, r Request, n int, l *load) {
+	var send func()
+	rejected := func() { l.rejected++; m.after(50*time.Millisecond, send) }
+	send = func() {
+		began := m.now
+		t, err := c.Submit(r)
+		if err != nil {
+			rejected()
+			return
+		}
+		t.WhenDecided(func(err error) {
+			if err != nil {
+				rejected()
+				return
+			}
+			m.free = max(m.free, m.now) + time.Duration(r.cost)*time.Second/time.Duration(m.bytesPerSecond)
+			m.after(m.free-m.now+m.delay, func() {
+				t.Done(true)
+				l.served, l.cost, l.slowest = l.served+1, l.cost+r.cost, max(l.slowest, m.now-began)
+				send()
+			})
+		})
+	}
+	for range n {
+		send()
+	}
+}
+
+func put(principal string, connection uint64, size int) Request {
+	return ForKeys(Client{principal, connection}, &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k"), Value: make([]byte, size)}})
+}
+
+func listOf(principal string) Request {
+	return ForKeys(Client{Principal: principal}, &mvcc.Request{Range: &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("b")}})
+}
+
+func submit(t *testing.T, c *Controller, r Request) *Ticket {
+	t.Helper()
+	ticket, err := c.Submit(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return ticket
+}
+
+func TestBulkWritersKeepTheirThroughputAndLeaveNoQueue(t *testing.T) {
+	for _, nodes := range []int{1, 3, 7} {
+		for _, delay := range []time.Duration{0, 10 * time.Millisecond, 100 * time.Millisecond} {
+			t.Run(fmt.Sprintf("%d nodes, %v", nodes, delay), func(t *testing.T) {
+				m := &model{bytesPerSecond: 100e6, delay: delay}
+				var bulk, quiet load
+				for i := range nodes {
+					c := m.node(Config{})
+					m.loop(c, put("bulk", 1, 400e3), 100, &bulk)
+					if i == 0 {
+						m.loop(c, put("bulk", 1, 100), 1, &quiet)
+					}
+					m.run(time.Second) // a latecomer takes the others' queue for its baseline
+				}
+				m.run(2 * time.Minute)
+				bulk, quiet = load{}, load{}
+				m.run(20 * time.Second)
+				if rate := bulk.cost / 20; rate < m.bytesPerSecond*7/10 {
+					t.Errorf("the bulk writers get %d bytes per second", rate)
+				}
+				// Without admission it would wait 400 ms per node.
+				if bound := delay*3/2 + time.Duration(nodes)*20*time.Millisecond; quiet.slowest > bound || quiet.rejected > 0 {
+					t.Errorf("the quiet client waits %v, more than %v, or is rejected %d times", quiet.slowest, bound, quiet.rejected)
+				}
+			})
+		}
+	}
+}
+
+func TestWindowFollowsAChangeOfTheDelay(t *testing.T) {
+	m := &model{bytesPerSecond: 100e6}
+	var bulk load
+	m.loop(m.node(Config{}), put("a", 1, 400e3), 100, &bulk)
+	m.run(10 * time.Second)
+	m.delay = 100 * time.Millisecond
+	m.run(15 * time.Second)
+	bulk = load{}
+	m.run(10 * time.Second)
+	if rate := bulk.cost / 10; rate < m.bytesPerSecond*7/10 {
+		t.Errorf("%d bytes per second", rate)
+	}
+}
+
+func TestPrincipalsAndTheirConnectionsShareByCost(t *testing.T) {
+	m := &model{bytesPerSecond: 100e6}
+	c := m.node(Config{})
+	var large, small, first, others load
+	m.loop(c, put("large", 1, 1<<20), 20, &large)
+	m.loop(c, put("small", 2, 40<<10), 200, &small)
+	m.loop(c, put("many", 3, 200<<10), 50, &first)
+	for i := range uint64(9) {
+		m.loop(c, put("many", 4+i, 200<<10), 2, &others)
+	}
+	m.run(30 * time.Second)
+	total := float64(large.cost + small.cost + first.cost + others.cost)
+	for name, share := range map[string]struct {
+		got  int64
+		want float64
+	}{"large": {large.cost, 1. / 3}, "small": {small.cost, 1. / 3}, "first": {first.cost, 1. / 30}, "others": {others.cost, 9. / 30}} {
+		if got := float64(share.got) / total; got < share.want*0.9 || got > share.want*1.1 {
+			t.Errorf("%s has %.3f, want %.3f", name, got, share.want)
+		}
+	}
+}
+
+func TestStuckRequestsDoNotCloseALane(t *testing.T) {
+	m := &model{}
+	c := m.node(Config{})
+	for range 1000 {
+		submit(t, c, put("on a range without a leader", 1, 0))
+	}
+	admitted := false
+	submit(t, c, put("healthy", 2, 0)).WhenDecided(func(err error) { admitted = err == nil })
+	if m.run(stuckAfter + tick); !admitted {
+		t.Error("the healthy client still waits")
+	}
+}
+
+func TestHopelessRequestsAreRejectedAtOnce(t *testing.T) {
+	m := &model{bytesPerSecond: 10e6}
+	c := m.node(Config{})
+	var heavy load
+	m.loop(c, put("heavy", 1, 400e3), 60, &heavy) // 2.4 s of work
+	m.run(5 * time.Second)
+	if heavy.rejected > 0 {
+		t.Errorf("%d requests that could be served in time were rejected", heavy.rejected)
+	}
+	hurried := put("heavy", 1, 400e3)
+	hurried.Patience = time.Second
+	if _, err := c.Submit(hurried); !errors.Is(err, ErrOverloaded) {
+		t.Errorf("behind its own backlog: %v", err)
+	}
+	hurried.Client.Principal = "light"
+	submit(t, c, hurried).Done(false)
+
+	m.loop(c, put("heavy", 1, 400e3), 500, &heavy)
+	m.run(10 * time.Second)
+	if stats, _ := c.Stats(); stats[BulkWrite].Waiting > 150 || heavy.slowest > 4*time.Second {
+		t.Errorf("%d requests wait, and one took %v", stats[BulkWrite].Waiting, heavy.slowest)
+	}
+}
+
+func TestAMillionRequestsLeaveMemoryForOthers(t *testing.T) {
+	const limit = 32 << 20
+	c := (&model{}).node(Config{MaxBytes: limit})
+	flood := put("heavy", 1, 400e3)
+	for range 1_000_000 {
+		_, _ = c.Submit(flood)
+	}
+	if _, held := c.Stats(); held > limit*3/4 {
+		t.Errorf("%d bytes are held", held)
+	}
+	for _, r := range []Request{put("light", 2, 400e3), put("heavy", 3, 400e3), put("heavy", 1, 100)} {
+		submit(t, c, r)
+	}
+}
+
+func TestRandomUseLeavesNothingBehind(t *testing.T) {
+	for seed := range uint64(20) {
+		rng, m := rand.New(rand.NewPCG(seed, 0)), &model{}
+		c := m.node(Config{MaxBytes: 4 << 20, Window: 64 << 10, MaxWait: 200 * time.Millisecond})
+		var open []*Ticket
+		for range 3000 {
+			switch n := rng.IntN(10); {
+			case n < 5:
+				if ticket, err := c.Submit(put(fmt.Sprint(rng.IntN(3)), rng.Uint64N(3), rng.IntN(60<<10))); err == nil {
+					open = append(open, ticket)
+				}
+			case n < 9 && len(open) > 0:
+				i := rng.IntN(len(open))
+				open[i].Done(n%2 == 0)
+				open = slices.Delete(open, i, i+1)
+			default:
+				m.run(time.Duration(rng.IntN(20)) * time.Millisecond)
+			}
+		}
+		for _, ticket := range open {
+			ticket.Done(false)
+		}
+		m.run(tick)
+		stats, held := c.Stats()
+		busy := slices.ContainsFunc(stats[:], func(s LaneStats) bool { return s.InFlight != 0 || s.Waiting != 0 })
+		if busy || held != 0 || c.Active() || len(m.timers)+len(c.memory.principals)+len(c.memory.holdings) > 0 {
+			t.Fatalf("seed %d: %+v, %d bytes, %d timers", seed, stats, held, len(m.timers))
+		}
+	}
+}
+
+func TestOnlyLargeReadsTakeTurns(t *testing.T) {
+	c := (&model{}).node(Config{Cores: 2})
+	// A scanner that would wait gets the context's error instead.
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	scan := func(s *Scanner, rows int) error {
+		for range rows {
+			if err := s.Scanned(&mvccpb.KeyValue{Value: make([]byte, 4<<10)}); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	long := submit(t, c, listOf("a")).Scanner(t.Context())
+	if err := scan(long, 10_000); err != nil {
+		t.Fatal(err)
+	}
+	if err := scan(submit(t, c, listOf("a")).Scanner(ctx), 5); err != nil {
+		t.Errorf("a small list waits for a long one: %v", err)
+	}
+	if err := scan(submit(t, c, listOf("b")).Scanner(ctx), 100); !errors.Is(err, context.Canceled) {
+		t.Errorf("a second scan runs on the last core: %v", err)
+	}
+	long.Pause()
+	if err := scan(submit(t, c, listOf("b")).Scanner(ctx), 100); err != nil {
+		t.Errorf("a scan waits for one that has paused: %v", err)
+	}
+}
+
+func TestBackgroundWorkYieldsButNeverStops(t *testing.T) {
+	m := &model{}
+	c := m.node(Config{})
+	want := func(when string, factor time.Duration) {
+		t.Helper()
+		if got := c.Yield(time.Millisecond); got != factor*time.Millisecond {
+			t.Errorf("%s: a pause of %v", when, got)
+		}
+	}
+	first := submit(t, c, put("a", 1, 1<<20))
+	want("while nobody waits", 0)
+	second := submit(t, c, put("a", 1, 1<<20))
+	want("while a client waits", 3)
+	c.Repairing()
+	want("during a repair too", 7)
+	first.Done(true)
+	second.Done(true)
+	m.run(yieldMemory)
+	want("afterwards", 0)
+}
+
+func BenchmarkUncontended(b *testing.B) {
+	start := time.Now()
+	c := New(Config{Now: func() time.Duration { return time.Since(start) }})
+	req := &mvcc.Request{Put: &pb.PutRequest{Key: []byte("k")}}
+	for b.Loop() {
+		t, _ := c.Submit(ForKeys(Client{"127.0.0.1", 1}, req))
+		t.Done(true)
+	}
+}

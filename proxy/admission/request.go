@@ -1,0 +1,171 @@
+package admission
+
+import (
+	"math/bits"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+// Client says whose request it is. Principals share a lane equally, and so do the connections of
+// one principal.
+type Client struct {
+	// Principal is the user or certificate name, or else the host.
+	Principal  string
+	Connection uint64
+}
+
+// Lane is a kind of work with its own window and queue. No request waits behind one of another lane.
+type Lane uint8
+
+const (
+	// Read is any request that changes nothing.
+	Read Lane = iota
+	// Write is a small write.
+	Write
+	// BulkWrite is a large write, or one that may affect many keys.
+	BulkWrite
+	// Scan is a slice of a read that has turned out to be large.
+	Scan
+
+	laneCount
+)
+
+// Lanes lists the lanes.
+var Lanes = [laneCount]Lane{Read, Write, BulkWrite, Scan}
+
+func (l Lane) String() string { return [laneCount]string{"read", "write", "bulk_write", "scan"}[l] }
+
+// Costs are in bytes: a fixed amount of work counts like the data that takes as long to write.
+const (
+	requestCost   = 4 << 10
+	operationCost = 1 << 10
+	// bulkCost is the cost from which a write is bulk work. An interval, whose size is not known
+	// beforehand, costs that much.
+	bulkCost = 32 << 10
+	// requestBytes is about the memory of a waiting call: its goroutine and its gRPC stream.
+	requestBytes = 16 << 10
+)
+
+// Request describes work that asks for admission.
+type Request struct {
+	Client Client
+	// Patience is how long the caller will wait for its answer. 0: it has set no limit.
+	Patience time.Duration
+
+	lane Lane
+	// cost is its share of a window, and bytes the memory that it holds.
+	cost, bytes int64
+	// tier separates the requests of one connection within a lane. Tiers share like connections.
+	tier tier
+	// class names the requests that take equally long on an idle cluster.
+	class class
+	// resumed: it continues admitted work, so it goes first in its tier and is never rejected.
+	resumed bool
+}
+
+// Lane returns the lane in which the request waits.
+func (r *Request) Lane() Lane { return r.lane }
+
+// MayScan reports whether the request is a read of more than one key, which needs a Scanner.
+func (r *Request) MayScan() bool { return r.lane == Read && r.cost > requestCost }
+
+type tier uint8
+
+const (
+	smallTier tier = iota
+	largeTier
+)
+
+type kind uint8
+
+const (
+	putKind kind = iota
+	deleteKind
+	txnKind
+	getKind
+	localGetKind
+	leaseKind
+
+	kindCount
+)
+
+// class is a kind and the magnitude of a cost.
+type class uint8
+
+const (
+	magnitudes = 12
+	classCount = int(kindCount) * magnitudes
+)
+
+func classOf(k kind, cost int64) class {
+	return class(int(k)*magnitudes + min(bits.Len64(uint64(cost/(2*requestCost))), magnitudes-1))
+}
+
+// ForKeys describes a request of the KV service.
+func ForKeys(client Client, req *mvcc.Request) Request {
+	var size, extra int64
+	k := txnKind
+	switch {
+	case req.Put != nil:
+		k, size = putKind, int64(len(req.Put.Key)+len(req.Put.Value))
+	case req.DeleteRange != nil:
+		d := req.DeleteRange
+		k, size, extra = deleteKind, int64(len(d.Key)+len(d.RangeEnd)), intervalCost(d.RangeEnd)
+	case req.Range != nil:
+		k, size = getKind, int64(len(req.Range.Key)+len(req.Range.RangeEnd))
+		extra = intervalCost(req.Range.RangeEnd)
+	default:
+		size, extra = int64(proto.Size(req.Txn)), txnCost(req.Txn)
+	}
+	r := Request{Client: client, lane: Write, cost: requestCost + size + extra, bytes: requestBytes + size}
+	switch {
+	case req.IsReadOnly():
+		r.lane, r.cost = Read, requestCost+extra
+		if req.IsSerializable() {
+			k = localGetKind
+		}
+		if r.cost >= bulkCost {
+			r.tier = largeTier
+		}
+	case r.cost >= bulkCost:
+		r.lane = BulkWrite
+	}
+	r.class = classOf(k, r.cost)
+	return r
+}
+
+// ForLease describes a call that reads or writes a lease. A keep-alive needs no admission.
+func ForLease(client Client, lane Lane) Request {
+	return Request{Client: client, lane: lane, cost: requestCost, bytes: requestBytes, class: classOf(leaseKind, requestCost)}
+}
+
+func intervalCost(rangeEnd []byte) int64 {
+	if len(rangeEnd) > 0 {
+		return bulkCost
+	}
+	return 0
+}
+
+// txnCost counts the compares and the more expensive branch. A range with a limit counts as one
+// operation, because locks and elections read one key of an interval that way.
+func txnCost(t *pb.TxnRequest) int64 {
+	var most int64
+	for _, ops := range [2][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
+		var cost int64
+		for _, op := range ops {
+			cost += operationCost + intervalCost(op.GetRequestDeleteRange().GetRangeEnd())
+			if r := op.GetRequestRange(); r.GetLimit() == 0 {
+				cost += intervalCost(r.GetRangeEnd())
+			}
+			if nested := op.GetRequestTxn(); nested != nil {
+				cost += txnCost(nested)
+			}
+		}
+		most = max(most, cost)
+	}
+	return most + int64(len(t.GetCompare()))*operationCost
+}

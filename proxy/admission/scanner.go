@@ -1,0 +1,86 @@
+package admission
+
+import (
+	"context"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+)
+
+const (
+	// rowCost is what reading a row costs beside its bytes.
+	rowCost = 256
+	// sliceBytes is what a scan reads in one turn: about two milliseconds of work.
+	sliceBytes = 1 << 20
+	// hugeBytes is the size from which scans run one after another. Side by side they would all
+	// hold their memory for longer.
+	hugeBytes = 32 << 20
+)
+
+// hugeScans is the client that stands for all of them. No user has an empty name.
+var hugeScans Client
+
+// Scanner moves a read to the Scan lane once it turns out to be large, where it takes turns with
+// other scans. It implements mvcc.Pacer, and belongs to the goroutine that evaluates the read.
+type Scanner struct {
+	// Streamed says that the read keeps no rows, so it never has to run alone.
+	Streamed bool
+
+	ctx   context.Context
+	first *Ticket
+	// turn is the current slice, or nil.
+	turn *Ticket
+	// read is the cost so far, and allowed that at which the next turn is needed.
+	read, allowed int64
+	// large and huge say that it has had a turn as a scan of that size.
+	large, huge bool
+}
+
+// Scanner returns the scanner of an admitted read. Its waits end with ctx.
+func (t *Ticket) Scanner(ctx context.Context) *Scanner {
+	return &Scanner{ctx: ctx, first: t, allowed: bulkCost}
+}
+
+// Scanned counts a row, and waits if the turn is over. The error is ErrOverloaded or the context's.
+func (s *Scanner) Scanned(kv *mvccpb.KeyValue) error {
+	if s.read += int64(rowCost + len(kv.Key) + len(kv.Value)); s.read < s.allowed {
+		return nil
+	}
+	return s.nextTurn()
+}
+
+func (s *Scanner) nextTurn() error {
+	c := s.first.of
+	r := Request{Client: s.first.Client, lane: Scan, cost: sliceBytes}
+	switch {
+	case s.read >= hugeBytes && !s.Streamed:
+		r.Client = hugeScans
+		r.resumed = s.huge
+		s.huge = true
+	case s.read >= sliceBytes:
+		r.tier = largeTier
+		r.resumed = s.large
+		s.large = true
+	}
+	t, err := c.submit(r, s.turn)
+	s.turn = nil
+	if err != nil {
+		return err
+	}
+	if err := t.Wait(s.ctx); err != nil {
+		return err
+	}
+	// Until here the read kept its place in the window, which bounds the scans that wait with an
+	// open view.
+	s.first.Done(false)
+	s.turn, s.allowed = t, s.read+sliceBytes
+	return nil
+}
+
+// Pause gives up the turn, because the scan is about to wait for another node, for memory or for
+// its client.
+func (s *Scanner) Pause() {
+	if s.turn != nil {
+		s.turn.Done(false)
+		s.turn, s.allowed = nil, s.read
+	}
+}

@@ -1,0 +1,103 @@
+package admission
+
+import (
+	"container/list"
+	"context"
+	"time"
+)
+
+type state uint8
+
+const (
+	waiting state = iota
+	running
+	// stuck is running, but outside the window.
+	stuck
+	ended
+)
+
+// Ticket is a request's place in a queue, and then in a window.
+type Ticket struct {
+	Request
+	of *Controller
+	// immediate: it never waited. It does not change after Submit.
+	immediate bool
+
+	// The rest is guarded by the controller's lock.
+	state state
+	// since is when the ticket began to wait, or to run.
+	since time.Duration
+	// light: it was admitted within the window's lowest limit.
+	light   bool
+	err     error
+	decided func(error)
+	flow    *branch
+	// inOrder is its place among the lane's arrivals or running tickets.
+	inFlow, inOrder *list.Element
+}
+
+// Immediate reports whether the request was admitted without waiting.
+func (t *Ticket) Immediate() bool { return t.immediate }
+
+// WhenDecided calls f, perhaps inline, with nil when the request may start or with ErrOverloaded.
+// If Done is called first, f may never be.
+func (t *Ticket) WhenDecided(f func(error)) {
+	t.of.mu.Lock()
+	if t.state == waiting {
+		t.decided = f
+		t.of.mu.Unlock()
+		return
+	}
+	err := t.err
+	t.of.mu.Unlock()
+	f(err)
+}
+
+// Wait blocks until the request may start. After an error, which is ErrOverloaded or the context's,
+// the ticket is done.
+func (t *Ticket) Wait(ctx context.Context) error {
+	if t.immediate {
+		return nil
+	}
+	decided := make(chan error, 1)
+	t.WhenDecided(func(err error) { decided <- err })
+	select {
+	case err := <-decided:
+		return err
+	case <-ctx.Done():
+		t.Done(false)
+		return ctx.Err()
+	}
+}
+
+// Done ends the request. It may be called again. served says that the request went the whole way of
+// its kind, so that its latency shows the load; an error or a failed compare does not.
+func (t *Ticket) Done(served bool) {
+	c, l := t.of, &t.of.lanes[t.lane]
+	var decided decisions
+	c.mu.Lock()
+	now := c.cfg.Now()
+	if served && (t.state == running || t.state == stuck) {
+		// More reads in flight would only wait for the scans.
+		l.window.observe(now, t.since, t.class, t.light, t.lane != Read || c.lanes[Scan].queue.length == 0)
+	}
+	c.end(t)
+	c.dispatch(l, now, &decided)
+	c.mu.Unlock()
+	decided.announce()
+}
+
+// decisions are the tickets whose owners are told once the lock is released.
+type decisions []*Ticket
+
+func (d *decisions) add(t *Ticket) {
+	if t.decided != nil {
+		*d = append(*d, t)
+	}
+}
+
+func (d decisions) announce() {
+	for _, t := range d {
+		t.decided(t.err)
+	}
+}

@@ -1,0 +1,108 @@
+package proxy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"runtime"
+	"time"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/stages"
+)
+
+// newAdmission returns a controller, by default on the system's clock and processors.
+func newAdmission(cfg admission.Config) *admission.Controller {
+	if cfg.Now == nil {
+		start := time.Now()
+		cfg.Now, cfg.After = func() time.Duration { return time.Since(start) }, background.System{}.After
+	}
+	cfg.Cores = cmp.Or(cfg.Cores, runtime.GOMAXPROCS(0))
+	return admission.New(cfg)
+}
+
+// gate passes the calls of gRPC handlers through admission.
+type gate struct{ *admission.Controller }
+
+// clientOf names a caller by user, by certificate or by host.
+func clientOf(ctx context.Context, user string) admission.Client {
+	client, conn := admission.Client{Principal: user}, connectionOf(ctx)
+	if client.Principal == "" {
+		client.Principal, _ = commonName(ctx)
+	}
+	switch {
+	case conn != nil:
+		if client.Connection = conn.id; client.Principal == "" {
+			client.Principal = conn.host
+		}
+	case client.Principal == "":
+		client.Principal = clientAddress(ctx)
+	}
+	return client
+}
+
+// enter waits until a request may start. The caller ends the ticket.
+func (g gate) enter(ctx context.Context, r admission.Request) (*admission.Ticket, error) {
+	if deadline, ok := ctx.Deadline(); ok {
+		r.Patience = max(time.Until(deadline), time.Nanosecond)
+	}
+	t, err := g.Submit(r)
+	if err != nil || t.Immediate() {
+		return t, err
+	}
+	began := time.Now()
+	err = t.Wait(ctx)
+	stages.From(ctx).Add(stages.Queue, time.Since(began))
+	switch {
+	case err == nil:
+		return t, nil
+	case r.Lane() == admission.Read || errors.Is(err, admission.ErrOverloaded):
+		return nil, err
+	case errors.Is(err, context.DeadlineExceeded):
+		return nil, router.ErrTimeout
+	}
+	return nil, router.ErrCanceled
+}
+
+// pass is an admitted request of the KV service. The zero value is one that needed no admission.
+type pass struct {
+	ticket  *admission.Ticket
+	scanner *admission.Scanner
+}
+
+// enterKeys admits a request of the KV service, and returns the context in which it runs.
+func (g gate) enterKeys(ctx context.Context, user string, req *mvcc.Request) (context.Context, pass, error) {
+	if req.Range != nil && isHealthProbe(req.Range) {
+		return ctx, pass{}, nil
+	}
+	r := admission.ForKeys(clientOf(ctx, user), req)
+	t, err := g.enter(ctx, r)
+	if err != nil || !r.MayScan() {
+		return ctx, pass{ticket: t}, err
+	}
+	p := pass{ticket: t, scanner: t.Scanner(ctx)}
+	return router.WithPacer(ctx, p.scanner), p, nil
+}
+
+// leave ends the request. res is nil if it failed.
+func (p pass) leave(res *mvcc.Result) {
+	if p.scanner != nil {
+		p.scanner.Pause()
+	}
+	if p.ticket != nil {
+		p.ticket.Done(res != nil && (p.ticket.Lane() == admission.Read || res.Changes()))
+	}
+}
+
+// enterLease admits a call of the Lease service. The caller defers what it returns.
+func (g gate) enterLease(ctx context.Context, guard *Guard, lane admission.Lane) (leave func(err *error), _ error) {
+	c, _ := guard.who(ctx) // the handler reports a bad token
+	t, err := g.enter(ctx, admission.ForLease(clientOf(ctx, c.User), lane))
+	if err != nil {
+		return nil, toGRPC(err)
+	}
+	return func(err *error) { t.Done(*err == nil) }, nil
+}

@@ -1,0 +1,129 @@
+package proxy
+
+import (
+	"context"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+)
+
+const (
+	// maxReceiving is how many requests of one connection arrive side by side. A client interleaves
+	// its uploads, so without a limit all of them would be buffered before admission saw the first.
+	// The others hold at most a stream window each.
+	maxReceiving = 16
+	// stalledUploads is how long a request waits for its turn while no upload of its connection ends.
+	stalledUploads = time.Second
+)
+
+// connection is a client's address together with the state of its gRPC connection. Handlers find
+// it as the address of their peer.
+type connection struct {
+	net.Addr
+	id   uint64
+	host string
+
+	receiving chan struct{}
+	received  atomic.Uint64
+}
+
+// connectionOf returns nil for a call from within the process.
+func connectionOf(ctx context.Context) *connection {
+	if p, ok := peer.FromContext(ctx); ok {
+		c, _ := p.Addr.(*connection)
+		return c
+	}
+	return nil
+}
+
+// receive calls decode, which reads a request, when it is the request's turn.
+func (c *connection) receive(ctx context.Context, decode func(any) error, request any) error {
+	select {
+	case c.receiving <- struct{}{}:
+	default:
+		if hasTurn, err := c.awaitTurn(ctx); err != nil {
+			return err
+		} else if !hasTurn {
+			return decode(request)
+		}
+	}
+	err := decode(request)
+	c.received.Add(1)
+	<-c.receiving
+	return err
+}
+
+func (c *connection) awaitTurn(ctx context.Context) (hasTurn bool, err error) {
+	timer := time.NewTimer(stalledUploads)
+	defer timer.Stop()
+	for {
+		before := c.received.Load()
+		select {
+		case c.receiving <- struct{}{}:
+			return true, nil
+		case <-ctx.Done():
+			return false, status.FromContextError(ctx.Err()).Err()
+		case <-timer.C:
+			if c.received.Load() == before {
+				return false, nil
+			}
+			timer.Reset(stalledUploads)
+		}
+	}
+}
+
+// numbered gives each gRPC connection its state.
+type numbered struct {
+	credentials.TransportCredentials
+	last *atomic.Uint64
+}
+
+func (n numbered) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	conn, info, err := n.TransportCredentials.ServerHandshake(raw)
+	if err != nil {
+		return nil, nil, err
+	}
+	c := &connection{Addr: conn.RemoteAddr(), id: n.last.Add(1), receiving: make(chan struct{}, maxReceiving)}
+	if c.Addr == nil {
+		c.Addr = conn.LocalAddr()
+	}
+	if c.host, _, err = net.SplitHostPort(c.String()); err != nil {
+		c.host = c.Network()
+	}
+	return addressed{conn, c}, info, nil
+}
+
+func (n numbered) Clone() credentials.TransportCredentials { return n }
+
+type addressed struct {
+	net.Conn
+	state *connection
+}
+
+func (a addressed) RemoteAddr() net.Addr { return a.state }
+
+// inTurns registers services whose unary requests are received in turns.
+type inTurns struct{ grpc.ServiceRegistrar }
+
+func (r inTurns) RegisterService(desc *grpc.ServiceDesc, impl any) {
+	own := *desc
+	own.Methods = make([]grpc.MethodDesc, len(desc.Methods))
+	for i, m := range desc.Methods {
+		own.Methods[i] = grpc.MethodDesc{
+			MethodName: m.MethodName,
+			Handler: func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+				c := connectionOf(ctx)
+				if c == nil {
+					return m.Handler(srv, ctx, decode, interceptor)
+				}
+				return m.Handler(srv, ctx, func(request any) error { return c.receive(ctx, decode, request) }, interceptor)
+			},
+		}
+	}
+	r.ServiceRegistrar.RegisterService(&own, impl)
+}

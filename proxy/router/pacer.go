@@ -1,0 +1,34 @@
+package router
+
+import (
+	"context"
+
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+type pacerKey struct{}
+
+// WithPacer returns a context under which DoShared and RangeStream pace their reading. It is only
+// for requests that change nothing, because a write is evaluated under latches.
+func WithPacer(ctx context.Context, p mvcc.Pacer) context.Context {
+	return context.WithValue(ctx, pacerKey{}, p)
+}
+
+func pacerFrom(ctx context.Context) mvcc.Pacer {
+	p, _ := ctx.Value(pacerKey{}).(mvcc.Pacer)
+	return p
+}
+
+// Pacer implements mvcc.PacedHolder.
+func (s *Share) Pacer() mvcc.Pacer {
+	if s == nil {
+		return nil
+	}
+	return s.pacer
+}
+
+func pause(p mvcc.Pacer) {
+	if p != nil {
+		p.Pause()
+	}
+}

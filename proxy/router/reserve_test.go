@@ -1,0 +1,30 @@
+package router
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestModestResponsesPassHugeOnes(t *testing.T) {
+	const limit = 64 << 20
+	r := NewResponsesWithReserve(limit)
+	holder, waiter := r.NewShare(), r.NewShare()
+	if err := holder.HoldEncoded(limit); err != nil {
+		t.Fatal(err)
+	}
+	if err := waiter.HoldEncoded(limit); !errors.Is(err, errNoRoom) {
+		t.Fatalf("a second huge response: %v", err)
+	}
+	served := false
+	r.whenRoom(waiter, func() { served = true })
+
+	modest := 0
+	for ; modest < 100 && r.NewShare().HoldEncoded(1<<20) == nil; modest++ {
+	}
+	if held, _ := r.Held(); modest < 4 || held > limit+limit/8 {
+		t.Errorf("%d modest responses passed, and %d bytes are held", modest, held)
+	}
+	if holder.Release(); !served {
+		t.Error("modest responses starve a huge one")
+	}
+}
