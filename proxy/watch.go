@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/userlimit"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -26,6 +27,8 @@ type WatchConfig struct {
 	Current func(ctx context.Context, permit uint64) (revision, compacted int64, err error)
 	// Guard says who may watch what. nil: everybody everything.
 	Guard *Guard
+	// Limiter bounds the watchers of each user. May be nil.
+	Limiter *userlimit.Limiter
 	// Previous reads the version of a key at a revision, for prev_kv.
 	Previous watch.PreviousReader
 	// PreviousVersions reads many at once. nil: PreviousBatch does.
@@ -114,7 +117,7 @@ func (s *watchServer) receive(ctx context.Context, stream grpc.BidiStreamingServ
 		if !known(req) {
 			continue // an unknown or empty request is ignored (etcd/W1)
 		}
-		revision, compacted, denied, err := s.admit(ctx, req.GetCreateRequest())
+		revision, compacted, user, denied, err := s.admit(ctx, req.GetCreateRequest())
 		if err != nil {
 			return err
 		}
@@ -124,7 +127,7 @@ func (s *watchServer) receive(ctx context.Context, stream grpc.BidiStreamingServ
 			create := watch.CreateRequest{
 				Start: r.Key, End: r.RangeEnd, StartRevision: r.StartRevision, WatchID: r.WatchId,
 				PrevKV: r.PrevKv, Fragment: r.Fragment, Progress: r.ProgressNotify,
-				Current: revision, Compacted: compacted, Denied: denied,
+				Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(s.cfg.Limiter, user),
 			}
 			for _, f := range r.Filters {
 				switch f {
@@ -146,10 +149,10 @@ func (s *watchServer) receive(ctx context.Context, stream grpc.BidiStreamingServ
 // admit asks for the current revision, and says why the client may not watch what it
 // asks for; create is nil if it asks for something else. Permission is checked once, at
 // the creation (etcd/W6, etcd/W20).
-func (s *watchServer) admit(ctx context.Context, create *pb.WatchCreateRequest) (revision, compacted int64, denied string, err error) {
+func (s *watchServer) admit(ctx context.Context, create *pb.WatchCreateRequest) (revision, compacted int64, user, denied string, err error) {
 	if create == nil {
 		revision, compacted, err = s.cfg.Current(ctx, placementpb.Unchecked)
-		return revision, compacted, "", err
+		return revision, compacted, "", "", err
 	}
 	g := s.cfg.Guard
 	key := create.Key
@@ -167,7 +170,7 @@ func (s *watchServer) admit(ctx context.Context, create *pb.WatchCreateRequest) 
 		}
 		revision, compacted, err = s.cfg.Current(ctx, c.view.Permit())
 		if !g.again(ctx, &c, err) {
-			return revision, compacted, denied, err
+			return revision, compacted, c.User, denied, err
 		}
 	}
 }

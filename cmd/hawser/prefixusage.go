@@ -19,7 +19,8 @@ func (a *app) usageCommand() *cobra.Command {
 		Use:   "usage [PREFIX]",
 		Short: "Show keys and bytes by prefix",
 		Long: `Show the number of live keys and the approximate size of each prefix below PREFIX. Levels are
-separated by "/". Sizes are uncompressed, and include old versions until they are compacted.`,
+separated by "/". Sizes are uncompressed, and include old versions until they are compacted.
+The quotas that overlap PREFIX follow. They count only live keys and their current values.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if r.Limit == 0 {
@@ -44,6 +45,7 @@ type (
 		Entries       []usageEntryJSON `json:"entries"`
 		MissingRanges []uint64         `json:"missing_ranges"`
 		Servers       []serverJSON     `json:"servers"`
+		Quotas        []quotaJSON      `json:"quotas"`
 	}
 	usageEntryJSON struct {
 		Prefix       []byte `json:"prefix"`
@@ -73,6 +75,7 @@ func (a *app) usage(ctx context.Context, conn *connection, r *adminpb.UsageReque
 		return err
 	}
 	out := usageJSON{Revision: resp.Revision, MissingRanges: append([]uint64{}, resp.MissingRanges...), Servers: a.warnOfServers(resp.Servers)}
+	out.Quotas = quotasJSON(resp.Quotas)
 	var rows [][]string
 	cutOff := false
 	var add func(e *adminpb.UsageEntry, depth int)
@@ -96,6 +99,10 @@ func (a *app) usage(ctx context.Context, conn *connection, r *adminpb.UsageReque
 		err = writeJSON(a.stdout, out)
 	} else if err = writeTable(a.stdout, []string{"KEYS", "SIZE", "PREFIX"}, rows); err == nil && cutOff {
 		_, err = fmt.Fprintln(a.stdout, "The list is cut off. Name a longer prefix, or raise --limit.")
+	}
+	if format != outputJSON && err == nil && len(resp.Quotas) > 0 {
+		fmt.Fprintln(a.stdout)
+		err = writeQuotas(a.stdout, resp.Quotas)
 	}
 	if resp.Revision == 0 {
 		fmt.Fprintln(a.stderr, "Warning: the sequencer does not answer, so the counts may lack recent writes.")

@@ -50,6 +50,7 @@ func (c *Core) Applied(chunk rangepb.FeedChunk, events []mvcc.Event) {
 		c.measures.loads.of(chunk.RangeID).applied(len(events), bytes)
 	}
 	c.Statistics.Applied(chunk.RangeID, events)
+	c.Policy.Meter.Applied(chunk, events)
 	c.Watch.Applied(chunk, events)
 	c.Remote.Applied(chunk, events)
 	c.Materialiser.Kick()

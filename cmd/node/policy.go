@@ -1,24 +1,160 @@
 package node
 
 import (
+	"context"
+	"errors"
+	"math"
 	"sync/atomic"
+	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/userlimit"
+	"github.com/hawser-kv/hawser/space/prefixquota"
 )
 
-// policy is a server's copy of the quotas and limits.
+// policy is a server's copy of the quotas and limits, and the parts that enforce them. It
+// implements proxy.Policy.
 type policy struct {
+	Gate    *prefixquota.Gate
+	Limiter userlimit.Limiter
+	// Meter is nil on a standalone proxy.
+	Meter *prefixquota.Meter
+
+	front   *Frontend
 	current atomic.Pointer[placementpb.Policy]
 }
 
-func newPolicy(*Frontend) *policy { return &policy{} }
+func newPolicy(f *Frontend) *policy {
+	p := &policy{front: f}
+	p.Gate = prefixquota.NewGate(prefixquota.Cluster{
+		ClusterID: f.ClusterID, NodeID: f.NodeID,
+		Ranges: func(span rangepb.Span) (ranges []*rangepb.RangeDescriptor) {
+			if directory := f.Router.Directory(); directory != nil {
+				for _, piece := range directory.Pieces([]mvcc.Access{{Start: span.Start, End: span.End}}) {
+					ranges = append(ranges, directory.ByID(piece.RangeID))
+				}
+			}
+			return ranges
+		},
+		Query: func(ranges []*placementpb.RangeEpoch, done func(*placementpb.QueryAnswer, error)) func() {
+			return f.Client.Query(placementpb.Unchecked, ranges, done)
+		},
+		Call: func(node uint64, in *placementpb.MeasureSpansRequest, out *placementpb.MeasureSpansResponse, timeout time.Duration, done func(error)) func() {
+			return f.Keyspace.Ranges.Call(node, placementpb.Meter_MeasureSpans_FullMethodName, in, out, timeout, done)
+		},
+		Local: func(ctx context.Context, r *placementpb.MeasureSpansRequest) *placementpb.MeasureSpansResponse {
+			return p.Meter.Measure(ctx, r)
+		},
+		Silent: func(node uint64) bool { return f.Keyspace.Ranges.Silent(node) },
+	})
+	return p
+}
+
+// Start starts the background work.
+func (p *policy) Start(g *background.Group) {
+	p.Gate.Start(g, p.reports)
+	if p.Meter != nil {
+		p.Meter.Start(g)
+	}
+}
+
+// reports says whether this server exports the use of quotas: only the sequencer's node does.
+func (p *policy) reports() bool { return p.front.Meta.Leader() == p.front.NodeID }
 
 // Current returns the policy, which is immutable and may be nil.
 func (p *policy) Current() *placementpb.Policy { return p.current.Load() }
 
-// Cut takes the policy of a cut, if it has one.
+// Cut takes the next cut of the sequencer.
 func (p *policy) Cut(cut *placementpb.Cut) {
 	if cut.First || cut.Policy != nil {
 		p.current.Store(cut.Policy)
+		p.Limiter.Set(cut.Policy)
 	}
+	if p.Meter != nil {
+		p.Meter.Cut(cut)
+	}
+	p.Gate.Cut(cut)
+}
+
+// Admit implements proxy.Policy.
+func (p *policy) Admit(ctx context.Context, req *mvcc.Request) (done func(ambiguous bool), err error) {
+	ticket := p.Gate.Enter(req)
+	if ticket == nil {
+		return nil, nil
+	}
+	if !ticket.Admitted() {
+		if err := p.await(ctx, ticket); err != nil {
+			ticket.Done(false)
+			return nil, err
+		}
+	}
+	return ticket.Done, nil
+}
+
+func (p *policy) await(ctx context.Context, ticket *prefixquota.Ticket) error {
+	err := runTask(ctx, func(t *background.Task) error { return ticket.Wait(t, p.front.cfg.Router.RequestTimeout) })
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, prefixquota.ErrFull):
+		return router.ErrNoSpace
+	case ctx.Err() != nil:
+		return ctx.Err()
+	}
+	return router.ErrTimeout
+}
+
+// Quotas implements admin.Policy.
+func (p *policy) Quotas(ctx context.Context, prefix []byte) (quotas []*adminpb.Quota) {
+	background.Run(ctx, func(t *background.Task) {
+		for _, s := range p.Gate.Measure(t, prefix) {
+			quotas = append(quotas, &adminpb.Quota{
+				Prefix: s.Prefix, Bytes: s.Quota.Bytes, Keys: s.Quota.Keys, UsedBytes: s.Used.Bytes, UsedKeys: s.Used.Keys, Measured: s.Measured,
+			})
+		}
+	})
+	return quotas
+}
+
+// meteredData implements prefixquota.Data.
+type meteredData struct{ c *Core }
+
+func (d meteredData) Resolved(s *placementpb.QuotaSpan) (int64, bool) {
+	if !d.c.canMeasure(&adminpb.MeasurePiece{RangeId: s.RangeId, Epoch: s.Epoch, Start: s.Start, End: s.End}) {
+		return 0, false
+	}
+	return d.c.Ranges.Readers.Resolved(s.RangeId)
+}
+
+func (d meteredData) Replacements() int64 { return d.c.Ranges.Readers.Replacements() }
+
+func (d meteredData) ScanLive(start, end []byte, visit func(*mvccpb.KeyValue) bool) error {
+	view, err := d.c.MVCC.View(math.MaxInt64)
+	if err != nil {
+		return err
+	}
+	err = view.Scan(start, end, mvcc.ScanOptions{}, func(kv *mvccpb.KeyValue) (bool, error) { return visit(kv), nil })
+	return errors.Join(err, view.Close())
+}
+
+// meterServer implements placementpb.MeterServer.
+type meterServer struct {
+	placementpb.UnimplementedMeterServer
+	core *Core
+}
+
+func (s meterServer) MeasureSpans(ctx context.Context, r *placementpb.MeasureSpansRequest) (*placementpb.MeasureSpansResponse, error) {
+	if r.ClusterId != s.core.ClusterID {
+		return nil, status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", s.core.ClusterID, r.ClusterId)
+	}
+	return s.core.Policy.Meter.Measure(ctx, r), nil
 }

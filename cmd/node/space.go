@@ -6,6 +6,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/space/alarm"
+	"github.com/hawser-kv/hawser/space/prefixquota"
 	"github.com/hawser-kv/hawser/space/quota"
 	"github.com/hawser-kv/hawser/space/reclaim"
 )
@@ -22,6 +23,7 @@ func wireSpace(c *Core) {
 		Alarms: set, Logger: c.log,
 	})
 	c.Frontend.Alarms = &alarms{Set: set, quota: c.Quota}
+	c.Policy.Meter = prefixquota.NewMeter(meteredData{c})
 	c.copyFrontend()
 	c.reclaimer = reclaim.NewDisk(reclaim.Config{
 		Engine: c.engine, QuotaBytes: c.cfg.QuotaBytes,

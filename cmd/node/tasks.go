@@ -32,6 +32,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	c.Placement.Start(g)
 	c.expirer.Start(g)
 	c.Watch.StartTasks(g)
+	c.Policy.Start(g)
 	faulted := func(what string) func(error) {
 		return func(err error) {
 			if isDamage(err) {

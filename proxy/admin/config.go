@@ -37,6 +37,7 @@ type Config struct {
 	Placement      Placement
 	ClusterVersion ClusterVersion
 	Backups        Backups
+	Policy         Policy
 	Inspector      *inspect.Inspector
 	// NodeLoads returns the loads of the nodes that answer before ctx ends.
 	NodeLoads func(ctx context.Context) map[uint64]*placementpb.NodeLoad

@@ -14,6 +14,7 @@ import (
 type inspectService struct {
 	access    Access
 	inspector *inspect.Inspector
+	policy    Policy
 }
 
 // mayInspect returns the error for a caller who is not root, or a server without statistics.
@@ -32,7 +33,13 @@ func (s *inspectService) Usage(ctx context.Context, r *adminpb.UsageRequest) (*a
 	if err := s.mayInspect(ctx); err != nil {
 		return nil, err
 	}
-	return s.inspector.Usage(ctx, r)
+	quotas := make(chan []*adminpb.Quota, 1)
+	go func() { quotas <- measuredQuotas(ctx, s.policy, r.Prefix) }()
+	resp, err := s.inspector.Usage(ctx, r)
+	if measured := <-quotas; err == nil {
+		resp.Quotas = measured
+	}
+	return resp, err
 }
 
 // Top returns the busiest prefixes, keys and clients.

@@ -14,6 +14,7 @@ type Service struct {
 	*upgradeService
 	*checkService
 	*inspectService
+	*policyService
 	*backupService
 	unimplemented
 }
@@ -37,7 +38,8 @@ func New(cfg Config) *Service {
 		statusService:  &statusService{c, cfg.Alarms},
 		upgradeService: &upgradeService{c},
 		checkService:   &checkService{c},
-		inspectService: &inspectService{cfg.Access, cfg.Inspector},
+		inspectService: &inspectService{cfg.Access, cfg.Inspector, cfg.Policy},
+		policyService:  &policyService{&plannerService{c}, cfg.Policy},
 		backupService:  &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining},
 	}
 }

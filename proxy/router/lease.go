@@ -16,6 +16,8 @@ import (
 var (
 	// ErrLeaseExists: the id of the lease to grant is in use (etcd/L1).
 	ErrLeaseExists = errors.New("router: lease exists already")
+	// ErrTooManyLeases: the user has as many leases as the limit allows.
+	ErrTooManyLeases = fmt.Errorf("%w: the user's limit on leases is reached", ErrTooManyRequests)
 	// ErrNoLeases: this node serves no leases.
 	ErrNoLeases = errors.New("router: no leases here")
 )
@@ -37,7 +39,20 @@ func (r *Router) Leasing() Leasing { return Leasing{r} }
 // Grant grants a lease and returns the TTL that it has got (etcd/L1, etcd/L2).
 // ErrLeaseExists.
 func (l Leasing) Grant(ctx context.Context, id, ttl int64) (int64, error) {
+	return l.GrantTo(ctx, "", id, ttl)
+}
+
+// userLeases is a way to the sequencer that can say whose lease it asks for.
+type userLeases interface {
+	GrantUserLease(user string, lease, ttl int64, done func(*placementpb.LeaseAnswer, error)) (withdraw func())
+}
+
+// GrantTo is Grant for a lease that counts against a user's limit. ErrTooManyLeases.
+func (l Leasing) GrantTo(ctx context.Context, user string, id, ttl int64) (int64, error) {
 	a, err := l.ask(ctx, true, func(done func(*placementpb.LeaseAnswer, error)) func() {
+		if leases, ok := l.r.cfg.Leases.(userLeases); ok && user != "" {
+			return leases.GrantUserLease(user, id, ttl, done)
+		}
 		return l.r.cfg.Leases.GrantLease(id, ttl, done)
 	})
 	if err != nil {
@@ -112,6 +127,8 @@ func (l Leasing) ask(ctx context.Context, isWrite bool, send func(func(*placemen
 		return nil, ErrLeaseExists
 	case a.Reason == placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE:
 		return nil, ErrNoSpace
+	case a.Reason == placementpb.RefusalReason_REFUSAL_REASON_TOO_MANY_LEASES:
+		return nil, ErrTooManyLeases
 	}
 	return nil, fmt.Errorf("router: request about a lease refused: %s", a.Reason)
 }

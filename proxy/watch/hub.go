@@ -320,5 +320,8 @@ func (h *Hub) drop(w *watcher) {
 	}
 	h.leave(w)
 	h.watchers--
+	if w.release != nil {
+		w.release()
+	}
 	delete(w.stream.watchers, w.id)
 }

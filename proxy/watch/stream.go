@@ -15,6 +15,7 @@ import (
 const (
 	reasonEmptyRange  = "mvcc: watcher range is empty"
 	reasonDuplicateID = "mvcc: duplicate watch ID provided on the WatchStream"
+	reasonLimited     = "etcdserver: too many requests"
 	reasonNegative    = "etcdserver: mvcc: required revision has been compacted"
 )
 
@@ -109,6 +110,9 @@ type CreateRequest struct {
 	Current, Compacted int64
 	// Denied is why the client may not watch this, "" if it may.
 	Denied string
+	// Admit, unless nil, may reject a valid watcher. Otherwise release is called when it ends.
+	// Neither may block.
+	Admit func() (release func(), ok bool)
 }
 
 // Create makes a watcher, or queues the refusal (etcd/W2 to etcd/W9). The request may have
@@ -162,6 +166,13 @@ func (s *Stream) Create(r CreateRequest) {
 	}
 	if w.min == 0 {
 		w.min = r.Current + 1
+	}
+	if r.Admit != nil && w.min >= r.Compacted {
+		var ok bool
+		if w.release, ok = r.Admit(); !ok {
+			s.refuse(r.Current, reasonLimited)
+			return
+		}
 	}
 	s.push(&Response{WatchID: id, Revision: r.Current, Created: true}, true)
 	if w.min < r.Compacted {

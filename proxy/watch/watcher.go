@@ -16,6 +16,8 @@ type watcher struct {
 	id         int64
 	stream     *Stream
 	start, end []byte // end empty: to the end of the keyspace
+	// release is that of CreateRequest.Admit, or nil.
+	release func()
 
 	// compacted is the compacted revision when it was created. An event of that revision has
 	// no previous value, whether or not the node still holds one (etcd/W12).

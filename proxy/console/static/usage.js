@@ -26,7 +26,26 @@ function link(prefix, text) {
   return button;
 }
 
-export function showUsage({ root, revision, missingRanges, servers }) {
+// maxQuotas is how many quotas are listed, the fullest first.
+const maxQuotas = 100;
+
+function showQuotas(quotas) {
+  const share = (used, bound) => (bound === '0' ? 0 : used / bound);
+  const fullness = (q) => Math.max(share(q.usedBytes, q.bytes), share(q.usedKeys, q.keys));
+  const use = (format, q, used, bound) => format(q.measured ? used : null) + (bound === '0' ? '' : ` of ${format(bound)}`);
+  $('#quotas').hidden = quotas.length === 0;
+  notice('#quotas', quotas.length > maxQuotas ? `The ${maxQuotas} fullest of ${plural(quotas.length, 'quota')} are listed.` : '');
+  show($('#quotas .body'), quotas.length > 0 && table([
+    ['Prefix', (q) => el('span', 'key', keyText(atob(q.prefix)))],
+    ['Keys', (q) => use(count, q, q.usedKeys, q.keys), 'number'],
+    ['Size without history', (q) => use(size, q, q.usedBytes, q.bytes), 'number'],
+    ['Used', (q) => (q.measured ? `${Math.floor(100 * fullness(q))}%` : '–'), 'number'],
+    ['Share of the quota', (q) => bar(Math.min(fullness(q), 1))],
+  ], [...quotas].sort((a, b) => fullness(b) - fullness(a)).slice(0, maxQuotas)));
+}
+
+export function showUsage({ root, revision, missingRanges, servers, quotas }) {
+  showQuotas(quotas);
   notice('#usage', [
     root.omittedKeys !== '0' && `The list is cut off: ${plural(root.omittedKeys, 'key')} (${size(root.omittedBytes)}) not listed.`,
     missingRanges.length && `${plural(missingRanges.length, 'range')} did not answer, so the figures are too low.`,

@@ -1,0 +1,101 @@
+package admin
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// measureTimeout is how long a list waits for the use of its quotas, or for a quorum.
+const measureTimeout = 2 * time.Second
+
+// Policy is a server's copy of the quotas and limits.
+type Policy interface {
+	// Current returns them. The result is immutable, and may be nil.
+	Current() *placementpb.Policy
+	// Quotas returns those that overlap a prefix, with the use of all that it measures before ctx ends.
+	Quotas(ctx context.Context, prefix []byte) []*adminpb.Quota
+}
+
+var errNoPolicy = status.Error(codes.Unimplemented, "hawser: this server has no quotas or limits")
+
+// policyService changes and lists quotas and limits.
+type policyService struct {
+	planner *plannerService
+	policy  Policy
+}
+
+func (s *policyService) change(ctx context.Context, c *placementpb.PolicyChange) error {
+	if err := s.planner.access.CheckRoot(ctx); err != nil {
+		return err
+	}
+	if v := s.planner.clusterVersion; v != nil && v.Current() != 0 && v.Current() < placementpb.Version3 {
+		return status.Error(codes.FailedPrecondition, "hawser: quotas and limits need cluster version 3: upgrade every member, then run `hawser upgrade finish`")
+	}
+	_, err := s.planner.askPlanner(ctx, &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET_POLICY, Policy: c})
+	return err
+}
+
+// catchUp checks the caller. With a quorum, the server has every acknowledged change afterwards.
+func (s *policyService) catchUp(ctx context.Context) error {
+	if err := s.planner.access.CheckRoot(ctx); err != nil {
+		return err
+	}
+	if s.policy == nil {
+		return errNoPolicy
+	}
+	ctx, cancel := context.WithTimeout(ctx, measureTimeout/2)
+	defer cancel()
+	_, _ = s.planner.router.Confirm(ctx, placementpb.Unchecked) // without one, its copy is the best there is
+	return nil
+}
+
+// SetQuota sets, changes or removes the quota of a prefix.
+func (s *policyService) SetQuota(ctx context.Context, r *adminpb.SetQuotaRequest) (*adminpb.SetQuotaResponse, error) {
+	quota := &placementpb.PrefixQuota{Prefix: r.Prefix, Bytes: r.Bytes, Keys: r.Keys}
+	return &adminpb.SetQuotaResponse{}, s.change(ctx, &placementpb.PolicyChange{Subject: &placementpb.PolicyChange_Quota{Quota: quota}})
+}
+
+// ListQuotas returns quotas with their use.
+func (s *policyService) ListQuotas(ctx context.Context, r *adminpb.ListQuotasRequest) (*adminpb.ListQuotasResponse, error) {
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	return &adminpb.ListQuotasResponse{Quotas: measuredQuotas(ctx, s.policy, r.Prefix)}, nil
+}
+
+// measuredQuotas returns the quotas that overlap a prefix. policy may be nil.
+func measuredQuotas(ctx context.Context, policy Policy, prefix []byte) []*adminpb.Quota {
+	if policy == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
+	defer cancel()
+	return policy.Quotas(ctx, prefix)
+}
+
+// SetLimit sets, changes or removes the limits of a user.
+func (s *policyService) SetLimit(ctx context.Context, r *adminpb.SetLimitRequest) (*adminpb.SetLimitResponse, error) {
+	limit := &placementpb.UserLimit{}
+	if l := r.Limit; l != nil {
+		limit = &placementpb.UserLimit{User: l.User, RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases}
+	}
+	return &adminpb.SetLimitResponse{}, s.change(ctx, &placementpb.PolicyChange{Subject: &placementpb.PolicyChange_Limit{Limit: limit}})
+}
+
+// ListLimits returns the limits of all users.
+func (s *policyService) ListLimits(ctx context.Context, _ *adminpb.ListLimitsRequest) (*adminpb.ListLimitsResponse, error) {
+	if err := s.catchUp(ctx); err != nil {
+		return nil, err
+	}
+	resp := &adminpb.ListLimitsResponse{}
+	for _, l := range s.policy.Current().GetLimits() {
+		resp.Limits = append(resp.Limits, &adminpb.Limit{User: l.User, RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases})
+	}
+	return resp, nil
+}

@@ -1,0 +1,145 @@
+// Package userlimit enforces the limits of users on one server: requests and bytes per second, and
+// watchers. The sequencer enforces the limit on leases. The package reads no clock.
+package userlimit
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Kind names a limit.
+type Kind int
+
+// The kinds of limits.
+const (
+	Requests Kind = iota
+	Bytes
+	Watchers
+	Leases
+	// Kinds is their number.
+	Kinds
+)
+
+func (k Kind) String() string { return [...]string{"requests", "bytes", "watchers", "leases"}[k] }
+
+// Limiter has the state of all users. It is safe for concurrent use, and its zero value limits nobody.
+type Limiter struct {
+	// rates has the users with a rate limit. It is immutable, and nil without any.
+	rates    atomic.Pointer[map[string]*Rate]
+	policy   atomic.Pointer[placementpb.Policy]
+	rejected [Kinds]atomic.Uint64
+
+	mu sync.Mutex
+	// watchers counts those of all users, so that a new limit includes the existing ones.
+	watchers map[string]int64
+}
+
+// Set takes a policy, which may be nil. Calls must not overlap.
+func (l *Limiter) Set(p *placementpb.Policy) {
+	l.policy.Store(p)
+	rates := map[string]*Rate{}
+	for _, limit := range p.GetLimits() {
+		requests, bytes := float64(limit.GetRequestsPerSecond()), float64(limit.GetBytesPerSecond())
+		if old := l.Rate(limit.User); old != nil && old.requests.perSecond == requests && old.bytes.perSecond == bytes {
+			rates[limit.User] = old
+		} else if requests > 0 || bytes > 0 {
+			rates[limit.User] = &Rate{limiter: l, requests: bucket{perSecond: requests}, bytes: bucket{perSecond: bytes}}
+		}
+	}
+	if len(rates) == 0 {
+		l.rates.Store(nil)
+		return
+	}
+	l.rates.Store(&rates)
+}
+
+// LimitsRates reports whether any user has a rate limit.
+func (l *Limiter) LimitsRates() bool { return l.rates.Load() != nil }
+
+// Rate returns a user's rate limit, or nil.
+func (l *Limiter) Rate(user string) *Rate {
+	if rates := l.rates.Load(); rates != nil {
+		return (*rates)[user]
+	}
+	return nil
+}
+
+// CountRejection counts a request that a limit has rejected.
+func (l *Limiter) CountRejection(k Kind) { l.rejected[k].Add(1) }
+
+// Rejected returns how many requests a kind of limit has rejected.
+func (l *Limiter) Rejected(k Kind) uint64 { return l.rejected[k].Load() }
+
+// AddWatcher counts a watcher of a user, unless that would exceed the limit.
+func (l *Limiter) AddWatcher(user string) (remove func(), ok bool) {
+	limit := l.policy.Load().LimitOf(user).GetWatchers()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if limit > 0 && l.watchers[user] >= limit {
+		l.CountRejection(Watchers)
+		return nil, false
+	}
+	if l.watchers == nil {
+		l.watchers = map[string]int64{}
+	}
+	l.watchers[user]++
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.watchers[user]--; l.watchers[user] == 0 {
+			delete(l.watchers, user)
+		}
+	}, true
+}
+
+// Rate is the token buckets of one user. Each holds one second's worth.
+type Rate struct {
+	limiter *Limiter
+
+	mu              sync.Mutex
+	at              time.Time
+	requests, bytes bucket
+}
+
+// bucket has no limit if perSecond is 0.
+type bucket struct{ perSecond, spent float64 }
+
+func (r *Rate) advance(now time.Time) {
+	if elapsed := now.Sub(r.at).Seconds(); elapsed > 0 {
+		r.at = now
+		r.requests.spent = max(r.requests.spent-elapsed*r.requests.perSecond, 0)
+		r.bytes.spent = max(r.bytes.spent-elapsed*r.bytes.perSecond, 0)
+	}
+}
+
+// Admit charges a request of so many bytes, unless the user is over a limit. Its size does not
+// decide, so a request above the limit passes too, and later ones wait until it is paid off.
+func (r *Rate) Admit(now time.Time, bytes int) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch r.advance(now); {
+	case r.requests.perSecond > 0 && r.requests.spent+1 > r.requests.perSecond:
+		r.limiter.CountRejection(Requests)
+		return false
+	case r.bytes.perSecond > 0 && r.bytes.spent >= r.bytes.perSecond:
+		r.limiter.CountRejection(Bytes)
+		return false
+	}
+	r.requests.spent++
+	r.bytes.spent += float64(bytes)
+	return true
+}
+
+// CountsBytes reports whether sizes matter.
+func (r *Rate) CountsBytes() bool { return r.bytes.perSecond > 0 }
+
+// Charge counts the bytes of a response.
+func (r *Rate) Charge(now time.Time, bytes int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.advance(now)
+	r.bytes.spent += float64(bytes)
+}

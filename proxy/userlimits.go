@@ -1,0 +1,102 @@
+package proxy
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/userlimit"
+)
+
+// userRates applies the users' rate limits to calls.
+type userRates struct {
+	limiter *userlimit.Limiter
+	guard   *Guard
+}
+
+// rateLimited reports whether a method counts against a rate limit. Administration does not, so
+// that a limit can always be lifted, nor do keep-alives and health checks. Watchers count when
+// they are created.
+func rateLimited(method string) bool {
+	if method == pb.Lease_LeaseKeepAlive_FullMethodName {
+		return false
+	}
+	service, _, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
+	switch service {
+	case "etcdserverpb.KV", "etcdserverpb.Lease", "v3lockpb.Lock", "v3electionpb.Election":
+		return true
+	}
+	return false
+}
+
+// of returns the caller's rate limit, or nil. The handler rejects a token that is invalid.
+func (u userRates) of(ctx context.Context, method string) *userlimit.Rate {
+	if !u.limiter.LimitsRates() || !rateLimited(method) {
+		return nil
+	}
+	c, _ := u.guard.who(ctx)
+	return u.limiter.Rate(c.User)
+}
+
+func chargedSize(r *userlimit.Rate, message any) int {
+	if m, ok := message.(proto.Message); ok && r.CountsBytes() {
+		return proto.Size(m)
+	}
+	return 0
+}
+
+func (u userRates) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	rate := u.of(ctx, info.FullMethod)
+	if rate == nil {
+		return handler(ctx, req)
+	}
+	if !rate.Admit(time.Now(), chargedSize(rate, req)) {
+		return nil, toGRPC(router.ErrTooManyRequests)
+	}
+	resp, err := handler(ctx, req)
+	if err == nil {
+		rate.Charge(time.Now(), chargedSize(rate, resp))
+	}
+	return resp, err
+}
+
+func (u userRates) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+	rate := u.of(ss.Context(), info.FullMethod)
+	if rate == nil {
+		return handler(srv, ss)
+	}
+	if !rate.Admit(time.Now(), 0) {
+		return toGRPC(router.ErrTooManyRequests)
+	}
+	return handler(srv, chargedStream{ss, rate})
+}
+
+// chargedStream charges a user for the responses of a stream.
+type chargedStream struct {
+	grpc.ServerStream
+	rate *userlimit.Rate
+}
+
+func (s chargedStream) SendMsg(m any) error {
+	s.rate.Charge(time.Now(), chargedSize(s.rate, m))
+	return s.ServerStream.SendMsg(m)
+}
+
+// watcherLimit returns the function by which a watcher asks for a place among those of its user, or
+// nil if there is no user.
+func watcherLimit(l *userlimit.Limiter, user string) func() (release func(), ok bool) {
+	if l == nil || user == "" {
+		return nil
+	}
+	return func() (func(), bool) {
+		if rate := l.Rate(user); rate != nil && !rate.Admit(time.Now(), 0) {
+			return nil, false
+		}
+		return l.AddWatcher(user)
+	}
+}

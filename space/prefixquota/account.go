@@ -1,0 +1,159 @@
+package prefixquota
+
+import (
+	"slices"
+	"sync"
+)
+
+// Share divides a quota. One share is the most that a server admits without a new measurement, and
+// also the reserve above the quota for updates of existing keys.
+const Share = 16
+
+// account is one server's view of one quota. It is a state machine behind a lock.
+type account struct {
+	prefix []byte
+
+	mu sync.Mutex
+	// quota is zero once it is removed.
+	quota Amount
+	// admitted sums the charges of all admitted requests, and ended of those that have finished.
+	admitted, ended Amount
+	// used is at least what the prefix held after basis began. basis.number is 0 without any.
+	used  Amount
+	basis measurement
+	// begun counts the measurements.
+	begun uint64
+	// exact is the result of the measurement numbered exactNumber, the newest exact one.
+	exact       Amount
+	exactNumber uint64
+	// waiting are in order of arrival. blocked says that a measurement has left some waiting.
+	waiting []*waiter
+	blocked bool
+	// refreshing is set while a task measures for this account, and low while it has a reason to.
+	refreshing, low bool
+	rejected        uint64
+}
+
+// measurement is the state of an account when a measurement began.
+type measurement struct {
+	number uint64
+	ended  Amount
+	exact  bool
+}
+
+// waiter is a request that needs a newer measurement.
+type waiter struct {
+	charge Amount
+	// after is the number of measurements that began before it arrived.
+	after uint64
+	// decide is called once, under the account's lock.
+	decide func(admitted bool)
+}
+
+// unmeasured is what this server has admitted that used may lack.
+func (a *account) unmeasured() Amount { return a.admitted.minus(a.basis.ended) }
+
+// ceiling is how far a request may fill the prefix.
+func (a *account) ceiling(c Amount) Amount {
+	if c.Keys == 0 {
+		return Amount{Bytes: a.quota.Bytes + a.quota.Bytes/Share}
+	}
+	return a.quota
+}
+
+// within compares an amount with bounds, of which 0 is none.
+func within(n, bounds Amount) bool {
+	return (bounds.Bytes == 0 || n.Bytes <= bounds.Bytes) && (bounds.Keys == 0 || n.Keys <= bounds.Keys)
+}
+
+// covers reports whether the last measurement allows for so much that it has not seen.
+func (a *account) covers(unmeasured, ceiling Amount) bool {
+	return within(Amount{unmeasured.Bytes * Share, unmeasured.Keys * Share}, a.quota) && within(a.used.plus(unmeasured), ceiling)
+}
+
+// take admits a request if the last measurement allows it. One that is larger than a share must be
+// the only unmeasured one.
+func (a *account) take(c Amount) bool {
+	before, ceiling := a.unmeasured(), a.ceiling(c)
+	after := before.plus(c)
+	alone := before == Amount{} && within(a.used.plus(c), ceiling)
+	if a.quota != (Amount{}) && (a.basis.number == 0 || !alone && !a.covers(after, ceiling)) {
+		return false
+	}
+	a.admitted = a.admitted.plus(c)
+	a.low = a.low || !a.covers(after.plus(after), ceiling)
+	return true
+}
+
+// claimRefresh reports whether the caller must start the task that measures for the account.
+func (a *account) claimRefresh() bool {
+	if a.refreshing || !a.wantsRefresh() {
+		return false
+	}
+	a.refreshing = true
+	return true
+}
+
+func (a *account) wantsRefresh() bool { return a.quota != Amount{} && (a.low || len(a.waiting) > 0) }
+
+// begin starts a measurement. It is exact if an overestimate could hold requests back.
+func (a *account) begin(exact bool) measurement {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	share := Amount{a.quota.Bytes / Share, a.quota.Keys / Share}
+	a.begun, a.low = a.begun+1, false
+	exact = exact || !within(a.used.plus(a.unmeasured()).plus(share), a.quota) || slices.ContainsFunc(a.waiting, a.exceeds)
+	return measurement{a.begun, a.ended, exact}
+}
+
+// measured takes the result of a measurement, and decides the requests that waited for it.
+func (a *account) measured(m measurement, used Amount) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if m.exact && m.number > a.exactNumber {
+		a.exact, a.exactNumber = used, m.number
+	}
+	if m.number > a.basis.number {
+		a.used, a.basis = used, m
+		a.settle()
+	}
+}
+
+// exceeds reports whether the last measurement alone leaves too little for a request.
+func (a *account) exceeds(w *waiter) bool { return !within(a.used.plus(w.charge), a.ceiling(w.charge)) }
+
+// settle admits the waiting requests in order. It rejects one only on an exact measurement that
+// began after it arrived, so every delete that its client has seen is counted.
+func (a *account) settle() {
+	a.blocked = false
+	a.waiting = slices.DeleteFunc(a.waiting, func(w *waiter) bool {
+		switch full := a.exceeds(w); {
+		case full && a.basis.exact && a.basis.number > w.after:
+			a.rejected++
+			w.decide(false)
+		case !a.blocked && a.take(w.charge):
+			w.decide(true)
+		default:
+			// One that is about to be rejected holds nobody up.
+			a.blocked = a.blocked || !full || !a.basis.exact
+			return false
+		}
+		return true
+	})
+}
+
+// end says that an admitted request has finished, so that later measurements include it.
+func (a *account) end(c Amount) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.ended = a.ended.plus(c)
+}
+
+func (a *account) setQuota(quota Amount) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if quota != a.quota {
+		a.quota = quota
+		a.settle()
+	}
+}

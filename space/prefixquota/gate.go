@@ -1,0 +1,287 @@
+// Package prefixquota enforces the quotas of prefixes. See DESIGN.md.
+//
+// A [Gate] admits puts on the server where they enter, against the last measurement of their
+// prefix. A [Meter] measures on the members that have the replicas.
+package prefixquota
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// ErrFull rejects a request whose puts do not fit into a quota.
+var ErrFull = errors.New("the quota of a prefix is used up")
+
+const (
+	// sweepInterval separates the measurements of all quotas, which show other servers' writes.
+	sweepInterval = time.Second
+	// reportInterval separates the exact sweeps for metrics, unless they would take more than one
+	// part in reportShare of the time.
+	reportInterval, reportShare = 15 * time.Second, 20
+	// The pause after a measurement for one account is as long as it took, within these bounds.
+	minPause, maxPause = time.Millisecond, 250 * time.Millisecond
+	// ambiguousFor is how long a request with an ambiguous result is taken to be in flight.
+	ambiguousFor = 2 * time.Second
+)
+
+// Gate admits the puts of one server's clients. It is safe for concurrent use.
+type Gate struct {
+	cluster Cluster
+	table   atomic.Pointer[table]
+	// revision is that of the last cut.
+	revision atomic.Int64
+	group    atomic.Pointer[background.Group]
+	changed  background.Signal
+}
+
+// table has an account for each quota of a policy. It is immutable, and nil without quotas.
+type table struct {
+	policy   *placementpb.Policy
+	accounts []*account
+}
+
+// NewGate returns a gate without quotas.
+func NewGate(cluster Cluster) *Gate { return &Gate{cluster: cluster} }
+
+// Cut takes the cuts of the sequencer, one at a time.
+func (g *Gate) Cut(cut *placementpb.Cut) {
+	g.revision.Store(cut.Revision)
+	if !cut.First && cut.Policy == nil {
+		return
+	}
+	var old table
+	if t := g.table.Load(); t != nil {
+		old = *t
+	}
+	var next *table
+	if len(cut.Policy.GetQuotas()) > 0 {
+		next = &table{policy: cut.Policy}
+	}
+	for _, q := range cut.Policy.GetQuotas() {
+		var a *account
+		if at, found := old.policy.FindQuota(q.Prefix); found {
+			a = old.accounts[at]
+		} else {
+			a = &account{prefix: q.Prefix}
+		}
+		a.setQuota(Amount{q.GetBytes(), q.GetKeys()})
+		next.accounts = append(next.accounts, a)
+	}
+	g.table.Store(next)
+	for _, a := range old.accounts {
+		if _, found := cut.Policy.FindQuota(a.prefix); !found {
+			a.setQuota(Amount{})
+		}
+	}
+	g.changed.Notify()
+}
+
+// Ticket is a request on its way through the gate.
+type Ticket struct {
+	gate    *Gate
+	table   *table
+	charges []charge
+	// taken is how many of the charges are admitted. Their order rules out a deadlock.
+	taken int
+}
+
+// Enter returns nil for a request that no quota concerns. Otherwise the caller calls Wait unless
+// the ticket is Admitted, and in any case Done. Enter does not wait.
+func (g *Gate) Enter(req *mvcc.Request) *Ticket {
+	t := g.table.Load()
+	if t == nil {
+		return nil
+	}
+	charges := chargesOf(nil, t.policy, req)
+	if len(charges) == 0 {
+		return nil
+	}
+	k := &Ticket{gate: g, table: t, charges: charges}
+	for !k.Admitted() && k.take(nil) {
+		k.taken++
+	}
+	return k
+}
+
+// Admitted reports whether the request may run.
+func (k *Ticket) Admitted() bool { return k.taken == len(k.charges) }
+
+// take tries to admit the next charge. If that fails, it queues w, unless that is nil.
+func (k *Ticket) take(w *waiter) bool {
+	c := k.charges[k.taken]
+	a := k.table.accounts[c.quota]
+	a.mu.Lock()
+	ok := (!a.blocked || len(a.waiting) == 0) && a.take(c.Amount)
+	if !ok && w != nil {
+		w.charge, w.after = c.Amount, a.begun
+		a.waiting = append(a.waiting, w)
+	}
+	group := k.gate.group.Load()
+	refresh := group != nil && a.claimRefresh()
+	a.mu.Unlock()
+	if refresh {
+		group.Go(func(t *background.Task) { k.gate.refresh(t, a) })
+	}
+	return ok
+}
+
+// Wait returns nil once the request is admitted, ErrFull, or an error of background.Await.
+func (k *Ticket) Wait(t *background.Task, timeout time.Duration) error {
+	for left := t.Countdown(timeout); !k.Admitted(); k.taken++ {
+		c := k.charges[k.taken]
+		a := k.table.accounts[c.quota]
+		admitted, err := background.Await(t, left(), func(done func(bool, error)) func() {
+			took := false // under the account's lock
+			w := &waiter{decide: func(ok bool) { took = ok; done(ok, nil) }}
+			if k.take(w) {
+				done(true, nil)
+			}
+			return func() {
+				a.mu.Lock()
+				defer a.mu.Unlock()
+				if a.waiting = slices.DeleteFunc(a.waiting, func(o *waiter) bool { return o == w }); took {
+					a.ended = a.ended.plus(c.Amount)
+				}
+			}
+		})
+		if err != nil {
+			return err
+		}
+		if !admitted {
+			return ErrFull
+		}
+	}
+	return nil
+}
+
+// Done says that the request has finished, or was not run. ambiguous says that it may still be
+// applied.
+func (k *Ticket) Done(ambiguous bool) {
+	if group := k.gate.group.Load(); ambiguous && group != nil {
+		group.After(ambiguousFor, func() { k.Done(false) })
+		return
+	}
+	for _, c := range k.charges[:k.taken] {
+		k.table.accounts[c.quota].end(c.Amount)
+	}
+}
+
+// refresh measures for one account while it has a reason to. Each has its own task, so that a large
+// or unavailable prefix delays no other.
+func (g *Gate) refresh(t *background.Task, a *account) {
+	backoff := minPause
+	for again := true; again; {
+		began := t.Now()
+		g.measure(t, []*account{a}, false)
+		if !t.Sleep(min(max(t.Now().Sub(began), backoff), maxPause)) {
+			return
+		}
+		a.mu.Lock()
+		if backoff = min(2*backoff, maxPause); len(a.waiting) == 0 || a.waiting[0].after+2 > a.begun {
+			backoff = minPause // the queue moves
+		}
+		again = a.wantsRefresh()
+		a.refreshing = again
+		a.mu.Unlock()
+	}
+}
+
+// measure measures accounts together. The result is nil for those that could not be measured.
+func (g *Gate) measure(t *background.Task, accounts []*account, exact bool) []*Amount {
+	targets, begun := make([]target, len(accounts)), make([]measurement, len(accounts))
+	for i, a := range accounts {
+		begun[i] = a.begin(exact)
+		targets[i] = target{a.prefix, begun[i].exact}
+	}
+	results := g.cluster.survey(t, targets)
+	for i, used := range results {
+		if used != nil {
+			accounts[i].measured(begun[i], *used)
+		}
+	}
+	return results
+}
+
+// Start starts the task that measures all quotas. reports says whether this server exports their use.
+func (g *Gate) Start(group *background.Group, reports func() bool) {
+	g.group.Store(group)
+	group.Go(func(t *background.Task) {
+		var swept *table
+		var sweptAt, reportedAt int64
+		var nextReport time.Time
+		for pause := time.Duration(0); t.Wait(&g.changed, pause); {
+			current, revision, began := g.table.Load(), g.revision.Load(), t.Now()
+			if pause = sweepInterval; current == nil {
+				pause = background.Forever
+				continue
+			}
+			exact := reports() && (current != swept || revision != reportedAt && !began.Before(nextReport))
+			if current == swept && revision == sweptAt && !exact {
+				continue
+			}
+			if swept, sweptAt = current, revision; slices.Contains(g.measure(t, current.accounts, exact), nil) {
+				sweptAt = 0
+			}
+			took := t.Now().Sub(began)
+			if exact {
+				reportedAt, nextReport = sweptAt, began.Add(max(reportInterval, reportShare*took))
+			}
+			// Many changes in a row cause few sweeps.
+			t.Sleep(min(4*took, reportInterval))
+		}
+	})
+}
+
+// Status is a quota with its use.
+type Status struct {
+	Prefix      []byte
+	Quota, Used Amount
+	// Measured is false if Used is unknown.
+	Measured bool
+	// Rejected counts the requests that this server has rejected.
+	Rejected uint64
+}
+
+// overlapping returns the accounts whose prefixes overlap a prefix.
+func (g *Gate) overlapping(prefix []byte) []*account {
+	t := g.table.Load()
+	if t == nil {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(t.accounts), func(a *account) bool {
+		return !bytes.HasPrefix(a.prefix, prefix) && !bytes.HasPrefix(prefix, a.prefix)
+	})
+}
+
+func statusOf(accounts []*account) []Status {
+	all := make([]Status, len(accounts))
+	for i, a := range accounts {
+		a.mu.Lock()
+		all[i] = Status{Prefix: a.prefix, Quota: a.quota, Used: a.exact, Measured: a.exactNumber > 0, Rejected: a.rejected}
+		a.mu.Unlock()
+	}
+	return all
+}
+
+// Known returns all quotas, with their use as of the last exact measurement.
+func (g *Gate) Known() []Status { return statusOf(g.overlapping(nil)) }
+
+// Measure returns the quotas that overlap a prefix, with their current use. If the task stops
+// first, some are not Measured.
+func (g *Gate) Measure(t *background.Task, prefix []byte) []Status {
+	accounts := g.overlapping(prefix)
+	all := statusOf(accounts)
+	for i, used := range g.measure(t, accounts, true) {
+		if all[i].Used, all[i].Measured = (Amount{}), used != nil; used != nil {
+			all[i].Used = *used
+		}
+	}
+	return all
+}
