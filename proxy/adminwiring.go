@@ -22,7 +22,7 @@ func (s *Server) newAdmin() *admin.Service {
 		ClusterID: c.ClusterID, MemberID: c.MemberID, Version: c.Version, RequestTimeout: c.RequestTimeout, Draining: s.draining,
 		Access: adminAccess{c.Guard}, Router: c.Router, Replicas: c.Replicas, Members: adminMembers{c.Members, c.Guard, c.RequestTimeout},
 		Leader: c.Meta.Leader, Alarms: c.warnings().on, Placement: c.Placement, ClusterVersion: c.ClusterVersion,
-		Inspector: c.Inspector, NodeLoads: c.NodeLoads, TransferLeader: c.TransferLeader, Diagnose: c.Diagnose,
+		Policy: c.Policy, Inspector: c.Inspector, NodeLoads: c.NodeLoads, TransferLeader: c.TransferLeader, Diagnose: c.Diagnose,
 	}
 	if storage, ok := c.Storage.(BackupStorage); ok {
 		cfg.Backups = backups{storage, s.cfg.Admission}

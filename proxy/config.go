@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
 
 // The versions that clients see: digits and dots only, for they parse them
@@ -180,6 +181,9 @@ type Config struct {
 	Awaited func() string
 	// Inspector samples the clients' traffic, and answers for usage and top. May be nil.
 	Inspector *inspect.Inspector
+	// Policy enforces the quotas of prefixes, and Limiter the limits of users. Both may be nil.
+	Policy  Policy
+	Limiter *userlimit.Limiter
 	// NodeLoads asks all nodes how busy they are, and returns what those say that answer
 	// before ctx ends, by id. nil: none is asked.
 	NodeLoads func(ctx context.Context) map[uint64]*placementpb.NodeLoad
@@ -248,6 +252,7 @@ const grpcOverheadBytes = 512 * 1024
 
 // EnsureDefaults fills what is zero.
 func (c *Config) EnsureDefaults() {
+	setDefault(&c.Limiter, &userlimit.Limiter{})
 	setDefault(&c.MaxRequestBytes, 1536*1024)
 	setDefault(&c.MaxTxnOps, mvcc.DefaultMaxTxnOps)
 	setDefault(&c.MaxConcurrentStreams, 16_384)

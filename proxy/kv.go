@@ -31,6 +31,8 @@ type kvServer struct {
 	sampler *traffic.Sampler
 	// readiness may be nil.
 	readiness Readiness
+	// policy may be nil.
+	policy Policy
 
 	limits          mvcc.Limits
 	maxRequestBytes int
@@ -232,6 +234,14 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 			return nil, nil, toGRPC(errRequestTooLarge)
 		}
 	}
+	leaveQuotas, err := s.enterQuotas(ctx, &c, req)
+	if err != nil {
+		return nil, nil, toGRPC(err)
+	}
+	ambiguous := false
+	if leaveQuotas != nil {
+		defer func() { leaveQuotas(ambiguous) }()
+	}
 	ctx, pass, err := s.gate.enterKeys(ctx, c.User, req)
 	if err != nil {
 		return nil, nil, toGRPC(err)
@@ -245,6 +255,7 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 	}
 	res, share, err := s.run(ctx, c, req)
 	if err != nil {
+		ambiguous = isFailedProposal(err) || ctx.Err() != nil
 		if isFailedProposal(err) && !req.IsReadOnly() {
 			s.metrics.proposalsFailed.Inc()
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
 
 // maxLeaseTTL is the largest TTL that can be asked for, in seconds (etcd/L2).
@@ -27,6 +28,7 @@ type leaseServer struct {
 	renewals renewals
 	gate     gate
 	guard    *Guard
+	limiter  *userlimit.Limiter
 	fallback Fallback
 	hdr      *header
 	warnings *warnings
@@ -48,7 +50,8 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	case r.TTL > maxLeaseTTL:
 		return nil, toGRPC(errLeaseTTLTooLarge)
 	}
-	if _, err := s.guard.authenticated(ctx); err != nil {
+	c, err := s.guard.authenticated(ctx)
+	if err != nil {
 		return nil, toGRPC(err)
 	}
 	id, chosen := r.ID, r.ID == 0
@@ -56,11 +59,14 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 		for chosen && id == 0 {
 			id = rand.Int64()
 		}
-		ttl, err := s.leases.Grant(ctx, id, r.TTL)
+		ttl, err := s.leases.GrantTo(ctx, c.User, id, r.TTL)
 		switch {
 		case chosen && errors.Is(err, router.ErrLeaseExists):
 			id = 0
 			continue
+		case errors.Is(err, router.ErrTooManyLeases):
+			s.limiter.CountRejection(userlimit.Leases)
+			return nil, toGRPC(err)
 		case err != nil:
 			s.countFailed(err)
 			return nil, toGRPC(err)

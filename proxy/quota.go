@@ -5,7 +5,6 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admin"
-	"github.com/hawser-kv/hawser/proxy/router"
 )
 
 // QuotaCharge reports whether a request is subject to the quota and to NOSPACE, and how many bytes
@@ -25,18 +24,22 @@ type Policy interface {
 	Admit(ctx context.Context, req *mvcc.Request) (done func(ambiguous bool), err error)
 }
 
-// withinQuotas runs an authorized request if it fits into the quotas of its prefixes. policy may be nil.
-func withinQuotas(ctx context.Context, policy Policy, r *router.Router, req *mvcc.Request) (*mvcc.Result, *router.Share, error) {
-	if policy == nil {
-		return r.DoShared(ctx, req)
+// enterQuotas admits a write to the quotas of its prefixes. It comes before admission, so that a
+// write that waits here holds nothing that other prefixes need. A caller without permission
+// neither spends a quota nor learns of it.
+func (s *kvServer) enterQuotas(ctx context.Context, c *caller, req *mvcc.Request) (done func(ambiguous bool), err error) {
+	if s.policy == nil || len(s.policy.Current().GetQuotas()) == 0 || !putsSomething(req) {
+		return nil, nil
 	}
-	done, err := policy.Admit(ctx, req)
-	if err != nil {
-		return nil, nil, err
+	for {
+		if err = s.guard.allow(c, req, false); err == nil {
+			return s.policy.Admit(ctx, req)
+		}
+		if !s.outdated(ctx, c) {
+			return nil, err
+		}
+		if *c, err = s.guard.who(ctx); err != nil {
+			return nil, err
+		}
 	}
-	res, share, err := r.DoShared(ctx, req)
-	if done != nil {
-		done(isFailedProposal(err) || err != nil && ctx.Err() != nil)
-	}
-	return res, share, err
 }

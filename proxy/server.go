@@ -105,10 +105,12 @@ func NewServer(cfg Config) (*Server, error) {
 	s.metrics.registry.MustRegister(admissionCollector{cfg.Admission})
 
 	around := newCalls(s.metrics, cfg.Meta, cfg.Members, cfg.SlowRequest, cfg.Logger)
+	rates := userRates{cfg.Limiter, cfg.Guard}
 	calls := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(newCountingCodec(s.metrics, cfg.Router.Responses())),
 		grpc.UnaryInterceptor(around.unaryInterceptor),
 		grpc.StreamInterceptor(around.streamInterceptor),
+		grpc.ChainUnaryInterceptor(rates.unary), grpc.ChainStreamInterceptor(rates.stream),
 		grpc.MaxRecvMsgSize(cfg.MaxRequestBytes + grpcOverheadBytes),
 		grpc.MaxSendMsgSize(maxSendBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
@@ -158,9 +160,9 @@ func (s *Server) register() (*etcdServices, error) {
 	kv := &kvServer{
 		router: c.Router, gate: gate{c.Admission}, guard: c.Guard, hdr: hdr, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
 		limits: mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
-		logID: c.MemberID<<48 | 1, sampler: c.sampler(), readiness: c.Readiness,
+		logID: c.MemberID<<48 | 1, sampler: c.sampler(), readiness: c.Readiness, policy: c.Policy,
 	}
-	lease := &leaseServer{gate: gate{c.Admission}, fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
+	lease := &leaseServer{limiter: c.Limiter, gate: gate{c.Admission}, fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
 	s.admin = s.newAdmin()
 	adminpb.RegisterAdminServer(s.grpc, s.admin)
 	s.health = health.NewServer()

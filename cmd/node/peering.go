@@ -167,6 +167,7 @@ func (p *peering) begin(ctx context.Context) error {
 	c.Statistics.inspector.Register(p.server)
 	adminpb.RegisterDiagnosticsServer(p.server, diagnosticsServer{n: p.n})
 	placementpb.RegisterNodesServer(p.server, nodesServer{core: c})
+	placementpb.RegisterMeterServer(p.server, meterServer{core: c})
 	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c})
 	placementremote.NewServer(placementremote.ServerConfig{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Logger: p.n.log,

@@ -107,6 +107,8 @@ func (p *policy) await(ctx context.Context, ticket *prefixquota.Ticket) error {
 		return nil
 	case errors.Is(err, prefixquota.ErrFull):
 		return router.ErrNoSpace
+	case errors.Is(err, prefixquota.ErrBusy):
+		return router.ErrTooManyRequests
 	case ctx.Err() != nil:
 		return ctx.Err()
 	}

@@ -49,5 +49,6 @@ func StartProxyTasks(g *background.Group, f *Frontend, cluster *discovery.Cluste
 	g.Every(f.cfg.Store.TickInterval, func(*background.Task) { f.Keyspace.Tick(f.cfg.ElectionTicks) })
 	cluster.Start(g, f.Members.View, f.Meta.Leader, fail)
 	f.Members.Start(g, fail)
+	f.Policy.Start(g)
 	f.watchdog().Start(g)
 }

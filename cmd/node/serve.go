@@ -53,9 +53,10 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		Guard: n.guard, Passwords: n.passwords,
 		ClusterID: c.ClusterID, MemberID: c.NodeID, Members: c.Members,
 		Version: version.Get().Version, ClusterVersion: &c.Version,
+		Policy: c.Policy, Limiter: &c.Policy.Limiter,
 		Router: c.Router, Admission: c.Keyspace.Admission,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
-			Service: c.Watch, Current: c.currentOrLocal, Guard: n.guard,
+			Service: c.Watch, Current: c.currentOrLocal, Guard: n.guard, Limiter: &c.Policy.Limiter,
 			Previous:         c.Keyspace.History.Previous,
 			PreviousVersions: c.Keyspace.History.PreviousVersions,
 			FillHeader:       proxy.FillHeader(c.ClusterID, c.NodeID, &c.Meta),
@@ -91,6 +92,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		return err
 	}
 	n.server = server
+	n.metrics.Registry().MustRegister(policyCollector{c.Policy})
 	clients := server.Serve
 	if len(n.webListeners) > 0 {
 		clients = server.ServeGRPC

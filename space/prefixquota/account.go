@@ -46,8 +46,8 @@ type waiter struct {
 	charge Amount
 	// after is the number of measurements that began before it arrived.
 	after uint64
-	// decide is called once, under the account's lock.
-	decide func(admitted bool)
+	// decide is called once, under the account's lock, with nil if the request is admitted.
+	decide func(error)
 }
 
 // unmeasured is what this server has admitted that used may lack.
@@ -130,9 +130,9 @@ func (a *account) settle() {
 		switch full := a.exceeds(w); {
 		case full && a.basis.exact && a.basis.number > w.after:
 			a.rejected++
-			w.decide(false)
+			w.decide(ErrFull)
 		case !a.blocked && a.take(w.charge):
-			w.decide(true)
+			w.decide(nil)
 		default:
 			// One that is about to be rejected holds nobody up.
 			a.blocked = a.blocked || !full || !a.basis.exact

@@ -16,8 +16,12 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// ErrFull rejects a request whose puts do not fit into a quota.
-var ErrFull = errors.New("the quota of a prefix is used up")
+var (
+	// ErrFull rejects a request whose puts do not fit into a quota.
+	ErrFull = errors.New("the quota of a prefix is used up")
+	// ErrBusy rejects a request that would have to wait behind too many others.
+	ErrBusy = errors.New("too many requests wait for the measurement of a prefix")
+)
 
 const (
 	// sweepInterval separates the measurements of all quotas, which show other servers' writes.
@@ -27,6 +31,8 @@ const (
 	reportInterval, reportShare = 15 * time.Second, 20
 	// The pause after a measurement for one account is as long as it took, within these bounds.
 	minPause, maxPause = time.Millisecond, 250 * time.Millisecond
+	// maxWaiting and maxWaitingBytes bound the queue of one account.
+	maxWaiting, maxWaitingBytes = 4096, 64 << 20
 	// ambiguousFor is how long a request with an ambiguous result is taken to be in flight.
 	ambiguousFor = 2 * time.Second
 )
@@ -119,7 +125,11 @@ func (k *Ticket) take(w *waiter) bool {
 	a := k.table.accounts[c.quota]
 	a.mu.Lock()
 	ok := (!a.blocked || len(a.waiting) == 0) && a.take(c.Amount)
-	if !ok && w != nil {
+	switch waiting := int64(len(a.waiting)); {
+	case ok || w == nil:
+	case waiting >= maxWaiting || waiting*c.Bytes >= maxWaitingBytes:
+		w.decide(ErrBusy)
+	default:
 		w.charge, w.after = c.Amount, a.begun
 		a.waiting = append(a.waiting, w)
 	}
@@ -132,16 +142,16 @@ func (k *Ticket) take(w *waiter) bool {
 	return ok
 }
 
-// Wait returns nil once the request is admitted, ErrFull, or an error of background.Await.
+// Wait returns nil once the request is admitted, ErrFull, ErrBusy, or an error of background.Await.
 func (k *Ticket) Wait(t *background.Task, timeout time.Duration) error {
 	for left := t.Countdown(timeout); !k.Admitted(); k.taken++ {
 		c := k.charges[k.taken]
 		a := k.table.accounts[c.quota]
-		admitted, err := background.Await(t, left(), func(done func(bool, error)) func() {
+		err := background.AwaitErr(t, left(), func(done func(error)) func() {
 			took := false // under the account's lock
-			w := &waiter{decide: func(ok bool) { took = ok; done(ok, nil) }}
+			w := &waiter{decide: func(err error) { took = err == nil; done(err) }}
 			if k.take(w) {
-				done(true, nil)
+				done(nil)
 			}
 			return func() {
 				a.mu.Lock()
@@ -153,9 +163,6 @@ func (k *Ticket) Wait(t *background.Task, timeout time.Duration) error {
 		})
 		if err != nil {
 			return err
-		}
-		if !admitted {
-			return ErrFull
 		}
 	}
 	return nil

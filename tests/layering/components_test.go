@@ -16,7 +16,7 @@ var components = []string{
 	"backup/datadir", "proxy/check", "range/integrity",
 	"placement", "placement/discovery", "placement/membership", "range/metagroup",
 	"placement/autocompact", "placement/catchup", "placement/contact", "placement/expiry", "proxy/stall",
-	"placement/leaders", "placement/retry", "space/alarm", "space/quota", "space/reclaim",
+	"placement/leaders", "placement/retry", "space/alarm", "space/prefixquota", "space/quota", "space/reclaim",
 	"proxy/admission", "proxy/watch", "range/compactor", "range/materialiser", "range/stats",
 }
 

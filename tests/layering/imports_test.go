@@ -99,6 +99,7 @@ placement              placement/... proto/rangepb proto/placementpb       !net 
 
 # keeping a node within its storage space
 space/alarm            placement/retry proto/placementpb                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+space/prefixquota      mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/quota                                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/budget                                                               !time !net !os
 space/reclaim          range/engine                                        !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -108,6 +109,7 @@ proxy/admission        mvcc                                                !net 
 proxy/txn              mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/remote           proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/router           proxy/txn mvcc proto/rangepb proto/placementpb      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/userlimit        proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/traffic          proto/adminpb                                       !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/inspect          proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/auth                                                                 !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
