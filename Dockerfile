@@ -13,6 +13,8 @@ FROM scratch
 # COPY keeps the mode of a directory only if it is inside the source.
 COPY --from=build /out/root/ /
 COPY --from=build /out/hawser /usr/bin/hawser
+# Object storage is reached over HTTPS.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY packaging/licenses /usr/share/doc/hawser/licenses
 COPY --from=build --chown=65532:65532 /out/data /var/lib/hawser
 USER 65532:65532
