@@ -51,6 +51,16 @@ func (c *countingCodec) marshal(v any) (mem.BufferSlice, error) {
 	if share == nil {
 		return c.CodecV2.Marshal(v)
 	}
+	// The count is encoded last, so the last buffer is not empty.
+	if list, ok := v.(*pb.RangeResponse); ok && list.Count > 0 {
+		buffers, last, err := encodeRange(list, releasing{share})
+		if err != nil {
+			share.Release()
+			return nil, err
+		}
+		runtime.AddCleanup(last, (*router.Share).Release, share)
+		return buffers, nil
+	}
 	m := v.(proto.Message) // what is attached is a response
 	size := proto.Size(m)
 	if mem.IsBelowBufferPoolingThreshold(size) { // gRPC does not say when it has written it

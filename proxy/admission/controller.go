@@ -103,7 +103,7 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 		c.end(previous)
 	}
 	switch {
-	case r.bytes > 0 && !c.memory.admits(&r), !r.resumed && c.tooLate(l, &r, now):
+	case r.bytes > 0 && !c.memory.admits(&r), !r.begun && c.tooLate(l, &r, now):
 		l.stats.Rejected++
 		c.contendedUntil = now + yieldMemory
 		c.dispatch(l, now, &decided)

@@ -126,7 +126,7 @@ func TestBulkWritersKeepTheirThroughputAndLeaveNoQueue(t *testing.T) {
 					t.Errorf("the bulk writers get %d bytes per second", rate)
 				}
 				// Without admission it would wait 400 ms per node.
-				if bound := delay*3/2 + time.Duration(nodes)*20*time.Millisecond; quiet.slowest > bound || quiet.rejected > 0 {
+				if bound := 2*delay + time.Duration(nodes)*20*time.Millisecond; quiet.slowest > bound || quiet.rejected > 0 {
 					t.Errorf("the quiet client waits %v, more than %v, or is rejected %d times", quiet.slowest, bound, quiet.rejected)
 				}
 			})

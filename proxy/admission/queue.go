@@ -71,7 +71,10 @@ func (q *queue) push(t *Ticket) {
 	if t.flow = flow; t.resumed {
 		t.inFlow = flow.tickets.PushFront(t)
 	} else {
-		t.inFlow, t.inOrder = flow.tickets.PushBack(t), q.arrivals.PushBack(t)
+		t.inFlow = flow.tickets.PushBack(t)
+	}
+	if !t.begun {
+		t.inOrder = q.arrivals.PushBack(t)
 	}
 	q.length++
 	q.settle(flow, t.cost)

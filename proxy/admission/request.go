@@ -63,8 +63,9 @@ type Request struct {
 	tier tier
 	// class names the requests that take equally long on an idle cluster.
 	class class
-	// resumed: it continues admitted work, so it goes first in its tier and is never rejected.
-	resumed bool
+	// begun: it continues work that has had a turn, so it is never rejected. resumed: that turn
+	// was in the same tier, so it goes first there.
+	begun, resumed bool
 }
 
 // Lane returns the lane in which the request waits.

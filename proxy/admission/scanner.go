@@ -31,8 +31,8 @@ type Scanner struct {
 	turn *Ticket
 	// read is the cost so far, and allowed that at which the next turn is needed.
 	read, allowed int64
-	// large and huge say that it has had a turn as a scan of that size.
-	large, huge bool
+	// These say that it has had a turn, and one as a scan of that size.
+	begun, large, huge bool
 }
 
 // Scanner returns the scanner of an admitted read. Its waits end with ctx.
@@ -50,7 +50,7 @@ func (s *Scanner) Scanned(kv *mvccpb.KeyValue) error {
 
 func (s *Scanner) nextTurn() error {
 	c := s.first.of
-	r := Request{Client: s.first.Client, lane: Scan, cost: sliceBytes}
+	r := Request{Client: s.first.Client, lane: Scan, cost: sliceBytes, begun: s.begun}
 	switch {
 	case s.read >= hugeBytes && !s.Streamed:
 		r.Client = hugeScans
@@ -72,7 +72,7 @@ func (s *Scanner) nextTurn() error {
 	// Until here the read kept its place in the window, which bounds the scans that wait with an
 	// open view.
 	s.first.Done(false)
-	s.turn, s.allowed = t, s.read+sliceBytes
+	s.turn, s.allowed, s.begun = t, s.read+sliceBytes, true
 	return nil
 }
 
