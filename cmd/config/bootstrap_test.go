@@ -19,7 +19,7 @@ func TestBootstrapFlagsMatterOnlyWithoutData(t *testing.T) {
 		"--initial-cluster=other=http://127.0.0.1:1",
 		"--initial-cluster=default=http://127.0.0.1:1",
 		"--initial-cluster=default",
-		"--discovery-srv=example.com",
+		"--discovery-token=t",
 	} {
 		for _, hasData := range []bool{false, true} {
 			fs := pflag.NewFlagSet("hawser", pflag.ContinueOnError)

@@ -87,6 +87,11 @@ func (c *Config) checkPeerURLs() error {
 	for _, m := range cluster.Members {
 		urls = append(urls, m.PeerURLs...)
 	}
+	return c.checkPeerListeners(urls)
+}
+
+// checkPeerListeners checks that this node can talk to peers. urls are its own and theirs.
+func (c *Config) checkPeerListeners(urls []url.URL) error {
 	for _, u := range urls {
 		if u.Scheme == "unixs" {
 			return fmt.Errorf("%s: there is no TLS between nodes on Unix sockets, in etcd either; use unix", u.String())

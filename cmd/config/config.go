@@ -140,6 +140,11 @@ type Config struct {
 	// InitialClusterToken keeps apart clusters that are made from the same
 	// settings, if they have several nodes: the id of one that is alone is random.
 	InitialClusterToken string
+	// Join are the peer URLs that a node without data asks for its cluster, instead of InitialCluster.
+	// AcceptJoins lets such nodes change the members through this one.
+	Join        []url.URL
+	AcceptJoins bool
+	Discovery   Discovery
 
 	// Replicas is how many nodes of a new cluster hold each range: all of them if there
 	// are fewer. It must be the same on all nodes. The default is ReplicasAuto.
@@ -295,6 +300,7 @@ func (c *Config) EnsureDefaults() {
 	}
 	setDefault(&c.InitialClusterState, ClusterNew)
 	setDefault(&c.InitialClusterToken, DefaultClusterToken)
+	c.Discovery.ensureDefaults()
 	setDefault(&c.MaxLearners, DefaultMaxLearners)
 	setDefault(&c.SnapshotRateBytes, DefaultSnapshotRateBytes)
 	setDefault(&c.TLSMinVersion, DefaultTLSMinVersion)
@@ -366,6 +372,7 @@ func (c *Config) Warnings() []string {
 	if c.EnableLogRotation && !slices.ContainsFunc(c.LogOutputs, isLogFile) {
 		w = append(w, "--enable-log-rotation has no effect: --log-outputs names no file")
 	}
+	w = append(w, c.bootstrapWarnings()...)
 	if c.UnsafeNoFsync {
 		w = append(w, "--unsafe-no-fsync is set: a crash of the machine will lose data")
 	}

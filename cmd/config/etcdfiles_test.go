@@ -70,7 +70,7 @@ func TestFilesThatEtcdStartsWith(t *testing.T) {
 		{input: "client-transport-security: {allowed-cn: [a, b]}", values: "client-cert-allowed-cn=a,b"},
 		{input: "peer-transport-security: {peer-client-cert-auth: true}", values: "peer-client-cert-auth=true"},
 		{input: "discovery-config: {dial-timeout: 2000000000, secure: {insecure-transport: true}, auth: {password: }}"},
-		{input: "discovery-config: {token: t, endpoints: [a]}", err: "set --initial-cluster"},
+		{input: "discovery-config: {token: t, endpoints: [a]}", values: "discovery-endpoints=a"},
 
 		{input: "quota-backend-byte: 5", warning: `line 1: unknown key "quota-backend-byte" is ignored; the nearest known key is "quota-backend-bytes"`},
 		{input: "client-transport-security: {cert-flie: }", warning: `"client-transport-security.cert-file"`},

@@ -17,7 +17,8 @@ type group struct {
 }
 
 var groups = []group{
-	{"Member", memberOptions}, {"Cluster", clusterOptions}, {"Storage", storageOptions}, {"Client requests", requestOptions},
+	{"Member", memberOptions}, {"Cluster", clusterOptions}, {"Joining and discovery", joinOptions},
+	{"Storage", storageOptions}, {"Client requests", requestOptions},
 	{"TLS", tlsOptions}, {"Authentication and HTTP access", accessOptions}, {"Logging and monitoring", monitoringOptions},
 	{"Unsafe", unsafeOptions},
 }

@@ -49,7 +49,8 @@ func NewProxySource(fs *pflag.FlagSet) *ProxySource {
 			f.DefValue = o.defaultText()
 		}
 	})
-	s.declare("join", joinUsage, urlList)
+	join := fs.Lookup("join")
+	join.Hidden, join.Usage = false, joinUsage
 	return &ProxySource{source: s}
 }
 

@@ -118,6 +118,10 @@ func (s *Source) loadFlagsAndEnvironment(l *loader, env map[string]string) {
 		}
 		return setting{"--" + name, "=", *s.text[name]}, true
 	})
+	if c := &l.config; len(c.Join) > 0 && !s.fs.Changed("join") && c.InitialCluster != "" {
+		c.Join = nil // It is meant for a proxy that shares the environment.
+		l.warnf("%s is ignored because --initial-cluster is set", variableOf("join"))
+	}
 	delete(env, variableOf("config-file"))
 	for _, name := range otherVariables {
 		delete(env, name)

@@ -28,12 +28,12 @@ type foreignOption struct {
 }
 
 const (
-	noDiscovery = "discovery is not supported; set --initial-cluster instead"
+	noDiscovery = "v2 discovery is not supported; set --initial-cluster, --join or --discovery-endpoints instead"
 	noTracing   = "has no effect: Hawser has no distributed tracing"
 	noPart      = "has no effect: Hawser does not have this part of etcd"
 	always      = "has no effect: Hawser always does so"
 	neverChecks = "has no effect: use --corrupt-check-time to compare replicas"
-	noUse       = "has no effect: Hawser has no discovery"
+	noUse       = "has no effect: Hawser has no v2 discovery"
 	noV2        = "has no effect: etcd removed it with the v2 API"
 	noProxy     = "has no effect: etcd removed the v2 proxy, and this node runs as a full member"
 
@@ -49,14 +49,9 @@ var currentForeignOptions = slices.Concat(
 	ignored(neverChecks, duration, "1m", "compact-hash-check-time"),
 	ignored(noPart, number, "5000", "snapshot-catchup-entries"),
 
-	discovery("discovery", "discovery-endpoints", "discovery-token", "discovery-srv", "discovery-srv-name"),
-	ignored(noUse, anyText, "", "discovery-proxy", "discovery-cert", "discovery-key", "discovery-cacert", "discovery-user", "discovery-password"),
-	ignored(noUse, duration, "2s", "discovery-dial-timeout", "discovery-keepalive-time"),
-	ignored(noUse, duration, "5s", "discovery-request-timeout"),
-	ignored(noUse, duration, "6s", "discovery-keepalive-timeout"),
+	[]foreignOption{{name: "discovery", reason: noDiscovery, bootstrap: true}},
+	ignored(noUse, anyText, "", "discovery-proxy"),
 	ignored(noUse, anyText, "exit", "discovery-fallback"),
-	ignored(noUse, boolean, "true", "discovery-insecure-transport"),
-	ignored(noUse, boolean, "false", "discovery-insecure-skip-tls-verify"),
 
 	ignored("has no effect: the WAL is kept in the data directory", anyText, "", "wal-dir"),
 	ignored("has no effect: Hawser does not map its data into memory", boolean, "false", "memory-mlock"),
@@ -129,14 +124,6 @@ func ignored(reason string, k kind, etcdDefault string, names ...string) []forei
 	var list []foreignOption
 	for _, name := range names {
 		list = append(list, foreignOption{name: name, kind: k, etcdDefault: etcdDefault, reason: reason})
-	}
-	return list
-}
-
-func discovery(names ...string) []foreignOption {
-	list := ignored(noDiscovery, anyText, "", names...)
-	for i := range list {
-		list[i].bootstrap = true
 	}
 	return list
 }

@@ -44,6 +44,9 @@ func (c *Config) Validate() error {
 	if _, err := c.rotatingFile(""); err != nil && c.EnableLogRotation {
 		report("--log-rotation-config-json=%s: %w", c.LogRotationJSON, err)
 	}
+	if c.AcceptJoins && c.InitialClusterToken == DefaultClusterToken {
+		problems = append(problems, errDefaultToken)
+	}
 	if err := c.checkTLS(); err != nil {
 		problems = append(problems, err)
 	}
@@ -55,6 +58,9 @@ func (c *Config) Validate() error {
 
 // validateBootstrap checks the settings that only a node without data needs.
 func (c *Config) validateBootstrap() error {
+	if err := c.checkBootstrapMethod(); err != nil || len(c.Join) > 0 || c.Discovery.Enabled() {
+		return err
+	}
 	if err := c.checkPeerURLs(); err != nil {
 		return fmt.Errorf("--initial-cluster=%s: %w", c.InitialCluster, err)
 	}
@@ -72,7 +78,7 @@ func formatCluster(name string, peers []url.URL) string {
 
 // peerListeners are ListenPeerURLs, if they are listened on.
 func (c *Config) peerListeners() []url.URL {
-	if !c.Several() {
+	if !c.Several() && len(c.Join) == 0 && !c.AcceptJoins {
 		return nil
 	}
 	return c.ListenPeerURLs

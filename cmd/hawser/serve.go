@@ -69,7 +69,7 @@ func (a *app) serve(ctx context.Context, source configSource) error {
 		lg.Error("failed to start", zap.Error(err))
 		return failf(exitFailed, "cannot start: %w", err)
 	}
-	return a.serveUntilEnd(ctx, srv, lg)
+	return a.serveUntilEnd(ctx, c, srv, lg)
 }
 
 // errImpatient: another signal came before the start had ended.
@@ -107,7 +107,7 @@ func (a *app) startUnlessSignalled(ctx context.Context, c config.Config, lg *zap
 }
 
 // serveUntilEnd returns when a signal or a fault has ended the node.
-func (a *app) serveUntilEnd(ctx context.Context, srv server, lg *zap.Logger) error {
+func (a *app) serveUntilEnd(ctx context.Context, c config.Config, srv server, lg *zap.Logger) error {
 	lg.Info("ready to serve client requests", zap.String("address", srv.ClientAddr()))
 	if err := a.notify("READY=1"); err != nil {
 		lg.Warn("failed to notify systemd of readiness", zap.Error(err))
@@ -121,6 +121,9 @@ func (a *app) serveUntilEnd(ctx context.Context, srv server, lg *zap.Logger) err
 			fault = errors.New("the node stopped unexpectedly")
 		}
 		if errors.As(fault, new(node.RemovedError)) {
+			if len(c.Join) > 0 {
+				return a.idleAfterRemoval(ctx, c, srv, lg)
+			}
 			// Exit 0, as etcd does, so that a service manager does not restart the node.
 			lg.Warn(fault.Error())
 			return a.stop(ctx, srv, lg)

@@ -28,9 +28,9 @@ func (s nodesServer) Introduce(_ context.Context, r *placementpb.IntroduceReques
 	return s.core.Admission.Answer(r)
 }
 
-// awaitAdmitted keeps other nodes from all services but Nodes until this one takes part.
+// awaitAdmitted keeps other nodes from all services but Nodes and Joins until this one takes part.
 func (p *peering) awaitAdmitted(ctx context.Context, method string) error {
-	if strings.HasPrefix(method, "/"+placementpb.Nodes_ServiceDesc.ServiceName+"/") {
+	if strings.HasPrefix(method, "/"+placementpb.Nodes_ServiceDesc.ServiceName+"/") || strings.HasPrefix(method, "/"+placementpb.Joins_ServiceDesc.ServiceName+"/") {
 		return nil
 	}
 	select {

@@ -49,22 +49,23 @@ type Node struct {
 	force *datadir.Force
 }
 
-// Start opens the data directory, starts the node and returns when it serves
-// clients. It answers probes and metrics earlier, while it waits for a quorum.
-func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
-	n := &Node{}
-	if n.process, err = newProcess(cfg); err != nil {
-		return nil, err
-	}
+// start is one attempt of Start.
+func start(ctx context.Context, p *process) (_ *Node, err error) {
+	n := &Node{process: p}
 	n.divideMemory(true)
-	cfg, n.force = n.cfg, forceOf(n)
+	cfg := n.cfg
+	n.force = forceOf(n)
 	if err := n.force.Run(ctx); err != nil {
 		return nil, err
 	}
 	if err := importOf(&cfg).Run(ctx); err != nil {
 		return nil, err
 	}
-	cluster, err := cfg.initialCluster()
+	ticket, err := n.awaitTicket(ctx)
+	if err != nil {
+		return nil, err
+	}
+	cluster, err := n.initialCluster(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -78,6 +79,9 @@ func Start(ctx context.Context, cfg Config) (_ *Node, err error) {
 		}
 	}()
 	cc := n.coreConfig(cluster)
+	if len(cfg.Join) > 0 {
+		cc.UseTicket(ticket)
+	}
 	if err := n.configureJoin(ctx, cluster, &cc); err != nil {
 		return nil, err
 	}

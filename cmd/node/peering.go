@@ -168,6 +168,7 @@ func (p *peering) begin(ctx context.Context) error {
 	adminpb.RegisterDiagnosticsServer(p.server, diagnosticsServer{n: p.n})
 	placementpb.RegisterNodesServer(p.server, nodesServer{core: c})
 	placementpb.RegisterMeterServer(p.server, meterServer{core: c})
+	placementpb.RegisterJoinsServer(p.server, doorServer{door: c.Door(p.n.joinNode(c.NodeID), p.n.cfg.AcceptJoins)})
 	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c})
 	placementremote.NewServer(placementremote.ServerConfig{
 		ClusterID: c.ClusterID, NodeID: c.NodeID, Service: c.Placement, Logger: p.n.log,

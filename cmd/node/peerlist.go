@@ -8,7 +8,8 @@ import (
 )
 
 // listen opens the peer port, if that is not done yet. A node that has always been alone keeps
-// it closed until a member is added or --accept-proxies is set, because the port gives access to all data.
+// it closed until a member is added or --accept-proxies or --accept-joins is set, because the port
+// gives access to all data.
 func (p *peering) listen() error {
 	p.listening.Lock()
 	defer p.listening.Unlock()
@@ -65,7 +66,7 @@ func (p *peering) followMembers(l *placementpb.NodeList) {
 		}
 	}
 	var err error
-	if len(l.Nodes) > 1 || p.n.cfg.Several() || p.n.cfg.AcceptProxies {
+	if len(l.Nodes) > 1 || p.n.cfg.Several() || p.n.cfg.AcceptProxies || p.n.cfg.AcceptJoins {
 		err = p.listen()
 	} else if p.n.force.Forced() {
 		// The port was open in the old cluster, whose proxies learn only there that it has ended.

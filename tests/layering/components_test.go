@@ -14,7 +14,7 @@ import (
 // that the simulation runs it as a server does.
 var components = []string{
 	"backup/datadir", "proxy/check", "range/integrity",
-	"placement", "placement/discovery", "placement/membership", "range/metagroup",
+	"placement", "placement/discovery", "placement/join", "placement/membership", "range/metagroup",
 	"placement/autocompact", "placement/catchup", "placement/contact", "placement/expiry", "proxy/stall",
 	"placement/leaders", "placement/retry", "space/alarm", "space/prefixquota", "space/quota", "space/reclaim",
 	"proxy/admission", "proxy/watch", "range/compactor", "range/materialiser", "range/stats",

@@ -1,0 +1,122 @@
+package config
+
+import (
+	"errors"
+	"net/url"
+	"slices"
+	"time"
+)
+
+// Discovery holds etcd's --discovery-* options, which replace --initial-cluster.
+type Discovery struct {
+	// SRV is the domain whose SRV records list the members. SRVName is a suffix of the service names.
+	SRV, SRVName string
+	// Endpoints are those of the etcd or Hawser cluster at which the members register under Token.
+	Endpoints []string
+	Token     string
+
+	DialTimeout, RequestTimeout, KeepAliveTime, KeepAliveTimeout time.Duration
+	// SecureTransport uses TLS even without a certificate or a CA.
+	SecureTransport, SkipTLSVerify bool
+	Cert, Key, CACert              string
+	// User is NAME or NAME:PASSWORD.
+	User, Password string
+}
+
+func (d *Discovery) ensureDefaults() {
+	setDefault(&d.DialTimeout, 2*time.Second)
+	setDefault(&d.RequestTimeout, 5*time.Second)
+	setDefault(&d.KeepAliveTime, 2*time.Second)
+	setDefault(&d.KeepAliveTimeout, 6*time.Second)
+}
+
+// Enabled reports whether the initial members are discovered.
+func (d *Discovery) Enabled() bool { return d.SRV != "" || len(d.Endpoints) > 0 }
+
+var joinOptions = []option{
+	optional(urlsOption("join", "peer URLs to ask at a start without data: join their cluster, or bootstrap one if none of them has one",
+		func(c *Config) *[]url.URL { return &c.Join }, canAdvertise)),
+	boolOption("accept-joins", "let nodes with --join and the same --initial-cluster-token add or replace themselves",
+		func(c *Config) *bool { return &c.AcceptJoins }),
+	discoveryText("srv", "domain whose DNS SRV records list the initial members", func(d *Discovery) *string { return &d.SRV }),
+	discoveryText("srv-name", "suffix of the SRV service names", func(d *Discovery) *string { return &d.SRVName }),
+	optional(listOption("discovery-endpoints", "client endpoints of an etcd or Hawser cluster at which the initial members register",
+		func(c *Config) *[]string { return &c.Discovery.Endpoints }, anyList)),
+	discoveryText("token", "name of the new cluster at the discovery service", func(d *Discovery) *string { return &d.Token }),
+	discoveryTimeout("dial-timeout", "timeout for connecting to the discovery service", func(d *Discovery) *time.Duration { return &d.DialTimeout }),
+	discoveryTimeout("request-timeout", "timeout of a request to the discovery service", func(d *Discovery) *time.Duration { return &d.RequestTimeout }),
+	discoveryTimeout("keepalive-time", "idle time before the discovery service is pinged", func(d *Discovery) *time.Duration { return &d.KeepAliveTime }),
+	discoveryTimeout("keepalive-timeout", "time to wait for the reply to that ping", func(d *Discovery) *time.Duration { return &d.KeepAliveTimeout }),
+	inverted(boolOption("discovery-insecure-transport", "allow a connection to the discovery service without TLS",
+		func(c *Config) *bool { return &c.Discovery.SecureTransport })),
+	boolOption("discovery-insecure-skip-tls-verify", "do not verify the certificate of the discovery service",
+		func(c *Config) *bool { return &c.Discovery.SkipTLSVerify }),
+	discoveryText("cert", "client certificate file for the discovery service", func(d *Discovery) *string { return &d.Cert }),
+	discoveryText("key", "key file of that certificate", func(d *Discovery) *string { return &d.Key }),
+	discoveryText("cacert", "CA file that verifies the discovery service", func(d *Discovery) *string { return &d.CACert }),
+	discoveryText("user", "NAME[:PASSWORD] for the discovery service", func(d *Discovery) *string { return &d.User }),
+	discoveryText("password", "password of --discovery-user", func(d *Discovery) *string { return &d.Password }),
+}
+
+func discoveryText(name, usage string, field func(*Discovery) *string) option {
+	return optional(textOption("discovery-"+name, usage, func(c *Config) *string { return field(&c.Discovery) }, func(string) error { return nil }))
+}
+
+func discoveryTimeout(name, usage string, field func(*Discovery) *time.Duration) option {
+	return clamped(durationOption("discovery-"+name, usage, func(c *Config) *time.Duration { return field(&c.Discovery) }, time.Millisecond, maxInterval))
+}
+
+var errDefaultToken = errors.New("--join and --accept-joins need an --initial-cluster-token of your own: " +
+	"with the default, a stale address could lead a node into another cluster")
+
+// namesInitialCluster reports whether --initial-cluster is more than a default.
+func (c *Config) namesInitialCluster() bool {
+	return !slices.Contains([]string{"", formatCluster(c.Name, c.InitialAdvertisePeerURLs), DefaultName + "=" + DefaultPeerURL}, c.InitialCluster)
+}
+
+// checkBootstrapMethod checks the options that say how a node without data finds its cluster.
+func (c *Config) checkBootstrapMethod() error {
+	d := &c.Discovery
+	methods := slices.DeleteFunc([]bool{c.namesInitialCluster(), len(c.Join) > 0, d.SRV != "", len(d.Endpoints) > 0}, func(set bool) bool { return !set })
+	switch {
+	case len(methods) > 1:
+		return errors.New("multiple discovery or bootstrap flags are set; choose one of --initial-cluster, --join, --discovery-srv and --discovery-endpoints")
+	case (d.Token != "") != (len(d.Endpoints) > 0):
+		return errors.New("both --discovery-token and --discovery-endpoints must be set")
+	case d.SRVName != "" && d.SRV == "":
+		return errors.New("--discovery-srv-name needs --discovery-srv")
+	case len(c.Join) == 0:
+		return nil
+	case c.InitialClusterToken == DefaultClusterToken && !c.AcceptJoins: // Validate reports that case.
+		return errDefaultToken
+	case !slices.ContainsFunc(c.Join, func(u url.URL) bool { return !slices.Contains(c.InitialAdvertisePeerURLs, u) }):
+		return errors.New("--join names only this node, which could not tell a lost disk from its first start; " +
+			"list all initial members, or start a single node without --join")
+	}
+	return c.checkPeerListeners(slices.Concat(c.ListenPeerURLs, c.Join))
+}
+
+func (c *Config) bootstrapWarnings() (w []string) {
+	if d := c.Discovery; len(d.Endpoints) == 0 && d.Cert+d.Key+d.CACert+d.User+d.Password != "" {
+		w = append(w, "the credentials of the discovery service have no effect without --discovery-endpoints")
+	}
+	plain := slices.ContainsFunc(c.ListenPeerURLs, func(u url.URL) bool { return !IsSecure(u) })
+	if c.AcceptJoins && (plain || !c.PeerTLS.ClientCertAuth && c.PeerTLS.TrustedCAFile == "") {
+		w = append(w, "--accept-joins is set and the peer port asks for no certificate: whoever reaches it has all data, even with authentication enabled")
+	}
+	return w
+}
+
+// DiscoveryEntry returns this node's id and its part of --initial-cluster, for a discovery service.
+func (c *Config) DiscoveryEntry() (id uint64, entry string) {
+	urls := c.InitialAdvertisePeerURLs
+	return memberID(urls, c.Discovery.Token), formatMembers(map[string][]url.URL{c.Name: urls})
+}
+
+// DiscoveredCluster is Cluster with the checks that loading makes of --initial-cluster.
+func (c *Config) DiscoveredCluster() (Cluster, error) {
+	if err := c.checkPeerURLs(); err != nil {
+		return Cluster{}, err
+	}
+	return c.Cluster()
+}

@@ -1,0 +1,146 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/backup/datadir"
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/placement/join"
+	"github.com/hawser-kv/hawser/placement/membership"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/raftlog"
+)
+
+// This file wires --join and --accept-joins.
+
+// joinNode describes this node to package join.
+func (n *process) joinNode(id uint64) join.Node {
+	c := &n.cfg
+	return join.Node{
+		Self:  &placementpb.FoundingMember{NodeId: id, Name: validText(c.Name), PeerUrls: slices.Sorted(slices.Values(urlStrings(c.InitialAdvertisePeerURLs)))},
+		Seeds: slices.Sorted(slices.Values(urlStrings(c.Join))), Token: c.InitialClusterToken,
+		Network: joinNetwork{n}, NewID: newID, ElectionTimeout: c.ElectionTimeout,
+	}
+}
+
+func newID() uint64 {
+	id, _ := newIDs()
+	return id
+}
+
+// Door returns this member's side of --join.
+func (c *Core) Door(self join.Node, accept bool) *join.Door {
+	return &join.Door{Node: self, Accept: accept, Logger: c.log, Cluster: join.Cluster{
+		ID: c.ClusterID, Founding: c.founding.Founding, Members: c.Members.View, Version: c.Version.Version,
+		Begun: func() bool {
+			term := c.Meta.Term() // 0 until the replica is loaded
+			return term > raftlog.InitialTerm || term == 0 && c.founding.BootstrapsMeta(c.NodeID)
+		},
+		Change: func(r *placementpb.MemberRequest, done func(*placementpb.MemberResult, error)) func() {
+			if err := c.Members.Prepare(r, c.Members.policy, c.Members.canListen); err != nil {
+				done(nil, err)
+				return nil
+			}
+			return c.Client.Member(r, done)
+		},
+	}}
+}
+
+// awaitTicket finds a place in a cluster for a node with --join. It returns nil for any other node,
+// and for one that has data, perhaps because it has just restored a backup.
+func (n *Node) awaitTicket(ctx context.Context) (*join.Ticket, error) {
+	c := &n.cfg
+	if len(c.Join) == 0 || engine.HasData(c.FS, c.DataDir) {
+		return nil, nil
+	}
+	if err := engine.DiscardIncomplete(c.FS, c.DataDir); err != nil {
+		return nil, err
+	}
+	var candidate atomic.Pointer[join.Candidate]
+	l, err := openLobby(*c, func() string {
+		if c := candidate.Load(); c != nil {
+			return c.Reason()
+		}
+		return "starting"
+	})
+	if err != nil {
+		return nil, err
+	}
+	defer l.close()
+	if err := l.listenForPeers(); err != nil {
+		return nil, err
+	}
+	cfg := join.CandidateConfig{
+		Node: l.joinNode(newID()), JoinOnly: c.InitialClusterState == config.ClusterExisting,
+		Replicas: cmp.Or(c.Replicas, placementpb.AutoReplicas), MaxVersion: placementpb.MaxVersion, Now: time.Now, Logger: n.log,
+	}
+	seeder := seederOf(n.process)
+	if seeder != nil {
+		cfg.ChooseSeed = seeder.Choose
+	}
+	candidate.Store(join.NewCandidate(cfg))
+	defer l.serveCandidate(candidate.Load())()
+	var ticket join.Ticket
+	if err := runTask(ctx, func(t *background.Task) (err error) {
+		ticket, err = candidate.Load().Run(t)
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	member := zap.Stringer("member-id", placementpb.NodeID(ticket.NodeID))
+	agreement := ticket.Founding.Agreement
+	if agreement == nil {
+		n.log.Info("joining an existing cluster", zap.Stringer("cluster-id", placementpb.NodeID(ticket.ClusterID)), member)
+		return &ticket, nil
+	}
+	n.log.Info("bootstrapping a new cluster with the nodes of --join", member, zap.Bool("from-backup", len(agreement.Seed) > 0))
+	if len(agreement.Seed) > 0 {
+		return nil, seeder.Restore(ctx, agreement.Seed, datadir.Founder{NodeID: ticket.NodeID, Cluster: ticket.Founding})
+	}
+	return &ticket, nil
+}
+
+// UseTicket configures a node with --join. ticket is nil if the node has data.
+func (c *CoreConfig) UseTicket(ticket *join.Ticket) {
+	c.Engine.MustExist, c.Founding = ticket == nil, nil
+	if ticket != nil {
+		c.Engine.NewIDs = func() (uint64, uint64) { return ticket.ClusterID, ticket.NodeID }
+		c.Engine.ClusterVersion, c.Founding = ticket.StoredVersion, ticket.Founding
+	}
+}
+
+// MustRejoin reports whether the error of a start says that the cluster will never accept the data
+// directory again.
+func MustRejoin(err error) bool {
+	return errors.As(err, new(membership.RemovedError)) || errors.As(err, new(membership.BootstrappedError))
+}
+
+// Start opens the data directory, starts the node and returns when it serves
+// clients. It answers probes and metrics earlier, while it waits for a quorum.
+func Start(ctx context.Context, cfg Config) (*Node, error) {
+	for {
+		p, err := newProcess(cfg)
+		if err != nil {
+			return nil, err
+		}
+		n, err := start(ctx, p)
+		if len(cfg.Join) == 0 || !MustRejoin(err) || ctx.Err() != nil {
+			return n, err
+		}
+		p.closeListeners()
+		kept, moveErr := engine.Retire(p.cfg.FS, p.cfg.DataDir)
+		if moveErr != nil {
+			return nil, errors.Join(err, moveErr)
+		}
+		p.log.Warn("the cluster no longer accepts this node's data; joining as a new member", zap.String("old-data", kept))
+	}
+}

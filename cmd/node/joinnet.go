@@ -1,0 +1,111 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/join"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/peernet"
+)
+
+// This file carries the requests of package join over gRPC.
+
+// joinNetwork implements join.Network.
+type joinNetwork struct{ n *process }
+
+func (j joinNetwork) Probe(urls []string, r *placementpb.JoinProbe, done func(*placementpb.JoinStatus, error)) func() {
+	return callJoins(j.n, urls, r, placementpb.JoinsClient.Probe, done)
+}
+
+func (j joinNetwork) Join(urls []string, r *placementpb.JoinRequest, done func(*placementpb.JoinResponse, error)) func() {
+	return callJoins(j.n, urls, r, placementpb.JoinsClient.Join, done)
+}
+
+func callJoins[Request, Response any](n *process, urls []string, r Request,
+	method func(placementpb.JoinsClient, context.Context, Request, ...grpc.CallOption) (Response, error), done func(Response, error),
+) func() {
+	ctx, cancel := context.WithCancel(context.Background())
+	call := func() (resp Response, err error) {
+		defer cancel()
+		network := peernet.New(n.peerNetwork())
+		defer network.Stop()
+		// Dialling first keeps gRPC's wording out of the errors of DNS and TLS.
+		socket, err := network.DialDirect(ctx, urls)
+		if err != nil {
+			return resp, err
+		}
+		defer socket.Close()
+		conn, err := grpc.NewClient("passthrough:///peer", grpc.WithNoProxy(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+			grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return socket, nil }))
+		if err != nil {
+			return resp, err
+		}
+		defer conn.Close()
+		switch resp, err = method(placementpb.NewJoinsClient(conn), ctx, r); {
+		case status.Code(err) == codes.Unimplemented:
+			err = join.ErrOldRelease
+		case err != nil:
+			err = errors.New("the connection failed; check that this is a peer URL, and the --peer-* TLS flags: " + status.Convert(err).Message())
+		}
+		return resp, err
+	}
+	go func() { done(call()) }()
+	return cancel
+}
+
+// doorServer serves a member's door.
+type doorServer struct {
+	placementpb.UnimplementedJoinsServer
+	door *join.Door
+}
+
+func (s doorServer) Probe(_ context.Context, r *placementpb.JoinProbe) (*placementpb.JoinStatus, error) {
+	return s.door.Answer(r), nil
+}
+
+func (s doorServer) Join(ctx context.Context, r *placementpb.JoinRequest) (resp *placementpb.JoinResponse, err error) {
+	err = runTask(ctx, func(t *background.Task) error {
+		resp = s.door.Join(t, r)
+		return nil
+	})
+	return resp, err
+}
+
+// candidateServer serves a node without data.
+type candidateServer struct {
+	placementpb.UnimplementedJoinsServer
+	candidate *join.Candidate
+}
+
+func (s candidateServer) Probe(_ context.Context, r *placementpb.JoinProbe) (*placementpb.JoinStatus, error) {
+	return s.candidate.Answer(r), nil
+}
+
+func (candidateServer) Join(context.Context, *placementpb.JoinRequest) (*placementpb.JoinResponse, error) {
+	return &placementpb.JoinResponse{Refusal: "it is not a member of a cluster"}, nil
+}
+
+// serveCandidate serves the open peer port until stop is called.
+func (l *lobby) serveCandidate(c *join.Candidate) (stop func()) {
+	cfg := l.peerNetwork()
+	cfg.ProbedByStranger = c.SawMember
+	network := peernet.New(cfg)
+	// Callers take Unimplemented for a running member of another release.
+	server := grpc.NewServer(grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error {
+		return status.Error(codes.Unavailable, "the node is not a member of a cluster yet")
+	}))
+	placementpb.RegisterJoinsServer(server, candidateServer{candidate: c})
+	l.serveAll(l.peerListeners, func(inner net.Listener) error { return server.Serve(network.Listen(inner)) })
+	return func() {
+		server.Stop()
+		network.Stop()
+	}
+}
