@@ -190,6 +190,9 @@ func TestEveryOptionReadsTheSameFromFlagVariableAndFile(t *testing.T) {
 			}
 		}
 	}
+	for _, o := range joinOptions { // They are valid only together: see TestBootstrapMethods.
+		tested[o.name] = true
+	}
 	for _, o := range options {
 		if !tested[o.name] {
 			t.Errorf("--%s has no line in the table of this test", o.name)
