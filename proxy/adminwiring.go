@@ -16,7 +16,9 @@ type (
 	RangeChecker = admin.RangeChecker
 )
 
-func (s *Server) newAdmin() *admin.Service {
+func (s *Server) newAdmin() *admin.Service { return admin.New(s.adminConfig()) }
+
+func (s *Server) adminConfig() admin.Config {
 	c := &s.cfg
 	cfg := admin.Config{
 		ClusterID: c.ClusterID, MemberID: c.MemberID, Version: c.Version, RequestTimeout: c.RequestTimeout, Draining: s.draining,
@@ -25,9 +27,9 @@ func (s *Server) newAdmin() *admin.Service {
 		Policy: c.Policy, Inspector: c.Inspector, NodeLoads: c.NodeLoads, TransferLeader: c.TransferLeader, Diagnose: c.Diagnose,
 	}
 	if storage, ok := c.Storage.(BackupStorage); ok {
-		cfg.Backups = backups{storage, s.cfg.Admission}
+		cfg.Backups = backups{storage: storage, admission: s.cfg.Admission}
 	}
-	return admin.New(cfg)
+	return cfg
 }
 
 // adminAccess implements admin.Access.

@@ -26,6 +26,8 @@ type BackupStorage interface{ BackupSource() BackupSource }
 type backups struct {
 	storage   BackupStorage
 	admission *admission.Controller
+	// readsHeld lets Changes read compacted history that the nodes have not removed yet.
+	readsHeld bool
 }
 
 func (b backups) Pin(ctx context.Context) (router.Point, mvcc.PinnedVersions, error) {
@@ -41,9 +43,10 @@ func (b backups) Changes(ctx context.Context, after int64, begin func(router.Poi
 		return err
 	case after > at.Revision:
 		return mvcc.ErrFutureRev
-	case after < at.Compacted:
+	case after < at.Compacted && !b.readsHeld:
 		return mvcc.ErrCompacted
 	}
+	at.Compacted = min(at.Compacted, after) // The backup has the history from there on.
 	if err := begin(at); err != nil {
 		return err
 	}

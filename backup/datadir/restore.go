@@ -90,6 +90,8 @@ type restoreJob struct {
 	state    *backup.State
 	// source identifies an imported etcd data directory.
 	source string
+	// accept, unless nil, may reject the cluster ID before the directory is committed.
+	accept func(clusterID uint64) error
 }
 
 // create builds a directory that is missing or empty. what names the source in errors.
@@ -108,6 +110,9 @@ func (j *restoreJob) create(ctx context.Context, what string) (Restored, error) 
 // run commits or aborts staging.
 func (j *restoreJob) run(ctx context.Context, staging *engine.Staging) (Restored, error) {
 	restored, err := j.build(ctx, staging.Dir())
+	if err == nil && j.accept != nil {
+		err = j.accept(restored.ClusterID)
+	}
 	if err == nil {
 		err = staging.Commit(j.source)
 	}

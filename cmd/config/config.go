@@ -157,6 +157,8 @@ type Config struct {
 	MaxLearners int
 	// ForceNewCluster makes a member whose cluster has no quorum the only member of a new cluster.
 	ForceNewCluster bool
+	// Backups has the flags of scheduled backups and of --restore-from.
+	Backups BackupConfig
 	// AcceptProxies opens the peer port of a single node. That of a larger cluster is always open.
 	AcceptProxies bool
 	// SnapshotRateBytes bounds the bytes a second of all snapshots that this node sends.

@@ -70,8 +70,8 @@ func main() {
 		signals: signals,
 		// timeout(1) and others signal a process and then its whole group.
 		sameSignal: 250 * time.Millisecond,
-		start:      startNode,
 	}
+	a.start = a.startNode
 	os.Exit(a.run(os.Args[1:]))
 }
 

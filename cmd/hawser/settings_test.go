@@ -13,6 +13,9 @@ func TestSettingsAreParsedAndPrintedAlike(t *testing.T) {
 		"range-max-bytes=16MiB": "16MiB", "range-max-bytes=1.5gib": "1536MiB", "range-max-bytes=1MB": "1000000", "range-max-bytes=65536": "64KiB",
 		"merge-after=off": "off", "merge-after=1h": "1h", "merge-after=90m": "1h30m", "merge-after=1h0m5s": "1h0m5s",
 		"repair-after=1500ms": "1.5s", "repair-after=10m": "10m", "planner=off": "off", "planner=on": "on",
+		"backup-url=s3://bucket/a": "s3://bucket/a", "backup-url=/mnt/a": "/mnt/a", "backup-url=off": "off", "backup-interval=90s": "1m30s",
+		"backup-full-interval=1d": "24h", "backup-retention=168h": "7d", "backup-retention=off": "off", "backup-hold=off": "off",
+		"backup-recipients=age1a,age1b": "age1a,age1b", "backup-recipients=none": "none",
 	} {
 		name, _, _ := strings.Cut(given, "=")
 		s, _ := findSetting(name)
@@ -34,8 +37,10 @@ func TestOneBadSettingRejectsAll(t *testing.T) {
 		"replicas", "=1", "replica=3", "replicas=0", "replicas=-1", "replicas=4294967299", "replicas=", "planner=true", "planner=on",
 		"range-max-bytes=0", "range-max-bytes=-1MiB", "range-max-bytes=16M", "range-max-bytes=1e9", "range-max-bytes=99999999999TiB",
 		"merge-after=0", "merge-after=5", "merge-after=-1h", "repair-after=1us", "repair-after=1d", "\x1b[2J=1",
+		"backup-url=", "backup-url=relative", "backup-url=s3://key:secret@bucket", "backup-url=/a/../b", "backup-interval=off", "backup-retention=0d",
+		"backup-recipients=", "backup-recipients=AGE-SECRET-KEY-1secret",
 	} {
-		if code, _, stderr := execute(t, "", "cluster", "set", "--endpoints", addr, "planner=off", bad); code != exitUsage || strings.Contains(stderr, "\x1b") {
+		if code, _, stderr := execute(t, "", "cluster", "set", "--endpoints", addr, "planner=off", bad); code != exitUsage || strings.Contains(stderr, "\x1b") || strings.Contains(stderr, "secret") {
 			t.Errorf("%q: code %d, %q", bad, code, stderr)
 		}
 	}

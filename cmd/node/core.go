@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -107,6 +108,8 @@ type CoreConfig struct {
 	QuotaBytes int64
 	// ProbeDisk waits until the disk answers a write. nil: it syncs the WAL.
 	ProbeDisk func(*background.Task)
+	// Backups lets the node write scheduled backups. nil: it writes none.
+	Backups *schedule.Access
 	// CorruptCheckTime is the pause between two periodic checks of all replicas. 0: none.
 	CorruptCheckTime time.Duration
 	// MaxVersion is the highest cluster version that the node supports. Tests lower it to
@@ -181,6 +184,8 @@ type Core struct {
 	pulse   *leaders.Pulse
 
 	saver *export.Saver
+	// backupHold passes compactions to the Compactor.
+	backupHold *schedule.Hold
 
 	closeOnce sync.Once
 	closeErr  error

@@ -15,7 +15,8 @@ func (c *Core) takeCut(cut *placementpb.Cut) {
 	c.catchUp.Cut(cut)
 	c.Integrity.Reroute()
 	c.Ranges.Eraser.Cut(cut)
-	c.Compactor.Request(cut.Compacted)
+	c.MVCC.CompactionHashes.Observe(cut.Compacted)
+	c.backupHold.Request(cut.Compacted)
 	if c.Compactor.Waiting() {
 		c.Compactor.Kick()
 	}
@@ -30,6 +31,7 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Ranges.Eraser.Tick()
 	c.Quota.Poll()
 	c.Members.Learn(c.Placement.Members())
+	c.backupHold.Tick()
 	// Feeds of other nodes move the frontier, too, and do not tell the compactor.
 	c.Compactor.Tick()
 	for _, id := range c.catchUp.Tick() {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -38,6 +39,8 @@ type Frontend struct {
 	Members *members
 	// Policy is the quotas and limits.
 	Policy *policy
+	// BackupProgress is its copy of the progress of scheduled backups.
+	BackupProgress schedule.Progress
 	// Keyspace is the ranges of all nodes. Frontier, Watch and Router are its parts.
 	Keyspace *proxy.Keyspace
 	Frontier *watch.Frontier
@@ -160,6 +163,7 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	f.Alarms.Cut(cut)
 	f.Policy.Cut(cut)
 	f.Members.Set(cut.Nodes)
+	f.BackupProgress.Cut(cut)
 	if err := f.Keyspace.Cut(cut); err != nil {
 		// The sequencer (S) would have to be wrong: serving on would break the order of
 		// revisions, so the node stops loudly.

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/client"
@@ -35,6 +36,8 @@ type Config struct {
 	TuneServer func(*proxy.Config)
 	// Heap is CoreConfig.Heap.
 	Heap reclaim.Heap
+	// OpenBackups opens the locations of backups. nil: only directories.
+	OpenBackups archive.Opener
 	// LimitHeap sets the target of Go's collector, in a process that runs nothing else. May be nil.
 	LimitHeap func(bytes int64)
 }
@@ -54,6 +57,9 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 	n := &Node{process: p}
 	n.divideMemory(true)
 	cfg := n.cfg
+	if err := cfg.checkBackupFlags(); err != nil {
+		return nil, err
+	}
 	n.force = forceOf(n)
 	if err := n.force.Run(ctx); err != nil {
 		return nil, err
@@ -68,6 +74,9 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 	cluster, err := n.initialCluster(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if err := restoreFounder(ctx, n.process, cluster); err != nil {
+		return nil, ofRestoreFrom(err)
 	}
 	// The listeners first: a port in use is found before the data is touched.
 	if err := n.listen(); err != nil {
@@ -86,6 +95,7 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 		return nil, err
 	}
 	cc.Registry = n.metrics.Registry()
+	cc.Backups = backupAccessOf(n.process)
 	if cfg.Tune != nil {
 		cfg.Tune(&cc)
 	}

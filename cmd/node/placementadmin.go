@@ -14,6 +14,9 @@ import (
 type placementAdmin struct{ front *Frontend }
 
 func (p placementAdmin) Ask(ctx context.Context, r *placementpb.PlacementRequest) (*placementpb.PlacementResult, error) {
+	if rejected := p.rejectBackupSettings(r.Settings); rejected != nil {
+		return rejected, nil
+	}
 	return ask(ctx, func(done func(*placementpb.PlacementResult, error)) func() {
 		return p.front.Client.Placement(r, done)
 	})

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 )
@@ -16,4 +17,28 @@ type seeder interface {
 }
 
 // seederOf returns nil if new clusters start empty.
-func seederOf(*process) seeder { return nil }
+func seederOf(n *process) seeder {
+	if n.cfg.Backups.RestoreFrom == "" {
+		return nil
+	}
+	return backupSeeder{n}
+}
+
+// backupSeeder is --restore-from.
+type backupSeeder struct{ n *process }
+
+func (s backupSeeder) Choose(ctx context.Context) ([]byte, error) {
+	seed, err := seedOf(s.n).Choose(ctx, 0)
+	return seed, ofRestoreFrom(err)
+}
+
+func (s backupSeeder) Restore(ctx context.Context, seed []byte, founder datadir.Founder) error {
+	return ofRestoreFrom(seedOf(s.n).Restore(ctx, seed, seedTarget(s.n, founder), nil))
+}
+
+func ofRestoreFrom(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("--restore-from: %w", err)
+}

@@ -68,6 +68,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 func (c *Core) StartMemberTasks(g *background.Group) {
 	periodicCheckOf(c).Start(g)
 	startAutoCompaction(g, &c.cfg, c.Router)
+	startBackups(c, g)
 	c.watchdog().Start(g)
 	g.Go(func(t *background.Task) {
 		defer c.ReportStatistics()()

@@ -58,6 +58,9 @@ func (c *Core) wire() error {
 	c.Remote.AcceptDelegation(c.Router.Delegated())
 	wireLeaders(c)
 	c.wireCompaction()
+	if err := wireBackups(c); err != nil {
+		return err
+	}
 	wireIntegrity(c, ids)
 	if err := c.wireStore(); err != nil {
 		return err

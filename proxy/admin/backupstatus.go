@@ -50,6 +50,11 @@ func (v *clusterView) backupProblems() []*adminpb.Problem {
 			Kind: "backup-failing", NodeId: b.NodeId, Command: "hawser cluster get backup-url",
 			Message: fmt.Sprintf("The scheduled backup has failed on node %s: %s", v.nodeLabel(b.NodeId), b.Error),
 		}}
+	case b != nil && v.version != 0 && v.version < placementpb.Version3:
+		return []*adminpb.Problem{{
+			Kind: "backup-stale", Command: "hawser upgrade status",
+			Message: "Scheduled backups wait for cluster version 3, which a restored cluster reaches once all its members have started.",
+		}}
 	case age > 3*v.nodes.GetHeader().GetSettings().BackupPolicy().Interval+staleBackupMargin:
 		return []*adminpb.Problem{{
 			Kind: "backup-stale", Command: "hawser cluster get backup-url",

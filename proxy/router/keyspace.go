@@ -13,8 +13,17 @@ import (
 // transient error of a range, it is called again for a newer revision. open runs on the calling
 // goroutine.
 func (r *Router) OpenKeyspace(ctx context.Context, open func(Point, []rangepb.Piece) error) error {
-	return r.readAt(ctx, readPlan{
+	return r.readAt(ctx, planKeyspace(open))
+}
+
+// StartOpenKeyspace is OpenKeyspace without blocking. open runs through exec.
+func (r *Router) StartOpenKeyspace(exec Exec, open func(Point, []rangepb.Piece) error, done func(error)) (cancel func()) {
+	return r.startRead(planKeyspace(open), exec, done)
+}
+
+func planKeyspace(open func(Point, []rangepb.Piece) error) readPlan {
+	return readPlan{
 		spans: []mvcc.Access{{Start: []byte{}}}, permit: placementpb.Unchecked, noView: true,
 		eval: func(p Point, _ mvcc.OpenView, pieces []rangepb.Piece) error { return forgotten(open(p, pieces)) },
-	})
+	}
 }

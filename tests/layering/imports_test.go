@@ -131,6 +131,7 @@ backup/archive/memstore backup/archive                                     !net 
 backup/archive         durable mvcc                                        !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/datadir         backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/...  !net !go.etcd.io/raft/v3
 backup/export          backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
+backup/schedule        backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup/online          backup/... mvcc proto/adminpb                       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup                 backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 

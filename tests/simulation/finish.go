@@ -116,6 +116,9 @@ func (w *world) finish() error {
 	if err := w.disasters.finish(); err != nil {
 		return err
 	}
+	if err := w.backups.finish(last); err != nil {
+		return err
+	}
 	return w.checker.replicasEqual(w)
 }
 

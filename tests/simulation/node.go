@@ -209,6 +209,7 @@ func (n *simNode) config() node.CoreConfig {
 	w, life := n.w, n.life
 	return node.CoreConfig{
 		CorruptCheckTime: w.diverger.rest(),
+		Backups:          w.backups.access(n),
 
 		Seed:   w.opt.Seed,
 		Logger: zap.New(reports{n, n.life}),

@@ -35,6 +35,8 @@ type Options struct {
 	Diverge bool
 	// Disasters is about how often a new cluster is recovered from some disks. It excludes Moves.
 	Disasters int
+	// Backups turns scheduled backups on, and restores each of them.
+	Backups bool
 	// Clients with one request in flight each.
 	Clients int
 	// Crowd is the number of further clients, which send their requests all at once. The nodes then

@@ -70,6 +70,7 @@ type Stats struct {
 	LoadSplits int
 	Divergence DivergenceStats
 	Disasters  DisasterStats
+	Backups    BackupStats
 	// Skewed clocks had another rate than the first node's.
 	Skewed int
 	// Blackouts of all nodes, and SlowDisks, which ended no sync for a while.
@@ -189,6 +190,7 @@ func (s *Stats) add(o Stats) {
 	s.Merges += o.Merges
 	s.Divergence.add(o.Divergence)
 	s.Disasters.add(o.Disasters)
+	s.Backups.add(o.Backups)
 	for step, n := range o.MergeCrashes {
 		s.MergeCrashes[step] += n
 	}

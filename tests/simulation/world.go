@@ -45,6 +45,8 @@ type world struct {
 	// diverger and disasters are nil unless the options ask for them.
 	diverger  *diverger
 	disasters *disasters
+	// backups is nil unless the options ask for them.
+	backups *backups
 	// merger merges ranges, nil if nobody does.
 	merger *merger
 	// sizer has the planner split and merge ranges, nil if it does not.
@@ -88,6 +90,9 @@ func newWorld(opt Options) (*world, error) {
 	}
 	if opt.Disasters > 0 {
 		w.disasters = newDisasters(w)
+	}
+	if opt.Backups {
+		w.backups = newBackups(w)
 	}
 	if opt.Moves > 0 {
 		w.mover = newMover(w)

@@ -1,0 +1,115 @@
+package datadir
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/engine"
+)
+
+// Seed carries out --restore-from: it starts the founders of a cluster from one point of a backup.
+type Seed struct {
+	// Open opens the backups.
+	Open func(context.Context) (archive.Location, error)
+	// Revision is 0 for the newest.
+	Revision   int64
+	AllowEmpty bool
+	Logger     *zap.Logger
+}
+
+// choice names a point for all founders, even if its backup grows. The revision is not enough: later
+// files may have the same one, with other users and leases.
+type choice struct {
+	Backup   string `json:"backup"`
+	Files    int    `json:"files"`
+	Revision int64  `json:"revision"`
+}
+
+func (s Seed) list(ctx context.Context) (*archive.Catalog, error) {
+	location, err := s.Open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return location.List()
+}
+
+// Choose returns the argument of Restore, or nil if the cluster is to start empty. It skips the
+// backups of the cluster with the ID running, which other founders have started already.
+func (s Seed) Choose(ctx context.Context, running uint64) ([]byte, error) {
+	catalog, err := s.list(ctx)
+	if err == nil {
+		catalog.Backups = slices.DeleteFunc(catalog.Backups, func(b *archive.Backup) bool {
+			return len(b.Files) > 0 && b.Last().ClusterID == running
+		})
+		if len(catalog.Backups) == 0 {
+			err = fmt.Errorf("%w from before cluster %x, to which another founder belongs", archive.ErrNotCovered, running)
+		}
+	}
+	switch empty := errors.Is(err, archive.ErrNotCovered); {
+	case empty && s.AllowEmpty:
+		s.Logger.Warn("--restore-from has no backup; starting an empty cluster")
+		return nil, nil
+	case empty:
+		return nil, fmt.Errorf("%w; to start an empty cluster in this case, add --restore-allow-empty", err)
+	case err != nil:
+		return nil, err
+	}
+	point, err := catalog.Find(archive.Selector{Revision: s.Revision})
+	if err != nil {
+		return nil, fmt.Errorf("%w (a server takes the revision as --restore-revision; for other choices, use 'hawser backup restore')", err)
+	}
+	return json.Marshal(choice{point.File().Backup, len(point.Files), point.Revision})
+}
+
+// Restore builds a founder's data directory from what Choose returned, on any founder. It replaces
+// the remains of an interrupted restore. accept, unless nil, may reject the new cluster's ID. After
+// an error the directory has no data.
+func (s Seed) Restore(ctx context.Context, chosen []byte, target Target, accept func(clusterID uint64) error) error {
+	point, err := s.find(ctx, chosen)
+	if err != nil {
+		return err
+	}
+	s.Logger.Info("restoring a backup", zap.String("file", point.File().Name()), zap.Int64("revision", point.Revision), zap.Time("saved", point.File().Time))
+	target.Progress = logProgress(s.Logger)
+	job := restoreJob{Target: target, point: point, accept: accept}
+	staging, err := engine.BeginImport(job.fs(), job.Dir)
+	if err != nil {
+		return err
+	}
+	restored, err := job.run(ctx, staging)
+	if err != nil {
+		return fmt.Errorf("restore backup %s: %w", point.File().Backup, err)
+	}
+	s.Logger.Info("restored a backup", zap.Stringer("cluster-id", placementpb.NodeID(restored.ClusterID)), zap.Int64("revision", restored.Revision),
+		zap.Int64("keys", restored.Keys), zap.Int("leases-with-unknown-ttl", len(restored.UnknownLeases)), zap.Strings("warnings", restored.Warnings))
+	return nil
+}
+
+func (s Seed) find(ctx context.Context, chosen []byte) (*archive.Point, error) {
+	var c choice
+	if err := json.Unmarshal(chosen, &c); err != nil {
+		return nil, fmt.Errorf("the founders' choice of a backup is unreadable: %w", err)
+	}
+	catalog, err := s.list(ctx)
+	if err != nil {
+		return nil, err
+	}
+	point, err := catalog.Find(archive.Selector{Backup: c.Backup, Revision: c.Revision})
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range catalog.Backups {
+		if b.ID == c.Backup && len(point.Files) <= c.Files && c.Files <= len(b.Files) {
+			point.Files = b.Files[:c.Files]
+			return point, nil
+		}
+	}
+	return nil, fmt.Errorf("%w with the %d files of %q that the founders chose; give all of them the same --restore-from", archive.ErrNotCovered, c.Files, c.Backup)
+}

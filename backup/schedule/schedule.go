@@ -1,0 +1,239 @@
+// Package schedule has a cluster take its own backups (docs/scheduled-backups.md).
+//
+// The sequencer's node writes them ([Start]), so the meta group's election also chooses the
+// writer. A former writer may go on for a moment, and the location's lock keeps the two apart. The
+// results are replicated, and reach every node with its cuts ([Progress]). Each node keeps the
+// history that the next increment needs ([Hold]).
+package schedule
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	// poll is how often a node checks whether it is the writer, and repeats a report.
+	poll = time.Second
+	// minPause limits the backups that compactions bring forward, and is the first pause after a
+	// failure. Later pauses double, up to the interval.
+	minPause = time.Second
+	// maxPrunePause is the longest time between two looks for expired backups.
+	maxPrunePause = time.Hour
+)
+
+// Progress is a node's copy of the replicated state. The zero value is ready for concurrent use.
+type Progress struct {
+	state     atomic.Pointer[placementpb.BackupState]
+	compacted atomic.Int64
+	// changed wakes the scheduler.
+	changed background.Signal
+}
+
+// Cut takes a cut, after the node's view of the members has.
+func (p *Progress) Cut(cut *placementpb.Cut) {
+	if cut.Backup != nil {
+		p.state.Store(cut.Backup)
+	}
+	if p.compacted.Swap(cut.Compacted) != cut.Compacted || cut.Backup != nil || cut.Nodes != nil {
+		p.changed.Notify()
+	}
+}
+
+// State returns the state, or nil. The result is immutable.
+func (p *Progress) State() *placementpb.BackupState { return p.state.Load() }
+
+// Config is what the scheduler needs.
+type Config struct {
+	NodeID   uint64
+	Access   Access
+	Progress *Progress
+	Policy   func() placementpb.BackupPolicy
+	// Leads reports whether this node is the sequencer's, at cluster version 3 or later.
+	Leads func() bool
+	// Report sends a report to the sequencer. It may be lost.
+	Report func(*placementpb.BackupReport)
+	Logger *zap.Logger
+}
+
+// scheduler decides when this node writes and prunes backups. Its task never waits for a store, so
+// it can end an attempt that has lost its purpose.
+type scheduler struct {
+	cfg Config
+	// term is nil unless this node is the writer.
+	term *term
+	// attempt is nil unless one is running.
+	attempt *attempt
+}
+
+// term is a period in which this node writes to one location for the same recipients.
+type term struct {
+	writer *writer
+	// report is the newest. The scheduler repeats it until the state shows it.
+	report *placementpb.BackupReport
+	// began is the start of the last backup, and revision and file are the end of the last good one.
+	began    time.Time
+	revision int64
+	file     string
+	// After a failure, pause is not 0 and the next backup begins at retry.
+	pause time.Duration
+	retry time.Time
+	// prunable is true after a good backup, and pruned is the start of the last pruning. pruneErr
+	// stays in all reports until one succeeds.
+	prunable bool
+	pruned   time.Time
+	pruneErr string
+}
+
+// attempt is a backup or a pruning, in a task of its own.
+type attempt struct {
+	term   *term
+	cancel context.CancelFunc
+	// finish is set when the task has ended. The scheduler's task calls it.
+	finish atomic.Pointer[func(now time.Time)]
+}
+
+// Start starts the scheduler's task.
+func Start(g *background.Group, cfg Config) {
+	s := &scheduler{cfg: cfg}
+	g.Go(func(t *background.Task) {
+		for t.Wait(&cfg.Progress.changed, s.step(t)) {
+		}
+	})
+}
+
+// step does what is due, and returns the longest time until the next step.
+func (s *scheduler) step(t *background.Task) time.Duration {
+	policy, now := s.cfg.Policy(), t.Now()
+	s.follow(policy, now)
+	if a := s.attempt; a != nil {
+		if finish := a.finish.Load(); finish != nil {
+			if s.attempt = nil; a.term == s.term {
+				(*finish)(now)
+			}
+		} else if a.term != s.term {
+			a.cancel()
+		}
+	}
+	m := s.term
+	switch {
+	case policy.URL == "":
+		return background.Forever
+	case m == nil:
+		return poll
+	}
+	if state := s.cfg.Progress.State(); !proto.Equal(state.After(m.report, s.cfg.NodeID), state) {
+		s.cfg.Report(m.report)
+	}
+	switch wait := m.due(policy, s.cfg.Progress.compacted.Load()).Sub(now); {
+	case s.attempt != nil:
+	case m.prunable && policy.Retention > 0 && now.Sub(m.pruned) >= min(policy.Retention/4, maxPrunePause):
+		s.prune(t, policy)
+	case wait <= 0:
+		s.backUp(t, policy)
+	default:
+		return min(wait, poll)
+	}
+	return poll
+}
+
+// follow begins and ends terms.
+func (s *scheduler) follow(policy placementpb.BackupPolicy, now time.Time) {
+	old := s.term
+	switch {
+	case policy.URL == "" || !s.cfg.Leads():
+		s.term = nil
+		return
+	case old != nil && old.writer.url == policy.URL && old.writer.recipients == policy.Recipients:
+		return
+	}
+	state := s.cfg.Progress.State().Of(policy.URL)
+	s.term = &term{
+		writer:   &writer{url: policy.URL, recipients: policy.Recipients, access: s.cfg.Access, log: s.cfg.Logger},
+		report:   &placementpb.BackupReport{Url: policy.URL, UnixMs: now.UnixMilli()},
+		revision: state.GetRevision(), file: state.GetFile(),
+	}
+	// A new writer keeps its predecessor's rhythm, unless that one's clock was ahead.
+	if last := time.UnixMilli(state.GetSuccessUnixMs()); old == nil && state.GetError() == "" && !last.After(now) {
+		s.term.began = last
+	}
+}
+
+// due returns when the next backup begins. A compaction beyond the last one brings it forward.
+func (m *term) due(policy placementpb.BackupPolicy, compacted int64) time.Time {
+	switch {
+	case m.pause > policy.Interval: // The interval was lowered.
+		return m.retry.Add(policy.Interval - m.pause)
+	case m.pause > 0:
+		return m.retry
+	case compacted > m.revision:
+		return m.began.Add(min(policy.Interval, minPause))
+	}
+	return m.began.Add(policy.Interval)
+}
+
+// start runs an attempt. run returns what to do with its result.
+func (s *scheduler) start(t *background.Task, run func(context.Context, *background.Task) (finish func(now time.Time))) {
+	ctx, cancel := context.WithCancel(t.Context())
+	a := &attempt{term: s.term, cancel: cancel}
+	s.attempt = a
+	t.Group().Go(func(t *background.Task) {
+		defer cancel()
+		if finish := run(ctx, t); !t.Stopped() {
+			a.finish.Store(&finish)
+			s.cfg.Progress.changed.Notify()
+		}
+	})
+}
+
+func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) {
+	m, began, own := s.term, t.Now(), s.term.file
+	m.began, m.prunable = began, false
+	s.start(t, func(ctx context.Context, t *background.Task) func(time.Time) {
+		file, err := m.writer.backUp(ctx, t, policy, own)
+		return func(now time.Time) {
+			previous := m.report.Error
+			m.report = &placementpb.BackupReport{Url: policy.URL, UnixMs: began.UnixMilli()}
+			if policy.Retention == 0 {
+				m.pruneErr = ""
+			}
+			if err == nil {
+				m.revision, m.file, m.pause, m.prunable = file.Revision, file.Name(), 0, true
+				m.report.Revision, m.report.File, m.report.Error = m.revision, m.file, m.pruneErr
+				return
+			}
+			m.report.Error = errorText(err)
+			m.pause = min(max(2*m.pause, minPause), policy.Interval)
+			if m.retry = now.Add(m.pause); m.report.Error != previous {
+				s.cfg.Logger.Warn("scheduled backup failed; retrying", zap.String("url", policy.URL), zap.Error(err))
+			}
+		}
+	})
+}
+
+func (s *scheduler) prune(t *background.Task, policy placementpb.BackupPolicy) {
+	m, began := s.term, t.Now()
+	m.pruned, m.prunable = began, false
+	s.start(t, func(ctx context.Context, t *background.Task) func(time.Time) {
+		err := m.writer.prune(ctx, t, began.Add(-policy.Retention))
+		return func(time.Time) {
+			if m.pruneErr = ""; err != nil {
+				m.pruneErr = "cannot remove expired backups: " + errorText(err)
+				s.cfg.Logger.Warn("failed to remove expired backups", zap.String("url", policy.URL), zap.Error(err))
+			}
+			if err != nil && !errors.Is(err, archive.ErrDamaged) {
+				m.pruned = time.Time{} // Try again after the next backup.
+			}
+			m.report = proto.CloneOf(m.report) // The old one may still be on its way.
+			m.report.Error = m.pruneErr
+		}
+	})
+}

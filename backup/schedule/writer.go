@@ -1,0 +1,201 @@
+package schedule
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"go.uber.org/zap"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	// maxIncrements bounds the files that a restore and a new writer read.
+	maxIncrements = 1000
+	// quietIntervals is how long another cluster must have added no file before this one takes its
+	// location over. A live cluster adds one in every interval, even if nothing has changed.
+	quietIntervals = 3
+	// catchUpInterval is how often the changes are collected while a full backup is copied.
+	catchUpInterval = time.Minute
+)
+
+// writer writes to one location. It locks the location only during an attempt, so that its successor
+// seldom waits for the lock to expire. One attempt runs at a time.
+type writer struct {
+	url, recipients string
+	access          Access
+	log             *zap.Logger
+
+	// head is the last file that this writer wrote, or nil.
+	head *archive.Head
+	// other is set while the newest backup is another cluster's.
+	other *otherCluster
+	// corrupt is true while pruning finds a corrupt backup, and wantsFull until a new one has followed.
+	corrupt, wantsFull bool
+}
+
+// otherCluster is what a writer has seen of another cluster's backups.
+type otherCluster struct {
+	clusterID uint64
+	// last has been the location's last file since a time.
+	last  string
+	since time.Time
+}
+
+func (o *otherCluster) Error() string {
+	return fmt.Sprintf("the newest backup is of another cluster or history (cluster %x); this cluster takes the location over once that one "+
+		"has written nothing for %d intervals. If both are to keep running, give one another backup-url", o.clusterID, quietIntervals)
+}
+
+// backUp adds a file and returns it. own is the last file that this cluster is known to have written.
+func (w *writer) backUp(ctx context.Context, t *background.Task, policy placementpb.BackupPolicy, own string) (*archive.File, error) {
+	now := t.Now()
+	err := w.access.open(ctx, t, w.url, w.recipients, func(cluster online.Cluster, location archive.Location) error {
+		last, err := lastName(location.Store)
+		if err != nil {
+			return err
+		}
+		// A cluster that waits takes no lock, which would disturb the other one.
+		if o := w.other; o != nil {
+			if o.last != last {
+				o.last, o.since = last, now
+			}
+			if now.Sub(o.since) < quietIntervals*policy.Interval {
+				return o
+			}
+		}
+		dir, err := location.Lock()
+		if err != nil {
+			return err
+		}
+		defer dir.Close()
+		if last, err = lastName(location.Store); err != nil {
+			return err
+		}
+		return update{w, dir, cluster, policy, now}.run(ctx, last, own)
+	})
+	if err == nil {
+		w.other, w.wantsFull = nil, false
+		return w.head.File, nil
+	}
+	if w.other != nil && !errors.Is(err, w.other) {
+		w.other.since = t.Now() // An outage or a held lock says nothing about the other cluster.
+	}
+	return nil, err
+}
+
+// lastName returns the name of the last file of the backup with the highest number, or "".
+func lastName(store archive.Store) (string, error) {
+	objects, err := store.List()
+	if errors.Is(err, archive.ErrNotCovered) {
+		return "", nil
+	}
+	for _, o := range slices.Backward(objects) {
+		if strings.HasSuffix(o.Name, ".hbk") && !strings.HasPrefix(o.Name, ".") {
+			return o.Name, err
+		}
+	}
+	return "", err
+}
+
+// update is one attempt with the lock held.
+type update struct {
+	*writer
+	dir     *archive.Dir
+	cluster online.Cluster
+	policy  placementpb.BackupPolicy
+	now     time.Time
+}
+
+func (u update) run(ctx context.Context, last, own string) error {
+	parent, reason, err := u.findParent(ctx, last, own)
+	switch {
+	case err != nil:
+		return err
+	case reason == online.OtherCluster && (u.other == nil || u.other.last != last):
+		u.other = &otherCluster{clusterID: parent.File.ClusterID, last: last, since: u.now}
+		return u.other
+	case reason == online.OtherCluster:
+		parent = nil
+	case reason != "":
+	case u.wantsFull:
+		reason = online.Damaged
+	case !u.dir.SameRecipients(parent):
+		reason = online.OtherRecipients
+	case u.now.Sub(parent.Started) >= u.policy.FullInterval || parent.File.Sequence >= maxIncrements:
+		reason = online.Aged
+	default:
+		head, err := u.cluster.AddIncrement(ctx, u.dir, parent)
+		if err == nil {
+			u.head = head
+		}
+		if reason = online.BreakOf(err); reason == "" {
+			return err
+		}
+	}
+	u.log.Info("starting a full backup", zap.String("url", u.url), zap.String("reason", string(reason)))
+	head, err := u.cluster.AddFull(ctx, u.dir, parent, catchUpInterval)
+	if err == nil {
+		u.head = head
+		u.log.Info("finished a full backup", zap.String("backup", head.File.Backup), zap.Int64("revision", head.File.Revision))
+	}
+	return err
+}
+
+// findParent returns the end of the newest backup, and why it cannot be continued, if so. Without a
+// readable one it returns this writer's last file, for its lineage.
+func (u update) findParent(ctx context.Context, last, own string) (*archive.Head, online.Reason, error) {
+	if u.head != nil && u.head.File.Name() == last && u.dir.Holds(u.head) {
+		return u.head, "", nil
+	}
+	head, err := u.dir.Head()
+	switch {
+	case errors.Is(err, archive.ErrNotCovered):
+		return u.head, online.First, nil
+	case errors.Is(err, archive.ErrDamaged):
+		return u.head, online.Damaged, nil
+	case err != nil:
+		return nil, "", err
+	case head.File.Name() == own: // The replicated state vouches for it, even after a compaction.
+		return head, "", nil
+	}
+	err = u.cluster.Continues(ctx, head.File)
+	if reason := online.BreakOf(err); reason != "" {
+		return head, reason, nil
+	}
+	return head, "", err
+}
+
+// prune removes this cluster's backups that no restore of a time from before on needs. It follows a
+// successful backUp.
+func (w *writer) prune(ctx context.Context, t *background.Task, before time.Time) error {
+	err := w.access.open(ctx, t, w.url, w.recipients, func(_ online.Cluster, location archive.Location) error {
+		dir, err := location.Lock()
+		if err != nil {
+			return err
+		}
+		defer dir.Close()
+		removed, err := dir.Prune(before, w.head.File.ClusterID)
+		if len(removed) > 0 {
+			w.log.Info("removed expired backups", zap.String("url", w.url), zap.Strings("backups", removed))
+		}
+		return err
+	})
+	corrupt := errors.Is(err, archive.ErrDamaged)
+	w.wantsFull = w.wantsFull || corrupt && !w.corrupt
+	w.corrupt = corrupt
+	return err
+}
+
+// errorText returns an error's text as a protobuf string must be, without gRPC's decoration.
+func errorText(err error) string {
+	return strings.ToValidUTF8(status.Convert(err).Message(), "?")
+}

@@ -1,0 +1,64 @@
+package config
+
+import (
+	"fmt"
+	"strconv"
+)
+
+// DefaultRestoreBump is far above the revisions that a cluster assigns between two backups.
+const DefaultRestoreBump = 1_000_000_000
+
+// BackupConfig says where a member may write scheduled backups, and where a new cluster finds its data.
+type BackupConfig struct {
+	// AllowedURLs are the locations at or below which backup-url may lie. Without any, it may be any
+	// bucket and no directory.
+	AllowedURLs []string
+	// RestoreFrom, unless empty, is the location of the backups that a new cluster starts from.
+	RestoreFrom       string
+	RestoreAllowEmpty bool
+	// RestoreIdentityFile has the age identities of encrypted backups.
+	RestoreIdentityFile string
+	// RestoreRevision is 0 for the newest.
+	RestoreRevision int64
+	// RestoreBump is nil for DefaultRestoreBump.
+	RestoreBump *uint64
+}
+
+// Bump returns what a restore adds to the revision.
+func (b BackupConfig) Bump() uint64 {
+	if b.RestoreBump == nil {
+		return DefaultRestoreBump
+	}
+	return *b.RestoreBump
+}
+
+// The node checks the URLs at every start. An error from here would quote a password in one.
+var backupOptions = []option{
+	protective(optional(listOption("backup-allowed-urls", "buckets and directories in which the setting backup-url may lie (default: any bucket, no directory)",
+		func(c *Config) *[]string { return &c.Backups.AllowedURLs }, anyList))),
+	optional(textOption("restore-from", "start a new cluster from the newest backup at this s3:// URL or directory; ignored on restarts and joins",
+		func(c *Config) *string { return &c.Backups.RestoreFrom }, checkNotBlank)),
+	boolOption("restore-allow-empty", "start an empty cluster if --restore-from has no backup",
+		func(c *Config) *bool { return &c.Backups.RestoreAllowEmpty }),
+	optional(pathOption("restore-identity-file", "age identity file that decrypts the backup",
+		func(c *Config) *string { return &c.Backups.RestoreIdentityFile })),
+	integerOption("restore-revision", "revision to restore; 0 for the newest",
+		func(c *Config) *int64 { return &c.Backups.RestoreRevision }, 0, maxRestoreRevision),
+	{
+		name: "restore-bump-revision", usage: "added to the restored revision, so that watchers list again; 0 keeps the history",
+		kind: number, highest: maxRestoreRevision,
+		get: func(c *Config) string { return strconv.FormatUint(c.Backups.Bump(), 10) },
+		set: func(c *Config, text string) error {
+			n, ok := parseInteger(text)
+			if !ok || n < 0 || n > maxRestoreRevision {
+				return fmt.Errorf("must be a whole number from 0 to %d", int64(maxRestoreRevision))
+			}
+			if c.Backups.RestoreBump = nil; n != DefaultRestoreBump {
+				c.Backups.RestoreBump = new(uint64(n))
+			}
+			return nil
+		},
+	},
+}
+
+const maxRestoreRevision = 1 << 62

@@ -1,0 +1,131 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/backup/schedule"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// backupCallTimeout bounds a scheduled backup's calls to its own node, except streams.
+const backupCallTimeout = 2 * time.Minute
+
+// checkBackupFlags rejects locations without quoting them, since they may hold a password.
+func (c *Config) checkBackupFlags() error {
+	for _, url := range c.Backups.AllowedURLs {
+		if err := placementpb.CheckBackupURL(url); err != nil {
+			return fmt.Errorf("each entry of --backup-allowed-urls %w", err)
+		}
+	}
+	if strings.Contains(strings.ToUpper(c.Backups.RestoreIdentityFile), "AGE-SECRET-KEY-") {
+		return errors.New("--restore-identity-file must be the path of a file, not a private key")
+	}
+	if from := c.Backups.RestoreFrom; from != "" {
+		if err := archive.CheckURL(from); err != nil {
+			return fmt.Errorf("--restore-from: %w", err)
+		}
+	}
+	return nil
+}
+
+func (c *Config) backupOpener() archive.Opener {
+	if c.OpenBackups == nil {
+		return archive.OpenDirectory
+	}
+	return c.OpenBackups
+}
+
+// backupAccessOf may be used once the node has its server.
+func backupAccessOf(n *process) *schedule.Access {
+	return &schedule.Access{
+		Allowed: n.cfg.Backups.AllowedURLs,
+		Connect: func(_ *background.Task, use func(online.Cluster, archive.Opener) error) error {
+			return n.server.WithOwnBackups(func(conn grpc.ClientConnInterface) error {
+				return use(online.Cluster{Conn: conn, Timeout: backupCallTimeout}, n.cfg.backupOpener())
+			})
+		},
+	}
+}
+
+func (f *Frontend) backupPolicy() placementpb.BackupPolicy {
+	return f.Members.List().GetHeader().GetSettings().BackupPolicy()
+}
+
+// wireBackups follows wireCompaction.
+func wireBackups(c *Core) error {
+	c.backupHold = schedule.NewHold(schedule.HoldConfig{
+		Progress: &c.BackupProgress, Policy: c.backupPolicy, Release: c.Compactor.Request, Tick: c.cfg.Store.TickInterval, Logger: c.log,
+		Pressed: func() bool { return c.Compactor.Awaited() || c.reclaimer.Urgent() },
+	})
+	if c.cfg.Registry == nil {
+		return nil
+	}
+	return c.cfg.Registry.Register(backupCollector{c.Frontend})
+}
+
+func startBackups(c *Core, g *background.Group) {
+	if c.cfg.Backups == nil {
+		return
+	}
+	schedule.Start(g, schedule.Config{
+		NodeID: c.NodeID, Access: *c.cfg.Backups, Progress: &c.BackupProgress, Policy: c.backupPolicy, Logger: c.log,
+		Leads: func() bool { return c.Meta.Leader() == c.NodeID && c.Version.Current() >= placementpb.Version3 },
+		Report: func(r *placementpb.BackupReport) {
+			c.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_BackupReport{BackupReport: r}})
+		},
+	})
+}
+
+// BackupState implements admin.BackupProgress.
+func (p placementAdmin) BackupState() *placementpb.BackupState { return p.front.BackupProgress.State() }
+
+// rejectBackupSettings tells an operator at once what this member would refuse to use, or returns nil.
+func (p placementAdmin) rejectBackupSettings(s *placementpb.Settings) *placementpb.PlacementResult {
+	if access := p.front.cfg.Backups; access != nil {
+		if err := access.Check(s.GetBackupUrl(), s.GetBackupRecipients()); err != nil {
+			return &placementpb.PlacementResult{Outcome: placementpb.PlacementOutcome_PLACEMENT_OUTCOME_INVALID, Message: err.Error()}
+		}
+	}
+	return nil
+}
+
+var (
+	descBackupAge = prometheus.NewDesc("hawser_backup_age_seconds",
+		"Time since the last scheduled backup or, without one, since the first attempt.", nil, nil)
+	descBackupInterval = prometheus.NewDesc("hawser_backup_interval_seconds", "The setting backup-interval.", nil, nil)
+	descBackupSuccess  = prometheus.NewDesc("hawser_backup_last_success_timestamp_seconds",
+		"Unix time at which the last successful scheduled backup began, or 0.", nil, nil)
+	descBackupRevision = prometheus.NewDesc("hawser_backup_revision", "Revision of the last scheduled backup, or 0.", nil, nil)
+	descBackupFailing  = prometheus.NewDesc("hawser_backup_failing", "1 if the last attempt at a scheduled backup failed.", nil, nil)
+)
+
+// backupCollector exports a node's copy of the progress, so the age keeps growing without a quorum.
+type backupCollector struct{ front *Frontend }
+
+// Describe sends nothing, because the series come and go with the setting.
+func (backupCollector) Describe(chan<- *prometheus.Desc) {}
+
+func (c backupCollector) Collect(metrics chan<- prometheus.Metric) {
+	policy := c.front.backupPolicy()
+	state := c.front.BackupProgress.State().Of(policy.URL)
+	if state == nil {
+		return
+	}
+	gauge := func(d *prometheus.Desc, value float64) {
+		metrics <- prometheus.MustNewConstMetric(d, prometheus.GaugeValue, value)
+	}
+	gauge(descBackupAge, state.Age(time.Now()).Seconds())
+	gauge(descBackupInterval, policy.Interval.Seconds())
+	gauge(descBackupSuccess, float64(state.SuccessUnixMs)/1000)
+	gauge(descBackupRevision, float64(state.Revision))
+	gauge(descBackupFailing, float64(min(len(state.Error), 1)))
+}

@@ -1,0 +1,98 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"sync"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/datadir"
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/engine"
+)
+
+func seedOf(n *process) datadir.Seed {
+	flags := n.cfg.Backups
+	return datadir.Seed{
+		Revision: flags.RestoreRevision, AllowEmpty: flags.RestoreAllowEmpty, Logger: n.log,
+		Open: func(ctx context.Context) (l archive.Location, err error) {
+			if l.Identities, err = readIdentities(flags.RestoreIdentityFile); err != nil {
+				return l, fmt.Errorf("--restore-identity-file: %w", err)
+			}
+			l.Store, err = n.cfg.backupOpener()(ctx, flags.RestoreFrom)
+			return l, err
+		},
+	}
+}
+
+func readIdentities(path string) (none archive.Identities, _ error) {
+	if path == "" {
+		return none, nil
+	}
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return none, err
+	}
+	return archive.ParseIdentities(string(text))
+}
+
+func seedTarget(n *process, founder datadir.Founder) datadir.Target {
+	target := datadir.Target{FS: n.cfg.FS, Dir: n.cfg.DataDir, Founder: founder}
+	target.BumpRevision = n.cfg.Backups.Bump()
+	return target
+}
+
+// restoreFounder carries out --restore-from on a node without data that founds the cluster of its
+// --initial-* flags. Nobody chooses for these founders, so each compares its result with those that
+// are running. The cluster ID depends on the data, which keeps apart any that this misses.
+func restoreFounder(ctx context.Context, n *process, cluster config.Cluster) (err error) {
+	c := &n.cfg
+	if c.Backups.RestoreFrom == "" || len(cluster.Members) == 0 || c.InitialClusterState == config.ClusterExisting || engine.HasIdentity(c.FS, c.DataDir) {
+		return nil
+	}
+	if len(cluster.Members) > 1 {
+		if n.peerTLS, err = n.certificates("peer", c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs); err != nil {
+			return err
+		}
+	}
+	_, nodeID := idsOf(cluster, c.Name)()
+	var running uint64
+	for _, other := range runningFounders(ctx, n, cluster) {
+		if running = other.ClusterId; other.Members.Get(nodeID).Started() || other.Members.Removed(nodeID) {
+			return fmt.Errorf("this member has lost its data, and its cluster %x is running: replace the member, or stop all members and empty their data directories to restore", running)
+		}
+	}
+	seed := seedOf(n)
+	chosen, err := seed.Choose(ctx, running)
+	if err != nil {
+		return err
+	}
+	agrees := func(clusterID uint64) error {
+		others := runningFounders(ctx, n, cluster)
+		if len(others) == 0 || slices.ContainsFunc(others, func(o *placementpb.DiscoverResponse) bool { return o.ClusterId == clusterID }) {
+			return nil
+		}
+		return fmt.Errorf("this node would found cluster %x, and the running founders belong to cluster %x: they started from another backup, or with other flags; "+
+			"stop whatever writes to the location or set --restore-revision, and start all founders with the same flags and empty data directories", clusterID, others[0].ClusterId)
+	}
+	if chosen == nil {
+		return agrees(cluster.ID)
+	}
+	return seed.Restore(ctx, chosen, seedTarget(n, datadir.Founder{NodeID: nodeID, Cluster: foundingOf(cluster, c.Replicas)}), agrees)
+}
+
+// runningFounders returns the answers of the other founders that are up.
+func runningFounders(ctx context.Context, n *process, cluster config.Cluster) []*placementpb.DiscoverResponse {
+	answers := make([]*placementpb.DiscoverResponse, len(cluster.Members))
+	var calls sync.WaitGroup
+	for i, m := range cluster.Members {
+		if m.Name != n.cfg.Name {
+			calls.Go(func() { answers[i], _ = n.askPeer(ctx, urlStrings(m.PeerURLs)) }) // It may not have started yet.
+		}
+	}
+	calls.Wait()
+	return slices.DeleteFunc(answers, func(a *placementpb.DiscoverResponse) bool { return a == nil })
+}

@@ -1,0 +1,73 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"math"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+// WithOwnBackups calls use with an in-process connection for the node's scheduled backups. It serves
+// the calls that `hawser backup create` makes, with the same pacing, and needs no login. Unlike a
+// client's, its increments may read the compacted history that the nodes hold back for them.
+func (s *Server) WithOwnBackups(use func(grpc.ClientConnInterface) error) error {
+	cfg := s.adminConfig()
+	cfg.Access, cfg.Draining = trusted{cfg.Access}, nil
+	if b, ok := cfg.Backups.(backups); ok {
+		b.readsHeld = true
+		cfg.Backups = b
+	}
+	server := grpc.NewServer(grpc.MaxRecvMsgSize(math.MaxInt32), grpc.WaitForHandlers(true))
+	defer server.Stop()
+	adminpb.RegisterAdminServer(server, admin.New(cfg))
+	pb.RegisterKVServer(server, ownReads{router: s.cfg.Router})
+	pb.RegisterLeaseServer(server, ownReads{router: s.cfg.Router})
+	conn, err := serveInProcess(server)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return use(conn)
+}
+
+// trusted admits the reads of every caller. Changes still need root.
+type trusted struct{ admin.Access }
+
+func (trusted) CheckRoot(context.Context) error { return nil }
+
+// ownReads serves the reads that a backup needs besides its stream.
+type ownReads struct {
+	pb.UnimplementedKVServer
+	pb.UnimplementedLeaseServer
+	router *router.Router
+}
+
+func (o ownReads) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	resp, err := o.router.Range(ctx, placementpb.Unchecked, r)
+	return resp, toGRPC(err)
+}
+
+func (o ownReads) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
+	ids, err := o.router.Leasing().List(ctx)
+	resp := &pb.LeaseLeasesResponse{Leases: make([]*pb.LeaseStatus, len(ids))}
+	for i, id := range ids {
+		resp.Leases[i] = &pb.LeaseStatus{ID: id}
+	}
+	return resp, toGRPC(err)
+}
+
+func (o ownReads) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+	lease, err := o.router.Leasing().Get(ctx, placementpb.Unchecked, r.ID, false)
+	if errors.Is(err, mvcc.ErrLeaseNotFound) {
+		err = nil
+	}
+	return &pb.LeaseTimeToLiveResponse{ID: r.ID, GrantedTTL: lease.Granted}, toGRPC(err)
+}

@@ -1,0 +1,216 @@
+package simulation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/backup"
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/archive/memstore"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/backup/schedule"
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	backupURL = "s3://bucket/prefix"
+	// bucketSpeed makes the lock of a dead writer expire after a second.
+	bucketSpeed = 30
+)
+
+// BackupStats counts scheduled backups.
+type BackupStats struct {
+	// Full and Increments were restored. Held increments read history that was already compacted.
+	Full, Increments, Held int
+	// Overtaken increments found their history removed. Deleted counts pruned files.
+	Overtaken, Deleted int
+	// Failed counts attempts, and Handovers the files that another node wrote than the one before.
+	Failed, Handovers int
+}
+
+func (s *BackupStats) add(o BackupStats) {
+	s.Full += o.Full
+	s.Increments += o.Increments
+	s.Held += o.Held
+	s.Overtaken += o.Overtaken
+	s.Deleted += o.Deleted
+	s.Failed += o.Failed
+	s.Handovers += o.Handovers
+}
+
+// backups turns scheduled backups on, gives the nodes a bucket, and restores what they write.
+type backups struct {
+	w      *world
+	bucket *memstore.Bucket
+	// outageEnds is when the bucket answers again.
+	outageEnds time.Duration
+	restored   []restoredBackup
+}
+
+// restoredBackup is the keys of a backup up to one file, which a node wrote.
+type restoredBackup struct {
+	file     string
+	node     int
+	revision int64
+	kvs      map[string]*mvccpb.KeyValue
+}
+
+func newBackups(w *world) *backups {
+	b := &backups{w: w, bucket: memstore.New(func() time.Time { return startTime.Add(bucketSpeed * w.time.now) })}
+	// With the shorter hold, compactions overtake the backups.
+	settings := &placementpb.Settings{
+		BackupUrl: new(backupURL), BackupIntervalMs: new(uint64(400)), BackupFullIntervalMs: new(uint64(4000)),
+		BackupRetentionMs: new(uint64(2000)), BackupHoldMs: new([]uint64{200, 15_000, 15_000}[w.opt.Seed%3]),
+	}
+	var set func()
+	set = func() {
+		n := w.pick()
+		if n != nil && n.core.Members.List().GetHeader().GetSettings().GetBackupUrl() != "" {
+			return
+		}
+		if n != nil && n.up() {
+			request := &placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET, Settings: settings, Permit: placementpb.Unchecked}
+			n.core.Client.Placement(request, func(*placementpb.PlacementResult, error) {})
+		}
+		w.time.after(300*time.Millisecond, set)
+	}
+	w.time.after(0, set)
+	return b
+}
+
+// access returns nil in a world without backups.
+func (b *backups) access(n *simNode) *schedule.Access {
+	if b == nil {
+		return nil
+	}
+	return &schedule.Access{
+		Random: rand.NewChaCha8([32]byte{byte(n.index), byte(n.life)}),
+		Connect: func(t *background.Task, use func(online.Cluster, archive.Opener) error) error {
+			// The timeout is on the real clock, so it must not pass.
+			cluster := online.Cluster{Conn: &backupConn{n: n, core: n.core, t: t}, Timeout: time.Hour}
+			err := use(cluster, func(ctx context.Context, _ string) (archive.Store, error) {
+				return b.bucket.Store(func(op, _ string) error { return b.call(ctx, t, op) }), nil
+			})
+			if err != nil {
+				b.w.stats.Backups.Failed++
+			}
+			b.w.failedIf(b.restoreNewest(n))
+			return err
+		},
+	}
+}
+
+// call delays or fails a call to the bucket. A crashed node makes none, so its lock stays.
+func (b *backups) call(ctx context.Context, t *background.Task, op string) error {
+	w := b.w
+	if t.Stopped() || op != "open" && !t.Sleep(w.upTo(10*time.Millisecond)) {
+		return context.Canceled
+	}
+	if w.opt.Faults && w.stats.Steps < w.opt.Steps && op != "open" && w.rng.IntN(60) == 0 {
+		b.outageEnds = w.time.now + w.upTo(time.Second)
+	}
+	switch {
+	case w.time.now < b.outageEnds:
+		return archive.ErrUnavailable
+	case op == "close":
+		return nil
+	case op == "delete":
+		w.stats.Backups.Deleted++
+	}
+	return ctx.Err()
+}
+
+// restoreNewest restores the last file, unless that was done before. There must be one from the
+// first on, and no backup may ever have a gap.
+func (b *backups) restoreNewest(n *simNode) error {
+	catalog, err := archive.Location{Store: b.bucket.Store(nil)}.List()
+	if errors.Is(err, archive.ErrNotCovered) && len(b.restored) == 0 {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("list the backups: %w", err)
+	}
+	newest := catalog.Backups[0]
+	for _, one := range catalog.Backups {
+		if one.Problem != nil {
+			return one.Problem
+		} else if one.ID > newest.ID {
+			newest = one
+		}
+	}
+	r, stats := restoredBackup{newest.Last().Name(), n.index, newest.Last().Revision, map[string]*mvccpb.KeyValue{}}, &b.w.stats.Backups
+	if len(b.restored) > 0 {
+		switch previous := b.restored[len(b.restored)-1]; {
+		case r.file == previous.file:
+			return nil
+		case r.file < previous.file || r.revision < previous.revision:
+			return fmt.Errorf("the backups went back from %s at revision %d to %s at %d", previous.file, previous.revision, r.file, r.revision)
+		case r.node != previous.node:
+			stats.Handovers++
+		}
+	}
+	if len(newest.Files) == 1 {
+		stats.Full++
+	} else {
+		stats.Increments++
+	}
+	space := scratch.Space{Dir: os.TempDir(), Free: func() (uint64, error) { return 1 << 40, nil }}
+	restore, err := backup.NewPointRestore(context.Background(), newest.End(), space, backup.RestoreOptions{})
+	if err != nil {
+		return fmt.Errorf("restore %s: %w", r.file, err)
+	}
+	defer restore.Close()
+	b.w.note("backup %s at revision %d", r.file, r.revision)
+	b.restored = append(b.restored, r)
+	return restore.LiveKeys(context.Background(), func(v *mvcc.Version, _ int64) error {
+		r.kvs[string(v.Key)] = proto.CloneOf(&mvccpb.KeyValue{
+			Key: v.Key, Value: v.Value, CreateRevision: v.CreateRevision, ModRevision: v.Revision, Version: v.Number, Lease: v.Lease,
+		})
+		return nil
+	})
+}
+
+// finish waits until all nodes know of a backup of the last revision, and compares all backups with
+// the history.
+func (b *backups) finish(last int64) error {
+	if b == nil {
+		return nil
+	}
+	w := b.w
+	if err := w.quiesce(func() bool {
+		return !slices.ContainsFunc(w.remaining(), func(n *simNode) bool {
+			state := n.core.BackupProgress.State()
+			return state.GetRevision() < last || state.GetError() != ""
+		})
+	}); err != nil {
+		return fmt.Errorf("no backup reaches revision %d: %v: %w", last, w.remaining()[0].core.BackupProgress.State(), err)
+	}
+	if len(b.restored) == 0 || b.restored[len(b.restored)-1].revision < last {
+		return fmt.Errorf("the nodes report a backup of revision %d, which the bucket lacks", last)
+	}
+	want, events := map[string]*mvccpb.KeyValue{}, w.run.Truth
+	for _, r := range b.restored {
+		for ; len(events) > 0 && events[0].Kv.ModRevision <= r.revision; events = events[1:] {
+			if e := events[0]; e.Delete {
+				delete(want, string(e.Kv.Key))
+			} else {
+				want[string(e.Kv.Key)] = e.Kv
+			}
+		}
+		if !maps.EqualFunc(r.kvs, want, func(a, b *mvccpb.KeyValue) bool { return proto.Equal(a, b) }) {
+			return fmt.Errorf("backup %s restores %v at revision %d, and the history has %v", r.file, r.kvs, r.revision, want)
+		}
+	}
+	return nil
+}
