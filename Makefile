@@ -262,6 +262,10 @@ kube: build ## Kubernetes' own tests of its storage, on bin/hawser: one node, th
 kube-migration: build ## a kube-apiserver's data from etcd to three nodes and back (KUBE_APISERVER names the binary)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
+.PHONY: s3
+s3: build ## backups in a real object store, SeaweedFS on loopback (HAWSER_WEED names the binary)
+	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/s3 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
 .PHONY: kube-churn
 kube-churn: build ## the same through `hawser proxy`, while the ranges of four nodes split, move and merge
 	go build -o bin/ ./tests/churn/churn ./tests/delay/delay

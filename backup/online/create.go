@@ -190,7 +190,7 @@ func (j *job) loadHead() (err error) {
 	}
 	switch j.head, err = j.dir.Head(); {
 	case errors.Is(err, archive.ErrNotCovered):
-		return &breakError{First, "the directory has none yet"}
+		return &breakError{First, "there is none yet"}
 	case errors.Is(err, archive.ErrDamaged):
 		return &breakError{Damaged, err.Error()}
 	}

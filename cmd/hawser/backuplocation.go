@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/s3"
 )
 
 // maxKeyFileBytes is far above any list of keys.
@@ -20,6 +21,8 @@ const maxKeyFileBytes = 1 << 20
 func (a *app) openBackupStore(ctx context.Context, url string) (archive.Store, error) {
 	if err := archive.CheckURL(url); err != nil {
 		return nil, failf(exitUsage, "%w", err)
+	} else if archive.IsURL(url) {
+		return s3.Open(ctx, url)
 	}
 	return archive.OpenDirectory(ctx, url)
 }

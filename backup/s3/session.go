@@ -1,0 +1,131 @@
+package s3
+
+import (
+	"context"
+	"errors"
+	"path"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+)
+
+// session holds the lock, and renews it in a goroutine until Close.
+type session struct {
+	store *store
+	lock  *lock
+	stop  context.CancelFunc
+	done  chan struct{}
+
+	mu sync.Mutex
+	// abandoned are the uploads that an outage kept from being aborted.
+	abandoned []multipart
+}
+
+// multipart identifies an upload on the server.
+type multipart struct{ name, id string }
+
+func (s *store) Lock() (archive.Session, error) {
+	l, err := s.acquire()
+	if err != nil {
+		return nil, err
+	}
+	ctx, stop := context.WithCancel(s.ctx)
+	w := &session{store: s, lock: l, stop: stop, done: make(chan struct{})}
+	go w.keep(ctx)
+	if err := w.abortPredecessors(); err != nil {
+		_ = w.Close() // The lock expires otherwise.
+		return nil, err
+	}
+	return w, nil
+}
+
+func (w *session) keep(ctx context.Context) {
+	defer close(w.done)
+	for ticks := time.Tick(renewInterval); ; {
+		select {
+		case <-ticks:
+		case <-ctx.Done():
+			return
+		}
+		attempt, cancel := context.WithTimeout(ctx, renewInterval)
+		err := w.lock.renew(attempt, renewInterval/2)
+		if cancel(); errors.Is(err, archive.ErrBusy) {
+			return // The next change reports it.
+		} else if err == nil {
+			w.abort()
+		}
+	}
+}
+
+// abortPredecessors removes the unfinished uploads of earlier writers, which cost storage.
+func (w *session) abortPredecessors() error {
+	s := w.store
+	var found []multipart
+	for page := (minio.ListMultipartUploadsResult{IsTruncated: true}); page.IsTruncated; {
+		key, id := page.NextKeyMarker, page.NextUploadIDMarker
+		err := s.retry("list the uploads of", "", func(ctx context.Context) (err error) {
+			page, err = s.client.ListMultipartUploads(ctx, s.bucket, s.prefix, key, id, "", 1000)
+			return err
+		})
+		if err != nil || page.IsTruncated && page.NextKeyMarker == key && page.NextUploadIDMarker == id {
+			page.IsTruncated = false // Backups work without this permission.
+		}
+		for _, u := range page.Uploads {
+			// SeaweedFS does not escape these keys, so a prefix may come back altered.
+			if strings.Count(u.Key, "/") == strings.Count(s.prefix, "/") && strings.HasSuffix(u.Key, ".hbk") {
+				found = append(found, multipart{path.Base(u.Key), u.UploadID})
+			}
+		}
+	}
+	if len(found) == 0 {
+		return s.ctx.Err()
+	}
+	// After a pause, the listing could show the uploads of a successor.
+	if err := w.lock.confirm(0); err != nil {
+		return err
+	}
+	w.abort(found...)
+	return nil
+}
+
+// abort tries once to remove the given uploads, and those that are left from earlier calls.
+func (w *session) abort(uploads ...multipart) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	s := w.store
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.ctx), cleanupTimeout)
+	defer cancel()
+	w.abandoned = slices.DeleteFunc(append(w.abandoned, uploads...), func(u multipart) bool {
+		err := s.client.AbortMultipartUpload(ctx, s.bucket, s.prefix+u.name, u.id)
+		return err == nil || kindOf(err) != archive.ErrUnavailable
+	})
+}
+
+func (w *session) Create(name string) (archive.Upload, error) {
+	return &upload{session: w, multipart: multipart{name: name}}, nil
+}
+
+func (w *session) Delete(name string) error {
+	s := w.store
+	return s.retry("delete", name, func(ctx context.Context) error {
+		err := w.lock.renew(ctx, renewInterval)
+		if err == nil {
+			err = s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
+		}
+		if isMissing(err) {
+			return nil
+		}
+		return err
+	})
+}
+
+func (w *session) Close() error {
+	w.stop()
+	<-w.done
+	return w.lock.release()
+}

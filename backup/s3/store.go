@@ -1,0 +1,146 @@
+// Package s3 keeps backups in Amazon S3 or a compatible object store. Its configuration comes from
+// the environment of the process and from AWS's shared files.
+package s3
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/hawser-kv/hawser/backup/archive"
+)
+
+// readers is the number of files that are read at once.
+const readers = 16
+
+// store is the objects directly under one prefix.
+type store struct {
+	ctx            context.Context
+	client         *minio.Core
+	credentials    *credentialSource
+	bucket, prefix string
+	// endpoint has no credentials.
+	endpoint string
+	// attempts is 0 if the retries of a request are bounded by time.
+	attempts int
+}
+
+// Open is an archive.Opener of s3://bucket/prefix. It sends no request.
+func Open(ctx context.Context, url string) (archive.Store, error) {
+	bucket, prefix, err := archive.SplitURL(url)
+	if err != nil {
+		return nil, err
+	}
+	s := &store{ctx: ctx, bucket: bucket, prefix: prefix}
+	if err := s.configure(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *store) String() string { return strings.TrimSuffix("s3://"+s.bucket+"/"+s.prefix, "/") }
+
+func (s *store) List() (objects []archive.Object, _ error) {
+	// A retry continues after the last object.
+	opts := minio.ListObjectsOptions{Prefix: s.prefix, FetchOwner: new(false)}
+	err := s.retry("list", "", func(ctx context.Context) error {
+		for o := range s.client.ListObjectsIter(ctx, s.bucket, opts) {
+			if o.Err != nil {
+				return o.Err
+			}
+			if name, ok := s.nameOf(o.Key); ok {
+				objects, opts.StartAfter = append(objects, archive.Object{Name: name, Size: o.Size}), o.Key
+			}
+		}
+		return ctx.Err() // The iterator does not report it.
+	})
+	slices.SortFunc(objects, func(a, b archive.Object) int { return strings.Compare(a.Name, b.Name) })
+	return objects, err
+}
+
+// nameOf rejects the keys of other locations, including those below this one.
+func (s *store) nameOf(key string) (string, bool) {
+	name, ok := strings.CutPrefix(key, s.prefix)
+	return name, ok && name != "" && !strings.Contains(name, "/")
+}
+
+func (s *store) Each(n int, read func(i int)) {
+	var all sync.WaitGroup
+	for first := range min(n, readers) {
+		all.Go(func() {
+			for i := first; i < n; i += readers {
+				read(i)
+			}
+		})
+	}
+	all.Wait()
+}
+
+func (s *store) Open(name string, offset, length int64) (io.ReadCloser, error) {
+	r := &reader{store: s, name: name, offset: offset, end: offset + length}
+	if err := s.retry("read", name, r.request); err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// reader continues where it was after a broken connection.
+type reader struct {
+	store       *store
+	name        string
+	offset, end int64
+	// body is nil after a failure.
+	body io.ReadCloser
+}
+
+func (r *reader) request(ctx context.Context) (err error) {
+	var opts minio.GetObjectOptions
+	if r.offset >= r.end {
+		r.body = http.NoBody
+		return nil
+	} else if err := opts.SetRange(r.offset, r.end-1); err != nil {
+		return err
+	}
+	r.body, _, _, err = r.store.client.GetObject(ctx, r.store.bucket, r.store.prefix+r.name, opts)
+	if responseOf(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
+		r.body, err = http.NoBody, nil // The object is shorter.
+	}
+	return err
+}
+
+func (r *reader) Read(b []byte) (n int, _ error) {
+	var ended bool
+	err := r.store.retry("read", r.name, func(ctx context.Context) (err error) {
+		if r.body == nil {
+			if err := r.request(ctx); err != nil {
+				return err
+			}
+		}
+		n, err = r.body.Read(b)
+		r.offset += int64(n)
+		if ended = errors.Is(err, io.EOF); ended || err == nil {
+			return nil
+		}
+		if _ = r.Close(); n > 0 {
+			return nil
+		}
+		return err
+	})
+	if ended {
+		return n, io.EOF
+	}
+	return n, err
+}
+
+func (r *reader) Close() (err error) {
+	if r.body != nil {
+		err, r.body = r.body.Close(), nil
+	}
+	return err
+}

@@ -1,0 +1,17 @@
+package s3
+
+import "testing"
+
+func TestPartsHoldALargeStoreInLittleMemory(t *testing.T) {
+	var sent int64
+	for parts := range maxParts {
+		size := int64(partBytes(parts, sent))
+		if size < 5<<20 || size > max(minPartBytes, sent/1000) {
+			t.Fatalf("part %d has %d bytes after %d", parts+1, size, sent)
+		}
+		sent += size
+	}
+	if sent < 4<<40 {
+		t.Errorf("all parts hold %d GiB", sent>>30)
+	}
+}
