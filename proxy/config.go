@@ -16,9 +16,11 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admin"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/tracing"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
 
@@ -226,6 +228,9 @@ type Config struct {
 	// SlowRequest is the duration above which a unary request is logged
 	// (etcd/X11). 0: 300 ms.
 	SlowRequest time.Duration
+	// Audit and Tracing are off if they are zero.
+	Audit   audit.Config
+	Tracing tracing.Config
 	// HeaderTimeout bounds the wait for the first bytes of a connection and for
 	// the header of an HTTP request. 0: 10 s.
 	HeaderTimeout time.Duration

@@ -15,9 +15,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-
-	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/stages"
 )
 
 // calls is what happens around every RPC: one interceptor for unary ones and
@@ -178,7 +175,6 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 	m.started.Inc()
 	m.received.Inc()
 	start := time.Now()
-	ctx, _ = stages.With(ctx, background.Uptime)
 	_, err := c.admit(ctx, &c.unary)
 	if c.members.IsLearner() && !learnerServes(info.FullMethod, req) {
 		err = rpctypes.ErrGRPCNotSupportedForLearner

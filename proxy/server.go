@@ -66,6 +66,7 @@ type Server struct {
 	inProcess   *inProcess
 	admin       *admin.Service
 	auth        pb.AuthServer
+	observers   observers
 	// gateway is nil if there is none.
 	gateway *jsonGateway
 	// httpLog is for lines that anybody can cause with an HTTP request.
@@ -84,7 +85,7 @@ type Server struct {
 }
 
 // NewServer returns a server that is not serving yet.
-func NewServer(cfg Config) (*Server, error) {
+func NewServer(cfg Config) (_ *Server, err error) {
 	cfg.EnsureDefaults()
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -104,12 +105,22 @@ func NewServer(cfg Config) (*Server, error) {
 
 	s.metrics.registry.MustRegister(admissionCollector{cfg.Admission})
 
+	if err := s.observers.open(&s.cfg, s.metrics); err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			s.observers.close()
+		}
+	}()
+
 	around := newCalls(s.metrics, cfg.Meta, cfg.Members, cfg.SlowRequest, cfg.Logger)
 	rates := userRates{cfg.Limiter, cfg.Guard}
 	calls := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(newCountingCodec(s.metrics, cfg.Router.Responses())),
-		grpc.UnaryInterceptor(around.unaryInterceptor),
-		grpc.StreamInterceptor(around.streamInterceptor),
+		s.observers.serverOption(),
+		grpc.UnaryInterceptor(s.observers.unary(around.unaryInterceptor)),
+		grpc.StreamInterceptor(s.observers.stream(around.streamInterceptor)),
 		grpc.ChainUnaryInterceptor(rates.unary), grpc.ChainStreamInterceptor(rates.stream),
 		grpc.MaxRecvMsgSize(cfg.MaxRequestBytes + grpcOverheadBytes),
 		grpc.MaxSendMsgSize(maxSendBytes),
@@ -306,6 +317,7 @@ func (s *Server) Stop() {
 	s.http.Close()
 	s.metricsHTTP.Close()
 	s.running.Wait()
+	s.observers.close()
 }
 
 // endStreamsLocked ends the streams that the services of this package serve.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/stages"
 )
 
@@ -21,7 +22,7 @@ func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, 
 		remote = p.Addr.String()
 		// Over the JSON gateway the peer is this process.
 		if from := metadata.ValueFromIncomingContext(ctx, "x-forwarded-for"); p.Addr.Network() == inProcessNetwork && len(from) > 0 {
-			remote = from[0]
+			remote = audit.KeyText([]byte(from[0]))
 		}
 	}
 	fields := []zap.Field{zap.Duration("time spent", took), zap.String("remote", remote), zap.String("response type", method)}
@@ -33,11 +34,11 @@ func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, 
 	}
 	switch r := req.(type) {
 	case *pb.RangeRequest:
-		fields = append(fields, zap.ByteString("key", r.Key), zap.ByteString("range end", r.RangeEnd), zap.Int64("limit", r.Limit))
+		fields = append(fields, zap.String("key", audit.KeyText(r.Key)), zap.String("range end", audit.KeyText(r.RangeEnd)), zap.Int64("limit", r.Limit))
 	case *pb.PutRequest:
-		fields = append(fields, zap.ByteString("key", r.Key), zap.Int("value size", len(r.Value)))
+		fields = append(fields, zap.String("key", audit.KeyText(r.Key)), zap.Int("value size", len(r.Value)))
 	case *pb.DeleteRangeRequest:
-		fields = append(fields, zap.ByteString("key", r.Key), zap.ByteString("range end", r.RangeEnd))
+		fields = append(fields, zap.String("key", audit.KeyText(r.Key)), zap.String("range end", audit.KeyText(r.RangeEnd)))
 	case *pb.TxnRequest:
 		fields = append(fields, zap.Int("compares", len(r.Compare)), zap.Int("success", len(r.Success)), zap.Int("failure", len(r.Failure)))
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 	"github.com/hawser-kv/hawser/proxy/watch"
@@ -124,6 +125,7 @@ func (s *watchServer) receive(ctx context.Context, stream grpc.BidiStreamingServ
 		switch u := req.RequestUnion.(type) {
 		case *pb.WatchRequest_CreateRequest:
 			r := u.CreateRequest
+			audit.Watch(ctx, r, revision, denied)
 			create := watch.CreateRequest{
 				Start: r.Key, End: r.RangeEnd, StartRevision: r.StartRevision, WatchID: r.WatchId,
 				PrevKV: r.PrevKv, Fragment: r.Fragment, Progress: r.ProgressNotify,

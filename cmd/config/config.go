@@ -276,6 +276,9 @@ type Config struct {
 	// logged as slow.
 	WarningUnaryRequestDuration time.Duration
 
+	Audit   Audit
+	Tracing Tracing
+
 	// UnsafeNoFsync never waits for the disk. A crash of the machine loses
 	// data. For tests.
 	UnsafeNoFsync bool
@@ -335,6 +338,9 @@ func (c *Config) EnsureDefaults() {
 	}
 	setDefault(&c.LogRotationJSON, DefaultLogRotationJSON)
 	setDefault(&c.Metrics, "basic")
+	setDefault(&c.Audit.RotationJSON, DefaultAuditRotationJSON)
+	setDefault(&c.Tracing.Address, DefaultTracingAddress)
+	setDefault(&c.Tracing.ServiceName, DefaultTracingServiceName)
 	setDefault(&c.WarningUnaryRequestDuration, DefaultWarningUnaryRequestDuration)
 }
 
@@ -375,6 +381,9 @@ func (c *Config) Warnings() []string {
 		w = append(w, "--enable-log-rotation has no effect: --log-outputs names no file")
 	}
 	w = append(w, c.bootstrapWarnings()...)
+	if c.Audit.Reads && c.Audit.Path == "" {
+		w = append(w, "--audit-log-reads has no effect without --audit-log-path")
+	}
 	if c.UnsafeNoFsync {
 		w = append(w, "--unsafe-no-fsync is set: a crash of the machine will lose data")
 	}

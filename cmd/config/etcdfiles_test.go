@@ -124,7 +124,15 @@ func TestFlagsThatEtcdStartsWith(t *testing.T) {
 		{input: "--log-outputs=systemd/journal", values: "log-outputs=stderr", warning: "using stderr"},
 		{input: "--peer-cert-allowed-cn=a,,b,", values: "peer-cert-allowed-cn=a,b"},
 		{input: "--snapshot-count=18446744073709551615 --backend-batch-limit=-1", warning: "no effect"},
-		{input: "--memory-mlock --enable-distributed-tracing", warning: "no effect"},
+		{input: "--memory-mlock", warning: "no effect"},
+		{input: "--distributed-tracing-sampling-rate=-1", values: "distributed-tracing-sampling-rate=0", warning: "using 0"},
+		{
+			input: "--experimental-enable-distributed-tracing --experimental-distributed-tracing-address=127.0.0.1:1 " +
+				"--experimental-distributed-tracing-service-name=s --experimental-distributed-tracing-instance-id=i --experimental-distributed-tracing-sampling-rate=7",
+			values: "enable-distributed-tracing=true distributed-tracing-address=127.0.0.1:1 " +
+				"distributed-tracing-service-name=s distributed-tracing-instance-id=i distributed-tracing-sampling-rate=7",
+			warning: "old name",
+		},
 		{input: "--peer-election-timeout=5 --vv --test.outputdir=x", warning: "no effect"},
 		{input: "--experimental-initial-corrupt-check --experimental-enable-lease-checkpoint=true", warning: "no effect"},
 		{input: "--listen-peer-urls=http://0.0.0.0:2380 --initial-cluster=default=http://10.0.0.1:2380,b=http://10.0.0.2:2380",

@@ -20,7 +20,7 @@ var groups = []group{
 	{"Member", memberOptions}, {"Cluster", clusterOptions}, {"Joining and discovery", joinOptions},
 	{"Storage", storageOptions}, {"Client requests", requestOptions},
 	{"TLS", tlsOptions}, {"Authentication and HTTP access", accessOptions}, {"Logging and monitoring", monitoringOptions},
-	{"Backups", backupOptions}, {"Unsafe", unsafeOptions},
+	{"Backups", backupOptions}, {"Audit log", auditOptions}, {"Tracing", tracingOptions}, {"Unsafe", unsafeOptions},
 }
 
 // options is every flag that has an effect.

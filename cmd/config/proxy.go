@@ -19,7 +19,7 @@ var proxyOptions = []string{
 	"heartbeat-interval", "election-timeout", "strict-reconfig-check", "max-learners",
 }
 
-var proxyGroups = [][]option{requestOptions, tlsOptions, accessOptions, monitoringOptions}
+var proxyGroups = [][]option{requestOptions, tlsOptions, accessOptions, monitoringOptions, auditOptions, tracingOptions}
 
 // memberOnlyOptions are in those groups, but concern a peer port or replicas.
 var memberOnlyOptions = []string{

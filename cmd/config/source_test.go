@@ -172,6 +172,17 @@ var accepted = []struct {
 	{"enable-pprof", "true", func(c Config) bool { return c.EnablePprof }},
 	{"metrics", "extensive", func(c Config) bool { return c.Metrics == "extensive" }},
 	{"warning-unary-request-duration", "1s", func(c Config) bool { return c.WarningUnaryRequestDuration == time.Second }},
+	{"audit-log-path", "audit.log", func(c Config) bool { return c.Audit.Path == "audit.log" }},
+	{"audit-log-reads", "true", func(c Config) bool { return c.Audit.Reads }},
+	{"audit-log-rotation-config-json", `{"maxage":7}`, func(c Config) bool {
+		file, err := c.Audit.File()
+		return err == nil && file.MaxAge == 7
+	}},
+	{"enable-distributed-tracing", "true", func(c Config) bool { return c.Tracing.Enabled }},
+	{"distributed-tracing-address", "127.0.0.1:1", func(c Config) bool { return c.Tracing.Address == "127.0.0.1:1" }},
+	{"distributed-tracing-service-name", "store", func(c Config) bool { return c.Tracing.ServiceName == "store" }},
+	{"distributed-tracing-instance-id", "n1", func(c Config) bool { return c.Tracing.InstanceID == "n1" }},
+	{"distributed-tracing-sampling-rate", "100", func(c Config) bool { return c.Tracing.SamplesPerMillion == 100 }},
 	{"unsafe-no-fsync", "true", func(c Config) bool { return c.UnsafeNoFsync }},
 }
 
@@ -348,7 +359,9 @@ func TestOptionsOfEtcdThatDoNotExistAreNamed(t *testing.T) {
 		{"--discovery-dial-timeout=2000ms", "", ""},
 		{"--discovery-dial-timeout=3s", "", ""},
 		{"--discovery-dial-timeout=3", "duration with a unit", ""},
-		{"--enable-distributed-tracing", "", "no effect"},
+		{"--audit-log-reads", "", "no effect without --audit-log-path"},
+		{`--audit-log-rotation-config-json={"maxbackup":1}`, "must be a JSON object", ""},
+		{`--audit-log-rotation-config-json={"maxsize":-1}`, "from 0 to", ""},
 		{"--enable-log-rotation", "", "names no file"},
 		{"--log-rotation-config-json={}", "", ""},
 		{"--auth-token=jwt,priv-key=k,sign-method=RS256", "", ""},

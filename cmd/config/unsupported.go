@@ -29,7 +29,6 @@ type foreignOption struct {
 
 const (
 	noDiscovery = "v2 discovery is not supported; set --initial-cluster, --join or --discovery-endpoints instead"
-	noTracing   = "has no effect: Hawser has no distributed tracing"
 	noPart      = "has no effect: Hawser does not have this part of etcd"
 	always      = "has no effect: Hawser always does so"
 	neverChecks = "has no effect: use --corrupt-check-time to compare replicas"
@@ -56,11 +55,6 @@ var currentForeignOptions = slices.Concat(
 	ignored("has no effect: the WAL is kept in the data directory", anyText, "", "wal-dir"),
 	ignored("has no effect: Hawser does not map its data into memory", boolean, "false", "memory-mlock"),
 	ignored("has no effect: Hawser always logs with zap", anyText, "zap", "logger"),
-	ignored(noTracing, boolean, "false", "enable-distributed-tracing"),
-	ignored(noTracing, anyText, "localhost:4317", "distributed-tracing-address"),
-	ignored(noTracing, anyText, "etcd", "distributed-tracing-service-name"),
-	ignored(noTracing, anyText, "", "distributed-tracing-instance-id"),
-	ignored(noTracing, number, "0", "distributed-tracing-sampling-rate"),
 
 	ignored(noPart, number, "10000", "snapshot-count"),
 	ignored(noPart, number, "5", "max-snapshots", "max-wals"),
@@ -102,12 +96,14 @@ func experimentalOptions() []foreignOption {
 	for _, name := range []string{
 		"compaction-batch-limit", "compaction-sleep-interval", "corrupt-check-time", "max-learners", "peer-skip-client-san-verification",
 		"warning-unary-request-duration", "watch-progress-notify-interval",
+		"enable-distributed-tracing", "distributed-tracing-address", "distributed-tracing-service-name",
+		"distributed-tracing-instance-id", "distributed-tracing-sampling-rate",
 	} {
 		o, _ := findOption(name)
 		list = append(list, foreignOption{name: name, kind: o.kind, etcdDefault: o.defaultText(), successor: name})
 	}
 	for _, o := range currentForeignOptions {
-		if strings.Contains(o.name, "distributed-tracing") || slices.Contains([]string{
+		if slices.Contains([]string{
 			"backend-bbolt-freelist-type", "bootstrap-defrag-threshold-megabytes", "compact-hash-check-time",
 			"downgrade-check-time", "memory-mlock", "snapshot-catchup-entries", "warning-apply-duration",
 		}, o.name) {

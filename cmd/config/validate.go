@@ -47,6 +47,9 @@ func (c *Config) Validate() error {
 	if c.AcceptJoins && c.InitialClusterToken == DefaultClusterToken {
 		problems = append(problems, errDefaultToken)
 	}
+	if err := c.checkAudit(); err != nil {
+		problems = append(problems, err)
+	}
 	if err := c.checkTLS(); err != nil {
 		problems = append(problems, err)
 	}

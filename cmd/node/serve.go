@@ -84,6 +84,9 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		Fallback: proxy.Fallback{Lost: c.Meta.contact.WhenLost, Leases: own.Leases},
 		Logger:   n.log,
 	}
+	if err := configureObservers(&sc, &n.cfg.Config); err != nil {
+		return err
+	}
 	if n.cfg.TuneServer != nil {
 		n.cfg.TuneServer(&sc)
 	}

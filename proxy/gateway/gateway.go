@@ -48,6 +48,7 @@ func New(conn grpc.ClientConnInterface, cfg Config) (*Gateway, error) {
 	g.mux = runtime.NewServeMux(
 		runtime.WithMarshalerOption(runtime.MIMEWildcard, newMarshaler()),
 		runtime.WithForwardResponseRewriter(holdAnswer),
+		runtime.WithMetadata(describeClient),
 		runtime.WithErrorHandler(writeError),
 		runtime.WithStreamErrorHandler(streamError),
 	)

@@ -29,7 +29,7 @@ func (g *Gateway) serveWebSocket(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	call.RemoteAddr, call.Host = r.RemoteAddr, r.Host
+	call.RemoteAddr, call.Host, call.TLS = r.RemoteAddr, r.Host, r.TLS
 	accepted := http.Header{}
 	if protocol := r.Header.Get("Sec-Websocket-Protocol"); protocol != "" {
 		// Browsers can send a token in no other way (etcd/G5).

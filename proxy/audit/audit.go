@@ -1,0 +1,200 @@
+// Package audit writes the audit log: a line of JSON for each call, with its caller, keys and
+// result. docs/audit.md describes the format. A record never holds a value, password or token,
+// and a call never waits for the log's disk.
+package audit
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"strings"
+
+	"github.com/prometheus/client_golang/prometheus"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// Config says where the log goes and what it holds.
+type Config struct {
+	// Open opens the destination for appending, at the start and after each failed write. It may
+	// block. nil: there is no audit log.
+	Open func() (io.WriteCloser, error)
+	// Reads adds reads and watches.
+	Reads bool
+}
+
+// Caller is who makes a call, and from where. Any field may be empty.
+type Caller struct {
+	// User is the authenticated user, and Certificate the common name of a verified certificate.
+	User, Certificate string
+	Remote            string
+	// Via is "gateway" or "console" for a call over HTTP.
+	Via string
+}
+
+// Log records calls. It is safe for concurrent use.
+type Log struct {
+	journal  *journal
+	reads    bool
+	identify func(context.Context) Caller
+}
+
+// Open starts the audit log of a node. It fails if the destination cannot be opened, unless its
+// disk is full or stalled.
+func Open(cfg Config, node uint64, identify func(context.Context) Caller, logger *zap.Logger) (*Log, error) {
+	j, err := openJournal(cfg.Open, id(node), logger)
+	if err != nil {
+		return nil, err
+	}
+	return &Log{journal: j, reads: cfg.Reads, identify: identify}, nil
+}
+
+// Close writes the buffered records, or gives up on them after two seconds. It may be called again.
+func (l *Log) Close() { l.journal.close() }
+
+// Collectors returns the log's metrics.
+func (l *Log) Collectors() []prometheus.Collector {
+	j := l.journal
+	counter := func(name, help string, load func() uint64) prometheus.Collector {
+		return prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help}, func() float64 { return float64(load()) })
+	}
+	return []prometheus.Collector{
+		counter("hawser_audit_records_total", "Records written to the audit log.", j.written.Load),
+		counter("hawser_audit_dropped_records_total", "Audit records dropped because the buffer was full.", j.dropped.Load),
+		counter("hawser_audit_write_failures_total", "Failed writes to the audit log. Each is retried.", j.failures.Load),
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "hawser_audit_blocked_seconds", Help: "Time for which the current write to the audit log has stalled or failed.",
+		}, func() float64 { return j.blocked().Seconds() }),
+	}
+}
+
+// call is a call that may be recorded.
+type call struct {
+	log    *Log
+	method string
+	// wanted says that it is recorded whatever its result. Only then is caller known beforehand.
+	wanted bool
+	caller Caller
+}
+
+// begin identifies the caller before the call runs, since it may end the caller's token or
+// turn authentication off.
+func (l *Log) begin(ctx context.Context, method string, req any) call {
+	class := classOf(method, req)
+	c := call{log: l, method: method, wanted: class == always || class == read && l.reads}
+	if c.wanted {
+		c.caller = l.identify(ctx)
+	}
+	return c
+}
+
+func (c *call) record(event string, req, resp any) *record {
+	r := &record{
+		Event: event, Call: strings.TrimPrefix(c.method, "/"),
+		User: nameText(c.caller.User), Certificate: nameText(c.caller.Certificate), Remote: nameText(c.caller.Remote), Via: c.caller.Via,
+	}
+	r.describe(req, resp)
+	return r
+}
+
+// end records the call, if it is wanted or was denied.
+func (c call) end(ctx context.Context, req, resp any, err error) {
+	denied := isDenial(err)
+	if !c.wanted && !denied {
+		return
+	}
+	if c.caller.User == "" { // this node may have learned of the user only during the call
+		c.caller = c.log.identify(ctx)
+	}
+	if err != nil {
+		resp = nil
+	}
+	r := c.record(eventCall, req, resp)
+	r.Result = "ok"
+	if err != nil {
+		s, ok := status.FromError(err)
+		if !ok {
+			s = status.FromContextError(err) // as gRPC answers
+		}
+		r.Result, r.Code, r.Error = "error", s.Code().String(), nameText(s.Message())
+	}
+	if denied {
+		r.Result = "denied"
+	}
+	c.log.journal.add(r)
+}
+
+// Unary runs a unary call and records it.
+func (l *Log) Unary(ctx context.Context, method string, req any, handler grpc.UnaryHandler) (any, error) {
+	c := l.begin(ctx, method, req)
+	resp, err := handler(ctx, req)
+	c.end(ctx, req, resp, err)
+	return resp, err
+}
+
+// Stream runs a streaming call. It may last for days, so it is recorded twice: when it opens and
+// when it ends. The watchers of a Watch stream have their own records, through Watch.
+func (l *Log) Stream(ss grpc.ServerStream, info *grpc.StreamServerInfo, handler func(grpc.ServerStream) error) error {
+	s := &stream{ServerStream: ss, call: l.begin(ss.Context(), info.FullMethod, nil), oneRequest: !info.IsClientStream}
+	s.ctx = context.WithValue(ss.Context(), streamKey{}, s)
+	if !s.oneRequest {
+		s.opened()
+	}
+	err := handler(s)
+	s.call.end(s.ctx, s.request, atRevision(s.revision), err)
+	return err
+}
+
+type streamKey struct{}
+
+// stream notes the request and the last revision of a call with one request.
+type stream struct {
+	grpc.ServerStream
+	ctx        context.Context
+	call       call
+	oneRequest bool
+	request    any
+	revision   int64
+}
+
+func (s *stream) Context() context.Context { return s.ctx }
+
+func (s *stream) opened() {
+	if s.call.wanted {
+		s.call.log.journal.add(s.call.record(eventOpen, s.request, nil))
+	}
+}
+
+func (s *stream) RecvMsg(m any) error {
+	err := s.ServerStream.RecvMsg(m)
+	if err == nil && s.oneRequest {
+		s.request = m
+		s.opened()
+	}
+	return err
+}
+
+func (s *stream) SendMsg(m any) error {
+	if s.oneRequest {
+		s.revision = max(s.revision, revisionOf(m))
+	}
+	return s.ServerStream.SendMsg(m)
+}
+
+// Watch records a request for a watcher, if the context is that of an audited stream. denied is
+// why the caller may not have it, or empty.
+func Watch(ctx context.Context, req *pb.WatchCreateRequest, revision int64, denied string) {
+	s, ok := ctx.Value(streamKey{}).(*stream)
+	if !ok {
+		return
+	}
+	var err error
+	if denied != "" {
+		_, message, _ := strings.Cut(denied, " desc = ")
+		err = status.Error(codes.PermissionDenied, cmp.Or(message, denied))
+	}
+	s.call.end(ctx, req, atRevision(revision), err)
+}

@@ -1,0 +1,195 @@
+package audit
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"unicode"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// lineOf returns what a log records of one call, or "".
+func lineOf(t *testing.T, reads bool, caller Caller, method string, req, resp any, result error) string {
+	t.Helper()
+	d := &disk{space: 1 << 30}
+	l, err := Open(Config{Open: d.open, Reads: reads}, 1, func(context.Context) Caller { return caller }, zap.NewNop())
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, _ = l.Unary(t.Context(), method, req, func(context.Context, any) (any, error) { return resp, result })
+	l.Close()
+	<-l.journal.done
+	parse(t, d.content.Bytes())
+	lines := slices.Collect(strings.Lines(d.content.String()))
+	return strings.Join(lines[1:len(lines)-1], "")
+}
+
+func put(key string) *pb.RequestOp {
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: []byte(key)}}}
+}
+
+func get(key string) *pb.RequestOp {
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte(key)}}}
+}
+
+func TestWhichCallsAreRecorded(t *testing.T) {
+	for _, tc := range []struct {
+		method               string
+		req                  any
+		err                  error
+		byDefault, withReads bool
+	}{
+		{"/hawser.adminpb.Admin/AddedLater", &adminpb.ListJobsRequest{}, nil, true, true},
+		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Failure: []*pb.RequestOp{put("k")}}, nil, true, true},
+		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: []*pb.RequestOp{get("k"), {}}}, rpctypes.ErrGRPCKeyNotFound, true, true},
+		{pb.KV_Txn_FullMethodName, &pb.TxnRequest{Success: []*pb.RequestOp{get("k")}}, nil, false, true},
+		{pb.KV_Range_FullMethodName, &pb.RangeRequest{}, rpctypes.ErrGRPCCompacted, false, true},
+		{pb.KV_Range_FullMethodName, &pb.RangeRequest{}, rpctypes.ErrGRPCPermissionDenied, true, true},
+		{pb.KV_Range_FullMethodName, &pb.RangeRequest{}, rpctypes.ErrGRPCUserEmpty, true, true},
+		{pb.KV_Range_FullMethodName, &pb.RangeRequest{}, rpctypes.ErrGRPCInvalidAuthToken, true, true},
+		{pb.Maintenance_Alarm_FullMethodName, &pb.AlarmRequest{}, nil, false, true},
+		{pb.Maintenance_Alarm_FullMethodName, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE}, nil, true, true},
+		{"/grpc.health.v1.Health/Check", nil, nil, false, false},
+	} {
+		for reads, want := range map[bool]bool{false: tc.byDefault, true: tc.withReads} {
+			if line := lineOf(t, reads, Caller{}, tc.method, tc.req, nil, tc.err); (line != "") != want {
+				t.Errorf("%s %v, error %v, reads %v: recorded %q", tc.method, tc.req, tc.err, reads, line)
+			}
+		}
+	}
+}
+
+func TestATransactionListsTheBranchThatRan(t *testing.T) {
+	nested := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Success: []*pb.RequestOp{put("c")}, Failure: []*pb.RequestOp{put("d")}}}}
+	req := &pb.TxnRequest{Compare: []*pb.Compare{{Key: []byte("if")}}, Success: []*pb.RequestOp{put("a")}, Failure: []*pb.RequestOp{get("b"), nested}}
+	resp := &pb.TxnResponse{Header: &pb.ResponseHeader{Revision: 9}, Responses: []*pb.ResponseOp{
+		{}, {Response: &pb.ResponseOp_ResponseTxn{ResponseTxn: &pb.TxnResponse{Succeeded: true}}},
+	}}
+	for want, err := range map[string]error{
+		`[{"op":"put","key":"c"},{"op":"compare","key":"if"},{"op":"get","key":"b"}],"succeeded":false,"revision":9,"result":"ok"}`:                   nil,
+		`[{"op":"put","key":"a"},{"op":"put","key":"c"},{"op":"put","key":"d"},{"op":"compare","key":"if"},{"op":"get","key":"b"}],"result":"error",`: rpctypes.ErrGRPCTimeout,
+	} {
+		if line := lineOf(t, false, Caller{}, pb.KV_Txn_FullMethodName, req, resp, err); !strings.Contains(line, want) {
+			t.Errorf("%s lacks %s", line, want)
+		}
+	}
+}
+
+// fill sets every field of a message: secrets and values to "SECRET", and other text to text.
+func fill(m protoreflect.Message, text string, repeat, depth int) {
+	fields := m.Descriptor().Fields()
+	for i := range fields.Len() {
+		f := fields.Get(i)
+		content := text
+		if name := strings.ToLower(string(f.Name())); strings.Contains(name, "password") || name == "value" || name == "token" || name == "blob" {
+			content = "SECRET"
+		}
+		value := func(empty protoreflect.Value) protoreflect.Value {
+			switch {
+			case f.Kind() == protoreflect.StringKind:
+				return protoreflect.ValueOfString(content)
+			case f.Kind() == protoreflect.BytesKind:
+				return protoreflect.ValueOfBytes([]byte(content))
+			case f.Message() != nil && depth > 0:
+				fill(empty.Message(), text, 1, depth-1)
+			}
+			return empty
+		}
+		switch {
+		case f.IsMap():
+		case f.IsList():
+			for list := m.Mutable(f).List(); list.Len() < repeat; {
+				list.Append(value(list.NewElement()))
+			}
+		default:
+			m.Set(f, value(m.NewField(f)))
+		}
+	}
+}
+
+// Each method gets huge lists, and text that takes the most space when it is escaped.
+func TestNoCallRecordsASecretOrALongLine(t *testing.T) {
+	text := strings.Repeat("\xff\x1b\n", 400)
+	methods := 0
+	protoregistry.GlobalFiles.RangeFiles(func(file protoreflect.FileDescriptor) bool {
+		for s := range file.Services().Len() {
+			service := file.Services().Get(s)
+			for i := range service.Methods().Len() {
+				method := service.Methods().Get(i)
+				filled := func(d protoreflect.MessageDescriptor, repeat int) proto.Message {
+					kind, err := protoregistry.GlobalTypes.FindMessageByName(d.FullName())
+					if err != nil {
+						t.Fatal(err)
+					}
+					m := kind.New()
+					fill(m, text, repeat, 2)
+					return m.Interface()
+				}
+				name := fmt.Sprintf("/%s/%s", service.FullName(), method.Name())
+				req, resp := filled(method.Input(), 500), filled(method.Output(), 1)
+				for _, err := range []error{nil, fmt.Errorf("%s", text)} {
+					line := lineOf(t, true, Caller{User: text, Certificate: text, Remote: text}, name, req, resp, err)
+					if strings.Contains(line, "SECRET") || len(line) >= 64<<10 || strings.ContainsFunc(strings.TrimSuffix(line, "\n"), unicode.IsControl) {
+						t.Errorf("%s: a line of %d bytes: %.300q", name, len(line), line)
+					}
+				}
+				methods++
+			}
+		}
+		return true
+	})
+	if methods < 70 {
+		t.Errorf("only %d methods were found", methods)
+	}
+	line := lineOf(t, false, Caller{}, pb.Cluster_MemberAdd_FullMethodName, &pb.MemberAddRequest{PeerURLs: []string{"http://u:SECRET@node:2380"}}, nil, nil)
+	if strings.Contains(line, "SECRET") || !strings.Contains(line, "@node:2380") {
+		t.Errorf("a URL with a password: %s", line)
+	}
+}
+
+func TestAHugeTransactionCountsWhatItOmits(t *testing.T) {
+	req := &pb.TxnRequest{}
+	for i := range 20_000 {
+		req.Success = append(req.Success, get(strconv.Itoa(i)))
+	}
+	req.Success = append(req.Success, put("last"))
+	line := lineOf(t, false, Caller{}, pb.KV_Txn_FullMethodName, req, nil, nil)
+	r := parse(t, []byte(line))[0]
+	if len(line) >= 64<<10 || len(r.Keys)+r.KeysOmitted != len(req.Success) || r.Keys[0].Key != "last" {
+		t.Errorf("%d bytes, %d keys and %d omitted, the first %v", len(line), len(r.Keys), r.KeysOmitted, r.Keys[0])
+	}
+}
+
+func TestKeyTextIsPrintableAndUnambiguous(t *testing.T) {
+	pieces := []string{`\`, `"`, `\x00`, "\x00", "\n", "\x7f", "\u009b", "\u202e", "\ufffd", "\xff", "\xc3", "é", "/", "a"}
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 1000 {
+		key := ""
+		for range random.IntN(8) {
+			key += pieces[random.IntN(len(pieces))]
+		}
+		text := KeyText([]byte(key))
+		back, err := strconv.Unquote(`"` + text + `"`)
+		if err != nil || back != key || strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }) {
+			t.Fatalf("%q is written as %q", key, text)
+		}
+	}
+	long := bytes.Repeat([]byte("k"), 5000)
+	a, b := KeyText(append(long, 'a')), KeyText(append(long, 'b'))
+	if a == b || len(a) > maxKeyBytes+64 || !strings.Contains(a, `\...(5001 bytes`) {
+		t.Errorf("long keys are written as %s and %s", a, b)
+	}
+}
