@@ -71,7 +71,7 @@ type lane struct {
 func New(cfg Config) *Controller {
 	cfg.MaxBytes, cfg.MaxWait = cmp.Or(cfg.MaxBytes, 512<<20), cmp.Or(cfg.MaxWait, 3500*time.Millisecond)
 	c := &Controller{cfg: cfg}
-	c.memory = memory{limit: cfg.MaxBytes, principals: map[string]account{}, holdings: map[holding]int64{}}
+	c.memory.limit = cfg.MaxBytes
 	open := func(l Lane, lowest int64, slack, stuck time.Duration) {
 		lowest = cmp.Or(cfg.Window, lowest)
 		c.lanes[l].window = window{limit: lowest, lowest: lowest, highest: max(cfg.MaxBytes/8, lowest), slack: slack}
@@ -109,12 +109,12 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 		c.dispatch(l, now, &decided)
 		return nil, ErrOverloaded
 	case l.queue.length == 0 && l.fits(t):
-		c.memory.add(holder(&r), r.bytes)
+		c.memory.add(&r, r.bytes)
 		c.start(l, t, now)
 		t.immediate = true
 		return t, nil
 	}
-	c.memory.add(holder(&r), r.bytes)
+	c.memory.add(&r, r.bytes)
 	if l.queue.length == 0 {
 		l.throughput.restart(now)
 	}
@@ -183,7 +183,7 @@ func (c *Controller) end(t *Ticket) {
 		c.active.Add(-1)
 	}
 	t.state = ended
-	c.memory.add(holder(&t.Request), -t.bytes)
+	c.memory.add(&t.Request, -t.bytes)
 }
 
 func (l *lane) leaveWindow(t *Ticket) {

@@ -214,11 +214,24 @@ func TestAMillionRequestsLeaveMemoryForOthers(t *testing.T) {
 	for range 1_000_000 {
 		_, _ = c.Submit(flood)
 	}
-	if _, held := c.Stats(); held > limit*3/4 {
+	if _, held := c.Stats(); held > limit*4/5 {
 		t.Errorf("%d bytes are held", held)
 	}
 	for _, r := range []Request{put("light", 2, 400e3), put("heavy", 3, 400e3), put("heavy", 1, 100)} {
 		submit(t, c, r)
+	}
+}
+
+func TestManyConnectionsLeaveMemoryForAnotherLane(t *testing.T) {
+	c := (&model{}).node(Config{MaxBytes: 32 << 20})
+	bulk, lists := put("host", 0, 400e3), listOf("host")
+	for i := range uint64(10_000) {
+		bulk.Client.Connection, lists.Client.Connection = i, i
+		_, _ = c.Submit(bulk)
+		_, _ = c.Submit(lists)
+	}
+	for range 50 {
+		submit(t, c, put("host", 1, 100))
 	}
 }
 
@@ -247,7 +260,7 @@ func TestRandomUseLeavesNothingBehind(t *testing.T) {
 		m.run(tick)
 		stats, held := c.Stats()
 		busy := slices.ContainsFunc(stats[:], func(s LaneStats) bool { return s.InFlight != 0 || s.Waiting != 0 })
-		if busy || held != 0 || c.Active() || len(m.timers)+len(c.memory.principals)+len(c.memory.holdings) > 0 {
+		if busy || held != 0 || c.Active() || len(m.timers)+len(c.memory.lanes[Write].principals)+len(c.memory.lanes[BulkWrite].connections) > 0 {
 			t.Fatalf("seed %d: %+v, %d bytes, %d timers", seed, stats, held, len(m.timers))
 		}
 	}

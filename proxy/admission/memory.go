@@ -1,60 +1,44 @@
 package admission
 
-// memory divides the bytes of waiting and running requests between clients.
+// freeWeight lets a lane hold that many times the free bytes. One client alone can then use three
+// quarters of the limit.
+const freeWeight = 8
+
+// memory divides the bytes of waiting and running requests by dynamic thresholds: the more a lane,
+// a principal and a connection hold, the more must be free for their next request. So some room
+// always remains for whoever holds less.
 type memory struct {
 	limit, held int64
-	principals  map[string]account
-	holdings    map[holding]int64
+	lanes       [laneCount]account
 }
-
-// holding is a connection's part of one lane, so that its bulk work cannot shut out its other requests.
-type holding struct {
-	Client
-	lane Lane
-}
-
-func holder(r *Request) holding { return holding{r.Client, r.lane} }
 
 type account struct {
-	held     int64
-	holdings int64
+	held        int64
+	principals  map[string]int64
+	connections map[Client]int64
 }
 
-// admits lets anyone use three quarters of the limit. The rest is for clients that hold less than
-// an equal share, and its second half for their small requests.
 func (m *memory) admits(r *Request) bool {
-	total := m.held + r.bytes
-	switch {
-	case m.held == 0 || total <= m.limit/4*3:
-		return true
-	case total > m.limit || r.lane == BulkWrite && total > m.limit/8*7:
-		return false
-	}
-	held := m.holdings[holder(r)]
-	share := m.limit / 2 / int64(len(m.principals))
-	return held == 0 || held < share/m.principals[r.Client.Principal].holdings
+	a := &m.lanes[r.lane]
+	room := freeWeight*(m.limit-m.held-r.bytes) - a.held
+	return m.held == 0 || room >= a.principals[r.Client.Principal]/2+a.connections[r.Client]
 }
 
-// add counts bytes, which are negative when a request ends.
-func (m *memory) add(c holding, bytes int64) {
-	if bytes == 0 {
-		return
+// add counts a request's bytes, which are negative when it ends.
+func (m *memory) add(r *Request, bytes int64) {
+	a := &m.lanes[r.lane]
+	if a.principals == nil {
+		a.principals, a.connections = map[string]int64{}, map[Client]int64{}
 	}
-	a, before := m.principals[c.Principal], m.holdings[c]
 	m.held, a.held = m.held+bytes, a.held+bytes
-	switch {
-	case before == 0:
-		a.holdings++
-		m.holdings[c] = bytes
-	case before+bytes == 0:
-		a.holdings--
-		delete(m.holdings, c)
-	default:
-		m.holdings[c] = before + bytes
-	}
-	if a.held == 0 {
-		delete(m.principals, c.Principal)
+	addTo(a.principals, r.Client.Principal, bytes)
+	addTo(a.connections, r.Client, bytes)
+}
+
+func addTo[K comparable](held map[K]int64, key K, bytes int64) {
+	if sum := held[key] + bytes; sum != 0 {
+		held[key] = sum
 	} else {
-		m.principals[c.Principal] = a
+		delete(held, key)
 	}
 }
