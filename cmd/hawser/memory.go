@@ -1,7 +1,6 @@
 package main
 
 import (
-	"os"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -29,13 +28,6 @@ func holdBallast(environ []string) (release func()) {
 
 func setsCollector(environ []string) bool {
 	return lookupEnv(environ, "GOGC") != "" || lookupEnv(environ, "GOMEMLIMIT") != ""
-}
-
-// limitHeap sets the collector's memory limit, unless GOMEMLIMIT does.
-func limitHeap(bytes int64) {
-	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(bytes)
-	}
 }
 
 // An idle node collects sooner, and keeps its ballast: a new one would be cleared, and so resident.

@@ -23,7 +23,7 @@ URLs, and a peer certificate if they use TLS. Each flag is also a variable: ETCD
 	source := config.NewProxySource(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		a.start = func(ctx context.Context, c config.Config, lg *zap.Logger) (server, error) {
-			p, err := node.StartProxy(ctx, node.Config{Config: c, Logger: lg, LimitHeap: limitHeap}, source.Join)
+			p, err := node.StartProxy(ctx, node.Config{Config: c, Logger: lg, Memory: processMemory{}}, source.Join)
 			if err != nil {
 				return nil, err // not a nil *node.Proxy in an interface
 			}

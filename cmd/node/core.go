@@ -73,6 +73,8 @@ type CoreConfig struct {
 	Router router.Config
 	// Requests configures the admission of clients' requests.
 	Requests admission.Config
+	// Ceiling keeps the process under its memory limit.
+	Ceiling reclaim.Ceiling
 	// LogCacheBytes is that of host.Config.
 	LogCacheBytes int64
 	// Compactor says how gently the compactor works; what it works on is filled in.

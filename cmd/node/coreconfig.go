@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/range/replica"
 	"github.com/hawser-kv/hawser/range/store"
 	"github.com/hawser-kv/hawser/space"
+	"github.com/hawser-kv/hawser/space/reclaim"
 )
 
 // newIDs draws a cluster and a node id; both fit a positive int64, which some
@@ -81,6 +82,7 @@ func (n *process) frontendConfig() CoreConfig {
 		Watch: watch.Config{ProgressInterval: c.WatchProgressNotifyInterval, Limits: watch.Limits{
 			BufferBytes: int(memory.WatchBuffer), StreamBytes: int(memory.WatchStream), QueuedBytes: int(memory.WatchQueues),
 		}},
+		Ceiling:  reclaim.Ceiling{Process: c.Memory, Limit: memory.Total, Heap: memory.Heap},
 		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: requestTimeout / 2},
 		Router: router.Config{
 			RequestTimeout: requestTimeout,
@@ -99,7 +101,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	front := n.frontendConfig()
 	return CoreConfig{
 		Logger: front.Logger, MemberPolicy: front.MemberPolicy, ElectionTicks: front.ElectionTicks, Watch: front.Watch, Router: front.Router,
-		Requests: front.Requests, LogCacheBytes: n.memory.RaftLog,
+		Requests: front.Requests, Ceiling: front.Ceiling, LogCacheBytes: n.memory.RaftLog,
 		Engine: engine.Config{
 			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,

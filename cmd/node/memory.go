@@ -36,7 +36,4 @@ func (n *process) divideMemory(hasEngine bool) {
 	n.log.Info("divided the memory limit", zap.Int64("memory-limit-bytes", limit), zap.Int64("heap-bytes", b.Heap),
 		zap.Int64("engine-cache-bytes", cache), zap.Int64("request-bytes", b.Requests), zap.Int64("max-response-bytes", b.Responses))
 	n.metrics.MemoryLimit(limit)
-	if c.LimitHeap != nil {
-		c.LimitHeap(b.Heap)
-	}
 }

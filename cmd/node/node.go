@@ -38,8 +38,8 @@ type Config struct {
 	Heap reclaim.Heap
 	// OpenBackups opens the locations of backups. nil: only directories.
 	OpenBackups archive.Opener
-	// LimitHeap sets the target of Go's collector, in a process that runs nothing else. May be nil.
-	LimitHeap func(bytes int64)
+	// Memory lets a node that has its process to itself enforce the memory limit. May be nil.
+	Memory reclaim.Process
 }
 
 // Node is a running node.

@@ -51,4 +51,5 @@ func StartProxyTasks(g *background.Group, f *Frontend, cluster *discovery.Cluste
 	f.Members.Start(g, fail)
 	f.Policy.Start(g)
 	f.watchdog().Start(g)
+	f.cfg.Ceiling.Start(g)
 }

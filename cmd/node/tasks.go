@@ -49,6 +49,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 	}
 	c.reclaimer.Start(g)
 	reclaim.StartMemory(g, c.Router.Responses().Held)
+	c.cfg.Ceiling.Start(g)
 	if c.cfg.Heap != nil {
 		reclaim.Idle{
 			Heap: c.cfg.Heap, Engine: c.engine, ReleaseVersions: c.MVCC.ReleaseMemory, LowDisk: c.LowSpace, Interval: c.cfg.IdleInterval,

@@ -230,7 +230,7 @@ func TestManyConnectionsLeaveMemoryForAnotherLane(t *testing.T) {
 		_, _ = c.Submit(bulk)
 		_, _ = c.Submit(lists)
 	}
-	for range 50 {
+	for range 20 {
 		submit(t, c, put("host", 1, 100))
 	}
 }

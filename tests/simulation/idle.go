@@ -15,3 +15,8 @@ type idleHeap struct{ w *world }
 func (h idleHeap) Allocated() uint64 { return uint64(h.w.time.now/idlePeriod) * (100 << 20) }
 func (h idleHeap) SetIdle(bool)      {}
 func (h idleHeap) Trim()             { h.w.stats.Writes[releasedCaches]++ }
+
+// Its native memory is over its part in every other period.
+func (h idleHeap) Native() int64   { return int64(h.w.time.now/idlePeriod%2) * (400 << 20) }
+func (h idleHeap) TrimNative()     { h.w.stats.Writes[trimmedMemory]++ }
+func (h idleHeap) LimitHeap(int64) {}

@@ -8,6 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/space/reclaim"
 )
 
 // writeEvent is something that happens on the write path.
@@ -25,6 +26,7 @@ const (
 	releasedCaches
 	delayedRequest
 	notAdmitted
+	trimmedMemory
 	writeEvents
 )
 
@@ -32,7 +34,7 @@ func (e writeEvent) String() string {
 	return [...]string{
 		"prefetched write", "head row", "compressed row", "blob file", "tick of a throttled leader", "tick at the highest pressure",
 		"write refused by a full queue", "write refused for held bytes", "release of caches",
-		"request delayed by admission", "request refused by admission",
+		"request delayed by admission", "request refused by admission", "trim of native memory",
 	}[e]
 }
 
@@ -114,6 +116,7 @@ func (w *world) tuneWritePath(c *node.CoreConfig) {
 	c.MVCC.RecentBytes, c.MVCC.FixedHash = w.recentBytes(), true
 	if w.opt.Idle {
 		c.Heap, c.IdleInterval = idleHeap{w}, idleLook
+		c.Ceiling = reclaim.Ceiling{Process: idleHeap{w}, Limit: 512 << 20, Heap: 256 << 20}
 	}
 	if w.opt.Crowd == 0 {
 		return
