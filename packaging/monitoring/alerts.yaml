@@ -123,6 +123,13 @@ groups:
         annotations:
           summary: Flushes and LSM compactions are behind, so writes are throttled.
           runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/sizing.md#memory
+      - alert: HawserRejectsRequests
+        expr: sum without (lane) (rate(hawser_admission_rejected_total{job=~"hawser.*"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Clients send more than the node can serve, and some are rejected.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/overload.md#find-the-cause
       - alert: HawserWriteStalls
         expr: rate(hawser_engine_write_stall_seconds_total{job=~"hawser.*"}[5m]) > 0.05
         for: 10m

@@ -201,6 +201,18 @@ tests:
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/sizing.md#memory
   - interval: 1m
     input_series:
+      - {series: 'hawser_admission_rejected_total{job="hawser", instance="n1", lane="write"}', values: 0+0x10 10+10x60}
+    alert_rule_test:
+      - {alertname: HawserRejectsRequests, eval_time: 11m, exp_alerts: []}
+      - alertname: HawserRejectsRequests
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: Clients send more than the node can serve, and some are rejected.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/overload.md#find-the-cause
+  - interval: 1m
+    input_series:
       - {series: 'hawser_engine_write_stall_seconds_total{job="hawser", instance="n1"}', values: 0+0x10 10+10x60}
     alert_rule_test:
       - {alertname: HawserWriteStalls, eval_time: 11m, exp_alerts: []}
