@@ -73,6 +73,10 @@ func (n *simNode) disconnectRemoved(members *placementpb.NodeList) {
 
 // ended takes the fault with which a task ends the node. Only its removal may do that.
 func (n *simNode) ended(err error) {
+	if n.pod != nil {
+		n.pod.refused(err)
+		return
+	}
 	if !errors.As(err, new(membership.RemovedError)) || !n.w.operator.removes(n) {
 		n.w.failed(fmt.Errorf("node %d ends: %w", n.index, err))
 		return
@@ -102,10 +106,10 @@ func (n *simNode) meets(other *simNode) bool {
 // nodeOf returns the index of the node with a replica, or -1 if this node cannot reach it.
 func (n *simNode) nodeOf(group, replica uint64) int {
 	id := n.addresses.Node(group, replica)
-	if n.core.Members.List().Get(id) == nil || id > uint64(len(n.w.nodes)) {
+	if n.core.Members.List().Get(id) == nil || n.w.pods == nil && id > uint64(len(n.w.nodes)) {
 		return -1
 	}
-	return int(id) - 1
+	return n.w.member(id).index
 }
 
 // accepts reports whether the node takes a Raft message of a replica on another node.

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/join"
 	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -58,6 +59,10 @@ type simNode struct {
 	// it was removed or lost.
 	joined *placementpb.NodeList
 	gone   bool
+	// In a world of pods, nodeID is its id, ticket made its data, and pod is nil while it has none.
+	nodeID uint64
+	ticket *join.Ticket
+	pod    *pod
 	// addresses say where replicas are, in a cluster.
 	addresses *transport.Addresses
 	// transfers are the snapshots that it sends.
@@ -90,7 +95,7 @@ type simNode struct {
 
 // start starts the node on what its disk holds.
 func (n *simNode) start() error {
-	if n.gone {
+	if n.gone || n.w.pods != nil && (n.pod == nil || !n.down) {
 		return nil
 	}
 	if n.wiped {
@@ -107,6 +112,10 @@ func (n *simNode) start() error {
 	n.tasks = newTaskRuntime(n.clock, func(d time.Duration, f func()) func() { return n.afterIn(life, d, f) })
 	n.tasks.delay = n.w.schedulingDelay
 	cfg := n.config()
+	if n.ticket != nil {
+		cfg.UseTicket(n.ticket)
+		cfg.MemberPolicy.MaxLearners = 1 + int(n.w.opt.Seed/2%2)
+	}
 	n.w.tuneWritePath(&cfg)
 	if n.cpu = newCPU(&n.w.time, n.w.opt.Shards); n.w.sizer != nil {
 		cfg.Usage, cfg.MinOverloadWrites = n.cpu.usage, overloadWrites
@@ -159,7 +168,7 @@ func (n *simNode) id() uint64 {
 	if n.proxy != nil {
 		return n.proxy.id
 	}
-	return uint64(n.index + 1)
+	return cmp.Or(n.nodeID, uint64(n.index+1))
 }
 
 // newIDs gives the nodes of a cluster their ids, and one that is alone any.

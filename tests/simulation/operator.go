@@ -181,6 +181,9 @@ func (o *operator) finish() error {
 
 // member returns the node with an id.
 func (w *world) member(id uint64) *simNode {
+	if w.pods != nil {
+		return w.pods.member(id)
+	}
 	if id > uint64(len(w.nodes)) {
 		return w.operator.joining
 	}

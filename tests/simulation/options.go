@@ -17,6 +17,8 @@ type Options struct {
 	// MemberChanges is how many times an operator adds or removes a member at most. Nodes are then
 	// the founders, and Replicas is --replicas.
 	MemberChanges int
+	// Pods replaces Nodes: so many machines find each other with --join. It needs Replicas and a script.
+	Pods int
 	// KeepRemoved has the operator leave a removed member running, until it stops by itself.
 	KeepRemoved bool
 	// Proxies is the number of standalone proxies of a cluster. Clients use them half the time.

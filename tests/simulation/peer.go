@@ -30,7 +30,7 @@ type peer struct {
 
 // dial implements remote.Config.Dial.
 func (p *peers) dial(nodeID uint64) remote.Peer {
-	if nodeID >= firstProxy {
+	if p.n.w.pods == nil && nodeID >= firstProxy {
 		panic(fmt.Sprintf("node %d dials the proxy %x, which has no peer port", p.n.index, nodeID))
 	}
 	return &peer{from: p, to: p.n.w.member(nodeID), open: map[int]*exchange{}}

@@ -123,6 +123,8 @@ const (
 	UnorderedLatchWaits
 	// AlarmNeverDisarmed: a request to disarm an alarm is answered and has no effect (etcd/MA1).
 	AlarmNeverDisarmed
+	// SilenceMeansNoCluster: a node of --join that does not answer counts as one without data.
+	SilenceMeansNoCluster
 )
 
 // rare says that the bug takes hundreds of seeds to be found.
@@ -163,8 +165,9 @@ func (p Plant) String() string {
 		ConfirmedByOldRound: "confirmed by an old round", TermNotChecked: "term not checked", LeaderNotForgotten: "a leader that is gone not forgotten",
 		ForgottenByFeed: "forgotten by remote feed", NoRelay: "no relay", MergedOnMajority: "merged on a majority", LeasePairByRangeID: "lease pair tested by range id",
 		FenceReportedEarly: "fence reported early", WitnessIgnoresTerm: "witness ignores its term", OldProbeCounted: "old probe counted",
-		AlarmNeverDisarmed:  "alarm is never disarmed",
-		UnorderedLatchWaits: "unordered latch waits"}[p]
+		AlarmNeverDisarmed:    "alarm is never disarmed",
+		SilenceMeansNoCluster: "silence means no cluster",
+		UnorderedLatchWaits:   "unordered latch waits"}[p]
 }
 
 // dropEffects takes the versions and events out of a batch that carries an

@@ -36,7 +36,7 @@ func (w *world) checkReplicaSets() error {
 		}
 		for _, d := range n.core.Router.Directory().All() {
 			if len(d.Voters()) != min(len(members), cmp.Or(w.opt.Replicas, planner.MaxMetaVoters)) ||
-				slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool { return w.nodes[r.NodeId-1].gone }) {
+				slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool { return w.member(r.NodeId).gone }) {
 				return fmt.Errorf("%d members have %v", len(members), d)
 			}
 			if d.ReplicaOn(n.id()) == nil {

@@ -40,6 +40,8 @@ type world struct {
 	authority authority
 	// operator changes the members, nil if they are fixed.
 	operator *operator
+	// pods make the nodes, nil if the world does.
+	pods *pods
 	// mover gives the planner work, nil if nobody does.
 	mover *mover
 	// diverger and disasters are nil unless the options ask for them.
@@ -66,7 +68,11 @@ func newWorld(opt Options) (*world, error) {
 	w.pursuit.goal = opt.Goal
 	w.run.Leases = map[int64]bool{}
 	w.net = newNetwork(opt.Network, w.rng, &w.time, func(from, to int, msg any) { w.nodes[to].receive(from, msg) })
-	for i := range max(1, opt.Nodes) {
+	nodes := max(1, opt.Nodes)
+	if opt.Pods > 0 {
+		nodes, w.pods = 0, newPods(w)
+	}
+	for i := range nodes {
 		n := &simNode{w: w, index: i, disk: newDisk(), clock: clock{&w.time, 1000}}
 		if opt.Drift > 0 {
 			n.clock.rate += int64(w.rng.IntN(2*opt.Drift+1) - opt.Drift)
@@ -82,7 +88,7 @@ func newWorld(opt Options) (*world, error) {
 	if opt.Sizes {
 		w.sizer = newSizer(w)
 	}
-	if opt.MemberChanges+opt.Moves > 0 {
+	if opt.MemberChanges+opt.Moves+opt.Pods > 0 {
 		w.operator = newOperator(w)
 	}
 	if opt.Diverge {
@@ -163,7 +169,9 @@ func (w *world) tick() int64 {
 func (w *world) step() error {
 	w.stats.Steps++
 	for _, n := range w.nodes {
-		w.authority.saw(n.core.Auth.View())
+		if n.core != nil {
+			w.authority.saw(n.core.Auth.View())
+		}
 	}
 	if w.clustered() {
 		return w.clusterStep()
@@ -266,6 +274,7 @@ func (w *world) play() error {
 }
 
 func (w *world) close() error {
+	w.pods.close()
 	var errs []error
 	for _, n := range w.proxies {
 		n.closeProxy()
