@@ -31,6 +31,8 @@ type policy struct {
 
 	front   *Frontend
 	current atomic.Pointer[placementpb.Policy]
+	// group is set before the gate measures anything.
+	group atomic.Pointer[background.Group]
 }
 
 func newPolicy(f *Frontend) *policy {
@@ -54,6 +56,9 @@ func newPolicy(f *Frontend) *policy {
 		Local: func(ctx context.Context, r *placementpb.MeasureSpansRequest) *placementpb.MeasureSpansResponse {
 			return p.Meter.Measure(ctx, r)
 		},
+		Read: func(req *mvcc.Request, done func(*mvcc.Result, error)) func() {
+			return f.Router.Start(req, p.group.Load().Exec, done)
+		},
 		Silent: func(node uint64) bool { return f.Keyspace.Ranges.Silent(node) },
 	})
 	return p
@@ -61,6 +66,7 @@ func newPolicy(f *Frontend) *policy {
 
 // Start starts the background work.
 func (p *policy) Start(g *background.Group) {
+	p.group.Store(g)
 	p.Gate.Start(g, p.reports)
 	if p.Meter != nil {
 		p.Meter.Start(g)
@@ -111,8 +117,10 @@ func (p *policy) await(ctx context.Context, ticket *prefixquota.Ticket) error {
 		return router.ErrTooManyRequests
 	case ctx.Err() != nil:
 		return ctx.Err()
+	case errors.Is(err, context.DeadlineExceeded):
+		return router.ErrTimeout
 	}
-	return router.ErrTimeout
+	return err
 }
 
 // Quotas implements admin.Policy.

@@ -3,6 +3,7 @@ package prefixquota
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 )
 
 // Share divides a quota. One share is the most that a server admits without a new measurement, and
@@ -31,7 +32,7 @@ type account struct {
 	blocked bool
 	// refreshing is set while a task measures for this account, and low while it has a reason to.
 	refreshing, low bool
-	rejected        uint64
+	rejected        atomic.Uint64
 }
 
 // measurement is the state of an account when a measurement began.
@@ -43,7 +44,7 @@ type measurement struct {
 
 // waiter is a request that needs a newer measurement.
 type waiter struct {
-	charge Amount
+	demand
 	// after is the number of measurements that began before it arrived.
 	after uint64
 	// decide is called once, under the account's lock, with nil if the request is admitted.
@@ -53,12 +54,23 @@ type waiter struct {
 // unmeasured is what this server has admitted that used may lack.
 func (a *account) unmeasured() Amount { return a.admitted.minus(a.basis.ended) }
 
-// ceiling is how far a request may fill the prefix.
-func (a *account) ceiling(c Amount) Amount {
-	if c.Keys == 0 {
-		return Amount{Bytes: a.quota.Bytes + a.quota.Bytes/Share}
+// demand is a charge, and what the key that it replaces was found to hold.
+type demand struct{ charge, replaces Amount }
+
+// ceiling is how far a request may fill the prefix, with its whole charge counted. What it does not
+// add to has no bound.
+func (a *account) ceiling(d demand) Amount {
+	bound := func(quota, charge, replaces int64) int64 {
+		if quota == 0 || charge <= replaces {
+			return 0
+		}
+		return quota + replaces
 	}
-	return a.quota
+	bytes := a.quota.Bytes
+	if d.charge.Keys == 0 {
+		bytes += bytes / Share
+	}
+	return Amount{bound(bytes, d.charge.Bytes, d.replaces.Bytes), bound(a.quota.Keys, d.charge.Keys, d.replaces.Keys)}
 }
 
 // within compares an amount with bounds, of which 0 is none.
@@ -73,8 +85,8 @@ func (a *account) covers(unmeasured, ceiling Amount) bool {
 
 // take admits a request if the last measurement allows it. One that is larger than a share must be
 // the only unmeasured one.
-func (a *account) take(c Amount) bool {
-	before, ceiling := a.unmeasured(), a.ceiling(c)
+func (a *account) take(d demand) bool {
+	c, before, ceiling := d.charge, a.unmeasured(), a.ceiling(d)
 	after := before.plus(c)
 	alone := before == Amount{} && within(a.used.plus(c), ceiling)
 	if a.quota != (Amount{}) && (a.basis.number == 0 || !alone && !a.covers(after, ceiling)) {
@@ -120,7 +132,7 @@ func (a *account) measured(m measurement, used Amount) {
 }
 
 // exceeds reports whether the last measurement alone leaves too little for a request.
-func (a *account) exceeds(w *waiter) bool { return !within(a.used.plus(w.charge), a.ceiling(w.charge)) }
+func (a *account) exceeds(w *waiter) bool { return !within(a.used.plus(w.charge), a.ceiling(w.demand)) }
 
 // settle admits the waiting requests in order. It rejects one only on an exact measurement that
 // began after it arrived, so every delete that its client has seen is counted.
@@ -129,9 +141,8 @@ func (a *account) settle() {
 	a.waiting = slices.DeleteFunc(a.waiting, func(w *waiter) bool {
 		switch full := a.exceeds(w); {
 		case full && a.basis.exact && a.basis.number > w.after:
-			a.rejected++
 			w.decide(ErrFull)
-		case !a.blocked && a.take(w.charge):
+		case !a.blocked && a.take(w.demand):
 			w.decide(nil)
 		default:
 			// One that is about to be rejected holds nobody up.

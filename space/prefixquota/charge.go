@@ -23,6 +23,8 @@ type charge struct {
 	// quota is a position in the policy.
 	quota int
 	Amount
+	// key is set if the charge is for a single put.
+	key []byte
 }
 
 // chargesOf appends the charges of a request, ascending by quota.
@@ -42,7 +44,7 @@ func appendPut(dst []charge, p *placementpb.Policy, put *pb.PutRequest, guards [
 	if quota < 0 {
 		return dst
 	}
-	c := charge{quota, Amount{Bytes: int64(len(put.Key) + len(put.Value)), Keys: 1}}
+	c := charge{quota, Amount{Bytes: int64(len(put.Key) + len(put.Value)), Keys: 1}, put.Key}
 	if put.IgnoreValue || put.IgnoreLease || slices.ContainsFunc(guards, func(g *pb.Compare) bool { return provesExistence(g, put.Key) }) {
 		c.Keys = 0
 	}
@@ -96,7 +98,7 @@ func combine(all []charge, from int, join func(a, b Amount) Amount) []charge {
 	kept := all[:from]
 	for _, c := range all[from:] {
 		if last := len(kept) - 1; last >= from && kept[last].quota == c.quota {
-			kept[last].Amount = join(kept[last].Amount, c.Amount)
+			kept[last] = charge{quota: c.quota, Amount: join(kept[last].Amount, c.Amount)}
 		} else {
 			kept = append(kept, c)
 		}

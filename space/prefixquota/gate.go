@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -87,97 +86,6 @@ func (g *Gate) Cut(cut *placementpb.Cut) {
 		}
 	}
 	g.changed.Notify()
-}
-
-// Ticket is a request on its way through the gate.
-type Ticket struct {
-	gate    *Gate
-	table   *table
-	charges []charge
-	// taken is how many of the charges are admitted. Their order rules out a deadlock.
-	taken int
-}
-
-// Enter returns nil for a request that no quota concerns. Otherwise the caller calls Wait unless
-// the ticket is Admitted, and in any case Done. Enter does not wait.
-func (g *Gate) Enter(req *mvcc.Request) *Ticket {
-	t := g.table.Load()
-	if t == nil {
-		return nil
-	}
-	charges := chargesOf(nil, t.policy, req)
-	if len(charges) == 0 {
-		return nil
-	}
-	k := &Ticket{gate: g, table: t, charges: charges}
-	for !k.Admitted() && k.take(nil) {
-		k.taken++
-	}
-	return k
-}
-
-// Admitted reports whether the request may run.
-func (k *Ticket) Admitted() bool { return k.taken == len(k.charges) }
-
-// take tries to admit the next charge. If that fails, it queues w, unless that is nil.
-func (k *Ticket) take(w *waiter) bool {
-	c := k.charges[k.taken]
-	a := k.table.accounts[c.quota]
-	a.mu.Lock()
-	ok := (!a.blocked || len(a.waiting) == 0) && a.take(c.Amount)
-	switch waiting := int64(len(a.waiting)); {
-	case ok || w == nil:
-	case waiting >= maxWaiting || waiting*c.Bytes >= maxWaitingBytes:
-		w.decide(ErrBusy)
-	default:
-		w.charge, w.after = c.Amount, a.begun
-		a.waiting = append(a.waiting, w)
-	}
-	group := k.gate.group.Load()
-	refresh := group != nil && a.claimRefresh()
-	a.mu.Unlock()
-	if refresh {
-		group.Go(func(t *background.Task) { k.gate.refresh(t, a) })
-	}
-	return ok
-}
-
-// Wait returns nil once the request is admitted, ErrFull, ErrBusy, or an error of background.Await.
-func (k *Ticket) Wait(t *background.Task, timeout time.Duration) error {
-	for left := t.Countdown(timeout); !k.Admitted(); k.taken++ {
-		c := k.charges[k.taken]
-		a := k.table.accounts[c.quota]
-		err := background.AwaitErr(t, left(), func(done func(error)) func() {
-			took := false // under the account's lock
-			w := &waiter{decide: func(err error) { took = err == nil; done(err) }}
-			if k.take(w) {
-				done(nil)
-			}
-			return func() {
-				a.mu.Lock()
-				defer a.mu.Unlock()
-				if a.waiting = slices.DeleteFunc(a.waiting, func(o *waiter) bool { return o == w }); took {
-					a.ended = a.ended.plus(c.Amount)
-				}
-			}
-		})
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// Done says that the request has finished, or was not run. ambiguous says that it may still be
-// applied.
-func (k *Ticket) Done(ambiguous bool) {
-	if group := k.gate.group.Load(); ambiguous && group != nil {
-		group.After(ambiguousFor, func() { k.Done(false) })
-		return
-	}
-	for _, c := range k.charges[:k.taken] {
-		k.table.accounts[c.quota].end(c.Amount)
-	}
 }
 
 // refresh measures for one account while it has a reason to. Each has its own task, so that a large
@@ -271,7 +179,7 @@ func statusOf(accounts []*account) []Status {
 	all := make([]Status, len(accounts))
 	for i, a := range accounts {
 		a.mu.Lock()
-		all[i] = Status{Prefix: a.prefix, Quota: a.quota, Used: a.exact, Measured: a.exactNumber > 0, Rejected: a.rejected}
+		all[i] = Status{Prefix: a.prefix, Quota: a.quota, Used: a.exact, Measured: a.exactNumber > 0, Rejected: a.rejected.Load()}
 		a.mu.Unlock()
 	}
 	return all

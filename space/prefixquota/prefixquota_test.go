@@ -36,17 +36,18 @@ func TestCharges(t *testing.T) {
 	nested := &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: &pb.TxnRequest{Failure: ops(put("b/2", "xx"))}}}
 	for name, c := range map[string]struct {
 		txn  *pb.TxnRequest
-		want []charge
+		want map[int]Amount
 	}{
 		"outside":           {&pb.TxnRequest{Success: ops(put("a", "x"), put("a0", "x"), put("c/", "x"))}, nil},
-		"sums by quota":     {&pb.TxnRequest{Success: ops(put("b/1", "x"), put("a/", "x"), nested)}, []charge{{0, Amount{3, 1}}, {1, Amount{9, 2}}}},
-		"larger branch":     {&pb.TxnRequest{Success: ops(put("a/1", "xxxxxx")), Failure: ops(put("a/1", ""), put("a/2", ""))}, []charge{{0, Amount{9, 2}}}},
-		"guarded update":    {&pb.TxnRequest{Compare: modIs("a/1", 7), Success: ops(put("a/1", "x"))}, []charge{{0, Amount{4, 0}}}},
-		"guarded create":    {&pb.TxnRequest{Compare: modIs("a/1", 0), Success: ops(put("a/1", "x"))}, []charge{{0, Amount{4, 1}}}},
-		"another key":       {&pb.TxnRequest{Compare: modIs("a/2", 7), Success: ops(put("a/1", "x"))}, []charge{{0, Amount{4, 1}}}},
-		"the guard's other": {&pb.TxnRequest{Compare: modIs("a/1", 7), Failure: ops(put("a/1", "x"))}, []charge{{0, Amount{4, 1}}}},
+		"sums by quota":     {&pb.TxnRequest{Success: ops(put("b/1", "x"), put("a/", "x"), nested)}, map[int]Amount{0: {3, 1}, 1: {9, 2}}},
+		"larger branch":     {&pb.TxnRequest{Success: ops(put("a/1", "xxxxxx")), Failure: ops(put("a/1", ""), put("a/2", ""))}, map[int]Amount{0: {9, 2}}},
+		"guarded update":    {&pb.TxnRequest{Compare: modIs("a/1", 7), Success: ops(put("a/1", "x"))}, map[int]Amount{0: {4, 0}}},
+		"guarded create":    {&pb.TxnRequest{Compare: modIs("a/1", 0), Success: ops(put("a/1", "x"))}, map[int]Amount{0: {4, 1}}},
+		"another key":       {&pb.TxnRequest{Compare: modIs("a/2", 7), Success: ops(put("a/1", "x"))}, map[int]Amount{0: {4, 1}}},
+		"the guard's other": {&pb.TxnRequest{Compare: modIs("a/1", 7), Failure: ops(put("a/1", "x"))}, map[int]Amount{0: {4, 1}}},
 	} {
-		if got := chargesOf(nil, policyOf("a/", "b/"), &mvcc.Request{Txn: c.txn}); !slices.Equal(got, c.want) {
+		got := chargesOf(nil, policyOf("a/", "b/"), &mvcc.Request{Txn: c.txn})
+		if len(got) != len(c.want) || slices.ContainsFunc(got, func(g charge) bool { return g.Amount != c.want[g.quota] }) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
 	}
@@ -55,6 +56,7 @@ func TestCharges(t *testing.T) {
 // Servers admit, write and measure in a random order, with measurements of any age.
 func TestOvershootIsBounded(t *testing.T) {
 	const quota, largest = 1600, 150
+	var highest int64
 	for seed := range uint64(200) {
 		random, servers := rand.New(rand.NewPCG(seed, 0)), int64(1+seed%4)
 		var held, peak int64
@@ -65,7 +67,7 @@ func TestOvershootIsBounded(t *testing.T) {
 			a.setQuota(Amount{Bytes: quota})
 			switch p := random.IntN(100); {
 			case p < 45:
-				if c := (Amount{1 + random.Int64N(largest), 1}); a.take(c) {
+				if c := (Amount{1 + random.Int64N(largest), 1}); a.take(demand{charge: c}) {
 					pending = append(pending, func() { held += c.Bytes; pending = append(pending, func() { a.end(c) }) })
 				}
 			case p < 55:
@@ -81,9 +83,12 @@ func TestOvershootIsBounded(t *testing.T) {
 			}
 			peak = max(peak, held)
 		}
-		if peak > quota+(servers-1)*largest || peak < quota/2 {
+		if highest = max(highest, peak); peak > quota+(servers-1)*largest {
 			t.Fatalf("seed %d: %d servers filled a quota of %d to %d", seed, servers, quota, peak)
 		}
+	}
+	if highest <= quota {
+		t.Errorf("no seed exceeded the quota: at most %d", highest)
 	}
 }
 
@@ -91,7 +96,7 @@ func TestRejectionNeedsANewExactMeasurement(t *testing.T) {
 	a := &account{quota: Amount{Bytes: 1600}}
 	var results []error
 	wait := func(c Amount) {
-		a.waiting = append(a.waiting, &waiter{charge: c, after: a.begun, decide: func(err error) { results = append(results, err) }})
+		a.waiting = append(a.waiting, &waiter{demand: demand{charge: c}, after: a.begun, decide: func(err error) { results = append(results, err) }})
 	}
 	estimate, old := a.begin(false), a.begin(true)
 	wait(Amount{50, 1})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -32,6 +33,8 @@ type Cluster struct {
 	Call func(node uint64, in *placementpb.MeasureSpansRequest, out *placementpb.MeasureSpansResponse, timeout time.Duration, done func(error)) (cancel func())
 	// Local asks this node's Meter. It is not called on a standalone proxy.
 	Local func(context.Context, *placementpb.MeasureSpansRequest) *placementpb.MeasureSpansResponse
+	// Read starts a linearizable read of one key.
+	Read func(*mvcc.Request, func(*mvcc.Result, error)) (cancel func())
 	// Silent reports whether a member is known not to answer.
 	Silent func(node uint64) bool
 }

@@ -39,6 +39,8 @@ type apiServer struct {
 	binary, dir, address string
 	client               *http.Client
 	stop                 func()
+	// flags are added to those that every server has.
+	flags []string
 }
 
 func newAPIServer(t *testing.T, binary string) *apiServer {
@@ -60,6 +62,7 @@ func (s *apiServer) start(endpoints ...string) {
 		"--endpoint-reconciler-type", "none", "--service-cluster-ip-range", "10.0.0.0/24",
 		"--token-auth-file", "tokens.csv", "--authorization-mode", "RBAC", "--service-account-issuer", "test",
 		"--service-account-key-file", "accounts.key", "--service-account-signing-key-file", "accounts.key")
+	cmd.Args = append(cmd.Args, s.flags...)
 	cmd.Dir, cmd.Env, cmd.Stderr, cmd.SysProcAttr = s.dir, []string{}, log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	check(t, cmd.Start())
 	exited := make(chan struct{})

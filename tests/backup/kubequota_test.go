@@ -118,7 +118,8 @@ func TestKubernetesWithAFullPrefix(t *testing.T) {
 		return append(must(store.Get(ctx, "compact_rev_key"))(t).Kvs, nil)[0].GetVersion()
 	}
 	before := compactions()
-	full.expect("update", noSpace, http.MethodPut, configMaps+"/plain2", configMap("plain2", "", "w"))
+	full.expect("update that grows", noSpace, http.MethodPut, configMaps+"/plain2", configMap("plain2", "", "longer"))
+	full.expect("update of the same size", ok, http.MethodPut, configMaps+"/plain2", configMap("plain2", "", "w"))
 	full.expect("delete a pod gracefully", noSpace, http.MethodDelete, kubeTenant+"/pods/pod2", "")
 	full.expect("delete a pod at once", noSpace, http.MethodDelete, kubeTenant+"/pods/pod2?gracePeriodSeconds=0", "")
 	full.expect("delete with a finalizer", noSpace, http.MethodDelete, configMaps+"/held2", "")

@@ -78,6 +78,7 @@ func TestFullPrefixRejectsOnlyItsOwnPuts(t *testing.T) {
 	o.of(c.Put(ctx, "/a/x", "v")).is(rpctypes.ErrNoSpace)
 	o.of(c.Txn(ctx).Then(clientv3.OpPut("/other", "v"), clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpPut("/a/x", "v")}, nil)).Commit()).is(rpctypes.ErrNoSpace)
 	o.of(c.Txn(ctx).If(clientv3.Compare(clientv3.Version("/a/1"), ">", 0)).Then(clientv3.OpPut("/a/1", "update")).Commit()).is(nil)
+	o.of(c.Put(ctx, "/a/1", "overwrite")).is(nil)
 	lease, err := c.Grant(ctx, 600)
 	o.of(nil, err).is(nil)
 	o.of(lockpb.NewLockClient(c.ActiveConnection()).Lock(ctx, &lockpb.LockRequest{Name: []byte("/a/lock"), Lease: int64(lease.ID)})).is(rpctypes.ErrNoSpace)
@@ -96,9 +97,10 @@ func TestFullPrefixRejectsOnlyItsOwnPuts(t *testing.T) {
 	o.of(c.Put(ctx, "/a/x", "v")).is(nil)
 
 	// History does not count, and compression does not help.
-	for range 20 {
-		o.of(c.Put(ctx, "/b\xff\nk", strings.Repeat("x", 6000))).is(nil)
+	for _, size := range []int{6000, 16000, 16000, 16379, 16000, 6000} {
+		o.of(c.Put(ctx, "/b\xff\nk", strings.Repeat("x", size))).is(nil)
 	}
+	o.of(c.Put(ctx, "/b\xff\nk", strings.Repeat("x", 16380))).is(rpctypes.ErrNoSpace)
 	o.of(c.Put(ctx, "/b\xff\nl", strings.Repeat("x", 11000))).is(rpctypes.ErrNoSpace)
 	usage, err := admin.Usage(ctx, &adminpb.UsageRequest{Prefix: []byte("/b")})
 	if err != nil || len(usage.Quotas) != 1 || usage.Quotas[0].UsedBytes != 6005 || usage.Quotas[0].UsedKeys != 1 {

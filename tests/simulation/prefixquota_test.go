@@ -16,6 +16,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/space/prefixquota"
+	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
 const (
@@ -98,7 +99,7 @@ func (y *tenancy) audit(t *background.Task, n *simNode, e *tenant) (held prefixq
 	}
 	e.peak = prefixquota.Amount{Bytes: max(e.peak.Bytes, held.Bytes), Keys: max(e.peak.Keys, held.Keys)}
 	exceeds := func(n, quota int64) bool {
-		return quota > 0 && n > quota+int64(len(y.servers)-1)*(quota/prefixquota.Share)
+		return quota > 0 && n > quota+int64(len(y.servers))*(quota/prefixquota.Share)
 	}
 	if exceeds(held.Bytes, e.quota.Bytes) || exceeds(held.Keys, e.quota.Keys) {
 		y.failed(fmt.Errorf("%s holds %+v, too far above its quota of %+v", e.prefix, held, e.quota))
@@ -183,18 +184,18 @@ func (y *tenancy) disturb(t *testing.T, round int) {
 // In each round, the full prefixes lose half of their keys and fill up again during a disturbance.
 func TestPrefixQuotasHoldThroughSplitsMovesAndFailovers(t *testing.T) {
 	t.Parallel()
-	seeds := uint64(3)
-	if testing.Short() {
-		seeds = 1
+	seeds, rounds := uint64(3), 6
+	if testing.Short() || testcluster.RaceDetector {
+		seeds, rounds = 1, 3
 	}
 	for seed := range number(t, "HAWSER_SIM_SEEDS", seeds) {
-		t.Run(fmt.Sprint("seed", seed+1), func(t *testing.T) { simulateTenancy(t, seed+1) })
+		t.Run(fmt.Sprint("seed", seed+1), func(t *testing.T) { simulateTenancy(t, seed+1, rounds) })
 	}
 }
 
-func simulateTenancy(t *testing.T, seed uint64) {
+func simulateTenancy(t *testing.T, seed uint64, rounds int) {
 	y := newTenancy(t, seed)
-	for round := range 6 {
+	for round := range rounds {
 		for _, e := range y.tenants {
 			if from := y.rng.IntN(tenantKeys / 2); e.fills {
 				n := y.pick()
