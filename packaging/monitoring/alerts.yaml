@@ -137,3 +137,17 @@ groups:
         annotations:
           summary: The engine blocks all writers more than 5% of the time.
           runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/sizing.md#memory
+  - name: hawser-audit
+    rules:
+      - alert: HawserAuditLogBlocked
+        expr: hawser_audit_blocked_seconds{job=~"hawser.*"} > 30
+        labels: {severity: warning}
+        annotations:
+          summary: The audit log cannot be written, so its records wait in memory.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/audit.md#a-full-or-stalled-disk
+      - alert: HawserAuditRecordsDropped
+        expr: increase(hawser_audit_dropped_records_total{job=~"hawser.*"}[15m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Calls were served without an audit record.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/audit.md#a-full-or-stalled-disk

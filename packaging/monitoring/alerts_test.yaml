@@ -223,3 +223,27 @@ tests:
             exp_annotations:
               summary: The engine blocks all writers more than 5% of the time.
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/sizing.md#memory
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_audit_blocked_seconds{job="hawser", instance="n1"}', values: 0+0x10 60+60x60}
+    alert_rule_test:
+      - {alertname: HawserAuditLogBlocked, eval_time: 10m, exp_alerts: []}
+      - alertname: HawserAuditLogBlocked
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: warning}
+            exp_annotations:
+              summary: The audit log cannot be written, so its records wait in memory.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/audit.md#a-full-or-stalled-disk
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_audit_dropped_records_total{job="hawser", instance="n1"}', values: 0+0x10 5+5x60}
+    alert_rule_test:
+      - {alertname: HawserAuditRecordsDropped, eval_time: 10m, exp_alerts: []}
+      - alertname: HawserAuditRecordsDropped
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, severity: critical}
+            exp_annotations:
+              summary: Calls were served without an audit record.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/audit.md#a-full-or-stalled-disk

@@ -12,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -79,7 +80,9 @@ func TestEveryNamedMetricExists(t *testing.T) {
 		t.Fatalf("the queries were not understood: %v", missing)
 	}
 
-	cluster := testcluster.StartCluster(t, 3, testcluster.Options{})
+	cluster := testcluster.StartCluster(t, 3, testcluster.Options{Configure: func(c *config.Config) {
+		c.Audit.Path = os.DevNull // its metrics exist only while it is on
+	}})
 	c := cluster.Nodes[0].Client()
 	put, err := c.Put(t.Context(), "key", "value")
 	must(t)(nil, err)
