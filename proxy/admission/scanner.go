@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/stages"
 )
 
 const (
@@ -65,6 +67,11 @@ func (s *Scanner) nextTurn() error {
 	s.turn = nil
 	if err != nil {
 		return err
+	}
+	if !t.Immediate() {
+		timing := stages.From(s.ctx)
+		timing.Enter(stages.Queue)
+		defer timing.Enter(stages.Read)
 	}
 	if err := t.Wait(s.ctx); err != nil {
 		return err
