@@ -140,7 +140,7 @@ func (s *scheduler) step(t *background.Task) time.Duration {
 	case wait <= 0:
 		s.backUp(t, policy)
 	default:
-		return min(wait, poll)
+		return min(wait+time.Millisecond, poll) // A timer that fires early must not make the task spin.
 	}
 	return poll
 }

@@ -115,7 +115,7 @@ func TestScheduledBackupsSurviveTheirWriterAndSeedANewCluster(t *testing.T) {
 		must(leader.Client().MoveLeader(t.Context(), writer.Inside().Core().NodeID))(t)
 	}
 	c, settings := other.Client(), often(dir)
-	writeHistory(t, c, 1, 20)
+	must(c.Put(t.Context(), "first", "value"))(t)
 	settings.BackupRecipients = new(identity.Recipient().String())
 	setSchedule(t, c, settings)
 	awaitCovered(t, other, 2)
@@ -180,6 +180,7 @@ func TestCompactionWaitsForTheScheduledBackupUpToItsBound(t *testing.T) {
 	dir := t.TempDir()
 	n := startCluster(t, 1, scheduledIn(dir, nil)).Nodes[0]
 	c := n.Client()
+	must(clientv3.RetryLeaseClient(c).LeaseGrant(t.Context(), leaseGrant(usedLease)))(t)
 	writeHistory(t, c, 1, 10)
 	setSchedule(t, c, often(dir))
 	first := awaitCovered(t, n, writeHistory(t, c, 2, 10))
@@ -264,6 +265,7 @@ func TestRestoreFromRefusesWhatWouldLoseOrMixData(t *testing.T) {
 		}
 	}
 	setSchedule(t, c, often(dir))
+	must(clientv3.RetryLeaseClient(c).LeaseGrant(t.Context(), leaseGrant(usedLease)))(t)
 	chosen := awaitCovered(t, source, writeHistory(t, c, 1, 10)).Revision
 
 	next := testcluster.NewCluster(t, 3, restoredFrom(dir, nil))

@@ -57,7 +57,7 @@ func (n *simNode) startMembership() {
 	if w.opt.KeepRemoved {
 		n.core.Members.Observe(n.disconnectRemoved)
 	}
-	if w.opt.Wipes || w.operator != nil || w.opt.Proxies > 0 {
+	if w.opt.Wipes || w.operator != nil || w.opt.Proxies > 0 || w.opt.Backups {
 		n.register()
 	}
 }

@@ -69,10 +69,10 @@ type restoredBackup struct {
 
 func newBackups(w *world) *backups {
 	b := &backups{w: w, bucket: memstore.New(func() time.Time { return startTime.Add(bucketSpeed * w.time.now) })}
-	// With the shorter hold, compactions overtake the backups.
+	// With the shorter holds, compactions overtake the backups.
 	settings := &placementpb.Settings{
-		BackupUrl: new(backupURL), BackupIntervalMs: new(uint64(400)), BackupFullIntervalMs: new(uint64(4000)),
-		BackupRetentionMs: new(uint64(2000)), BackupHoldMs: new([]uint64{200, 15_000, 15_000}[w.opt.Seed%3]),
+		BackupUrl: new(backupURL), BackupIntervalMs: new(uint64(700)), BackupFullIntervalMs: new(uint64(4000)),
+		BackupRetentionMs: new(uint64(2000)), BackupHoldMs: new([]uint64{100, 15_000, 0}[w.opt.Seed%3]),
 	}
 	var set func()
 	set = func() {
@@ -87,7 +87,21 @@ func newBackups(w *world) *backups {
 		w.time.after(300*time.Millisecond, set)
 	}
 	w.time.after(0, set)
+	w.time.after(0, b.compact)
 	return b
+}
+
+// compact keeps compacting nearly all history. The clients' compactions seldom pass a backup.
+func (b *backups) compact() {
+	w := b.w
+	if w.stats.Steps >= w.opt.Steps {
+		return
+	}
+	if n, revision := w.pick(), w.clients[0].lastRevision()-1; n != nil && n.up() && revision > 1 {
+		answered := n.asks()
+		n.core.Router.StartCompact(placementpb.Unchecked, revision, func(*placementpb.CompactResult, error) { answered() })
+	}
+	w.time.after(w.upTo(600*time.Millisecond), b.compact)
 }
 
 // access returns nil in a world without backups.

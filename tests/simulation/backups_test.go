@@ -9,6 +9,7 @@ const (
 
 func backupOptions(seed uint64) Options {
 	o := clusterOptions(seed)
+	o.Steps, o.Rare = memberSteps, 3*o.Rare // Backups need time between faults.
 	if seed%2 == 0 {
 		o = moveOptions(seed)
 	}
