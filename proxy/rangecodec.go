@@ -6,12 +6,12 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proxy/router"
 )
 
 const (
-	// sharedValueBytes is the size from which a value is sent from where it was read.
-	sharedValueBytes = 1 << 10
-	// rangeChunkBytes is the size of the buffers for everything else.
+	// rangeChunkBytes is the size of the buffers for everything but large values.
 	rangeChunkBytes = 32 << 10
 
 	kvsField   = 2 // of RangeResponse
@@ -50,7 +50,7 @@ func (e *rangeEncoder) message(m proto.Message) (err error) {
 }
 
 func (e *rangeEncoder) row(kv *mvccpb.KeyValue) {
-	size, shared := proto.Size(kv), len(kv.Value) >= sharedValueBytes
+	size, shared := proto.Size(kv), len(kv.Value) >= router.SharedValueBytes
 	need := size + 2*protowire.SizeVarint(uint64(size))
 	if shared {
 		need -= len(kv.Value)

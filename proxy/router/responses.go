@@ -27,6 +27,8 @@ const (
 	// MinResponseBytes is the least limit of Responses: a few responses to requests
 	// of the usual size.
 	MinResponseBytes = 16 << 20
+	// SharedValueBytes is the size from which the value in a list is sent from where it was read.
+	SharedValueBytes = 1 << 10
 )
 
 // ResponseTooLargeError refuses a response that gRPC could not send, or that is
@@ -240,6 +242,8 @@ type Share struct {
 	released       bool
 	// pacer may be nil.
 	pacer mvcc.Pacer
+	// list: the response is that of a Range call.
+	list bool
 	// stop ends ReleaseAfter.
 	stop func() bool
 }
@@ -247,13 +251,17 @@ type Share struct {
 // NewShare returns the share of a response that holds nothing yet.
 func (r *Responses) NewShare() *Share { return &Share{of: r, room: smallResponseBytes} }
 
-// Hold counts a row twice, for it is there as what was read and as what is sent.
+// Hold counts a row twice, for it is there as what was read and as what is sent,
+// except for a value that both share.
 // *ResponseTooLargeError; or an error that has the request wait for room.
 func (s *Share) Hold(kv *mvccpb.KeyValue) error {
 	if s == nil {
 		return nil
 	}
 	n := int64(len(kv.Key) + len(kv.Value))
+	if s.list && len(kv.Value) >= SharedValueBytes {
+		return s.holdBytes(n, 2*n-int64(len(kv.Value))+2*rowBytes)
+	}
 	return s.holdBytes(n, 2*n+rowBytes)
 }
 

@@ -1,0 +1,96 @@
+package integration
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/tests/testcluster"
+)
+
+// A stalled disk keeps the flood in place for as long as the test needs.
+func TestAFloodIsRejectedAndOthersAreServed(t *testing.T) {
+	const flood, budget = 200, 4 << 20
+	disk := testcluster.NewGate()
+	defer disk.Open()
+	n := testcluster.Start(t, testcluster.Options{
+		FS: disk.FS(vfs.Default), Splits: []string{"m"},
+		Tune: func(c *node.CoreConfig) { c.Requests.MaxBytes = budget },
+	})
+	heavy, quiet, gate := n.Client(), n.Client(), n.Inside().Core().Keyspace.Admission
+	lease, err := quiet.Grant(t.Context(), 600)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stats := func(lane admission.Lane) admission.LaneStats { all, _ := gate.Stats(); return all[lane] }
+	smallWrites := stats(admission.Write).Admitted
+
+	disk.Shut()
+	var writers sync.WaitGroup
+	var written, rejected atomic.Int64
+	value := strings.Repeat("v", 200<<10)
+	for i := range flood {
+		writers.Go(func() {
+			switch _, err := heavy.Put(t.Context(), fmt.Sprint("flood/", i), value); {
+			case err == nil:
+				written.Add(1)
+			case strings.Contains(err.Error(), "etcdserver: too many requests"):
+				rejected.Add(1)
+			default:
+				t.Error(err)
+			}
+		})
+	}
+	testcluster.Wait(t, func() string { return "rejections" }, func() bool { return rejected.Load() >= flood-budget/int64(len(value)) })
+	if _, held := gate.Stats(); held > budget {
+		t.Errorf("requests hold %d bytes", held)
+	}
+	if _, err := heavy.KeepAliveOnce(t.Context(), lease.ID); err != nil {
+		t.Errorf("keep-alive: %v", err)
+	}
+	for _, c := range []*clientv3.Client{quiet, heavy} {
+		if _, err := c.Get(t.Context(), "quiet"); err != nil {
+			t.Errorf("get: %v", err)
+		}
+		writers.Go(func() {
+			if _, err := c.Put(t.Context(), "quiet", "v"); err != nil {
+				t.Errorf("small put: %v", err)
+			}
+		})
+	}
+	testcluster.Wait(t, func() string { return "the small puts to pass the flood" }, func() bool {
+		return stats(admission.Write).Admitted == smallWrites+2
+	})
+
+	disk.Open()
+	writers.Wait()
+	got, err := quiet.Get(t.Context(), "flood/", clientv3.WithPrefix())
+	if err != nil || got.Count != written.Load() || got.Count == 0 || !bytes.Equal(got.Kvs[0].Value, []byte(value)) {
+		t.Errorf("%d puts succeeded, but the list has %d keys: %v", written.Load(), (*pb.RangeResponse)(got).GetCount(), err)
+	}
+	if _, held := gate.Stats(); held != 0 || stats(admission.Scan).Admitted == 0 || stats(admission.Scan).InFlight != 0 {
+		t.Errorf("afterwards %d bytes are held, and the scans are %+v", held, stats(admission.Scan))
+	}
+}
+
+func TestUploadsThatNeverEndDoNotBlockAConnection(t *testing.T) {
+	client := testcluster.Start(t, testcluster.Options{}).Client()
+	for range 100 {
+		if _, err := client.ActiveConnection().NewStream(t.Context(), &grpc.StreamDesc{ClientStreams: true}, pb.KV_Put_FullMethodName); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := client.Put(t.Context(), "k", "v"); err != nil {
+		t.Error(err)
+	}
+}
