@@ -266,6 +266,10 @@ kube-migration: build ## a kube-apiserver's data from etcd to three nodes and ba
 s3: build ## backups in a real object store, SeaweedFS on loopback (HAWSER_WEED names the binary)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/s3 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
+.PHONY: helm
+helm: build ## the Helm chart on Kubernetes' control plane, with its pods as processes (needs user namespaces and iproute2)
+	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/helm -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
 .PHONY: kube-churn
 kube-churn: build ## the same through `hawser proxy`, while the ranges of four nodes split, move and merge
 	go build -o bin/ ./tests/churn/churn ./tests/delay/delay

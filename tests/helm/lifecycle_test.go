@@ -1,0 +1,255 @@
+package helm
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"net/http"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+func TestOnKubernetes(t *testing.T) {
+	requireTools(t)
+	c := startCluster(t)
+	t.Run("objects are accepted", func(t *testing.T) { testObjectsAreAccepted(t, c) })
+	for name, test := range map[string]func(*testing.T, *cluster){
+		"life with TLS": testLifeWithTLS, "one member with a password": testOneMemberWithPassword, "restore from a backup": testRestoreFromBackup,
+	} {
+		t.Run(name, func(t *testing.T) { t.Parallel(); test(t, c) })
+	}
+}
+
+func wantError(t *testing.T, err error, text string) {
+	t.Helper()
+	if err == nil || !strings.Contains(err.Error(), text) {
+		t.Fatalf("want an error with %q, got %v", text, err)
+	}
+}
+
+func wantEqual[T any](t *testing.T, what string, got, want T) {
+	t.Helper()
+	if !reflect.DeepEqual(got, want) {
+		t.Fatalf("%s: %v, want %v", what, got, want)
+	}
+}
+
+func wantNoneOf[T comparable](t *testing.T, what string, got, old []T) {
+	t.Helper()
+	if slices.ContainsFunc(got, func(v T) bool { return slices.Contains(old, v) }) {
+		t.Fatalf("%s: %v, want none of %v", what, got, old)
+	}
+}
+
+func get(ctx context.Context, c *clientv3.Client) error {
+	_, err := c.Get(ctx, "key")
+	return err
+}
+
+func testLifeWithTLS(t *testing.T, c *cluster) {
+	r := newRelease(t, c, "secure", "tls.enabled=true", "auth.enabled=true", "proxy.replicaCount=1", "topology.required=true", "settings.replicas=3")
+	generated := func() (all []map[string]string) {
+		for _, suffix := range []string{"-token", "-root", "-client-ca", "-peer-ca", "-server-tls", "-peer-tls", "-root-tls"} {
+			all = append(all, r.secret(suffix))
+		}
+		return all
+	}
+
+	r.step("install")
+	r.upgrade()
+	founders, processes, secrets, status := r.awaitMembers(3), r.processes(), generated(), r.status()
+	var placed []string
+	for _, n := range status.Nodes {
+		placed = append(placed, n.Zone)
+	}
+	wantEqual(t, "zones", slices.Sorted(slices.Values(placed)), zones)
+	wantEqual(t, "the setting replicas", status.Settings.GetReplicas(), 3)
+	wrong := r.config(prefix)
+	wrong.Password = "wrong"
+	wantError(t, withClient(t.Context(), wrong, get), "authentication failed")
+	for _, key := range []string{"/written/2", "/written/4", "/written/6", "/written/8"} {
+		r.do(prefix, func(ctx context.Context, c *clientv3.Client) error {
+			_, err := adminpb.NewAdminClient(c.ActiveConnection()).SplitRange(ctx, &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: []byte(key)}})
+			return err
+		})
+	}
+	w := startWriter(r, prefix, prefix+"-proxy")
+	w.verify()
+
+	r.step("3 to 5")
+	r.upgrade("replicaCount=5")
+	wantEqual(t, "members when Helm returns", len(r.status().Nodes), 5)
+	grown := r.awaitMembers(5)
+	w.verify()
+
+	r.step("5 to 3")
+	r.upgrade("replicaCount=3")
+	wantEqual(t, "members", r.awaitMembers(3), founders)
+	w.verify()
+
+	r.step("roll back to 5, with the old volumes")
+	check(t, r.helm("rollback", releaseName))
+	wantNoneOf(t, "returned members", r.awaitMembers(5)[3:], grown)
+	w.verify()
+
+	r.step("an upgrade that fails after it has removed members")
+	wantError(t, r.tryUpgrade("resources.limits.cpu=1m"), "must be less than or equal to cpu limit")
+	wantEqual(t, "members", len(r.status().Nodes), 3)
+	r.upgrade()
+	wantEqual(t, "members", r.awaitMembers(3), founders)
+	wantEqual(t, "processes after scaling", r.processes(), processes)
+	w.verify()
+
+	r.step("the first pod loses its disk")
+	r.deleteClaim(0)
+	r.crash(r.pods()[0])
+	members := r.awaitMembers(3)
+	wantNoneOf(t, "the replacement", members[:1], founders)
+	wantEqual(t, "the other members", members[1:], founders[1:])
+	w.verify()
+
+	r.step("upgrades that are refused")
+	processes = r.processes()
+	wantError(t, r.tryUpgrade("replicaCount=1", "settings.repair-after=soon"), "-hook")
+	wantError(t, r.tryUpgrade("tls.enabled=false"), "would no longer reach each other")
+	wantError(t, r.tryUpgrade("replicaCount=1", "persistence.size=20Gi"), "cannot change persistence")
+	r.hold(prefix + "-0")
+	r.crash(r.pods()[0])
+	await(t, func() error {
+		if r.status().FailuresSurvived > 0 {
+			return errors.New("the crash is not noticed")
+		}
+		return nil
+	})
+	wantError(t, r.tryUpgrade("hooks.timeoutSeconds=4", "podAnnotations.new=template"), "-hook")
+	r.wantInLastHookLog("restarting another member would cause an outage")
+	wantError(t, r.tryUpgrade("hooks.timeoutSeconds=4", "replicaCount=2"), "-hook")
+	r.wantInLastHookLog("no member is removed")
+	r.hold("")
+	wantEqual(t, "members", r.awaitMembers(3), members)
+	wantEqual(t, "processes", r.processes()[1:], processes[1:])
+
+	r.step("a rolling update")
+	processes, r.values = r.processes(), append(r.values, "podAnnotations.new=template")
+	upgraded := make(chan error, 1)
+	go func() { upgraded <- r.tryUpgrade() }()
+	await(t, func() error {
+		if !slices.ContainsFunc(r.pods(), func(p pod) bool { return !p.ready() || p.Metadata.Annotations["new"] != "" }) {
+			return errors.New("the update has not begun")
+		}
+		return nil
+	})
+	unready := r.awaitPods(3)
+	check(t, <-upgraded)
+	wantEqual(t, "pods that were unready at once", unready, 1)
+	wantNoneOf(t, "processes", r.processes(), processes)
+	wantEqual(t, "members", r.awaitMembers(3), members)
+	w.verify()
+
+	r.step("all pods restart on new addresses")
+	addresses := func() (all []string) {
+		for _, p := range r.pods() {
+			all = append(all, p.Status.PodIP)
+		}
+		return all
+	}
+	before := addresses()
+	r.crash(r.pods()...)
+	wantEqual(t, "members", r.awaitMembers(3), members)
+	wantNoneOf(t, "addresses", addresses(), before)
+	w.verify()
+	wantEqual(t, "the cluster", r.status().ClusterId, status.ClusterId)
+	if !slices.EqualFunc(generated(), secrets, maps.Equal) {
+		t.Fatal("a generated Secret has changed")
+	}
+
+	r.step("the disruption budget allows one eviction")
+	evict := func(p pod) error {
+		return c.call(http.MethodPost, p.Metadata.path("pods")+"/eviction", object{
+			"apiVersion": "policy/v1", "kind": "Eviction", "metadata": object{"name": p.Metadata.Name},
+		}, nil)
+	}
+	pods := r.pods()
+	await(t, func() error { return evict(pods[1]) })
+	wantError(t, evict(pods[2]), "disruption budget")
+	r.awaitMembers(3)
+
+	r.step("a new password, and another name in the certificate")
+	w.stop()
+	check(t, c.call(http.MethodPost, r.path("/secrets"), object{"metadata": object{"name": "own"}, "stringData": object{"password": "a:$(b) c"}}, nil))
+	r.upgrade("auth.existingSecret=own", "tls.extraDNSNames={db.example}")
+	cfg := r.config(prefix)
+	if err := withClient(t.Context(), cfg, get); !errors.Is(err, rpctypes.ErrAuthFailed) {
+		t.Fatalf("the old password: %v", err)
+	}
+	cfg.Password = "a:$(b) c"
+	check(t, withClient(t.Context(), cfg, get))
+	for i, now := range generated() {
+		wantEqual(t, "only the server certificate is new", maps.Equal(now, secrets[i]), i != 4)
+	}
+}
+
+func testOneMemberWithPassword(t *testing.T, c *cluster) {
+	r := newRelease(t, c, "plain", "replicaCount=1")
+
+	r.step("install")
+	r.upgrade()
+	first, processes, clusterID := r.awaitMembers(1), r.processes(), r.status().ClusterId
+	anonymous := r.config(prefix)
+
+	r.step("enable authentication")
+	r.upgrade("auth.enabled=true")
+	wantError(t, withClient(t.Context(), anonymous, get), "user name is empty")
+	w := startWriter(r, prefix)
+	w.verify()
+
+	r.step("kubectl scale starts no second cluster")
+	scale := func(replicas int) {
+		check(t, c.call(http.MethodPatch, "/apis/apps/v1/namespaces/plain/statefulsets/"+prefix+"/scale", object{"spec": object{"replicas": replicas}}, nil))
+	}
+	scale(2)
+	await(t, func() error {
+		if pods := r.pods(); len(pods) < 2 || len(pods[1].Status.ContainerStatuses) == 0 || pods[1].Status.ContainerStatuses[0].RestartCount == 0 {
+			return errors.New("the second pod has not failed")
+		}
+		return nil
+	})
+	scale(1)
+	r.awaitPods(1)
+
+	r.step("uninstall, and install again")
+	wantEqual(t, "processes", r.processes(), processes)
+	r.uninstall()
+	r.upgrade()
+	wantEqual(t, "members", r.awaitMembers(1), first)
+	w.verify()
+
+	r.step("1 to 3")
+	processes = r.processes()
+	r.upgrade("replicaCount=3")
+	r.awaitMembers(3)
+	w.verify()
+
+	r.step("3 to 1")
+	r.upgrade("replicaCount=1")
+	wantEqual(t, "members", r.awaitMembers(1), first)
+	wantEqual(t, "processes", r.processes(), processes)
+	r.crash(r.pods()...)
+	wantEqual(t, "members after a restart", r.awaitMembers(1), first)
+	w.verify()
+
+	r.step("1 to 3, with the old volumes")
+	r.upgrade("replicaCount=3")
+	r.awaitMembers(3)
+	w.verify()
+	wantEqual(t, "the cluster", r.status().ClusterId, clusterID)
+	w.stop()
+	r.uninstall()
+}
