@@ -109,8 +109,10 @@ func TestKubernetesWithAFullPrefix(t *testing.T) {
 	full.expect("remove the finalizer", ok, http.MethodPut, configMaps+"/held1", strings.Replace(string(held), `"finalizers":["test.example/hold"]`, `"finalizers":[]`, 1))
 	full.expect("get it again", http.StatusNotFound, http.MethodGet, configMaps+"/held1", "")
 	common("1")
-	full.expect("delete a large object", ok, http.MethodDelete, configMaps+"/fill0", "")
-	full.expect("create in its place", created, http.MethodPost, configMaps, configMap("instead", "", "v"))
+	for i := range 15 { // more than the overshoot
+		full.call(ok, http.MethodDelete, fmt.Sprint(configMaps, "/fill", i), "")
+	}
+	full.expect("create after deletes", created, http.MethodPost, configMaps, configMap("instead", "", "v"))
 
 	t.Log("Far above a lowered quota:")
 	setQuota(quota / 2)
