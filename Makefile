@@ -270,6 +270,10 @@ s3: build ## backups in a real object store, SeaweedFS on loopback (HAWSER_WEED 
 helm: build ## the Helm chart on Kubernetes' control plane, with its pods as processes (needs user namespaces and iproute2)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/helm -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
+.PHONY: kube-quota
+kube-quota: ## two kube-apiservers on one store, while the prefix of one is full
+	.ci/kube-migration -run '^TestKubernetesWithAFullPrefix$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
 .PHONY: kube-churn
 kube-churn: build ## the same through `hawser proxy`, while the ranges of four nodes split, move and merge
 	go build -o bin/ ./tests/churn/churn ./tests/delay/delay

@@ -109,6 +109,13 @@ groups:
         annotations:
           summary: The store uses more than 85% of its quota.
           runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/disk-space.md#the-quota-is-exceeded
+      - alert: HawserPrefixQuotaNearlyFull
+        expr: max by (job, prefix, resource) (hawser_prefix_quota_used{job=~"hawser.*"} / hawser_prefix_quota_limit{job=~"hawser.*"}) > 0.85
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A prefix uses more than 85% of its quota.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/quotas.md#monitoring
       - alert: HawserSlowFsync
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~"hawser.*"}[5m])) > 0.25
         for: 10m

@@ -11,7 +11,9 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.yaml.in/yaml/v3"
+	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -86,6 +88,7 @@ func TestEveryNamedMetricExists(t *testing.T) {
 	c := cluster.Nodes[0].Client()
 	put, err := c.Put(t.Context(), "key", "value")
 	must(t)(nil, err)
+	must(t)(adminpb.NewAdminClient(c.ActiveConnection()).SetQuota(t.Context(), &adminpb.SetQuotaRequest{Prefix: []byte("key"), Keys: proto.Int64(10)}))
 	// An alarm has no series until it is raised.
 	must(t)(pb.NewMaintenanceClient(c.ActiveConnection()).Alarm(t.Context(),
 		&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: put.Header.MemberId, Alarm: pb.AlarmType_NOSPACE}))

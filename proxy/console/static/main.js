@@ -75,7 +75,7 @@ const overview = new Panel(['#summary', '#ranges', '#jobs'], 2, loadOverview, ({
 });
 const heat = new Panel(['#heat'], 5, loadHeatMap, showHeatMap);
 const top = new Panel(['#top'], 2, () => call('Top', { limit: 8 }), showTop);
-const usage = new Panel(['#usage', '#quotas'], 15, loadUsage, showUsage);
+const usage = new Panel(['#usage'], 15, loadUsage, showUsage);
 
 function refreshAll() {
   $('#sign-out').hidden = !signedIn();
