@@ -22,6 +22,9 @@ func Retire(fs vfs.FS, path string) (kept string, err error) {
 	if err != nil {
 		return "", err
 	}
+	if pathExists(fs, fs.PathJoin(path, etcdDir)) { // A later start would import it again.
+		return "", fmt.Errorf("%s still holds etcd's data: move %q out of it, so that the node can join again", path, etcdDir)
+	}
 	kept = fs.PathJoin(path, retiredDir)
 	for _, step := range []func() error{
 		func() error { return fs.RemoveAll(kept) },
