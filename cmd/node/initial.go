@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -46,7 +47,7 @@ func (n *process) discoverCluster(ctx context.Context) (config.Cluster, error) {
 	if d.SRV != "" {
 		c.InitialCluster, err = etcddiscovery.SRV{
 			Domain: d.SRV, Suffix: d.SRVName, Name: c.Name, PeerURLs: c.InitialAdvertisePeerURLs, PrivateCA: c.PeerTLS.TrustedCAFile != "" || c.PeerAutoTLS,
-			Resolver: net.DefaultResolver, Pause: c.ElectionTimeout, Attempts: srvTimeouts, Logger: n.log,
+			Resolver: cmp.Or[etcddiscovery.Resolver](n.cfg.SRVResolver, net.DefaultResolver), Pause: c.ElectionTimeout, Attempts: srvTimeouts, Logger: n.log,
 		}.Members(ctx)
 	} else {
 		c.InitialClusterToken = d.Token // as in etcd, for the same ids

@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/client"
+	"github.com/hawser-kv/hawser/placement/etcddiscovery"
 	"github.com/hawser-kv/hawser/placement/retry"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -34,6 +35,8 @@ type Config struct {
 	Tune func(*CoreConfig)
 	// TuneServer does the same for the server. May be nil.
 	TuneServer func(*proxy.Config)
+	// SRVResolver replaces DNS for --discovery-srv. May be nil.
+	SRVResolver etcddiscovery.Resolver
 	// Heap is CoreConfig.Heap.
 	Heap reclaim.Heap
 	// OpenBackups opens the locations of backups. nil: only directories.

@@ -46,7 +46,8 @@ func (s Service) Members(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("TLS for --discovery-endpoints: %w", err)
 	}
-	cfg.Context, cfg.Logger = ctx, zap.NewNop()
+	// Only the client's log says why a connection fails.
+	cfg.Context, cfg.Logger = ctx, s.Logger.Named("discovery-client")
 	var client *clientv3.Client
 	for logged := ""; ; {
 		if client == nil {

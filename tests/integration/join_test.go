@@ -3,10 +3,12 @@ package integration
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -16,6 +18,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
@@ -269,11 +272,22 @@ func TestJoinFoundsNoClusterBesideASurvivorThatItDoesNotList(t *testing.T) {
 	}
 }
 
-func TestJoinDoesNotReplaceTheOnlyReplica(t *testing.T) {
+func TestJoinReplacesNeitherALiveMemberNorTheOnlyReplica(t *testing.T) {
 	t.Parallel()
 	s := newPodSet(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 1 }})
 	s.start(0, 1, 2)
 	s.awaitVoters()
+	// Only a member that the door cannot reach would come this far.
+	s.retry(func(context.Context) error {
+		results := make(chan *placementpb.MemberResult, 1)
+		s.core(0).Client.Member(&placementpb.MemberRequest{
+			Action: placementpb.MemberRequest_ACTION_REPLACE, NodeId: s.core(0).Meta.Leader(), Successor: 1, Permit: placementpb.Unchecked,
+		}, func(r *placementpb.MemberResult, _ error) { results <- r })
+		if r := deadline.Receive(t, results); r.GetReason() != placementpb.RefusalReason_REFUSAL_REASON_MEMBER_ALIVE {
+			return fmt.Errorf("replacing the sequencer's node: %v", r)
+		}
+		return nil
+	})
 	holder := slices.IndexFunc(s.Nodes, func(n *testcluster.Node) bool {
 		return n.Inside().Core().NodeID == s.core(0).Router.Directory().All()[0].Replicas[0].NodeId
 	})
@@ -354,6 +368,8 @@ func TestJoinChecksTheCertificate(t *testing.T) {
 			t.Fatal("the node has joined")
 		}
 	}
+	// The certificate and the token are the credentials, whatever the users are.
+	enableRoot(t, s.Nodes[0].Client())
 	use(1, ca.Issue(t, "joiner", nil))
 	s.start(1)
 	s.awaitVoters()
@@ -417,13 +433,68 @@ func TestDiscoveryServiceBootstrapsACluster(t *testing.T) {
 	if err != nil || resp.Count != 1 || string(resp.Kvs[0].Value) != "n1="+s.PeerURL(0) {
 		t.Fatalf("registration: %v, %v", resp, err)
 	}
-	check(c.UserAdd(ctx, "root", "pw"))
-	check(c.UserGrantRole(ctx, "root", "root"))
-	check(c.AuthEnable(ctx))
+	enableRoot(t, c)
 	fails(3, "cluster is full")
 	discover("wrong")
 	fails(3, "authentication failed")
 	// A node with data does not ask.
 	s.Nodes[0].Kill()
 	s.start(0)
+}
+
+// enableRoot turns authentication on, with the password "pw".
+func enableRoot(t *testing.T, c *clientv3.Client) {
+	t.Helper()
+	ctx := deadline.Context(t)
+	_, added := c.UserAdd(ctx, "root", "pw")
+	_, granted := c.UserGrantRole(ctx, "root", "root")
+	_, enabled := c.AuthEnable(ctx)
+	if err := errors.Join(added, granted, enabled); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// srvRecords are the addresses of the service etcd-server-a in the domain x.test.
+type srvRecords []netip.AddrPort
+
+func (r srvRecords) LookupSRV(_ context.Context, service, _, name string) (_ string, records []*net.SRV, _ error) {
+	if service != "etcd-server-a" || name != "x.test" {
+		return "", nil, &net.DNSError{IsNotFound: true}
+	}
+	for _, address := range r {
+		records = append(records, &net.SRV{Target: address.Addr().String() + ".", Port: address.Port()})
+	}
+	return "", records, nil
+}
+
+func (srvRecords) LookupNetIP(context.Context, string, string) ([]netip.Addr, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func TestDiscoverySRVBootstrapsACluster(t *testing.T) {
+	t.Parallel()
+	records := srvRecords{netip.MustParseAddrPort(ports.Loopback(t)), netip.MustParseAddrPort(ports.Loopback(t))}
+	started := make(chan *node.Node, len(records))
+	for i, address := range records {
+		peer := mustURL("http://" + address.String())
+		cfg := node.Config{SRVResolver: &records, Config: config.Config{
+			Name: fmt.Sprint("n", i), DataDir: testcluster.Dir(t), ListenClientURLs: mustURL("http://127.0.0.1:0"),
+			ListenPeerURLs: peer, InitialAdvertisePeerURLs: peer, Discovery: config.Discovery{SRV: "x.test", SRVName: "a"},
+		}}
+		go func() {
+			n, err := node.Start(deadline.Context(t), cfg)
+			if err != nil {
+				t.Error(err)
+			}
+			started <- n
+		}()
+	}
+	for range records {
+		if n := <-started; n != nil {
+			t.Cleanup(func() { _ = n.Kill() })
+			if m := n.Core().Members.Known(); len(m) != len(records) {
+				t.Errorf("members: %v", m)
+			}
+		}
+	}
 }

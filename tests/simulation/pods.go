@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -256,13 +257,16 @@ func (s *pods) mayLose(p *pod) bool {
 	return true
 }
 
-// run steps the world under faults for some time.
+// run steps the world under faults until there is a cluster, and then for some time.
 func (s *pods) run(d time.Duration) error {
 	w := s.w
-	for w.time.now < d && w.fail == nil {
-		if len(w.nodes) == 0 {
-			w.fire()
-		} else if err := w.step(); err != nil {
+	for len(w.nodes) == 0 && w.fail == nil {
+		if w.fire(); w.time.now > time.Hour {
+			return errors.New("no cluster is founded")
+		}
+	}
+	for end := w.time.now + d; w.time.now < end && w.fail == nil; {
+		if err := w.step(); err != nil {
 			return err
 		}
 	}

@@ -12,7 +12,7 @@ const (
 	podSeeds          = 10
 	podSeedsUnderRace = 2
 	// podTime is how long the faults last.
-	podTime = 40 * time.Second
+	podTime = 30 * time.Second
 )
 
 // podOptions are those of a cluster of three or five pods with --join.
