@@ -63,13 +63,16 @@ func (w *argumentWriter) message(m protoreflect.Message) map[string]any {
 	return out
 }
 
-// value converts one value of a field. It returns nil if that does not fit.
+// value converts one value of a field. It returns nil if that is empty or does not fit.
 func (w *argumentWriter) value(f protoreflect.FieldDescriptor, v protoreflect.Value) any {
 	if w.left -= fieldBytes + len(f.Name()); w.left < 0 {
 		return nil
 	}
 	if f.Message() != nil {
-		return w.message(v.Message())
+		if fields := w.message(v.Message()); len(fields) > 0 {
+			return fields
+		}
+		return nil
 	}
 	out := scalar(f, v)
 	if s, ok := out.(string); ok {

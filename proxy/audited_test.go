@@ -1,0 +1,40 @@
+package proxy
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"net"
+	"testing"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+
+	"github.com/hawser-kv/hawser/proxy/audit"
+)
+
+// enabledAuth is a state in which authentication is on.
+type enabledAuth struct{ off }
+
+func (a enabledAuth) View() AuthView { return a }
+func (enabledAuth) Enabled() bool    { return true }
+
+func TestAuditNamesTheCertificateWhateverTheHeadersSay(t *testing.T) {
+	state := tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{{Subject: pkix.Name{CommonName: "apiserver"}}}}}
+	ctx := peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 9}, AuthInfo: credentials.TLSInfo{State: state}})
+	for _, tc := range []struct {
+		auth    Auth
+		headers metadata.MD
+		user    string
+	}{
+		{off{}, nil, ""},
+		{enabledAuth{}, nil, "apiserver"},
+		{enabledAuth{}, metadata.Pairs(gatewayHeader, "*/*", "x-forwarded-for", "claimed", certNameHeader, "root"), ""},
+	} {
+		want := audit.Caller{User: tc.user, Certificate: "apiserver", Remote: "127.0.0.1:9"}
+		if got := NewGuard(tc.auth, nil, true).auditCaller(metadata.NewIncomingContext(ctx, tc.headers)); got != want {
+			t.Errorf("%T with %v: %+v, want %+v", tc.auth, tc.headers, got, want)
+		}
+	}
+}
