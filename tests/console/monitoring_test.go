@@ -59,7 +59,7 @@ func TestEachAlertHasATestAndASectionOfTheManual(t *testing.T) {
 
 var (
 	// notMetric matches label matchers, durations, label lists and function names in PromQL.
-	notMetric  = regexp.MustCompile(`\{[^}]*\}|\[[^\]]*\]|\w+ by \([^)]*\)|\w+\(`)
+	notMetric  = regexp.MustCompile(`\{[^}]*\}|\[[^\]]*\]|\w+ (by|without) \([^)]*\)|\w+\(`)
 	identifier = regexp.MustCompile(`\b[a-z_]\w*`)
 )
 
