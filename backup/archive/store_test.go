@@ -142,8 +142,6 @@ func TestEveryAlteredByteOfAnEncryptedFileIsCorruption(t *testing.T) {
 func TestFormat2Opens(t *testing.T) {
 	dir := filepath.Join("testdata", "format2")
 	l := archive.Location{Store: must(archive.OpenDirectory(t.Context(), dir))(t)}
-	k := must(age.GenerateX25519Identity())(t)
-	save(t, archive.Location{Store: l.Store, Recipients: must(archive.ParseRecipients(k.Recipient().String()))(t)}, "", 2, 3, 4)
 	l.Identities = must(archive.ParseIdentities(string(must(os.ReadFile(filepath.Join(dir, "identity.txt")))(t))))(t)
 	if keys, state, err := restore(l); err != nil || !slices.Equal(keys, []string{"secret key 2", "secret key 3", "secret key 4"}) || !state.Equal(stateOf(4)) {
 		t.Errorf("got %q, %v, %v", keys, state, err)
