@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"regexp"
 	"strings"
 	"time"
 
@@ -26,6 +26,9 @@ const (
 	// catchUpInterval is how often the changes are collected while a full backup is copied.
 	catchUpInterval = time.Minute
 )
+
+// filePattern matches the name of a backup's file, and captures the backup's ID.
+var filePattern = regexp.MustCompile(`^([0-9]+-[0-9a-f]+)-[0-9]+\.hbk$`)
 
 // writer writes to one location. It locks the location only during an attempt, so that its successor
 // seldom waits for the lock to expire. One attempt runs at a time.
@@ -59,14 +62,14 @@ func (o *otherCluster) Error() string {
 func (w *writer) backUp(ctx context.Context, t *background.Task, policy placementpb.BackupPolicy, own string) (*archive.File, error) {
 	now := t.Now()
 	err := w.access.open(ctx, t, w.url, w.recipients, func(cluster online.Cluster, location archive.Location) error {
-		last, err := lastName(location.Store)
+		seen, err := tailOf(location.Store)
 		if err != nil {
 			return err
 		}
 		// A cluster that waits takes no lock, which would disturb the other one.
 		if o := w.other; o != nil {
-			if o.last != last {
-				o.last, o.since = last, now
+			if o.last != seen.last {
+				o.last, o.since = seen.last, now
 			}
 			if now.Sub(o.since) < quietIntervals*policy.Interval {
 				return o
@@ -77,10 +80,10 @@ func (w *writer) backUp(ctx context.Context, t *background.Task, policy placemen
 			return err
 		}
 		defer dir.Close()
-		if last, err = lastName(location.Store); err != nil {
+		if seen, err = tailOf(location.Store); err != nil {
 			return err
 		}
-		return update{w, dir, cluster, policy, now}.run(ctx, last, own)
+		return update{w, dir, cluster, policy, now}.run(ctx, seen, own)
 	})
 	if err == nil {
 		w.other, w.wantsFull = nil, false
@@ -92,18 +95,28 @@ func (w *writer) backUp(ctx context.Context, t *background.Task, policy placemen
 	return nil, err
 }
 
-// lastName returns the name of the last file of the backup with the highest number, or "".
-func lastName(store archive.Store) (string, error) {
+// tail is what a listing shows of the backup with the highest number.
+type tail struct {
+	// last is the name of its last file, or "".
+	last  string
+	files int
+}
+
+func tailOf(store archive.Store) (t tail, _ error) {
 	objects, err := store.List()
 	if errors.Is(err, archive.ErrNotCovered) {
-		return "", nil
+		return t, nil
 	}
-	for _, o := range slices.Backward(objects) {
-		if strings.HasSuffix(o.Name, ".hbk") && !strings.HasPrefix(o.Name, ".") {
-			return o.Name, err
+	backup := ""
+	for _, o := range objects {
+		if m := filePattern.FindStringSubmatch(o.Name); m != nil {
+			if m[1] != backup {
+				backup, t.files = m[1], 0
+			}
+			t.last, t.files = o.Name, t.files+1
 		}
 	}
-	return "", err
+	return t, err
 }
 
 // update is one attempt with the lock held.
@@ -115,13 +128,13 @@ type update struct {
 	now     time.Time
 }
 
-func (u update) run(ctx context.Context, last, own string) error {
-	parent, reason, err := u.findParent(ctx, last, own)
+func (u update) run(ctx context.Context, seen tail, own string) error {
+	parent, reason, err := u.findParent(ctx, seen, own)
 	switch {
 	case err != nil:
 		return err
-	case reason == online.OtherCluster && (u.other == nil || u.other.last != last):
-		u.other = &otherCluster{clusterID: parent.File.ClusterID, last: last, since: u.now}
+	case reason == online.OtherCluster && (u.other == nil || u.other.last != seen.last):
+		u.other = &otherCluster{clusterID: parent.File.ClusterID, last: seen.last, since: u.now}
 		return u.other
 	case reason == online.OtherCluster:
 		parent = nil
@@ -152,8 +165,8 @@ func (u update) run(ctx context.Context, last, own string) error {
 
 // findParent returns the end of the newest backup, and why it cannot be continued, if so. Without a
 // readable one it returns this writer's last file, for its lineage.
-func (u update) findParent(ctx context.Context, last, own string) (*archive.Head, online.Reason, error) {
-	if u.head != nil && u.head.File.Name() == last && u.dir.Holds(u.head) {
+func (u update) findParent(ctx context.Context, seen tail, own string) (*archive.Head, online.Reason, error) {
+	if u.head != nil && seen == (tail{u.head.File.Name(), u.head.File.Sequence + 1}) {
 		return u.head, "", nil
 	}
 	head, err := u.dir.Head()

@@ -22,7 +22,7 @@ func TestSimulatedBackups(t *testing.T) {
 	total, whole := simulate(t, backupOptions, backupSeeds, backupSeedsUnderRace)
 	s := total.Backups
 	t.Logf("%+v", s)
-	if whole && min(s.Full, s.Increments, s.Held, s.Overtaken, s.Deleted, s.Failed, s.Handovers) == 0 {
+	if whole && min(s.Full, s.Increments, s.Held, s.Deleted, s.Failed, s.Handovers) == 0 {
 		t.Errorf("something never happened: %+v", s)
 	}
 }

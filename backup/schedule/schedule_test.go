@@ -1,0 +1,203 @@
+package schedule
+
+import (
+	"context"
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/backup/archive/memstore"
+	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const interval = time.Minute
+
+// emptyCluster has no keys, on a fake clock. Its one node is the sequencer's while it leads.
+type emptyCluster struct {
+	id       uint64
+	progress Progress
+	follows  atomic.Bool
+	// cutOff keeps it from the bucket, and deaf makes its reports get lost.
+	cutOff, deaf atomic.Bool
+}
+
+func startEmptyCluster(t *testing.T, id uint64, bucket *memstore.Bucket) *emptyCluster {
+	c, g := &emptyCluster{id: id}, background.NewGroup(background.System{})
+	t.Cleanup(func() { g.Stop(); g.Wait() })
+	store := bucket.Store(func(string, string) error {
+		if c.cutOff.Load() {
+			return archive.ErrUnavailable
+		}
+		return nil
+	})
+	Start(g, Config{
+		NodeID: 1, Progress: &c.progress, Leads: func() bool { return !c.follows.Load() }, Logger: zap.NewNop(),
+		Policy: func() placementpb.BackupPolicy {
+			return placementpb.BackupPolicy{URL: "s3://bucket", Interval: interval, FullInterval: time.Hour, Retention: 2 * time.Hour}
+		},
+		Access: Access{Connect: func(_ *background.Task, use func(online.Cluster, archive.Opener) error) error {
+			return use(online.Cluster{Conn: c, Timeout: time.Minute}, func(context.Context, string) (archive.Store, error) { return store, nil })
+		}},
+		Report: func(r *placementpb.BackupReport) {
+			if !c.deaf.Load() {
+				c.progress.Cut(&placementpb.Cut{Backup: c.progress.State().After(r, 1)})
+			}
+		},
+	})
+	c.progress.Cut(&placementpb.Cut{Nodes: &placementpb.NodeList{}})
+	return c
+}
+
+func (c *emptyCluster) Invoke(_ context.Context, _ string, _, out any, _ ...grpc.CallOption) error {
+	if info, ok := out.(*adminpb.ServerInfoResponse); ok {
+		info.ClusterId = c.id
+	}
+	return nil
+}
+
+func (c *emptyCluster) NewStream(context.Context, *grpc.StreamDesc, string, ...grpc.CallOption) (grpc.ClientStream, error) {
+	return &headerStream{header: &adminpb.BackupHeader{ClusterId: c.id, Revision: 1, Compacted: -1, UnixNanos: time.Now().UnixNano()}}, nil
+}
+
+type headerStream struct {
+	grpc.ClientStream
+	header *adminpb.BackupHeader
+}
+
+func (*headerStream) SendMsg(any) error { return nil }
+func (*headerStream) CloseSend() error  { return nil }
+
+func (s *headerStream) RecvMsg(m any) error {
+	if s.header == nil {
+		return io.EOF
+	}
+	m.(*adminpb.BackupResponse).Header, s.header = s.header, nil
+	return nil
+}
+
+func pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
+
+func catalogOf(t *testing.T, bucket *memstore.Bucket) []*archive.Backup {
+	t.Helper()
+	catalog, err := archive.Location{Store: bucket.Store(nil)}.List()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return catalog.Backups
+}
+
+func TestEachIntervalHasAFileAndRetentionBoundsThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bucket := memstore.New(time.Now)
+		c := startEmptyCluster(t, 1, bucket)
+		pass(5*time.Hour + interval/2)
+		// A new term keeps the rhythm, and a lost report is repeated.
+		c.follows.Store(true)
+		pass(5 * time.Second)
+		c.follows.Store(false)
+		c.deaf.Store(true)
+		pass(interval)
+		c.deaf.Store(false)
+		pass(2 * poll)
+
+		backups := catalogOf(t, bucket)
+		previous := backups[0].Files[0]
+		if reach := time.Since(previous.Time); reach < 2*time.Hour || len(backups) > 4 {
+			t.Errorf("%d backups reach back %v", len(backups), reach)
+		}
+		for _, b := range backups {
+			for _, f := range b.Files {
+				if gap := f.Time.Sub(previous.Time).Round(time.Second); f != previous && gap != interval {
+					t.Errorf("%s follows %s after %v", f.Name(), previous.Name(), gap)
+				}
+				previous = f
+			}
+		}
+		if s := c.progress.State(); s.File != previous.Name() || s.Age(time.Now()) > interval {
+			t.Errorf("the state is %v, and the last file %s", s, previous.Name())
+		}
+	})
+}
+
+func TestCorruptBackupKeepsItsPredecessor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bucket := memstore.New(time.Now)
+		c := startEmptyCluster(t, 1, bucket)
+		pass(90 * time.Minute)
+		backups := catalogOf(t, bucket)
+		name := backups[1].Files[0].Name()
+		content := bucket.Get(name)
+		content[len(content)-1] ^= 1
+		bucket.Set(name, content)
+		pass(135 * time.Minute)
+		if got := catalogOf(t, bucket)[0].ID; got != backups[0].ID || !strings.Contains(c.progress.State().Error, "cannot remove") {
+			t.Errorf("the oldest backup is %s, and the state %v", got, c.progress.State())
+		}
+		pass(2 * time.Hour)
+		if got := catalogOf(t, bucket)[0].ID; got <= backups[1].ID || c.progress.State().Error != "" {
+			t.Errorf("once a good backup is old enough, the oldest is %s, and the state %v", got, c.progress.State())
+		}
+	})
+}
+
+func TestMissingIncrementStartsAFullBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bucket := memstore.New(time.Now)
+		startEmptyCluster(t, 1, bucket)
+		pass(5*interval + interval/2)
+		bucket.Set(catalogOf(t, bucket)[0].Files[2].Name(), nil)
+		pass(interval)
+		if backups := catalogOf(t, bucket); len(backups) != 2 || backups[1].Problem != nil {
+			t.Errorf("the bucket has %v", bucket.Names())
+		}
+	})
+}
+
+func TestOneOfTwoClustersWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bucket := memstore.New(time.Now)
+		bucket.Set("stray.hbk", []byte("listed last"))
+		clusters := []*emptyCluster{startEmptyCluster(t, 1, bucket), nil}
+		pass(interval / 3)
+		clusters[1] = startEmptyCluster(t, 2, bucket)
+		want := func(when string, writer int, backups int) {
+			t.Helper()
+			all := catalogOf(t, bucket)
+			if last := all[len(all)-1].Last(); last.ClusterID != clusters[writer].id || len(all) != backups || clusters[1-writer].progress.State().Error == "" {
+				t.Fatalf("%s: %d backups, the last of cluster %d; the other cluster reports %v", when, len(all), last.ClusterID, clusters[1-writer].progress.State())
+			}
+		}
+		pass(10 * interval)
+		want("both run", 0, 1)
+
+		for _, c := range clusters {
+			c.cutOff.Store(true)
+		}
+		pass(10 * interval)
+		clusters[1].cutOff.Store(false)
+		pass(interval + interval/2)
+		clusters[0].cutOff.Store(false)
+		pass(10 * interval)
+		want("after an outage of the store", 0, 1)
+
+		clusters[0].cutOff.Store(true)
+		pass((quietIntervals + 2) * interval)
+		want("the first cluster is gone", 1, 2)
+		clusters[0].cutOff.Store(false)
+		pass(10 * interval)
+		want("the first cluster has returned", 1, 2)
+	})
+}
