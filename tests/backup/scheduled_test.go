@@ -3,6 +3,7 @@ package backup
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -287,5 +288,34 @@ func TestRestoreFromRefusesWhatWouldLoseOrMixData(t *testing.T) {
 	check(t, os.RemoveAll(late.Dir()))
 	if err := late.TryRestart(); err == nil || !strings.Contains(err.Error(), "has lost its data") {
 		t.Errorf("a member with an empty disk: %v", err)
+	}
+}
+
+func TestFoundersWithJoinRestoreOneBackup(t *testing.T) {
+	dir := t.TempDir()
+	source := startCluster(t, 1, scheduledIn(dir, nil)).Nodes[0]
+	c := source.Client()
+	setSchedule(t, c, often(dir))
+	awaitCovered(t, source, must(c.Put(t.Context(), "key", "value"))(t).Header.Revision)
+	want := describeKeys(t, c)
+
+	// The source keeps adding files while the founders restore. The fourth node only joins.
+	pods := testcluster.NewCluster(t, 4, restoredFrom(dir, func(b *config.BackupConfig) { b.AllowedURLs = nil }))
+	killAtEnd(t, pods.Nodes...)
+	for _, n := range pods.Nodes {
+		n.Reconfigure(func(c *config.Config) {
+			c.InitialCluster, c.InitialClusterToken, c.AcceptJoins = "", "token", true
+			c.HeartbeatInterval, c.ElectionTimeout = 25*time.Millisecond, 400*time.Millisecond
+			for i := range 3 {
+				c.Join = append(c.Join, *must(url.Parse(pods.PeerURL(i)))(t))
+			}
+		})
+	}
+	check(t, startAll(pods.Nodes[:3]...))
+	wantSame(t, "a founder's keys", describeKeys(t, pods.Nodes[2].Client()), want)
+	pods.Nodes[3].Reconfigure(func(c *config.Config) { c.Backups.RestoreFrom = filepath.Join(dir, "missing") })
+	pods.Nodes[3].Restart()
+	if joined, founded := pods.Nodes[3].Inside().Core().ClusterID, pods.Nodes[0].Inside().Core().ClusterID; joined != founded {
+		t.Errorf("the fourth node is of cluster %x, the founders of %x", joined, founded)
 	}
 }
