@@ -158,3 +158,19 @@ groups:
         annotations:
           summary: Calls were served without an audit record.
           runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/audit.md#a-full-or-stalled-disk
+  - name: hawser-backups
+    rules:
+      - alert: HawserBackupStale
+        expr: min by (job) (hawser_backup_age_seconds{job=~"hawser.*"} - 3 * hawser_backup_interval_seconds) > 600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: No scheduled backup has finished for three intervals and ten minutes.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scheduled-backups.md#monitor-backups
+      - alert: HawserBackupFailing
+        expr: max by (job) (hawser_backup_failing{job=~"hawser.*"}) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: Scheduled backups, or the removal of expired ones, keep failing.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scheduled-backups.md#monitor-backups

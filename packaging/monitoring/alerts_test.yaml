@@ -263,3 +263,28 @@ tests:
             exp_annotations:
               summary: A prefix uses more than 85% of its quota.
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/quotas.md#monitoring
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_backup_age_seconds{job="hawser", instance="n1"}', values: 0+0x10 60+60x60}
+      - {series: 'hawser_backup_interval_seconds{job="hawser", instance="n1"}', values: 300+0x71}
+    alert_rule_test:
+      - {alertname: HawserBackupStale, eval_time: 35m, exp_alerts: []}
+      - alertname: HawserBackupStale
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, severity: warning}
+            exp_annotations:
+              summary: No scheduled backup has finished for three intervals and ten minutes.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scheduled-backups.md#monitor-backups
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_backup_failing{job="hawser", instance="n1"}', values: 0+0x10 1+0x60}
+    alert_rule_test:
+      - {alertname: HawserBackupFailing, eval_time: 35m, exp_alerts: []}
+      - alertname: HawserBackupFailing
+        eval_time: 60m
+        exp_alerts:
+          - exp_labels: {job: hawser, severity: warning}
+            exp_annotations:
+              summary: Scheduled backups, or the removal of expired ones, keep failing.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scheduled-backups.md#monitor-backups

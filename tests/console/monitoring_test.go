@@ -82,13 +82,16 @@ func TestEveryNamedMetricExists(t *testing.T) {
 		t.Fatalf("the queries were not understood: %v", missing)
 	}
 
+	backups := t.TempDir()
 	cluster := testcluster.StartCluster(t, 3, testcluster.Options{Configure: func(c *config.Config) {
 		c.Audit.Path = os.DevNull // its metrics exist only while it is on
+		c.Backups.AllowedURLs = []string{backups}
 	}})
 	c := cluster.Nodes[0].Client()
 	put, err := c.Put(t.Context(), "key", "value")
 	must(t)(nil, err)
 	must(t)(adminpb.NewAdminClient(c.ActiveConnection()).SetQuota(t.Context(), &adminpb.SetQuotaRequest{Prefix: []byte("key"), Keys: proto.Int64(10)}))
+	must(t)(adminpb.NewAdminClient(c.ActiveConnection()).SetSettings(t.Context(), &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{BackupUrl: &backups}}))
 	// An alarm has no series until it is raised.
 	must(t)(pb.NewMaintenanceClient(c.ActiveConnection()).Alarm(t.Context(),
 		&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: put.Header.MemberId, Alarm: pb.AlarmType_NOSPACE}))

@@ -39,7 +39,17 @@ function showSummary(status) {
       down ? 'bad' : behind ? 'warn' : ''),
     tile('range-count', 'Ranges', count(status.ranges), replication.filter(Boolean).join(', ') || 'fully replicated',
       unavailable ? 'bad' : weak ? 'warn' : ''),
-    tile('data', 'Data', size(status.bytes), 'one copy, with history'));
+    tile('data', 'Data', size(status.bytes), 'one copy, with history'),
+    ...(status.backup ? [backupTile(status)] : []));
+}
+
+function backupTile({ backup, problems }) {
+  const seconds = Number(backup.ageMs) / 1000;
+  const [unit, length] = [['day', 86400], ['hour', 3600], ['minute', 60]].find(([, n]) => seconds >= 2 * n) ?? ['second', 1];
+  const done = backup.successUnixMs !== '0';
+  const note = backup.error ? 'failing' : done ? `revision ${count(backup.revision)}` : 'starting';
+  return tile('backup', 'Last backup', done ? `${plural(Math.floor(seconds / length), unit)} ago` : 'None yet', note,
+    problems.some((p) => p.kind.startsWith('backup-')) ? 'warn' : '');
 }
 
 function showProblems(problems) {
