@@ -77,3 +77,19 @@ func TestRetireRefusesAnImportedDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestRestoreToleratesWhatAWaitingNodeLeaves(t *testing.T) {
+	fs := vfs.NewMem()
+	openAs(t, fs, "d", 1, true)
+	_, err := Retire(fs, "d")
+	if err := errors.Join(err, DiscardIncomplete(fs, "d"), fs.MkdirAll("d/"+fixturesDir, 0o700)); err != nil {
+		t.Fatal(err)
+	}
+	staging, err := BeginRestore(fs, "d")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := staging.Abort(); err != nil || !HasData(fs, "d/"+retiredDir) {
+		t.Errorf("the data that was moved aside is gone, or: %v", err)
+	}
+}

@@ -37,7 +37,10 @@ type Staging struct {
 
 // BeginRestore locks an empty or missing data directory for a restore.
 func BeginRestore(fs vfs.FS, path string) (*Staging, error) {
-	return beginStaging(fs, path, func(name string) bool { return name != lockFile && name != "lost+found" })
+	return beginStaging(fs, path, func(name string) bool {
+		// A node that restores at its first start may have generated certificates or moved data aside.
+		return !slices.Contains([]string{lockFile, "lost+found", fixturesDir, retiredDir}, name)
+	})
 }
 
 // BeginImport locks an etcd data directory for an import, and removes the remains of an
