@@ -222,7 +222,13 @@ func (e *evaluator) compareHolds(c *pb.Compare) (bool, error) {
 	v := e.base
 	start, end := interval(c.GetKey(), c.GetRangeEnd())
 	holds, found := true, false
-	err := v.Scan(start, end, ScanOptions{KeysOnly: c.GetTarget() != pb.Compare_VALUE, Budget: e.env.Budget}, func(kv *mvccpb.KeyValue) (bool, error) {
+	pacer := pacerOf(e.env.Response)
+	err := v.Scan(start, end, ScanOptions{KeysOnly: c.GetTarget() != pb.Compare_VALUE, Budget: e.env.Budget, Pacer: pacer}, func(kv *mvccpb.KeyValue) (bool, error) {
+		if pacer != nil {
+			if err := pacer.Scanned(kv); err != nil {
+				return false, err
+			}
+		}
 		found = true
 		if c.GetTarget() == pb.Compare_VALUE {
 			holds = compares(bytes.Compare(kv.Value, c.GetValue()), c.GetResult())

@@ -111,6 +111,9 @@ func (p *RangePlan) Read(v View, start, end []byte, limit int64) (piece RangePie
 		return all, nil
 	})
 	if err == nil && !all && !p.SkipCount {
+		if pacer != nil {
+			pacer.Pause() // a count is quick, unless another node makes it
+		}
 		piece.Count, err = v.Count(start, end)
 	}
 	return piece, err

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
@@ -25,7 +26,14 @@ func newAdmission(cfg admission.Config) *admission.Controller {
 }
 
 // gate passes the calls of gRPC handlers through admission.
-type gate struct{ *admission.Controller }
+type gate struct {
+	*admission.Controller
+	// probes counts the health checks under way that have bypassed admission.
+	probes *atomic.Int32
+}
+
+// maxProbes keeps a flood of what looks like health checks from bypassing admission.
+const maxProbes = 256
 
 // clientOf names a caller by user, by certificate or by host.
 func clientOf(ctx context.Context, user string) admission.Client {
@@ -71,11 +79,19 @@ func (g gate) enter(ctx context.Context, r admission.Request) (*admission.Ticket
 type pass struct {
 	ticket  *admission.Ticket
 	scanner *admission.Scanner
+	probes  *atomic.Int32
 }
 
 // enterKeys admits a request of the KV service, and returns the context in which it runs.
 func (g gate) enterKeys(ctx context.Context, user string, req *mvcc.Request) (context.Context, pass, error) {
 	if req.Range != nil && isHealthProbe(req.Range) {
+		if g.probes.Add(1) <= maxProbes {
+			return ctx, pass{probes: g.probes}, nil
+		}
+		g.probes.Add(-1)
+	}
+	// The key of a lock whose release was rejected would block all its waiters.
+	if req.DeleteRange != nil && connectionOf(ctx) == nil && clientAddress(ctx) == "internal" {
 		return ctx, pass{}, nil
 	}
 	r := admission.ForKeys(clientOf(ctx, user), req)
@@ -84,16 +100,27 @@ func (g gate) enterKeys(ctx context.Context, user string, req *mvcc.Request) (co
 		return ctx, pass{ticket: t}, err
 	}
 	p := pass{ticket: t, scanner: t.Scanner(ctx)}
+	if l := req.Range; l != nil {
+		p.scanner.KeepsLittle = l.MinModRevision|l.MaxModRevision|l.MinCreateRevision|l.MaxCreateRevision != 0
+	}
 	return router.WithPacer(ctx, p.scanner), p, nil
 }
 
 // leave ends the request. res is nil if it failed.
-func (p pass) leave(res *mvcc.Result) {
+func (p pass) leave(ctx context.Context, res *mvcc.Result) {
 	if p.scanner != nil {
 		p.scanner.Pause()
 	}
-	if p.ticket != nil {
-		p.ticket.Done(res != nil && (p.ticket.Lane() == admission.Read || res.Changes()))
+	switch {
+	case p.probes != nil:
+		p.probes.Add(-1)
+	case p.ticket == nil:
+	case p.ticket.Lane() == admission.Read:
+		p.ticket.Done(res != nil)
+	case res == nil && ctx.Err() != nil:
+		p.ticket.Abandon()
+	default:
+		p.ticket.Done(res != nil && res.Changes())
 	}
 }
 

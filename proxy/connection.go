@@ -3,9 +3,11 @@ package proxy
 import (
 	"context"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
@@ -17,7 +19,9 @@ const (
 	// its uploads, so without a limit all of them would be buffered before admission saw the first.
 	// The others hold at most a stream window each.
 	maxReceiving = 16
-	// stalledUploads is how long a request waits for its turn while no upload of its connection ends.
+	// A connection is stalled if it carries less than progressBytes in a time. For uploads that is
+	// stalledUploads, and a request then takes no turn.
+	progressBytes  = 16 << 10
 	stalledUploads = time.Second
 )
 
@@ -28,8 +32,14 @@ type connection struct {
 	id   uint64
 	host string
 
+	conn net.Conn
+	// open ends when the connection is closed.
+	open   context.Context
+	closed context.CancelFunc
+
 	receiving chan struct{}
-	received  atomic.Uint64
+	// read and written are in bytes. Each request that has arrived adds progressBytes to read.
+	read, written atomic.Uint64
 }
 
 // connectionOf returns nil for a call from within the process.
@@ -53,7 +63,7 @@ func (c *connection) receive(ctx context.Context, decode func(any) error, reques
 		}
 	}
 	err := decode(request)
-	c.received.Add(1)
+	c.read.Add(progressBytes)
 	<-c.receiving
 	return err
 }
@@ -62,14 +72,14 @@ func (c *connection) awaitTurn(ctx context.Context) (hasTurn bool, err error) {
 	timer := time.NewTimer(stalledUploads)
 	defer timer.Stop()
 	for {
-		before := c.received.Load()
+		before := c.read.Load()
 		select {
 		case c.receiving <- struct{}{}:
 			return true, nil
 		case <-ctx.Done():
 			return false, status.FromContextError(ctx.Err()).Err()
 		case <-timer.C:
-			if c.received.Load() == before {
+			if c.read.Load()-before < progressBytes {
 				return false, nil
 			}
 			timer.Reset(stalledUploads)
@@ -88,7 +98,8 @@ func (n numbered) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo,
 	if err != nil {
 		return nil, nil, err
 	}
-	c := &connection{Addr: conn.RemoteAddr(), id: n.last.Add(1), receiving: make(chan struct{}, maxReceiving)}
+	c := &connection{Addr: conn.RemoteAddr(), conn: conn, id: n.last.Add(1), receiving: make(chan struct{}, maxReceiving)}
+	c.open, c.closed = context.WithCancel(context.Background())
 	if c.Addr == nil {
 		c.Addr = conn.LocalAddr()
 	}
@@ -107,13 +118,33 @@ type addressed struct {
 
 func (a addressed) RemoteAddr() net.Addr { return a.state }
 
-// inTurns registers services whose unary requests are received in turns.
+func (a addressed) Close() error {
+	a.state.closed()
+	return a.Conn.Close()
+}
+
+func (a addressed) Read(b []byte) (int, error) {
+	n, err := a.Conn.Read(b)
+	a.state.read.Add(uint64(n))
+	return n, err
+}
+
+func (a addressed) Write(b []byte) (int, error) {
+	n, err := a.Conn.Write(b)
+	a.state.written.Add(uint64(n))
+	return n, err
+}
+
+// inTurns registers services so that the requests that carry values are received in turns.
 type inTurns struct{ grpc.ServiceRegistrar }
 
 func (r inTurns) RegisterService(desc *grpc.ServiceDesc, impl any) {
 	own := *desc
-	own.Methods = make([]grpc.MethodDesc, len(desc.Methods))
+	own.Methods = slices.Clone(desc.Methods)
 	for i, m := range desc.Methods {
+		if name := "/" + desc.ServiceName + "/" + m.MethodName; name != pb.KV_Put_FullMethodName && name != pb.KV_Txn_FullMethodName {
+			continue
+		}
 		own.Methods[i] = grpc.MethodDesc{
 			MethodName: m.MethodName,
 			Handler: func(srv any, ctx context.Context, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {

@@ -68,12 +68,12 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 		return nil, toGRPC(err)
 	}
 	res, share, err := s.run(ctx, c, req)
-	pass.leave(res)
+	pass.leave(ctx, res)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
 	s.hdr.fill(res.Range.Header)
-	return res.Range, s.attach(res.Range, share)
+	return res.Range, s.attach(ctx, res.Range, share)
 }
 
 // RangeStream reads keys in chunks (etcd/RS1 to etcd/RS6).
@@ -102,7 +102,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 			return toGRPC(err)
 		}
 		if pass.scanner != nil {
-			pass.scanner.Streamed = true
+			pass.scanner.KeepsLittle = true
 		}
 		sent := false
 		err = s.router.RangeStream(ctx, c.view.Permit(), r, s.maxRequestBytes, func(chunk *pb.RangeResponse) error {
@@ -116,7 +116,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 			}
 			return stream.Send(&pb.RangeStreamResponse{RangeResponse: chunk})
 		})
-		pass.leave(nil)
+		pass.leave(ctx, nil)
 		if sent || !s.guard.again(stream.Context(), &c, err) {
 			return toGRPC(err)
 		}
@@ -184,7 +184,7 @@ func (s *kvServer) Put(ctx context.Context, r *pb.PutRequest) (resp *pb.PutRespo
 	s.metrics.puts.Inc()
 	s.metrics.putBytes.Add(float64(len(r.Key) + len(r.Value)))
 	s.hdr.fill(res.Put.Header)
-	return res.Put, s.attach(res.Put, share)
+	return res.Put, s.attach(ctx, res.Put, share)
 }
 
 // DeleteRange deletes keys (etcd/D1, etcd/D2).
@@ -197,7 +197,7 @@ func (s *kvServer) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (r
 	}
 	s.metrics.deletes.Inc()
 	s.hdr.fill(res.DeleteRange.Header)
-	return res.DeleteRange, s.attach(res.DeleteRange, share)
+	return res.DeleteRange, s.attach(ctx, res.DeleteRange, share)
 }
 
 // Txn runs a transaction (etcd/T1 to etcd/T12).
@@ -214,7 +214,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnRespo
 	}
 	s.metrics.countTxn(r, res.Txn)
 	s.hdr.fill(res.Txn.Header)
-	return res.Txn, s.attach(res.Txn, share)
+	return res.Txn, s.attach(ctx, res.Txn, share)
 }
 
 // write checks a request as etcd does and runs it. large: its size may exceed
@@ -246,7 +246,7 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 	if err != nil {
 		return nil, nil, toGRPC(err)
 	}
-	defer func() { pass.leave(res) }()
+	defer func() { pass.leave(ctx, res) }()
 	if bytes, charged := QuotaCharge(req); charged {
 		if s.warnings.rejects(ctx, bytes) {
 			return nil, nil, toGRPC(cmp.Or(ctx.Err(), router.ErrNoSpace))
@@ -266,7 +266,7 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 
 // attach leaves what a response holds to who encodes it. One that gRPC would not
 // send is refused before it is encoded; a write has been applied then, as in etcd.
-func (s *kvServer) attach(resp proto.Message, share *router.Share) error {
+func (s *kvServer) attach(ctx context.Context, resp proto.Message, share *router.Share) error {
 	if !share.Large() {
 		return nil
 	}
@@ -274,6 +274,7 @@ func (s *kvServer) attach(resp proto.Message, share *router.Share) error {
 		share.Release()
 		return responseTooLarge(int64(size), maxSendBytes)
 	}
+	share.Sending(ctx)
 	s.router.Responses().Attach(resp, share)
 	return nil
 }

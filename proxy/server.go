@@ -168,12 +168,14 @@ func NewServer(cfg Config) (_ *Server, err error) {
 func (s *Server) register() (*etcdServices, error) {
 	c := &s.cfg
 	hdr := &header{clusterID: c.ClusterID, memberID: c.MemberID, meta: c.Meta, revision: c.Router.LocalRevision}
+	admit := gate{c.Admission, new(atomic.Int32)}
+	c.Router.Responses().OnSending(stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch)
 	kv := &kvServer{
-		router: c.Router, gate: gate{c.Admission}, guard: c.Guard, hdr: hdr, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
+		router: c.Router, gate: admit, guard: c.Guard, hdr: hdr, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
 		limits: mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
 		logID: c.MemberID<<48 | 1, sampler: c.sampler(), readiness: c.Readiness, policy: c.Policy,
 	}
-	lease := &leaseServer{limiter: c.Limiter, gate: gate{c.Admission}, fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
+	lease := &leaseServer{limiter: c.Limiter, gate: admit, fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
 	s.admin = s.newAdmin()
 	adminpb.RegisterAdminServer(s.grpc, s.admin)
 	s.health = health.NewServer()

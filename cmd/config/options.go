@@ -96,7 +96,7 @@ var requestOptions = []option{
 		func(c *Config) *int { return &c.MaxRequestBytes }, 1, maxRequestBytesLimit)),
 	automaticOption("memory-limit-bytes", "resident memory to stay below, in bytes (default: the limit of the cgroup or the machine)",
 		func(c *Config) *int64 { return &c.MemoryLimitBytes }, 256<<20, 1<<50),
-	automaticOption("max-response-bytes", "memory for all large responses in bytes; one response may use half (default: by memory limit, at most 2 GiB)",
+	automaticOption("max-response-bytes", "memory for all large responses in bytes (default: by memory limit, at most 2 GiB)",
 		func(c *Config) *int64 { return &c.MaxResponseBytes }, 16<<20, 1<<40),
 	clamped(integerOption("max-concurrent-streams", "maximum number of gRPC streams per connection",
 		func(c *Config) *uint32 { return &c.MaxConcurrentStreams }, 1, math.MaxUint32)),

@@ -183,6 +183,21 @@ func TestStuckRequestsDoNotCloseALane(t *testing.T) {
 	}
 }
 
+func TestShortDeadlinesDoNotRefillTheWindow(t *testing.T) {
+	m := &model{}
+	c := m.node(Config{})
+	const deadline, attempts = 20 * time.Millisecond, 100
+	for range attempts {
+		ticket := submit(t, c, put("hasty", 1, 400e3))
+		m.run(deadline)
+		ticket.Abandon()
+	}
+	m.run(stuckAfter)
+	if stats, held := c.Stats(); stats[BulkWrite].Admitted > attempts/2 || held != 0 {
+		t.Errorf("%d writes were admitted, and %d bytes remain", stats[BulkWrite].Admitted, held)
+	}
+}
+
 func TestHopelessRequestsAreRejectedAtOnce(t *testing.T) {
 	m := &model{bytesPerSecond: 10e6}
 	c := m.node(Config{})
@@ -290,6 +305,9 @@ func TestOnlyLargeReadsTakeTurns(t *testing.T) {
 		t.Errorf("a second scan runs on the last core: %v", err)
 	}
 	long.Pause()
+	if _, held := c.Stats(); held < 3*requestBytes {
+		t.Errorf("three reads hold %d bytes", held)
+	}
 	if err := scan(submit(t, c, listOf("b")).Scanner(ctx), 100); err != nil {
 		t.Errorf("a scan waits for one that has paused: %v", err)
 	}

@@ -46,6 +46,8 @@ const (
 	// bulkCost is the cost from which a write is bulk work. An interval, whose size is not known
 	// beforehand, costs that much.
 	bulkCost = 32 << 10
+	// smallLimit is the highest limit with which a range in a transaction counts as one operation.
+	smallLimit = 8
 	// requestBytes is about the memory of a waiting call: its goroutine and its gRPC stream.
 	requestBytes = 16 << 10
 )
@@ -151,15 +153,14 @@ func intervalCost(rangeEnd []byte) int64 {
 	return 0
 }
 
-// txnCost counts the compares and the more expensive branch. A range with a limit counts as one
-// operation, because locks and elections read one key of an interval that way.
+// txnCost counts the compares and the more expensive branch.
 func txnCost(t *pb.TxnRequest) int64 {
 	var most int64
 	for _, ops := range [2][]*pb.RequestOp{t.GetSuccess(), t.GetFailure()} {
 		var cost int64
 		for _, op := range ops {
 			cost += operationCost + intervalCost(op.GetRequestDeleteRange().GetRangeEnd())
-			if r := op.GetRequestRange(); r.GetLimit() == 0 {
+			if r := op.GetRequestRange(); r.GetLimit() <= 0 || r.GetLimit() > smallLimit {
 				cost += intervalCost(r.GetRangeEnd())
 			}
 			if nested := op.GetRequestTxn(); nested != nil {
@@ -168,5 +169,8 @@ func txnCost(t *pb.TxnRequest) int64 {
 		}
 		most = max(most, cost)
 	}
-	return most + int64(len(t.GetCompare()))*operationCost
+	for _, c := range t.GetCompare() {
+		most += operationCost + intervalCost(c.GetRangeEnd())
+	}
+	return most
 }

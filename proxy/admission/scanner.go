@@ -13,7 +13,7 @@ const (
 	rowCost = 256
 	// sliceBytes is what a scan reads in one turn: about two milliseconds of work.
 	sliceBytes = 1 << 20
-	// hugeBytes is the size from which scans run one after another. Side by side they would all
+	// hugeBytes is the size from which scans are finished in order. In turns they would all
 	// hold their memory for longer.
 	hugeBytes = 32 << 20
 )
@@ -24,8 +24,9 @@ var hugeScans Client
 // Scanner moves a read to the Scan lane once it turns out to be large, where it takes turns with
 // other scans. It implements mvcc.Pacer, and belongs to the goroutine that evaluates the read.
 type Scanner struct {
-	// Streamed says that the read keeps no rows, so it never has to run alone.
-	Streamed bool
+	// KeepsLittle says that the read streams or filters its rows. Finishing it first frees no memory,
+	// so it always takes turns.
+	KeepsLittle bool
 
 	ctx   context.Context
 	first *Ticket
@@ -54,13 +55,13 @@ func (s *Scanner) nextTurn() error {
 	c := s.first.of
 	r := Request{Client: s.first.Client, lane: Scan, cost: sliceBytes, begun: s.begun}
 	switch {
-	case s.read >= hugeBytes && !s.Streamed:
+	case s.read >= hugeBytes && !s.KeepsLittle:
 		r.Client = hugeScans
 		r.resumed = s.huge
 		s.huge = true
 	case s.read >= sliceBytes:
 		r.tier = largeTier
-		r.resumed = s.large
+		r.resumed = s.large && !s.KeepsLittle
 		s.large = true
 	}
 	t, err := c.submit(r, s.turn)
@@ -78,7 +79,9 @@ func (s *Scanner) nextTurn() error {
 	}
 	// Until here the read kept its place in the window, which bounds the scans that wait with an
 	// open view.
-	s.first.Done(false)
+	if !s.begun {
+		s.first.moveOn()
+	}
 	s.turn, s.allowed, s.begun = t, s.read+sliceBytes, true
 	return nil
 }

@@ -28,7 +28,9 @@ type Ticket struct {
 	// since is when the ticket began to wait, or to run.
 	since time.Duration
 	// light: it was admitted within the window's lowest limit.
-	light   bool
+	light bool
+	// scanned: it has moved on to the Scan lane, so its latency says nothing about its own.
+	scanned bool
 	err     error
 	decided func(error)
 	flow    *branch
@@ -77,12 +79,40 @@ func (t *Ticket) Done(served bool) {
 	var decided decisions
 	c.mu.Lock()
 	now := c.cfg.Now()
-	if served && (t.state == running || t.state == stuck) {
+	if served && !t.scanned && (t.state == running || t.state == stuck) {
 		// More reads in flight would only wait for the scans.
 		l.window.observe(now, t.since, t.class, t.light, t.lane != Read || c.lanes[Scan].queue.length == 0)
 	}
 	c.end(t)
 	c.dispatch(l, now, &decided)
+	c.mu.Unlock()
+	decided.announce()
+}
+
+// Abandon ends a write whose client has left. The write may go on, so it keeps its place for a few
+// times as long as it has run. Otherwise short deadlines would refill the window without limit.
+func (t *Ticket) Abandon() {
+	c := t.of
+	c.mu.Lock()
+	ran, counts := c.cfg.Now()-t.since, t.state == running
+	c.mu.Unlock()
+	if !counts || ran >= stuckAfter {
+		t.Done(false)
+		return
+	}
+	c.cfg.After(min(4*ran, stuckAfter-ran), func() { t.Done(false) })
+}
+
+// moveOn takes a ticket out of its window. It keeps its memory until it is done.
+func (t *Ticket) moveOn() {
+	c, l := t.of, &t.of.lanes[t.lane]
+	var decided decisions
+	c.mu.Lock()
+	if t.state == running {
+		l.leaveWindow(t)
+		c.dispatch(l, c.cfg.Now(), &decided)
+	}
+	t.state, t.scanned = stuck, true
 	c.mu.Unlock()
 	decided.announce()
 }

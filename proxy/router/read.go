@@ -401,6 +401,7 @@ func (o *read) evaluated(attempt int, err error) {
 		o.finish(nil)
 		return
 	}
+	pause(o.share.Pacer())
 	var re *rangepb.Error
 	switch {
 	case errors.Is(err, errAskAgain):

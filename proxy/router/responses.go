@@ -61,7 +61,10 @@ type Responses struct {
 	// message.
 	attached  sync.Map
 	nAttached atomic.Int64
-	mu        struct {
+	// sending is the function of OnSending, and waits counts the responses that found no room.
+	sending atomic.Pointer[func(context.Context, *Share)]
+	waits   atomic.Uint64
+	mu      struct {
 		sync.Mutex
 		held int64
 		// reserved is the part of held that comes from the reserve.
@@ -165,6 +168,7 @@ func (r *Responses) whenRoom(s *Share, f func()) (cancel func()) {
 	w := &roomWait{share: s, need: max(s.need, smallResponseBytes), f: f}
 	s.again()
 	s.room = 0
+	r.waits.Add(1)
 	r.mu.Lock()
 	e := r.mu.queue.PushBack(w)
 	r.mu.Unlock()
@@ -313,6 +317,7 @@ func (s *Share) Large() bool {
 // ReleaseAfter has the share released when ctx ends, if it was not before: that of
 // the stream that the response is sent on.
 func (s *Share) ReleaseAfter(ctx context.Context) {
+	s.Sending(ctx)
 	stop := context.AfterFunc(ctx, s.Release)
 	s.of.mu.Lock()
 	if !s.released { // ctx may have ended

@@ -54,6 +54,8 @@ func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRe
 		s.left = math.MaxInt64
 	}
 	keys := int64(firstChunkKeys)
+	share := r.cfg.Responses.NewShare()
+	defer func() { share.Release() }()
 	for {
 		chunk, err := s.read(ctx, min(keys, s.left))
 		if err != nil {
@@ -68,6 +70,7 @@ func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRe
 			resp.More = chunk.more
 			resp.Count = s.count
 			if chunk.more {
+				pause(s.pacer)
 				rest, err := s.countRest(ctx)
 				if err != nil {
 					return err
@@ -77,11 +80,17 @@ func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRe
 		}
 		size := proto.Size(resp)
 		pause(s.pacer)
-		if err := r.sendChunk(ctx, resp, size, send); err != nil {
+		if err := r.awaitRoom(ctx, share, size); err != nil {
 			return err
 		}
-		if last {
-			return nil
+		sent := share
+		share = r.cfg.Responses.NewShare()
+		if err := r.sendChunk(ctx, resp, sent, send); err != nil || last {
+			return err
+		}
+		// A stream that waited with its next chunk in hand would hold memory that nothing counts.
+		if err := r.awaitRoom(ctx, share, max(size, min(2*size, chunkBytes))); err != nil {
+			return err
 		}
 		switch {
 		case size < chunkBytes/2:
@@ -112,16 +121,20 @@ func sendWhole(resp *pb.RangeResponse, chunkBytes int, send func(*pb.RangeRespon
 	}
 }
 
-// sendChunk sends a chunk when there is room for it: what slow clients have not
+// awaitRoom waits until a share holds a chunk of that size: what slow clients have not
 // taken yet counts.
-func (r *Router) sendChunk(ctx context.Context, resp *pb.RangeResponse, size int, send func(*pb.RangeResponse) error) error {
-	share := r.cfg.Responses.NewShare()
+func (r *Router) awaitRoom(ctx context.Context, share *Share, size int) error {
 	waiting, cancel := context.WithTimeoutCause(ctx, r.cfg.RequestTimeout/2, ErrTooManyRequests)
 	defer cancel()
+	share.again()
 	if err := r.cfg.Responses.Wait(waiting, share, 2*int64(size)); err != nil {
-		share.Release()
 		return cmp.Or(context.Cause(waiting), err)
 	}
+	return nil
+}
+
+// sendChunk sends a chunk, and has its share released.
+func (r *Router) sendChunk(ctx context.Context, resp *pb.RangeResponse, share *Share, send func(*pb.RangeResponse) error) error {
 	share.ReleaseAfter(ctx) // gRPC may keep what it does not send any more
 	r.cfg.Responses.Attach(resp, share)
 	err := send(resp)

@@ -2,18 +2,24 @@ package integration
 
 import (
 	"bytes"
+	"context"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -92,5 +98,53 @@ func TestUploadsThatNeverEndDoNotBlockAConnection(t *testing.T) {
 	}
 	if _, err := client.Put(t.Context(), "k", "v"); err != nil {
 		t.Error(err)
+	}
+}
+
+// frozenConn stops reading once it has read more than a few small responses.
+type frozenConn struct {
+	net.Conn
+	read int
+	thaw <-chan struct{}
+}
+
+func (c *frozenConn) Read(b []byte) (int, error) {
+	if c.read > 64<<10 {
+		<-c.thaw
+	}
+	n, err := c.Conn.Read(b)
+	c.read += n
+	return n, err
+}
+
+func TestAClientThatStopsReadingLosesItsResponses(t *testing.T) {
+	n := testcluster.Start(t, testcluster.Options{
+		Configure:  func(c *config.Config) { c.MaxResponseBytes = 16 << 20 },
+		TuneServer: func(c *proxy.Config) { c.RequestTimeout = time.Second },
+	})
+	client := n.Client()
+	for i := range 12 {
+		if _, err := client.Put(t.Context(), fmt.Sprint("k", i), strings.Repeat("v", 1<<20)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	frozen, err := grpc.NewClient("passthrough:///frozen", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			conn, err := n.Dial(ctx)
+			return &frozenConn{Conn: conn, thaw: t.Context().Done()}, err
+		}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { frozen.Close() })
+	go func() {
+		_, _ = pb.NewKVClient(frozen).Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}, grpc.MaxCallRecvMsgSize(64<<20))
+	}()
+	testcluster.Wait(t, func() string { return "the frozen client's response" }, func() bool {
+		held, _ := n.Inside().Core().Router.Responses().Held()
+		return held > 12<<20
+	})
+	if got, err := client.Get(t.Context(), "k", clientv3.WithPrefix()); err != nil || len(got.Kvs) != 12 {
+		t.Errorf("the other client's list: %v", err)
 	}
 }

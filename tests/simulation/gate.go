@@ -57,6 +57,6 @@ func (c *simClient) admit(n *simNode, req *mvcc.Request, done func(*mvcc.Result,
 	return func() {
 		left = true
 		leave()
-		ticket.Done(false)
+		ticket.Abandon()
 	}
 }
