@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 
 	"go.uber.org/zap"
 
@@ -40,18 +39,9 @@ func (s Seed) list(ctx context.Context) (*archive.Catalog, error) {
 	return location.List()
 }
 
-// Choose returns the argument of Restore, or nil if the cluster is to start empty. It skips the
-// backups of the cluster with the ID running, which other founders have started already.
-func (s Seed) Choose(ctx context.Context, running uint64) ([]byte, error) {
+// Choose returns the argument of Restore, or nil if the cluster is to start empty.
+func (s Seed) Choose(ctx context.Context) ([]byte, error) {
 	catalog, err := s.list(ctx)
-	if err == nil {
-		catalog.Backups = slices.DeleteFunc(catalog.Backups, func(b *archive.Backup) bool {
-			return len(b.Files) > 0 && b.Last().ClusterID == running
-		})
-		if len(catalog.Backups) == 0 {
-			err = fmt.Errorf("%w from before cluster %x, to which another founder belongs", archive.ErrNotCovered, running)
-		}
-	}
 	switch empty := errors.Is(err, archive.ErrNotCovered); {
 	case empty && s.AllowEmpty:
 		s.Logger.Warn("--restore-from has no backup; starting an empty cluster")

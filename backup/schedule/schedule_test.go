@@ -86,7 +86,7 @@ func (s *headerStream) RecvMsg(m any) error {
 }
 
 func pass(d time.Duration) {
-	time.Sleep(d)
+	<-time.After(d)
 	synctest.Wait()
 }
 

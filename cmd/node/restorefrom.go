@@ -59,14 +59,13 @@ func restoreFounder(ctx context.Context, n *process, cluster config.Cluster) (er
 		}
 	}
 	_, nodeID := idsOf(cluster, c.Name)()
-	var running uint64
 	for _, other := range runningFounders(ctx, n, cluster) {
-		if running = other.ClusterId; other.Members.Get(nodeID).Started() || other.Members.Removed(nodeID) {
-			return fmt.Errorf("this member has lost its data, and its cluster %x is running: replace the member, or stop all members and empty their data directories to restore", running)
+		if other.Members.Get(nodeID).Started() || other.Members.Removed(nodeID) {
+			return fmt.Errorf("this member has lost its data, and its cluster %x is running: replace the member, or stop all members and empty their data directories to restore", other.ClusterId)
 		}
 	}
 	seed := seedOf(n)
-	chosen, err := seed.Choose(ctx, running)
+	chosen, err := seed.Choose(ctx)
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ func seederOf(n *process) seeder {
 type backupSeeder struct{ n *process }
 
 func (s backupSeeder) Choose(ctx context.Context) ([]byte, error) {
-	seed, err := seedOf(s.n).Choose(ctx, 0)
+	seed, err := seedOf(s.n).Choose(ctx)
 	return seed, ofRestoreFrom(err)
 }
 

@@ -193,7 +193,7 @@ func TestClusterGrowsDrainsAndRepairs(t *testing.T) {
 	const brief = " --command-timeout=600ms"
 	cli.until("the loss of the quorum", func() bool { return strings.Contains(cli.expect(0, "", "cluster status"+brief), "no quorum") })
 	cli.expect(0, "Size      unknown", "cluster status"+brief)
-	cli.expect(0, "repair-after=1s\nplanner=on\nThe sequencer does not answer", "cluster get"+brief)
+	cli.expect(0, "repair-after=1s\nplanner=on\nThe sequencer does not answer", "cluster get repair-after planner"+brief)
 	cli.members = cli.members[:1]
 	cli.expect(3, "may still have changed", "cluster set planner=off"+brief)
 	cli.expect(3, "no quorum", "node drain n1"+brief)
