@@ -36,8 +36,8 @@ Kubernetes. They retry until --timeout, and are safe to interrupt and repeat.`,
 		Short: "Drain and remove the members whose pods are about to go",
 		Long: `Run it before the StatefulSet changes. The settings are only validated.
 
-If ` + currentReplicasVariable + ` is no more than --replicas, no member is removed, and a cluster that does
-not answer is no error: the change may be its repair.`,
+If ` + currentReplicasVariable + ` is no more than --replicas, a cluster that does not answer is no error:
+the change may be its repair.`,
 		RunE: h.command(h.prepare),
 	}
 	prepare.Flags().BoolVar(&h.checkHealth, "check-health", true, "wait while a member is down, if a removal or a rolling update would make that worse")
@@ -109,46 +109,39 @@ func (h *hook) command(run func(context.Context) error) func(*cobra.Command, []s
 }
 
 func (h *hook) prepare(ctx context.Context) error {
+	shrinking := true
 	if text := lookupEnv(h.app.environ, currentReplicasVariable); text != "" {
 		current, err := strconv.Atoi(text)
 		if err != nil {
 			return failf(exitUsage, "%s=%q is not a number", currentReplicasVariable, text)
 		}
-		if current <= h.set.replicas {
-			return h.awaitSafeUpdate(ctx)
-		}
+		shrinking = current > h.set.replicas
 	}
-	return h.repeat(ctx, func(ctx context.Context) error {
+	step := func(ctx context.Context) error {
 		pods, err := h.set.read(ctx, h.srv)
 		if err != nil {
 			return err
 		}
+		// After a failed upgrade or a manual scaling, there can be more members than the variable says.
+		shrinking = shrinking || len(pods.surplus) > 0
 		if h.checkHealth {
-			if err := pods.checkRemoval(); err != nil {
-				return err
-			}
+			err = pods.checkRemoval()
 		}
-		return h.removeNext(ctx, pods)
-	})
-}
-
-// awaitSafeUpdate waits only for a cluster that has a quorum to lose.
-func (h *hook) awaitSafeUpdate(ctx context.Context) error {
+		if err == nil {
+			err = h.removeNext(ctx, pods)
+		}
+		if err == nil && h.checkHealth {
+			err = pods.checkRollingUpdate()
+		}
+		return err
+	}
 	const maxFailures = 3
-	for failures := 0; h.checkHealth; {
-		err := h.try(ctx, func(ctx context.Context) error {
-			pods, err := h.set.read(ctx, h.srv)
-			if err != nil {
-				return err
-			}
-			return pods.checkRollingUpdate()
-		})
-		switch {
+	for failures := 0; ; {
+		switch err := h.try(ctx, step); {
 		case err == nil:
 			return nil
-		case errors.As(err, new(pending)):
+		case shrinking || errors.As(err, new(pending)) || ctx.Err() != nil:
 			failures = 0
-		case ctx.Err() != nil:
 		default:
 			if failures++; failures == maxFailures {
 				h.say("cannot check the cluster's health; continuing")
@@ -159,7 +152,6 @@ func (h *hook) awaitSafeUpdate(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
 }
 
 func (h *hook) reconcile(ctx context.Context) error {

@@ -28,6 +28,8 @@ type cluster struct {
 	pods map[string]*podRunner
 	// held is the path of a pod that is not started, as if its image could not be pulled.
 	held string
+	// isolated is the path of a pod that starts without a route to the others.
+	isolated string
 }
 
 func startCluster(t *testing.T) *cluster {
@@ -111,6 +113,7 @@ func (c *cluster) syncPods(ctx context.Context, running *sync.WaitGroup) error {
 		}
 		if c.pods[uid] == nil {
 			c.pods[uid] = newPodRunner(ctx, c, p, len(c.pods))
+			c.pods[uid].isolated = p.Metadata.path("pods") == c.isolated
 			running.Go(c.pods[uid].run)
 		}
 		if p.Metadata.DeletionTimestamp != "" {

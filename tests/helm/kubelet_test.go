@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -30,6 +31,10 @@ type podRunner struct {
 	// deleted with a grace period.
 	alive, wanted   context.Context
 	kill, terminate context.CancelFunc
+
+	isolated bool
+	// probes counts the answers to readiness probes.
+	probes atomic.Int32
 
 	link     *link
 	volumes  map[string]string
@@ -53,6 +58,9 @@ func (r *podRunner) run() {
 	}
 	if err == nil {
 		r.link, err = r.cluster.network.newLink()
+	}
+	if err == nil && r.isolated {
+		err = r.link.cutPods("add")
 	}
 	if err != nil {
 		panic(err)
@@ -310,6 +318,9 @@ func (r *podRunner) watch(ctx context.Context, c container, p *probe, changed fu
 			if response, err := client.Do(request); err == nil {
 				if response.Body.Close(); response.StatusCode < 400 {
 					failures = 0
+				}
+				if p == c.ReadinessProbe {
+					r.probes.Add(1)
 				}
 			}
 		}

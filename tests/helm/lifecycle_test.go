@@ -99,10 +99,18 @@ func testLifeWithTLS(t *testing.T, c *cluster) {
 	wantNoneOf(t, "returned members", r.awaitMembers(5)[3:], grown)
 	w.verify()
 
-	r.step("an upgrade that fails after it has removed members")
+	r.step("an upgrade fails after it has removed members, one of them rejoins, and it is repeated")
 	wantError(t, r.tryUpgrade("resources.limits.cpu=1m"), "must be less than or equal to cpu limit")
 	wantEqual(t, "members", len(r.status().Nodes), 3)
+	r.crash(r.pods()[3])
+	await(t, func() error {
+		if pods := r.pods(); len(pods) < 5 || !pods[3].ready() {
+			return errors.New("the pod has not rejoined")
+		}
+		return nil
+	})
 	r.upgrade()
+	r.wantInHookLog(2, prefix+"-3")
 	wantEqual(t, "members", r.awaitMembers(3), founders)
 	wantEqual(t, "processes after scaling", r.processes(), processes)
 	w.verify()
@@ -129,22 +137,21 @@ func testLifeWithTLS(t *testing.T, c *cluster) {
 		return nil
 	})
 	wantError(t, r.tryUpgrade("hooks.timeoutSeconds=4", "podAnnotations.new=template"), "-hook")
-	r.wantInLastHookLog("restarting another member would cause an outage")
+	r.wantInHookLog(1, "restarting another member would cause an outage")
 	wantError(t, r.tryUpgrade("hooks.timeoutSeconds=4", "replicaCount=2"), "-hook")
-	r.wantInLastHookLog("no member is removed")
+	r.wantInHookLog(1, "no member is removed")
 	r.hold("")
 	wantEqual(t, "members", r.awaitMembers(3), members)
 	wantEqual(t, "processes", r.processes()[1:], processes[1:])
 
 	r.step("a rolling update")
 	processes, r.values = r.processes(), append(r.values, "podAnnotations.new=template")
-	upgraded := make(chan error, 1)
+	whileBehind, upgraded := r.isolateNext(prefix+"-2"), make(chan error, 1)
 	go func() { upgraded <- r.tryUpgrade() }()
-	await(t, func() error {
-		if !slices.ContainsFunc(r.pods(), func(p pod) bool { return !p.ready() || p.Metadata.Annotations["new"] != "" }) {
-			return errors.New("the update has not begun")
-		}
-		return nil
+	whileBehind(func() {
+		pods := r.pods()
+		wantEqual(t, "ready pods while the first new one is behind", []bool{pods[0].ready(), pods[1].ready(), pods[2].ready()}, []bool{true, true, false})
+		wantEqual(t, "processes", r.processes()[:2], processes[:2])
 	})
 	unready := r.awaitPods(3)
 	check(t, <-upgraded)
@@ -215,12 +222,7 @@ func testOneMemberWithPassword(t *testing.T, c *cluster) {
 		check(t, c.call(http.MethodPatch, "/apis/apps/v1/namespaces/plain/statefulsets/"+prefix+"/scale", object{"spec": object{"replicas": replicas}}, nil))
 	}
 	scale(2)
-	await(t, func() error {
-		if pods := r.pods(); len(pods) < 2 || len(pods[1].Status.ContainerStatuses) == 0 || pods[1].Status.ContainerStatuses[0].RestartCount == 0 {
-			return errors.New("the second pod has not failed")
-		}
-		return nil
-	})
+	r.awaitRestart(1)
 	scale(1)
 	r.awaitPods(1)
 
@@ -237,6 +239,13 @@ func testOneMemberWithPassword(t *testing.T, c *cluster) {
 	r.awaitMembers(3)
 	w.verify()
 
+	r.step("roll back an upgrade that failed after it had removed members")
+	wantError(t, r.tryUpgrade("replicaCount=1", "resources.limits.cpu=1m"), "cpu limit")
+	wantEqual(t, "members", len(r.status().Nodes), 1)
+	r.crash(r.pods()[1:]...)
+	check(t, r.helm("rollback", releaseName))
+	r.awaitMembers(3)
+
 	r.step("3 to 1")
 	r.upgrade("replicaCount=1")
 	wantEqual(t, "members", r.awaitMembers(1), first)
@@ -247,7 +256,17 @@ func testOneMemberWithPassword(t *testing.T, c *cluster) {
 
 	r.step("1 to 3, with the old volumes")
 	r.upgrade("replicaCount=3")
-	r.awaitMembers(3)
+	members := r.awaitMembers(3)
+	w.verify()
+
+	r.step("roll back an update whose pod cannot start")
+	processes = r.processes()
+	// Whether the hook sees the pod fail is a matter of timing.
+	_ = r.tryUpgrade("extraArgs={--no-such-flag}", "hooks.timeoutSeconds=5")
+	r.awaitRestart(2)
+	check(t, r.helm("rollback", releaseName))
+	wantEqual(t, "members", r.awaitMembers(3), members)
+	wantEqual(t, "processes", r.processes()[:2], processes[:2])
 	w.verify()
 	wantEqual(t, "the cluster", r.status().ClusterId, clusterID)
 	w.stop()

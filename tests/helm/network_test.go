@@ -167,7 +167,7 @@ type link struct {
 
 func (n *network) newLink() (*link, error) {
 	number := n.links.Add(1)
-	l := &link{address: netip.AddrFrom4([4]byte{10, 244, byte(1 + number>>8), byte(number)}).String()}
+	l := &link{address: netip.AddrFrom4([4]byte{10, 244, byte(128 + number>>8), byte(number)}).String()}
 	if err := onThread(func() (err error) {
 		if err = unix.Unshare(unix.CLONE_NEWNET); err == nil {
 			l.namespace, err = os.Open("/proc/thread-self/ns/net")
@@ -182,6 +182,11 @@ func (n *network) newLink() (*link, error) {
 		l.inside(func() error {
 			return ip("link set lo up", "address add "+l.address+"/16 dev eth0", "link set eth0 up", "route add "+serviceRange+" via "+gateway)
 		}))
+}
+
+// cutPods makes the other pods unreachable, or with "delete" reachable again. Probes still pass.
+func (l *link) cutPods(action string) error {
+	return l.inside(func() error { return ip("route " + action + " blackhole 10.244.128.0/17") })
 }
 
 func (l *link) inside(do func() error) error {

@@ -107,10 +107,11 @@ func (r *release) uninstall() {
 	})
 }
 
-func (r *release) wantInLastHookLog(text string) {
+// wantInHookLog reads the log of the last hook, or with 2 that of the one before.
+func (r *release) wantInHookLog(fromEnd int, text string) {
 	r.t.Helper()
 	logs := must(filepath.Glob(filepath.Join(r.cluster.files, r.namespace, "*-hook-*", "log")))(r.t)
-	if log := tail(logs[len(logs)-1]); !bytes.Contains(log, []byte(text)) {
+	if log := tail(logs[len(logs)-fromEnd]); !bytes.Contains(log, []byte(text)) {
 		r.t.Fatalf("the hook's log lacks %q:\n%s", text, log)
 	}
 }
@@ -150,6 +151,43 @@ func (r *release) hold(name string) {
 	r.cluster.mu.Lock()
 	defer r.cluster.mu.Unlock()
 	r.cluster.held = r.path("/pods/" + name)
+}
+
+// isolateNext keeps the next pod of a name from reaching the others. The returned function waits until
+// that pod has answered several readiness probes, calls meanwhile, and ends the isolation.
+func (r *release) isolateNext(name string) func(meanwhile func()) {
+	c := r.cluster
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.isolated = r.path("/pods/" + name)
+	return func(meanwhile func()) {
+		var isolated *podRunner
+		await(r.t, func() error {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			for _, p := range c.pods {
+				if p.isolated && p.probes.Load() >= 3 {
+					isolated, c.isolated = p, ""
+					return nil
+				}
+			}
+			return errors.New(name + " has not been probed")
+		})
+		meanwhile()
+		check(r.t, isolated.link.cutPods("delete"))
+	}
+}
+
+// awaitRestart waits until a member's container has ended and been started again.
+func (r *release) awaitRestart(ordinal int) {
+	await(r.t, func() error {
+		for _, p := range r.pods() {
+			if s := p.Status.ContainerStatuses; p.Metadata.Name == fmt.Sprint(prefix, "-", ordinal) && len(s) > 0 && s[0].RestartCount > 0 {
+				return nil
+			}
+		}
+		return fmt.Errorf("pod %d has not failed", ordinal)
+	})
 }
 
 func (r *release) deleteClaim(ordinal int) {
