@@ -28,18 +28,13 @@ func testRestoreFromBackup(t *testing.T, c *cluster) {
 		"backup.url="+bucket.URL("db"), "backup.interval=1s", "backup.recipients={"+identity.Recipient().String()+"}",
 		"backup.endpoint="+front.URL, "backup.region=us-east-1", "backup.credentialsSecret=s3",
 		"backup.restore.from="+bucket.URL("db"), "backup.restore.identitySecret=age")
-	for name, data := range map[string]object{
-		"age": {"identity": identity.String()},
-		"s3": {
-			"AWS_ACCESS_KEY_ID": s3server.AccessKey, "AWS_SECRET_ACCESS_KEY": s3server.SecretKey,
-			"AWS_EC2_METADATA_DISABLED": "true", "AWS_EC2_METADATA_SERVICE_ENDPOINT": front.URL,
-		},
-	} {
-		check(t, c.call(http.MethodPost, r.path("/secrets"), object{"metadata": object{"name": name}, "stringData": data}, nil))
-	}
+	r.createSecret("s3", object{
+		"AWS_ACCESS_KEY_ID": s3server.AccessKey, "AWS_SECRET_ACCESS_KEY": s3server.SecretKey,
+		"AWS_EC2_METADATA_DISABLED": "true", "AWS_EC2_METADATA_SERVICE_ENDPOINT": front.URL,
+	})
 
-	r.step("install with an empty bucket")
-	check(t, r.tryUpgrade("backup.restore.allowEmpty=true"))
+	r.step("install with an empty bucket, and without the identity")
+	check(t, r.tryUpgrade("backup.restore.allowEmpty=true", "backup.restore.identitySecret="))
 	members := r.awaitMembers(3)
 	w := startWriter(r, prefix)
 	w.verify()
@@ -61,6 +56,7 @@ func testRestoreFromBackup(t *testing.T, c *cluster) {
 	for ordinal := range members {
 		r.deleteClaim(ordinal)
 	}
+	r.createSecret("age", object{"identity": identity.String()})
 	r.upgrade()
 	wantNoneOf(t, "members", r.awaitMembers(3), members)
 	w.findAll(r)

@@ -190,7 +190,7 @@ func testLifeWithTLS(t *testing.T, c *cluster) {
 
 	r.step("a new password, and another name in the certificate")
 	w.stop()
-	check(t, c.call(http.MethodPost, r.path("/secrets"), object{"metadata": object{"name": "own"}, "stringData": object{"password": "a:$(b) c"}}, nil))
+	r.createSecret("own", object{"password": "a:$(b) c"})
 	r.upgrade("auth.existingSecret=own", "tls.extraDNSNames={db.example}")
 	cfg := r.config(prefix)
 	if err := withClient(t.Context(), cfg, get); !errors.Is(err, rpctypes.ErrAuthFailed) {

@@ -122,6 +122,10 @@ func (r *release) secret(suffix string) map[string]string {
 	return must(r.cluster.data("secrets", r.namespace, reference{Name: prefix + suffix, Optional: true}))(r.t)
 }
 
+func (r *release) createSecret(name string, data object) {
+	check(r.t, r.cluster.call(http.MethodPost, r.path("/secrets"), object{"metadata": object{"name": name}, "stringData": data}, nil))
+}
+
 func (r *release) pods() []pod {
 	return must(items[pod](r.cluster.controlPlane, r.path(memberPods)))(r.t)
 }

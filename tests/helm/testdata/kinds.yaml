@@ -5,6 +5,7 @@ cert-manager.io/Issuer:
   ca: {secretName: ""}
 cert-manager.io/Certificate:
   secretName: ""
+  secretTemplate: {labels: {}}
   isCA: true
   commonName: ""
   duration: ""

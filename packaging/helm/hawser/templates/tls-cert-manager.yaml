@@ -18,6 +18,9 @@ metadata:
   {{- include "hawser.metadata" (list $ (printf "-%s-ca" $kind) "member") | nindent 2 }}
 spec:
   secretName: {{ $ca }}
+  secretTemplate:
+    labels:
+      {{- include "hawser.selector" (list $ "member") | nindent 6 }}
   isCA: true
   commonName: hawser-{{ $kind }}-ca
   duration: 87600h
@@ -41,6 +44,9 @@ metadata:
   {{- include "hawser.metadata" (list $ (printf "-%s-tls" $kind) "member") | nindent 2 }}
 spec:
   secretName: {{ $name }}-{{ $kind }}-tls
+  secretTemplate:
+    labels:
+      {{- include "hawser.selector" (list $ "member") | nindent 6 }}
   {{- range $key := list "commonName" "dnsNames" "ipAddresses" "usages" }}
   {{- with get $wanted $key }}
   {{ $key }}: {{ toJson . }}
