@@ -6,13 +6,15 @@ import (
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // shownText names the string and bytes fields that a record may show. Any other may be a value
 // or a secret, also in a call that is added later.
 var shownText = map[protoreflect.Name]bool{
 	"name": true, "user": true, "role": true, "key": true, "range_end": true, "prefix": true,
-	"id": true, "version": true, "peerURLs": true,
+	"id": true, "version": true, "peerURLs": true, "backup_url": true, "backup_recipients": true,
 }
 
 const (
@@ -90,10 +92,7 @@ func scalar(f protoreflect.FieldDescriptor, v protoreflect.Value) any {
 	case []byte:
 		return KeyText(x)
 	case string:
-		if at := strings.LastIndexByte(x, '@'); at >= 0 && name == "peerURLs" {
-			x = "redacted" + x[at:] // a URL with a password is rejected, but recorded
-		}
-		return nameText(x)
+		return nameText(redact(name, x))
 	case protoreflect.EnumNumber:
 		if known := f.Enum().Values().ByNumber(x); known != nil {
 			return string(known.Name())
@@ -110,4 +109,26 @@ func scalar(f protoreflect.FieldDescriptor, v protoreflect.Value) any {
 		}
 	}
 	return v.Interface()
+}
+
+// redact hides a secret that was given by mistake. Such a request is rejected, but recorded.
+func redact(field, text string) string {
+	var settings placementpb.Settings
+	switch field {
+	case "peerURLs":
+		if at := strings.LastIndexByte(text, '@'); at >= 0 {
+			return "redacted" + text[at:]
+		}
+		return text
+	case "backup_url":
+		settings.BackupUrl = &text
+	case "backup_recipients":
+		settings.BackupRecipients = &text
+	default:
+		return text
+	}
+	if settings.BackupPolicy().Check() != nil {
+		return "redacted"
+	}
+	return text
 }

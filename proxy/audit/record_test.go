@@ -160,6 +160,20 @@ func TestNoCallRecordsASecretOrALongLine(t *testing.T) {
 	}
 }
 
+func TestBackupSettingsAreShownUnlessTheyMayBeSecrets(t *testing.T) {
+	for _, tc := range []struct{ url, recipients, want string }{
+		{"s3://bucket/prod", "age1abc", `{"backup_recipients":"age1abc","backup_url":"s3://bucket/prod"}`},
+		{"", "", `{"backup_recipients":"","backup_url":""}`},
+		{"s3://id:SECRET@bucket", "AGE-SECRET-KEY-1ABC", `{"backup_recipients":"redacted","backup_url":"redacted"}`},
+		{"s3://bucket/a?key=SECRET", "age1abc,SECRET", `{"backup_recipients":"redacted","backup_url":"redacted"}`},
+	} {
+		req := &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{BackupUrl: &tc.url, BackupRecipients: &tc.recipients}}
+		if line := lineOf(t, false, Caller{}, adminpb.Admin_SetSettings_FullMethodName, req, nil, nil); !strings.Contains(line, tc.want) {
+			t.Errorf("%s lacks %s", line, tc.want)
+		}
+	}
+}
+
 func TestAHugeTransactionCountsWhatItOmits(t *testing.T) {
 	req := &pb.TxnRequest{}
 	for i := range 20_000 {

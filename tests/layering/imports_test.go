@@ -117,7 +117,7 @@ proxy/inspect          proxy/router proxy/traffic mvcc proto/...           !net 
 proxy/auth                                                                 !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/check            mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/console          proto/adminpb                                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy/audit            loglimit mvcc proto/adminpb proto/electionpb proto/lockpb  !net !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/audit            loglimit mvcc proto/adminpb proto/electionpb proto/lockpb proto/placementpb  !net !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/tracing          loglimit                                            !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/gateway          proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
