@@ -65,6 +65,24 @@ func (d *Dir) Head() (*Head, error) {
 	return &Head{File: b.Last(), State: state, Started: b.Files[0].Time}, nil
 }
 
+// Encrypted reports whether the newest backup with a readable file is encrypted, even if it is damaged.
+func (d *Dir) Encrypted() (bool, error) {
+	chains, _, err := d.location.scan()
+	if err != nil {
+		return false, err
+	}
+	extents, err := extentsOf(chains)
+	if err != nil {
+		return false, err
+	}
+	for _, i := range slices.Backward(rank(extents).order) {
+		if last := extents[i].last; last != nil {
+			return last.Encrypted(), nil
+		}
+	}
+	return false, nil
+}
+
 // Holds reports whether the first and the last file of a backup still exist. During an outage it
 // assumes so.
 func (d *Dir) Holds(h *Head) bool {

@@ -20,6 +20,8 @@ type extent struct {
 	// first and last are the outermost summaries that can be read, also beyond a gap. They are nil
 	// if there is none.
 	first, last *Summary
+	// unread is why a file that may be intact was passed over. The backup may then end later than last.
+	unread error
 }
 
 func numberOf(id string) int {
@@ -34,6 +36,8 @@ func (c chain) extent() (e extent, err error) {
 		f, failed := c.location.readSummary(o)
 		if durable.IsNewer(failed) || errors.Is(failed, ErrUnavailable) || errors.Is(failed, context.Canceled) {
 			err = failed
+		} else if failed != nil && !errors.Is(failed, ErrDamaged) {
+			e.unread = failed
 		}
 		if failed != nil || f.Name() != o.Name {
 			return nil

@@ -11,7 +11,8 @@ import (
 // their IDs. Cluster 0 means all. A backup goes only if a newer one of its lineage had begun by then
 // and is intact, which Prune checks by reading all of it. So a cluster that starts again empty never
 // removes what its predecessor left. Prune decrypts nothing, and may run beside a Writer. Errors:
-// ErrDamaged if a backup stays because the newer ones are corrupt.
+// ErrDamaged if a backup stays because the newer ones are corrupt, or the error of a file that could
+// not be read, whose backup stays.
 func (d *Dir) Prune(before time.Time, clusterID uint64) (removed []string, _ error) {
 	chains, _, err := d.location.scan()
 	if errors.Is(err, ErrNotCovered) || err == nil && len(chains) == 1 {
@@ -23,11 +24,16 @@ func (d *Dir) Prune(before time.Time, clusterID uint64) (removed []string, _ err
 	if err != nil {
 		return nil, err
 	}
+	var problem error
 	order := slices.DeleteFunc(rank(extents).order, func(i int) bool {
-		return extents[i].last == nil || clusterID != 0 && extents[i].last.ClusterID != clusterID
+		e := extents[i]
+		foreign := e.last != nil && clusterID != 0 && e.last.ClusterID != clusterID
+		if e.unread != nil && !foreign {
+			problem = fmt.Errorf("backup %s was not removed: %w", e.id, e.unread)
+		}
+		return foreign || e.last == nil || e.unread != nil
 	})
 	gone := make(map[int]bool)
-	var problem error
 	for at := len(order) - 1; at > 0; at-- {
 		keeper := extents[order[at]]
 		older := slices.DeleteFunc(slices.Clone(order[:at]), func(i int) bool {

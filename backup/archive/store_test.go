@@ -215,6 +215,22 @@ func TestPrune(t *testing.T) {
 	}
 }
 
+func TestPruningKeepsABackupWhoseEndItMayNotRead(t *testing.T) {
+	bucket := newBucket()
+	l := archive.Location{Store: bucket.Store(nil)}
+	end := save(t, l, "a", 2, 3, 9).File.Name()
+	save(t, l, "a", 5)
+	l.Store = bucket.Store(func(op, name string) error {
+		if op == "open" && name == end {
+			return archive.ErrDenied
+		}
+		return nil
+	})
+	if removed, err := must(l.Lock())(t).Prune(at(6), 0); !errors.Is(err, archive.ErrDenied) || len(bucket.Names()) != 4 {
+		t.Errorf("removed %q: %v", removed, err)
+	}
+}
+
 func TestInterruptedPruningLeavesValidBackups(t *testing.T) {
 	bucket, deletes := newBucket(), 0
 	l := archive.Location{Store: bucket.Store(func(op, _ string) error {

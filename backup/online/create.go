@@ -192,6 +192,13 @@ func (j *job) loadHead() (err error) {
 	case errors.Is(err, archive.ErrNotCovered):
 		return &breakError{First, "there is none yet"}
 	case errors.Is(err, archive.ErrDamaged):
+		if j.Recipients.Empty() && !j.Full {
+			if encrypted, err := j.dir.Encrypted(); err != nil {
+				return err
+			} else if encrypted {
+				return ErrRecipientsNeeded
+			}
+		}
 		return &breakError{Damaged, err.Error()}
 	}
 	return err
