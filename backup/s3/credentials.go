@@ -71,6 +71,9 @@ func stsEndpoint(region string) string {
 
 func profileProvider(name string, p profile, region string, depth int) (credentials.Provider, error) {
 	var source credentials.Provider = &credentials.FileAWSCredentials{Profile: name}
+	if command := strings.Fields(p["credential_process"]); len(command) > 0 && cmp.Or(p["aws_access_key_id"], p["sso_role_name"]) == "" {
+		source = &process{command: command}
+	}
 	switch parent := p["source_profile"]; {
 	case p["role_arn"] == "":
 		return source, nil

@@ -75,6 +75,8 @@ func kindOf(err error) error {
 		return archive.ErrNoBucket
 	case minio.NoSuchKey:
 		return fs.ErrNotExist
+	case "InvalidObjectState": // It is archived, which must affect no other backup.
+		return archive.ErrDamaged
 	case "ExpiredToken", "InvalidToken":
 		return archive.ErrDenied
 	case "", "RequestTimeout", "SlowDown", "InternalError", "ConditionalRequestConflict", "OperationAborted", "BadDigest":
@@ -103,6 +105,8 @@ func (s *store) explain(kind error, operation, name string, err error) error {
 	switch untrusted := new(tls.CertificateVerificationError); {
 	case kind == archive.ErrUnavailable:
 		text += "; finished backups are intact, so try again later"
+	case kind == archive.ErrDamaged:
+		text += "; restore the object from its archive storage class first"
 	case kind == archive.ErrNoBucket:
 		text += "; check its name and AWS_ENDPOINT_URL, or create it"
 	case kind == archive.ErrDenied && r.Code != "":

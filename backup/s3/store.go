@@ -55,7 +55,9 @@ func (s *store) List() (objects []archive.Object, _ error) {
 				return o.Err
 			}
 			if name, ok := s.nameOf(o.Key); ok {
-				objects, opts.StartAfter = append(objects, archive.Object{Name: name, Size: o.Size}), o.Key
+				if opts.StartAfter = o.Key; strings.HasSuffix(name, ".hbk") {
+					objects = append(objects, archive.Object{Name: name, Size: o.Size})
+				}
 			}
 		}
 		return ctx.Err() // The iterator does not report it.

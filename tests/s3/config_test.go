@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"context"
 	"encoding/pem"
 	"fmt"
 	"io"
@@ -81,6 +82,29 @@ func TestConfiguration(t *testing.T) {
 			p.Setenv("AWS_ENDPOINT_URL_STS", p.issuer())
 			p.Setenv("AWS_CONFIG_FILE", p.file("[default]\nrole_arn = the-role\nsource_profile = base\n[profile base]\naws_access_key_id = source-key\naws_secret_access_key = s\n"))
 			p.wantAccess()
+		},
+		"process": func(p place) {
+			p.dropKeys()
+			keys := fmt.Sprintf(`{"Version": 1, "AccessKeyId": %q, "SecretAccessKey": %q}`, s3server.AccessKey, s3server.SecretKey)
+			p.Setenv("AWS_CONFIG_FILE", p.file("[default]\ncredential_process = cat "+p.file(keys)))
+			p.wantAccess()
+		},
+		"process-that-hangs": func(p place) {
+			p.dropKeys()
+			p.Setenv("AWS_CONFIG_FILE", p.file("[default]\ncredential_process = sleep 50"))
+			ctx, cancel := context.WithTimeout(p.Context(), 200*time.Millisecond)
+			defer cancel()
+			store, result := must(s3.Open(ctx, p.url))(p), make(chan error, 1)
+			go func() {
+				_, err := store.List()
+				result <- err
+			}()
+			select {
+			case err := <-result:
+				wantError(p, err, context.DeadlineExceeded, "")
+			case <-time.After(40 * time.Second):
+				p.Error("the command outlasts its context")
+			}
 		},
 		"web-identity": func(p place) {
 			p.dropKeys()

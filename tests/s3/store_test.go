@@ -22,7 +22,7 @@ func TestStore(t *testing.T) {
 	runAll(t, s3server.Any(t), map[string]func(place){
 		"many-files": manyFiles, "wrong-bucket": wrongBucket, "denied": denied, "missing-or-altered": missingOrAltered,
 		"short-outages": shortOutages, "outage-in-upload": outageInUpload, "lost-answers": lostAnswers,
-		"racing-writers": racingWriters, "paused-writer": pausedWriter, "taken-name": takenName,
+		"racing-writers": racingWriters, "paused-writer": pausedWriter, "taken-name": takenName, "archived": archived,
 	})
 }
 
@@ -36,6 +36,7 @@ func manyFiles(p place) {
 	for revision := range files {
 		head = must(write(d, head, 2+revision, 0))(p)
 	}
+	p.put("notes.txt", []byte("other"))
 	// These belong to other locations.
 	p.put("nested/000009-00000000-000000000.hbk", []byte("other"))
 	place{T: p.T, raw: p.raw, prefix: strings.TrimSuffix(p.prefix, "/")}.put("2/000009-00000000-000000000.hbk", []byte("other"))
@@ -57,8 +58,28 @@ func manyFiles(p place) {
 	if removed := must(d.Prune(time.Now(), 1))(p); len(removed) != 1 || removed[0] != head.File.Backup {
 		p.Errorf("removed %q", removed)
 	}
-	if left := must(p.location().Store.List())(p); len(left) != 2 || left[1].Name != newer.File.Name() || len(p.get("nested/000009-00000000-000000000.hbk")) == 0 {
+	if left := must(p.location().Store.List())(p); len(left) != 1 || left[0].Name != newer.File.Name() || len(p.get("nested/000009-00000000-000000000.hbk")) == 0 {
 		p.Errorf("left %v", left)
+	}
+}
+
+// A lifecycle rule has moved an old backup to a storage class that cannot be read directly.
+func archived(p place) {
+	d := p.lock()
+	old := must(write(d, nil, 2, 0))(p).File
+	must(write(d, nil, 3, 0))(p)
+	p.server.Intercept(p, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		if r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, old.Name()) {
+			s3server.Refuse(w, http.StatusForbidden, "InvalidObjectState", "")
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+	p.wantVersions(1)
+	_, err := must(p.location().List())(p).Find(archive.Selector{Backup: old.Backup})
+	wantError(p, err, archive.ErrDamaged, "storage class")
+	if removed := must(d.Prune(time.Now(), 0))(p); len(removed) > 0 {
+		p.Errorf("removed %q", removed)
 	}
 }
 
@@ -261,7 +282,7 @@ func pausedWriter(p place) {
 	_, err = p.location().Lock()
 	wantError(p, err, archive.ErrBusy, p.url)
 	must(write(successor, second, 5, 0))(p)
-	if p.wantVersions(2); len(must(p.location().Store.List())(p)) != 4 || p.unfinishedUploads() != 0 {
+	if p.wantVersions(2); len(must(p.location().Store.List())(p)) != 3 || p.unfinishedUploads() != 0 {
 		p.Errorf("the paused writer left %v and %d uploads", must(p.location().Store.List())(p), p.unfinishedUploads())
 	}
 }
