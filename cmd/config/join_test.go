@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/spf13/pflag"
 )
 
 func TestBootstrapMethods(t *testing.T) {
@@ -52,5 +54,21 @@ func TestDiscoveryOptions(t *testing.T) {
 	}
 	if strings.Contains(c.Describe(), "hunter2") {
 		t.Errorf("a secret is described:\n%s", c.Describe())
+	}
+}
+
+func TestSingleMemberIgnoresTheJoinVariableOfAProxy(t *testing.T) {
+	c, warnings, err := load(t, []string{"--accept-proxies"}, "ETCD_JOIN=http://127.0.0.1:2380")
+	if err != nil || c.Join != nil || !strings.Contains(strings.Join(warnings, ""), "ETCD_JOIN is ignored") {
+		t.Errorf("join %v, warnings %q, error %v", c.Join, warnings, err)
+	}
+}
+
+func TestJoinThatIsReportedAsIgnoredHasNoEffect(t *testing.T) {
+	src := NewSource(pflag.NewFlagSet("hawser", pflag.ContinueOnError))
+	src.HasData = func(string) bool { return true }
+	c, warnings, err := src.Load([]string{"ETCD_JOIN=http://b:2380"})
+	if err != nil || c.Join != nil || !strings.Contains(strings.Join(warnings, ""), "already initialized") {
+		t.Errorf("join %v, warnings %q, error %v", c.Join, warnings, err)
 	}
 }

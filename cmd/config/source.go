@@ -94,6 +94,7 @@ func (s *Source) Load(environ []string) (Config, []string, error) {
 	l.problems = append(l.problems, l.config.Validate())
 	if err := errors.Join(append(l.bootstrapProblems, l.config.validateBootstrap())...); err != nil && s.HasData != nil && s.HasData(l.config.DataDir) {
 		l.warnings = append(l.warnings, "ignored because the data directory is already initialized: "+err.Error())
+		l.config.Join = nil // It would otherwise move the data aside after a removal.
 	} else {
 		l.problems = append(l.problems, err)
 	}
@@ -121,6 +122,9 @@ func (s *Source) loadFlagsAndEnvironment(l *loader, env map[string]string) {
 	if c := &l.config; len(c.Join) > 0 && !s.fs.Changed("join") && c.InitialCluster != "" {
 		c.Join = nil // It is meant for a proxy that shares the environment.
 		l.warnf("%s is ignored because --initial-cluster is set", variableOf("join"))
+	} else if len(c.Join) > 0 && !s.fs.Changed("join") && c.AcceptProxies && !c.AcceptJoins && (c.InitialClusterToken == "" || c.InitialClusterToken == DefaultClusterToken) {
+		c.Join = nil // The same for a single member.
+		l.warnf("%s is ignored because --accept-proxies is set and --initial-cluster-token is not", variableOf("join"))
 	}
 	delete(env, variableOf("config-file"))
 	for _, name := range otherVariables {

@@ -80,7 +80,7 @@ func (n *Node) awaitTicket(ctx context.Context) (*join.Ticket, error) {
 		return nil, err
 	}
 	cfg := join.CandidateConfig{
-		Node: l.joinNode(newID()), JoinOnly: c.InitialClusterState == config.ClusterExisting,
+		Node: l.joinNode(newID()), JoinOnly: c.InitialClusterState == config.ClusterExisting, WasMember: engine.HasRetired(c.FS, c.DataDir),
 		Replicas: cmp.Or(c.Replicas, placementpb.AutoReplicas), MaxVersion: placementpb.MaxVersion, Now: time.Now, Logger: n.log,
 	}
 	seeder := seederOf(n.process)
@@ -122,6 +122,18 @@ func (c *CoreConfig) UseTicket(ticket *join.Ticket) {
 // directory again.
 func MustRejoin(err error) bool {
 	return errors.As(err, new(membership.RemovedError)) || errors.As(err, new(membership.BootstrappedError))
+}
+
+// errOnlyCopy ends a node with --join whose cluster was bootstrapped again under the same ids.
+var errOnlyCopy = errors.New("the cluster was bootstrapped again without this node: it knows this member with another data directory. " +
+	"This node's data is unchanged: keep it if it may be the only copy. To join the new cluster without it, start with an empty --data-dir")
+
+// protectData keeps Start from moving data aside that has served a cluster and was not removed from it.
+func (n *Node) protectData(err error, served bool) error {
+	if len(n.cfg.Join) > 0 && errors.As(err, new(membership.BootstrappedError)) && served {
+		return errOnlyCopy
+	}
+	return err
 }
 
 // Start opens the data directory, starts the node and returns when it serves

@@ -105,6 +105,7 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 	if n.core, err = OpenCore(cc); err != nil {
 		return nil, err
 	}
+	served := n.core.Admission.OnRecord()
 	n.force.Disarm()
 	n.use(n.core.Frontend)
 	if err := n.run(ctx); err != nil {
@@ -112,12 +113,12 @@ func start(ctx context.Context, p *process) (_ *Node, err error) {
 		// leaves no gap.
 		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), giveUpTimeout)
 		defer cancel()
-		return nil, n.end(err, func() error {
+		return nil, n.protectData(n.end(err, func() error {
 			if n.server != nil {
 				n.server.Stop()
 			}
 			return n.stopCore(end, ctx.Err() != nil)
-		})
+		}), served)
 	}
 	return n, nil
 }

@@ -33,6 +33,8 @@ type CandidateConfig struct {
 	Node
 	// JoinOnly forbids founding.
 	JoinOnly bool
+	// WasMember forbids it too: the node keeps data from a cluster, which no longer dials it.
+	WasMember bool
 	// Replicas is how many founders hold each range, at most.
 	Replicas int
 	// ChooseSeed names the backup from which a new cluster starts. It may be nil.

@@ -29,6 +29,8 @@ func (c *Candidate) obstacleLocked() string {
 		return "it is becoming a member of a cluster"
 	case c.cfg.JoinOnly:
 		return "it has --initial-cluster-state=existing"
+	case c.cfg.WasMember:
+		return "it was removed from a cluster that may still run; list a current member in --join, or empty its data directory and restart it"
 	case c.cfg.Now().Sub(c.mu.quietSince) >= quietTimeouts*c.cfg.ElectionTimeout:
 		return ""
 	case c.mu.disturbed:

@@ -233,6 +233,9 @@ func (a *Admission) isOther(node uint64, incarnation []byte) bool {
 	return a.cfg.Recorded().IsOther(node, incarnation)
 }
 
+// OnRecord reports whether this node's data has taken part in a cluster.
+func (a *Admission) OnRecord() bool { return a.onRecord() }
+
 // onRecord says that this node's own data shows that it has taken part in the cluster.
 func (a *Admission) onRecord() bool {
 	c := &a.cfg

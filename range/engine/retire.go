@@ -41,6 +41,9 @@ func Retire(fs vfs.FS, path string) (kept string, err error) {
 	return kept, nil
 }
 
+// HasRetired reports whether the directory holds data that Retire has moved aside.
+func HasRetired(fs vfs.FS, path string) bool { return HasData(fs, fs.PathJoin(path, retiredDir)) }
+
 // DiscardIncomplete removes the remains of an interrupted first start or restore, so that the
 // directory can get another identity. It leaves a directory with data alone.
 func DiscardIncomplete(fs vfs.FS, path string) (err error) {

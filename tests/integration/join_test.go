@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -25,6 +26,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/tests/certificates"
 	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/delay"
@@ -269,6 +271,59 @@ func TestJoinFoundsNoClusterBesideASurvivorThatItDoesNotList(t *testing.T) {
 	}
 	if s.core(0).ClusterID == old {
 		t.Error("the new cluster has the id of the lost one")
+	}
+}
+
+// The cluster may have moved to other members, which do not dial removed ones.
+func TestJoinFoundsNoClusterWithRemovedMembers(t *testing.T) {
+	t.Parallel()
+	s := newPodSet(t, 2, testcluster.Options{})
+	s.start(0, 1)
+	s.Each((*testcluster.Node).Kill)
+	s.Nodes[0].Lose()
+	if _, err := engine.Retire(vfs.Default, s.Nodes[1].Dir()); err != nil {
+		t.Fatal(err)
+	}
+	s.launch(0)
+	s.launch(1)
+	s.awaitReason(0, "it was removed from a cluster")
+}
+
+// --initial-cluster gives the same ids each time, so the new cluster takes the old data for an impostor.
+func TestJoinLeavesTheDataOfAnEarlierClusterInPlace(t *testing.T) {
+	t.Parallel()
+	s := newPodSet(t, 3, testcluster.Options{})
+	var members []string
+	for i, n := range s.Nodes {
+		n.Reconfigure(func(c *config.Config) { c.Name = fmt.Sprint("n", i) })
+		members = append(members, fmt.Sprintf("n%d=%s", i, s.PeerURL(i)))
+	}
+	for _, n := range s.Nodes {
+		n.Reconfigure(func(c *config.Config) { c.Join, c.InitialCluster = nil, strings.Join(members, ",") })
+	}
+	s.start(0, 1, 2)
+	dir, saved := s.Nodes[0].Dir(), filepath.Join(testcluster.Dir(t), "saved")
+	s.retry(func(context.Context) error {
+		if !s.core(0).Admission.OnRecord() {
+			return errors.New("not on record")
+		}
+		return nil
+	})
+	s.put(0)
+	if err := errors.Join(s.Nodes[0].Inside().Close(deadline.Context(t)), os.Rename(dir, saved)); err != nil {
+		t.Fatal(err)
+	}
+	s.Nodes[0].Abandon()
+	s.lose(1, 2)
+	s.start(0, 1, 2)
+	s.awaitVoters()
+	s.lose(0)
+	if err := os.Rename(saved, dir); err != nil {
+		t.Fatal(err)
+	}
+	s.Nodes[0].Reconfigure(func(c *config.Config) { c.Join, c.InitialCluster = mustURL(s.PeerURL(1)), "" })
+	if err := s.launch(0)(false); err == nil || !strings.Contains(err.Error(), "may be the only copy") || engine.HasRetired(vfs.Default, dir) {
+		t.Fatalf("error %v, moved aside: %t", err, engine.HasRetired(vfs.Default, dir))
 	}
 }
 
