@@ -5,6 +5,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admin"
+	"github.com/hawser-kv/hawser/proxy/admission"
 )
 
 // QuotaCharge reports whether a request is subject to the quota and to NOSPACE, and how many bytes
@@ -21,19 +22,23 @@ type Policy interface {
 	admin.Policy
 	// Admit returns router.ErrNoSpace if the puts of a request do not fit into their quotas.
 	// Otherwise the caller calls done, unless it is nil, and says whether the result is ambiguous.
-	Admit(ctx context.Context, req *mvcc.Request) (done func(ambiguous bool), err error)
+	// Before it waits, it calls reserve, and gives up on an error.
+	Admit(ctx context.Context, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error)
 }
 
 // enterQuotas admits a write to the quotas of its prefixes. It comes before admission, so that a
-// write that waits here holds nothing that other prefixes need. A caller without permission
-// neither spends a quota nor learns of it.
+// write that waits here takes no place in a window; only its memory counts. A caller without
+// permission neither spends a quota nor learns of it.
 func (s *kvServer) enterQuotas(ctx context.Context, c *caller, req *mvcc.Request) (done func(ambiguous bool), err error) {
 	if s.policy == nil || len(s.policy.Current().GetQuotas()) == 0 || !putsSomething(req) {
 		return nil, nil
 	}
 	for {
 		if err = s.guard.allow(c, req, false); err == nil {
-			return s.policy.Admit(ctx, req)
+			user := c.User
+			return s.policy.Admit(ctx, req, func() (func(), error) {
+				return s.gate.Reserve(admission.ForKeys(clientOf(ctx, user), req))
+			})
 		}
 		if !s.outdated(ctx, c) {
 			return nil, err

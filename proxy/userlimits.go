@@ -55,7 +55,9 @@ func (u userRates) unary(ctx context.Context, req any, info *grpc.UnaryServerInf
 	if rate == nil {
 		return handler(ctx, req)
 	}
-	if !rate.Admit(time.Now(), chargedSize(rate, req)) {
+	// A health check is a get. Its response is charged, because its key may hold anything.
+	r, isRange := req.(*pb.RangeRequest)
+	if probe := isRange && isHealthProbe(r); !probe && !rate.Admit(time.Now(), chargedSize(rate, req)) {
 		return nil, toGRPC(router.ErrTooManyRequests)
 	}
 	resp, err := handler(ctx, req)

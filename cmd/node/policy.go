@@ -92,13 +92,13 @@ func (p *policy) Cut(cut *placementpb.Cut) {
 }
 
 // Admit implements proxy.Policy.
-func (p *policy) Admit(ctx context.Context, req *mvcc.Request) (done func(ambiguous bool), err error) {
+func (p *policy) Admit(ctx context.Context, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error) {
 	ticket := p.Gate.Enter(req)
 	if ticket == nil {
 		return nil, nil
 	}
 	if !ticket.Admitted() {
-		if err := p.await(ctx, ticket); err != nil {
+		if err := p.await(ctx, ticket, reserve); err != nil {
 			ticket.Done(false)
 			return nil, err
 		}
@@ -106,8 +106,13 @@ func (p *policy) Admit(ctx context.Context, req *mvcc.Request) (done func(ambigu
 	return ticket.Done, nil
 }
 
-func (p *policy) await(ctx context.Context, ticket *prefixquota.Ticket) error {
-	err := runTask(ctx, func(t *background.Task) error { return ticket.Wait(t, p.front.cfg.Router.RequestTimeout) })
+func (p *policy) await(ctx context.Context, ticket *prefixquota.Ticket, reserve func() (func(), error)) error {
+	release, err := reserve()
+	if err != nil {
+		return err
+	}
+	defer release()
+	err = runTask(ctx, func(t *background.Task) error { return ticket.Wait(t, p.front.cfg.Router.RequestTimeout) })
 	switch {
 	case err == nil:
 		return nil

@@ -42,3 +42,20 @@ func addTo[K comparable](held map[K]int64, key K, bytes int64) {
 		delete(held, key)
 	}
 }
+
+// Reserve counts the memory of a request that waits for something else before it asks for admission.
+// It takes no place in a window. The caller calls release once. The error is ErrOverloaded.
+func (c *Controller) Reserve(r Request) (release func(), err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.memory.admits(&r) {
+		c.lanes[r.lane].stats.Rejected++
+		return nil, ErrOverloaded
+	}
+	c.memory.add(&r, r.bytes)
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.memory.add(&r, -r.bytes)
+	}, nil
+}

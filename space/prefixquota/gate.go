@@ -30,8 +30,8 @@ const (
 	reportInterval, reportShare = 15 * time.Second, 20
 	// The pause after a measurement for one account is as long as it took, within these bounds.
 	minPause, maxPause = time.Millisecond, 250 * time.Millisecond
-	// maxWaiting and maxWaitingBytes bound the queue of one account.
-	maxWaiting, maxWaitingBytes = 4096, 64 << 20
+	// maxWaiting bounds the queue of one account. The callers of Wait bound its memory.
+	maxWaiting = 4096
 	// ambiguousFor is how long a request with an ambiguous result is taken to be in flight.
 	ambiguousFor = 2 * time.Second
 )

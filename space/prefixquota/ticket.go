@@ -47,9 +47,9 @@ func (k *Ticket) take(d demand, w *waiter) bool {
 	a := k.table.accounts[k.charges[k.taken].quota]
 	a.mu.Lock()
 	ok := (!a.blocked || len(a.waiting) == 0) && a.take(d)
-	switch waiting := int64(len(a.waiting)); {
+	switch {
 	case ok || w == nil:
-	case waiting >= maxWaiting || waiting*d.charge.Bytes >= maxWaitingBytes:
+	case len(a.waiting) >= maxWaiting:
 		w.decide(ErrBusy)
 	default:
 		w.after = a.begun

@@ -21,6 +21,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/electionpb"
 	"github.com/hawser-kv/hawser/proto/lockpb"
+	"github.com/hawser-kv/hawser/space/budget"
 	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -128,6 +129,37 @@ func TestFullPrefixRejectsOnlyItsOwnPuts(t *testing.T) {
 	cluster.Each(func(n *testcluster.Node) { n.Kill() })
 }
 
+// Without a quorum nothing is measured. Each transaction adds little to its prefix, but is large.
+func TestPutsThatWaitForAMeasurementShareTheMemoryBudget(t *testing.T) {
+	t.Parallel()
+	const requests = 32
+	cluster := testcluster.StartCluster(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.MemoryLimitBytes = budget.MinLimit }})
+	defer cluster.Nodes[0].Kill()
+	c, o := cluster.Nodes[0].Client(), outcome{t: t}
+	for _, prefix := range []string{"/0/", "/1/"} {
+		o.of(adminOfClient(c).SetQuota(t.Context(), &adminpb.SetQuotaRequest{Prefix: []byte(prefix), Bytes: proto.Int64(1)})).is(nil)
+		o.of(c.Put(t.Context(), prefix, "v")).is(rpctypes.ErrNoSpace)
+	}
+	cluster.Nodes[1].Kill()
+	cluster.Nodes[2].Kill()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	large, results := clientv3.OpPut("/other", strings.Repeat("x", 1<<20)), make(chan error, requests)
+	for i := range requests {
+		go func() {
+			_, err := c.Txn(ctx).Then(clientv3.OpPut(fmt.Sprintf("/%d/", i%2), "v"), large).Commit()
+			results <- err
+		}()
+	}
+	testcluster.Wait(t, func() string { return "a rejected transaction" }, func() bool {
+		return len(results) > 0 && errors.Is(<-results, rpctypes.ErrTooManyRequests)
+	})
+	cancel()
+	testcluster.Wait(t, func() string { return "the release of their memory" }, func() bool {
+		return strings.Contains(exchangeHTTP(t, "http://"+cluster.Nodes[0].Inside().ClientAddr()+"/metrics", ""), "hawser_admission_held_bytes 0\n")
+	})
+}
+
 func TestUserLimits(t *testing.T) {
 	t.Parallel()
 	cluster := testcluster.StartCluster(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }})
@@ -205,6 +237,7 @@ func TestUserLimits(t *testing.T) {
 	o.of(alice.Put(ctx, "k", "v")).is(rpctypes.ErrTooManyRequests)
 	o.of(watch()).is(rpctypes.ErrTooManyRequests)
 	o.of(alice.KeepAliveOnce(ctx, lease.ID)).is(nil)
+	o.of(alice.Get(ctx, "health")).is(rpctypes.ErrPermissionDenied) // which etcdctl takes for good health
 	o.of(root.Get(ctx, "k")).is(nil)
 	limit(&adminpb.Limit{BytesPerSecond: proto.Int64(0), RequestsPerSecond: proto.Int64(1)})
 	o.of(alice.Get(ctx, "k1")).is(nil)
