@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -166,7 +167,10 @@ func (h *hook) reconcile(ctx context.Context) error {
 	if h.settings != nil {
 		steps = append(steps, func(ctx context.Context) error {
 			_, err := call(ctx, h.srv, h.srv.SetSettings, &adminpb.SetSettingsRequest{Settings: h.settings})
-			if exitCodeIs(err, exitUsage) {
+			switch {
+			case err != nil && strings.Contains(err.Error(), "--backup-allowed-urls"):
+				h.disconnect() // the rolling update brings the new flag
+			case exitCodeIs(err, exitUsage):
 				return rejectedError{err}
 			}
 			return err

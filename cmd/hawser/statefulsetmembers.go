@@ -47,6 +47,8 @@ func (m podMember) voter() bool   { return m.Role == "voter" }
 
 // podMembers is a cluster with a quorum, as it relates to a StatefulSet.
 type podMembers struct {
+	// absent is how many staying pods have no member.
+	absent int
 	status clusterStatusJSON
 	// staying and surplus are sorted by ordinal. Name is that of the pod.
 	staying, surplus []podMember
@@ -80,6 +82,7 @@ func (s statefulSet) read(ctx context.Context, srv *admin) (podMembers, error) {
 			p.surplus = append(p.surplus, m)
 		}
 	}
+	p.absent = s.replicas - len(p.staying)
 	for _, members := range [][]podMember{p.staying, p.surplus} {
 		slices.SortFunc(members, func(a, b podMember) int { return cmp.Compare(a.ordinal, b.ordinal) })
 	}
@@ -98,8 +101,14 @@ func (p podMembers) checkRollingUpdate() error {
 
 // checkRemoval fails if working members would be removed in favour of one that does not work.
 func (p podMembers) checkRemoval() error {
+	if !slices.ContainsFunc(p.surplus, func(m podMember) bool { return m.voter() && m.Alive }) {
+		return nil
+	}
+	if p.absent > 0 {
+		return pending("a pod that stays has not joined, so no member is removed")
+	}
 	for _, m := range p.staying {
-		if (!m.working() || !m.voter()) && slices.ContainsFunc(p.surplus, func(m podMember) bool { return m.voter() && m.Alive }) {
+		if !m.working() || !m.voter() {
 			return pending(m.Name + " is down or catching up, so no member is removed")
 		}
 	}

@@ -47,9 +47,9 @@ labels:
 {{ include "hawser.scheme" $ }}://{{ include "hawser.name" $ }}-{{ last . }}.{{ include "hawser.podDomain" $ }}:2380
 {{- end }}
 
-{{/* The peer URLs of the first three pods, or of as many as there are. */}}
+{{/* The peer URLs of all pods. A cluster is founded only if each of them says that it has no data. */}}
 {{- define "hawser.joinURLs" -}}
-{{- range until (min 3 .Values.replicaCount | int) }}{{ if . }},{{ end }}{{ include "hawser.peerURL" (list $ .) }}{{ end -}}
+{{- range until (int .Values.replicaCount) }}{{ if . }},{{ end }}{{ include "hawser.peerURL" (list $ .) }}{{ end -}}
 {{- end }}
 
 {{- define "hawser.serviceAccount" -}}
