@@ -149,7 +149,9 @@ func TestDeadlinesLeaveNothingBehind(t *testing.T) {
 			ctx, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
 			defer cancel()
 			// The server knows the deadline, too, and may be the first to say so.
-			if err := f(ctx); status.Code(err) != codes.DeadlineExceeded && !errors.Is(rpctypes.Error(err), rpctypes.ErrTimeout) {
+			err := f(ctx)
+			rejected := status.Convert(err).Message() == rpctypes.ErrTooManyRequests.Error() // by admission, which foresees it
+			if status.Code(err) != codes.DeadlineExceeded && !errors.Is(rpctypes.Error(err), rpctypes.ErrTimeout) && !rejected {
 				t.Errorf("%s: %v", what, err)
 			}
 		})
