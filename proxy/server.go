@@ -178,6 +178,7 @@ func (s *Server) register() (*etcdServices, error) {
 	lease := &leaseServer{limiter: c.Limiter, gate: admit, fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}
 	s.admin = s.newAdmin()
 	adminpb.RegisterAdminServer(s.grpc, s.admin)
+	adminpb.RegisterQuotasServer(s.grpc, s.admin)
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(s.grpc, s.health)
 

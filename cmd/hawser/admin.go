@@ -79,6 +79,7 @@ func (c *connection) credentials(endpoint string) (credentials.TransportCredenti
 // admin is the admin service of one server that has answered.
 type admin struct {
 	adminpb.AdminClient
+	adminpb.QuotasClient
 	conn     *grpc.ClientConn
 	endpoint string
 	timeout  time.Duration
@@ -117,7 +118,7 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		if err != nil {
 			return nil, failf(exitUsage, "--endpoints: %s: %w", endpoint, err)
 		}
-		a := &admin{AdminClient: adminpb.NewAdminClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout}
+		a := &admin{AdminClient: adminpb.NewAdminClient(conn), QuotasClient: adminpb.NewQuotasClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout}
 		probe, cancel := context.WithTimeout(ctx, c.dialTimeout)
 		if err = who.renew(probe, conn, ""); err == nil {
 			var info *adminpb.ServerInfoResponse

@@ -1474,7 +1474,7 @@ var File_proto_adminpb_admin_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/adminpb/admin.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/backup.proto\x1a\x19proto/adminpb/check.proto\x1a\x1bproto/adminpb/cluster.proto\x1a\x1fproto/adminpb/diagnostics.proto\x1a\x19proto/adminpb/quota.proto\x1a\x19proto/adminpb/stats.proto\x1a\x19proto/rangepb/range.proto\"\x13\n" +
+	"\x19proto/adminpb/admin.proto\x12\x0ehawser.adminpb\x1a\x1aproto/adminpb/backup.proto\x1a\x19proto/adminpb/check.proto\x1a\x1bproto/adminpb/cluster.proto\x1a\x1fproto/adminpb/diagnostics.proto\x1a\x19proto/adminpb/stats.proto\x1a\x19proto/rangepb/range.proto\"\x13\n" +
 	"\x11ListRangesRequest\"\xe2\x01\n" +
 	"\x12ListRangesResponse\x121\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x19.hawser.adminpb.RangeInfoR\x06ranges\x12\x1a\n" +
@@ -1581,7 +1581,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"cluster_id\x18\x02 \x01(\x04R\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x16\n" +
 	"\x06ranges\x18\x04 \x01(\x04R\x06ranges\x12'\n" +
-	"\x0floaded_replicas\x18\x05 \x01(\x04R\x0eloadedReplicas2\xc1\x13\n" +
+	"\x0floaded_replicas\x18\x05 \x01(\x04R\x0eloadedReplicas2\xf9\x10\n" +
 	"\x05Admin\x12S\n" +
 	"\n" +
 	"ListRanges\x12!.hawser.adminpb.ListRangesRequest\x1a\".hawser.adminpb.ListRangesResponse\x12\\\n" +
@@ -1610,12 +1610,6 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\x03Top\x12\x1a.hawser.adminpb.TopRequest\x1a\x1b.hawser.adminpb.TopResponse\x12J\n" +
 	"\aHeatMap\x12\x1e.hawser.adminpb.HeatMapRequest\x1a\x1f.hawser.adminpb.HeatMapResponse\x12M\n" +
 	"\bRangeMap\x12\x1f.hawser.adminpb.RangeMapRequest\x1a .hawser.adminpb.RangeMapResponse\x12M\n" +
-	"\bSetQuota\x12\x1f.hawser.adminpb.SetQuotaRequest\x1a .hawser.adminpb.SetQuotaResponse\x12M\n" +
-	"\bSetLimit\x12\x1f.hawser.adminpb.SetLimitRequest\x1a .hawser.adminpb.SetLimitResponse\x12S\n" +
-	"\n" +
-	"ListQuotas\x12!.hawser.adminpb.ListQuotasRequest\x1a\".hawser.adminpb.ListQuotasResponse\x12S\n" +
-	"\n" +
-	"ListLimits\x12!.hawser.adminpb.ListLimitsRequest\x1a\".hawser.adminpb.ListLimitsResponse\x12M\n" +
 	"\bDiagnose\x12\x1f.hawser.adminpb.DiagnoseRequest\x1a .hawser.adminpb.DiagnoseResponse\x12S\n" +
 	"\n" +
 	"ServerInfo\x12!.hawser.adminpb.ServerInfoRequest\x1a\".hawser.adminpb.ServerInfoResponseB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
@@ -1677,28 +1671,20 @@ var file_proto_adminpb_admin_proto_goTypes = []any{
 	(*TopRequest)(nil),              // 40: hawser.adminpb.TopRequest
 	(*HeatMapRequest)(nil),          // 41: hawser.adminpb.HeatMapRequest
 	(*RangeMapRequest)(nil),         // 42: hawser.adminpb.RangeMapRequest
-	(*SetQuotaRequest)(nil),         // 43: hawser.adminpb.SetQuotaRequest
-	(*SetLimitRequest)(nil),         // 44: hawser.adminpb.SetLimitRequest
-	(*ListQuotasRequest)(nil),       // 45: hawser.adminpb.ListQuotasRequest
-	(*ListLimitsRequest)(nil),       // 46: hawser.adminpb.ListLimitsRequest
-	(*DiagnoseRequest)(nil),         // 47: hawser.adminpb.DiagnoseRequest
-	(*BackupResponse)(nil),          // 48: hawser.adminpb.BackupResponse
-	(*ClusterStatusResponse)(nil),   // 49: hawser.adminpb.ClusterStatusResponse
-	(*SettingsResponse)(nil),        // 50: hawser.adminpb.SettingsResponse
-	(*JobProgress)(nil),             // 51: hawser.adminpb.JobProgress
-	(*PlanRebalanceResponse)(nil),   // 52: hawser.adminpb.PlanRebalanceResponse
-	(*UndrainNodeResponse)(nil),     // 53: hawser.adminpb.UndrainNodeResponse
-	(*CancelJobResponse)(nil),       // 54: hawser.adminpb.CancelJobResponse
-	(*CheckRangesResponse)(nil),     // 55: hawser.adminpb.CheckRangesResponse
-	(*UsageResponse)(nil),           // 56: hawser.adminpb.UsageResponse
-	(*TopResponse)(nil),             // 57: hawser.adminpb.TopResponse
-	(*HeatMapResponse)(nil),         // 58: hawser.adminpb.HeatMapResponse
-	(*RangeMapResponse)(nil),        // 59: hawser.adminpb.RangeMapResponse
-	(*SetQuotaResponse)(nil),        // 60: hawser.adminpb.SetQuotaResponse
-	(*SetLimitResponse)(nil),        // 61: hawser.adminpb.SetLimitResponse
-	(*ListQuotasResponse)(nil),      // 62: hawser.adminpb.ListQuotasResponse
-	(*ListLimitsResponse)(nil),      // 63: hawser.adminpb.ListLimitsResponse
-	(*DiagnoseResponse)(nil),        // 64: hawser.adminpb.DiagnoseResponse
+	(*DiagnoseRequest)(nil),         // 43: hawser.adminpb.DiagnoseRequest
+	(*BackupResponse)(nil),          // 44: hawser.adminpb.BackupResponse
+	(*ClusterStatusResponse)(nil),   // 45: hawser.adminpb.ClusterStatusResponse
+	(*SettingsResponse)(nil),        // 46: hawser.adminpb.SettingsResponse
+	(*JobProgress)(nil),             // 47: hawser.adminpb.JobProgress
+	(*PlanRebalanceResponse)(nil),   // 48: hawser.adminpb.PlanRebalanceResponse
+	(*UndrainNodeResponse)(nil),     // 49: hawser.adminpb.UndrainNodeResponse
+	(*CancelJobResponse)(nil),       // 50: hawser.adminpb.CancelJobResponse
+	(*CheckRangesResponse)(nil),     // 51: hawser.adminpb.CheckRangesResponse
+	(*UsageResponse)(nil),           // 52: hawser.adminpb.UsageResponse
+	(*TopResponse)(nil),             // 53: hawser.adminpb.TopResponse
+	(*HeatMapResponse)(nil),         // 54: hawser.adminpb.HeatMapResponse
+	(*RangeMapResponse)(nil),        // 55: hawser.adminpb.RangeMapResponse
+	(*DiagnoseResponse)(nil),        // 56: hawser.adminpb.DiagnoseResponse
 }
 var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	2,  // 0: hawser.adminpb.ListRangesResponse.ranges:type_name -> hawser.adminpb.RangeInfo
@@ -1737,44 +1723,36 @@ var file_proto_adminpb_admin_proto_depIdxs = []int32{
 	40, // 33: hawser.adminpb.Admin.Top:input_type -> hawser.adminpb.TopRequest
 	41, // 34: hawser.adminpb.Admin.HeatMap:input_type -> hawser.adminpb.HeatMapRequest
 	42, // 35: hawser.adminpb.Admin.RangeMap:input_type -> hawser.adminpb.RangeMapRequest
-	43, // 36: hawser.adminpb.Admin.SetQuota:input_type -> hawser.adminpb.SetQuotaRequest
-	44, // 37: hawser.adminpb.Admin.SetLimit:input_type -> hawser.adminpb.SetLimitRequest
-	45, // 38: hawser.adminpb.Admin.ListQuotas:input_type -> hawser.adminpb.ListQuotasRequest
-	46, // 39: hawser.adminpb.Admin.ListLimits:input_type -> hawser.adminpb.ListLimitsRequest
-	47, // 40: hawser.adminpb.Admin.Diagnose:input_type -> hawser.adminpb.DiagnoseRequest
-	21, // 41: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
-	1,  // 42: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
-	4,  // 43: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
-	7,  // 44: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
-	9,  // 45: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
-	11, // 46: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
-	14, // 47: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
-	17, // 48: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
-	19, // 49: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
-	48, // 50: hawser.adminpb.Admin.Backup:output_type -> hawser.adminpb.BackupResponse
-	49, // 51: hawser.adminpb.Admin.ClusterStatus:output_type -> hawser.adminpb.ClusterStatusResponse
-	50, // 52: hawser.adminpb.Admin.GetSettings:output_type -> hawser.adminpb.SettingsResponse
-	50, // 53: hawser.adminpb.Admin.SetSettings:output_type -> hawser.adminpb.SettingsResponse
-	51, // 54: hawser.adminpb.Admin.MoveRange:output_type -> hawser.adminpb.JobProgress
-	51, // 55: hawser.adminpb.Admin.MergeRange:output_type -> hawser.adminpb.JobProgress
-	51, // 56: hawser.adminpb.Admin.DrainNode:output_type -> hawser.adminpb.JobProgress
-	51, // 57: hawser.adminpb.Admin.Rebalance:output_type -> hawser.adminpb.JobProgress
-	52, // 58: hawser.adminpb.Admin.PlanRebalance:output_type -> hawser.adminpb.PlanRebalanceResponse
-	53, // 59: hawser.adminpb.Admin.UndrainNode:output_type -> hawser.adminpb.UndrainNodeResponse
-	54, // 60: hawser.adminpb.Admin.CancelJob:output_type -> hawser.adminpb.CancelJobResponse
-	55, // 61: hawser.adminpb.Admin.CheckRanges:output_type -> hawser.adminpb.CheckRangesResponse
-	56, // 62: hawser.adminpb.Admin.Usage:output_type -> hawser.adminpb.UsageResponse
-	57, // 63: hawser.adminpb.Admin.Top:output_type -> hawser.adminpb.TopResponse
-	58, // 64: hawser.adminpb.Admin.HeatMap:output_type -> hawser.adminpb.HeatMapResponse
-	59, // 65: hawser.adminpb.Admin.RangeMap:output_type -> hawser.adminpb.RangeMapResponse
-	60, // 66: hawser.adminpb.Admin.SetQuota:output_type -> hawser.adminpb.SetQuotaResponse
-	61, // 67: hawser.adminpb.Admin.SetLimit:output_type -> hawser.adminpb.SetLimitResponse
-	62, // 68: hawser.adminpb.Admin.ListQuotas:output_type -> hawser.adminpb.ListQuotasResponse
-	63, // 69: hawser.adminpb.Admin.ListLimits:output_type -> hawser.adminpb.ListLimitsResponse
-	64, // 70: hawser.adminpb.Admin.Diagnose:output_type -> hawser.adminpb.DiagnoseResponse
-	22, // 71: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
-	42, // [42:72] is the sub-list for method output_type
-	12, // [12:42] is the sub-list for method input_type
+	43, // 36: hawser.adminpb.Admin.Diagnose:input_type -> hawser.adminpb.DiagnoseRequest
+	21, // 37: hawser.adminpb.Admin.ServerInfo:input_type -> hawser.adminpb.ServerInfoRequest
+	1,  // 38: hawser.adminpb.Admin.ListRanges:output_type -> hawser.adminpb.ListRangesResponse
+	4,  // 39: hawser.adminpb.Admin.DescribeRange:output_type -> hawser.adminpb.DescribeRangeResponse
+	7,  // 40: hawser.adminpb.Admin.SplitRange:output_type -> hawser.adminpb.SplitRangeResponse
+	9,  // 41: hawser.adminpb.Admin.TransferLeader:output_type -> hawser.adminpb.TransferLeaderResponse
+	11, // 42: hawser.adminpb.Admin.ListNodes:output_type -> hawser.adminpb.ListNodesResponse
+	14, // 43: hawser.adminpb.Admin.UpgradeStatus:output_type -> hawser.adminpb.UpgradeStatusResponse
+	17, // 44: hawser.adminpb.Admin.FinishUpgrade:output_type -> hawser.adminpb.FinishUpgradeResponse
+	19, // 45: hawser.adminpb.Admin.ListJobs:output_type -> hawser.adminpb.ListJobsResponse
+	44, // 46: hawser.adminpb.Admin.Backup:output_type -> hawser.adminpb.BackupResponse
+	45, // 47: hawser.adminpb.Admin.ClusterStatus:output_type -> hawser.adminpb.ClusterStatusResponse
+	46, // 48: hawser.adminpb.Admin.GetSettings:output_type -> hawser.adminpb.SettingsResponse
+	46, // 49: hawser.adminpb.Admin.SetSettings:output_type -> hawser.adminpb.SettingsResponse
+	47, // 50: hawser.adminpb.Admin.MoveRange:output_type -> hawser.adminpb.JobProgress
+	47, // 51: hawser.adminpb.Admin.MergeRange:output_type -> hawser.adminpb.JobProgress
+	47, // 52: hawser.adminpb.Admin.DrainNode:output_type -> hawser.adminpb.JobProgress
+	47, // 53: hawser.adminpb.Admin.Rebalance:output_type -> hawser.adminpb.JobProgress
+	48, // 54: hawser.adminpb.Admin.PlanRebalance:output_type -> hawser.adminpb.PlanRebalanceResponse
+	49, // 55: hawser.adminpb.Admin.UndrainNode:output_type -> hawser.adminpb.UndrainNodeResponse
+	50, // 56: hawser.adminpb.Admin.CancelJob:output_type -> hawser.adminpb.CancelJobResponse
+	51, // 57: hawser.adminpb.Admin.CheckRanges:output_type -> hawser.adminpb.CheckRangesResponse
+	52, // 58: hawser.adminpb.Admin.Usage:output_type -> hawser.adminpb.UsageResponse
+	53, // 59: hawser.adminpb.Admin.Top:output_type -> hawser.adminpb.TopResponse
+	54, // 60: hawser.adminpb.Admin.HeatMap:output_type -> hawser.adminpb.HeatMapResponse
+	55, // 61: hawser.adminpb.Admin.RangeMap:output_type -> hawser.adminpb.RangeMapResponse
+	56, // 62: hawser.adminpb.Admin.Diagnose:output_type -> hawser.adminpb.DiagnoseResponse
+	22, // 63: hawser.adminpb.Admin.ServerInfo:output_type -> hawser.adminpb.ServerInfoResponse
+	38, // [38:64] is the sub-list for method output_type
+	12, // [12:38] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -1789,7 +1767,6 @@ func file_proto_adminpb_admin_proto_init() {
 	file_proto_adminpb_check_proto_init()
 	file_proto_adminpb_cluster_proto_init()
 	file_proto_adminpb_diagnostics_proto_init()
-	file_proto_adminpb_quota_proto_init()
 	file_proto_adminpb_stats_proto_init()
 	file_proto_adminpb_admin_proto_msgTypes[6].OneofWrappers = []any{
 		(*SplitRangeRequest_Key)(nil),

@@ -46,10 +46,6 @@ const (
 	Admin_Top_FullMethodName            = "/hawser.adminpb.Admin/Top"
 	Admin_HeatMap_FullMethodName        = "/hawser.adminpb.Admin/HeatMap"
 	Admin_RangeMap_FullMethodName       = "/hawser.adminpb.Admin/RangeMap"
-	Admin_SetQuota_FullMethodName       = "/hawser.adminpb.Admin/SetQuota"
-	Admin_SetLimit_FullMethodName       = "/hawser.adminpb.Admin/SetLimit"
-	Admin_ListQuotas_FullMethodName     = "/hawser.adminpb.Admin/ListQuotas"
-	Admin_ListLimits_FullMethodName     = "/hawser.adminpb.Admin/ListLimits"
 	Admin_Diagnose_FullMethodName       = "/hawser.adminpb.Admin/Diagnose"
 	Admin_ServerInfo_FullMethodName     = "/hawser.adminpb.Admin/ServerInfo"
 )
@@ -124,13 +120,6 @@ type AdminClient interface {
 	HeatMap(ctx context.Context, in *HeatMapRequest, opts ...grpc.CallOption) (*HeatMapResponse, error)
 	// RangeMap summarizes which nodes hold which ranges. It needs no quorum.
 	RangeMap(ctx context.Context, in *RangeMapRequest, opts ...grpc.CallOption) (*RangeMapResponse, error)
-	// SetQuota and SetLimit need cluster version 3. InvalidArgument: a value is out of bounds, or the
-	// prefix overlaps another quota. NotFound: no such user, or nothing to remove.
-	SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*SetQuotaResponse, error)
-	SetLimit(ctx context.Context, in *SetLimitRequest, opts ...grpc.CallOption) (*SetLimitResponse, error)
-	// ListQuotas and ListLimits need no quorum.
-	ListQuotas(ctx context.Context, in *ListQuotasRequest, opts ...grpc.CallOption) (*ListQuotasResponse, error)
-	ListLimits(ctx context.Context, in *ListLimitsRequest, opts ...grpc.CallOption) (*ListLimitsResponse, error)
 	// Diagnose returns the flags, metrics and profiles of one server. It needs no quorum. NotFound:
 	// no such member. Unavailable: it does not answer. Unimplemented: it runs an earlier release.
 	Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error)
@@ -404,46 +393,6 @@ func (c *adminClient) RangeMap(ctx context.Context, in *RangeMapRequest, opts ..
 	return out, nil
 }
 
-func (c *adminClient) SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*SetQuotaResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(SetQuotaResponse)
-	err := c.cc.Invoke(ctx, Admin_SetQuota_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *adminClient) SetLimit(ctx context.Context, in *SetLimitRequest, opts ...grpc.CallOption) (*SetLimitResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(SetLimitResponse)
-	err := c.cc.Invoke(ctx, Admin_SetLimit_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *adminClient) ListQuotas(ctx context.Context, in *ListQuotasRequest, opts ...grpc.CallOption) (*ListQuotasResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(ListQuotasResponse)
-	err := c.cc.Invoke(ctx, Admin_ListQuotas_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *adminClient) ListLimits(ctx context.Context, in *ListLimitsRequest, opts ...grpc.CallOption) (*ListLimitsResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(ListLimitsResponse)
-	err := c.cc.Invoke(ctx, Admin_ListLimits_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *adminClient) Diagnose(ctx context.Context, in *DiagnoseRequest, opts ...grpc.CallOption) (*DiagnoseResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DiagnoseResponse)
@@ -534,13 +483,6 @@ type AdminServer interface {
 	HeatMap(context.Context, *HeatMapRequest) (*HeatMapResponse, error)
 	// RangeMap summarizes which nodes hold which ranges. It needs no quorum.
 	RangeMap(context.Context, *RangeMapRequest) (*RangeMapResponse, error)
-	// SetQuota and SetLimit need cluster version 3. InvalidArgument: a value is out of bounds, or the
-	// prefix overlaps another quota. NotFound: no such user, or nothing to remove.
-	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
-	SetLimit(context.Context, *SetLimitRequest) (*SetLimitResponse, error)
-	// ListQuotas and ListLimits need no quorum.
-	ListQuotas(context.Context, *ListQuotasRequest) (*ListQuotasResponse, error)
-	ListLimits(context.Context, *ListLimitsRequest) (*ListLimitsResponse, error)
 	// Diagnose returns the flags, metrics and profiles of one server. It needs no quorum. NotFound:
 	// no such member. Unavailable: it does not answer. Unimplemented: it runs an earlier release.
 	Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error)
@@ -627,18 +569,6 @@ func (UnimplementedAdminServer) HeatMap(context.Context, *HeatMapRequest) (*Heat
 }
 func (UnimplementedAdminServer) RangeMap(context.Context, *RangeMapRequest) (*RangeMapResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RangeMap not implemented")
-}
-func (UnimplementedAdminServer) SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method SetQuota not implemented")
-}
-func (UnimplementedAdminServer) SetLimit(context.Context, *SetLimitRequest) (*SetLimitResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method SetLimit not implemented")
-}
-func (UnimplementedAdminServer) ListQuotas(context.Context, *ListQuotasRequest) (*ListQuotasResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method ListQuotas not implemented")
-}
-func (UnimplementedAdminServer) ListLimits(context.Context, *ListLimitsRequest) (*ListLimitsResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method ListLimits not implemented")
 }
 func (UnimplementedAdminServer) Diagnose(context.Context, *DiagnoseRequest) (*DiagnoseResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Diagnose not implemented")
@@ -1085,78 +1015,6 @@ func _Admin_RangeMap_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Admin_SetQuota_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(SetQuotaRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(AdminServer).SetQuota(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Admin_SetQuota_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(AdminServer).SetQuota(ctx, req.(*SetQuotaRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Admin_SetLimit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(SetLimitRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(AdminServer).SetLimit(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Admin_SetLimit_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(AdminServer).SetLimit(ctx, req.(*SetLimitRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Admin_ListQuotas_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(ListQuotasRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(AdminServer).ListQuotas(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Admin_ListQuotas_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(AdminServer).ListQuotas(ctx, req.(*ListQuotasRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Admin_ListLimits_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(ListLimitsRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(AdminServer).ListLimits(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Admin_ListLimits_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(AdminServer).ListLimits(ctx, req.(*ListLimitsRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 func _Admin_Diagnose_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DiagnoseRequest)
 	if err := dec(in); err != nil {
@@ -1287,22 +1145,6 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RangeMap",
 			Handler:    _Admin_RangeMap_Handler,
-		},
-		{
-			MethodName: "SetQuota",
-			Handler:    _Admin_SetQuota_Handler,
-		},
-		{
-			MethodName: "SetLimit",
-			Handler:    _Admin_SetLimit_Handler,
-		},
-		{
-			MethodName: "ListQuotas",
-			Handler:    _Admin_ListQuotas_Handler,
-		},
-		{
-			MethodName: "ListLimits",
-			Handler:    _Admin_ListLimits_Handler,
 		},
 		{
 			MethodName: "Diagnose",

@@ -575,7 +575,14 @@ const file_proto_adminpb_quota_proto_rawDesc = "" +
 	"\x10SetLimitResponse\"\x13\n" +
 	"\x11ListLimitsRequest\"C\n" +
 	"\x12ListLimitsResponse\x12-\n" +
-	"\x06limits\x18\x01 \x03(\v2\x15.hawser.adminpb.LimitR\x06limitsB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
+	"\x06limits\x18\x01 \x03(\v2\x15.hawser.adminpb.LimitR\x06limits2\xd0\x02\n" +
+	"\x06Quotas\x12M\n" +
+	"\bSetQuota\x12\x1f.hawser.adminpb.SetQuotaRequest\x1a .hawser.adminpb.SetQuotaResponse\x12M\n" +
+	"\bSetLimit\x12\x1f.hawser.adminpb.SetLimitRequest\x1a .hawser.adminpb.SetLimitResponse\x12S\n" +
+	"\n" +
+	"ListQuotas\x12!.hawser.adminpb.ListQuotasRequest\x1a\".hawser.adminpb.ListQuotasResponse\x12S\n" +
+	"\n" +
+	"ListLimits\x12!.hawser.adminpb.ListLimitsRequest\x1a\".hawser.adminpb.ListLimitsResponseB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
 
 var (
 	file_proto_adminpb_quota_proto_rawDescOnce sync.Once
@@ -606,8 +613,16 @@ var file_proto_adminpb_quota_proto_depIdxs = []int32{
 	0, // 0: hawser.adminpb.ListQuotasResponse.quotas:type_name -> hawser.adminpb.Quota
 	5, // 1: hawser.adminpb.SetLimitRequest.limit:type_name -> hawser.adminpb.Limit
 	5, // 2: hawser.adminpb.ListLimitsResponse.limits:type_name -> hawser.adminpb.Limit
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
+	1, // 3: hawser.adminpb.Quotas.SetQuota:input_type -> hawser.adminpb.SetQuotaRequest
+	6, // 4: hawser.adminpb.Quotas.SetLimit:input_type -> hawser.adminpb.SetLimitRequest
+	3, // 5: hawser.adminpb.Quotas.ListQuotas:input_type -> hawser.adminpb.ListQuotasRequest
+	8, // 6: hawser.adminpb.Quotas.ListLimits:input_type -> hawser.adminpb.ListLimitsRequest
+	2, // 7: hawser.adminpb.Quotas.SetQuota:output_type -> hawser.adminpb.SetQuotaResponse
+	7, // 8: hawser.adminpb.Quotas.SetLimit:output_type -> hawser.adminpb.SetLimitResponse
+	4, // 9: hawser.adminpb.Quotas.ListQuotas:output_type -> hawser.adminpb.ListQuotasResponse
+	9, // 10: hawser.adminpb.Quotas.ListLimits:output_type -> hawser.adminpb.ListLimitsResponse
+	7, // [7:11] is the sub-list for method output_type
+	3, // [3:7] is the sub-list for method input_type
 	3, // [3:3] is the sub-list for extension type_name
 	3, // [3:3] is the sub-list for extension extendee
 	0, // [0:3] is the sub-list for field type_name
@@ -628,7 +643,7 @@ func file_proto_adminpb_quota_proto_init() {
 			NumEnums:      0,
 			NumMessages:   10,
 			NumExtensions: 0,
-			NumServices:   0,
+			NumServices:   1,
 		},
 		GoTypes:           file_proto_adminpb_quota_proto_goTypes,
 		DependencyIndexes: file_proto_adminpb_quota_proto_depIdxs,

@@ -26,6 +26,7 @@ var errNoPolicy = status.Error(codes.Unimplemented, "hawser: this server has no 
 
 // policyService changes and lists quotas and limits.
 type policyService struct {
+	adminpb.UnsafeQuotasServer
 	planner *plannerService
 	policy  Policy
 }

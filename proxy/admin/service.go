@@ -39,7 +39,7 @@ func New(cfg Config) *Service {
 		upgradeService: &upgradeService{c},
 		checkService:   &checkService{c},
 		inspectService: &inspectService{cfg.Access, cfg.Inspector, cfg.Policy},
-		policyService:  &policyService{&plannerService{c}, cfg.Policy},
+		policyService:  &policyService{planner: &plannerService{c}, policy: cfg.Policy},
 		backupService:  &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining},
 	}
 }

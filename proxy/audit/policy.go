@@ -62,8 +62,8 @@ var classes = map[string]class{
 	adminpb.Admin_Top_FullMethodName:           read,
 	adminpb.Admin_HeatMap_FullMethodName:       read,
 	adminpb.Admin_RangeMap_FullMethodName:      read,
-	adminpb.Admin_ListQuotas_FullMethodName:    read,
-	adminpb.Admin_ListLimits_FullMethodName:    read,
+	adminpb.Quotas_ListQuotas_FullMethodName:   read,
+	adminpb.Quotas_ListLimits_FullMethodName:   read,
 	adminpb.Admin_ServerInfo_FullMethodName:    read,
 	ConsoleOverview:                            read,
 }

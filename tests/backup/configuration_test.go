@@ -28,14 +28,14 @@ func TestConfigurationSurvivesRestoreRecoveryAndForce(t *testing.T) {
 	must(source.Client().UserAdd(ctx, "alice", "alice"))(t)
 	create(t, dir, source, online.First)
 	// Nothing but the configuration changes before the increment.
-	must(adminAt(source).SetQuota(ctx, &adminpb.SetQuotaRequest{Prefix: []byte("/a/"), Keys: proto.Int64(1)}))(t)
-	must(adminAt(source).SetLimit(ctx, &adminpb.SetLimitRequest{Limit: &adminpb.Limit{User: "alice", Leases: proto.Int64(7)}}))(t)
+	must(adminpb.NewQuotasClient(source.Client().ActiveConnection()).SetQuota(ctx, &adminpb.SetQuotaRequest{Prefix: []byte("/a/"), Keys: proto.Int64(1)}))(t)
+	must(adminpb.NewQuotasClient(source.Client().ActiveConnection()).SetLimit(ctx, &adminpb.SetLimitRequest{Limit: &adminpb.Limit{User: "alice", Leases: proto.Int64(7)}}))(t)
 	must(adminAt(source).SetSettings(ctx, &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{RangeMaxBytes: proto.Uint64(77 << 20)}}))(t)
 	create(t, dir, source, "")
 
 	wantKept := func(after string, n *testcluster.Node) {
 		t.Helper()
-		limits := must(adminAt(n).ListLimits(ctx, &adminpb.ListLimitsRequest{}))(t).Limits
+		limits := must(adminpb.NewQuotasClient(n.Client().ActiveConnection()).ListLimits(ctx, &adminpb.ListLimitsRequest{}))(t).Limits
 		settings := must(adminAt(n).GetSettings(ctx, &adminpb.GetSettingsRequest{}))(t).Settings
 		_, err := n.Client().Put(ctx, "/a/2", "v")
 		if len(limits) != 1 || limits[0].GetLeases() != 7 || settings.GetRangeMaxBytes() != 77<<20 || !errors.Is(err, rpctypes.ErrNoSpace) {

@@ -55,7 +55,7 @@ func TestKubernetesWithAFullPrefix(t *testing.T) {
 		endpoints = append(endpoints, address(n))
 	}
 	ctx, store := t.Context(), nodes[0].Client()
-	admin := adminpb.NewAdminClient(store.ActiveConnection())
+	admin := adminpb.NewQuotasClient(store.ActiveConnection())
 	full, other := newAPIServer(t, binary), newAPIServer(t, binary)
 	full.flags = []string{"--etcd-prefix", "/full", "--etcd-compaction-interval", "2s"}
 	other.flags = []string{"--etcd-prefix", "/other", "--etcd-compaction-interval", "0"}

@@ -90,7 +90,7 @@ func TestEveryNamedMetricExists(t *testing.T) {
 	c := cluster.Nodes[0].Client()
 	put, err := c.Put(t.Context(), "key", "value")
 	must(t)(nil, err)
-	must(t)(adminpb.NewAdminClient(c.ActiveConnection()).SetQuota(t.Context(), &adminpb.SetQuotaRequest{Prefix: []byte("key"), Keys: proto.Int64(10)}))
+	must(t)(adminpb.NewQuotasClient(c.ActiveConnection()).SetQuota(t.Context(), &adminpb.SetQuotaRequest{Prefix: []byte("key"), Keys: proto.Int64(10)}))
 	must(t)(adminpb.NewAdminClient(c.ActiveConnection()).SetSettings(t.Context(), &adminpb.SetSettingsRequest{Settings: &adminpb.ClusterSettings{BackupUrl: &backups}}))
 	// An alarm has no series until it is raised.
 	must(t)(pb.NewMaintenanceClient(c.ActiveConnection()).Alarm(t.Context(),

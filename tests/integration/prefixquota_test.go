@@ -42,8 +42,8 @@ func (o outcome) is(want error) {
 	}
 }
 
-func adminOfClient(c *clientv3.Client) adminpb.AdminClient {
-	return adminpb.NewAdminClient(c.ActiveConnection())
+func quotasOf(c *clientv3.Client) adminpb.QuotasClient {
+	return adminpb.NewQuotasClient(c.ActiveConnection())
 }
 
 // exchangeHTTP posts a body, or without one gets the page.
@@ -69,7 +69,7 @@ func TestFullPrefixRejectsOnlyItsOwnPuts(t *testing.T) {
 	cluster := testcluster.StartCluster(t, 3, testcluster.Options{Splits: []string{"/a/5"}, Configure: func(c *config.Config) { c.Replicas = 1 }})
 	proxy := testcluster.StartProxy(t, testcluster.Options{}, cluster.PeerURL(0))
 	ctx, c, o := t.Context(), proxy.Client(), outcome{t: t}
-	admin := adminOfClient(c)
+	admin := quotasOf(c)
 	o.of(c.Put(ctx, "/a/0", "old")).is(nil)
 	o.of(admin.SetQuota(ctx, &adminpb.SetQuotaRequest{Prefix: []byte("/a/"), Keys: proto.Int64(10)})).is(nil)
 	o.of(admin.SetQuota(ctx, &adminpb.SetQuotaRequest{Prefix: []byte("/b\xff\n"), Bytes: proto.Int64(16 << 10)})).is(nil)
@@ -103,7 +103,7 @@ func TestFullPrefixRejectsOnlyItsOwnPuts(t *testing.T) {
 	}
 	o.of(c.Put(ctx, "/b\xff\nk", strings.Repeat("x", 16380))).is(rpctypes.ErrNoSpace)
 	o.of(c.Put(ctx, "/b\xff\nl", strings.Repeat("x", 11000))).is(rpctypes.ErrNoSpace)
-	usage, err := admin.Usage(ctx, &adminpb.UsageRequest{Prefix: []byte("/b")})
+	usage, err := adminpb.NewAdminClient(c.ActiveConnection()).Usage(ctx, &adminpb.UsageRequest{Prefix: []byte("/b")})
 	if err != nil || len(usage.Quotas) != 1 || usage.Quotas[0].UsedBytes != 6005 || usage.Quotas[0].UsedKeys != 1 {
 		t.Errorf("usage: %v, %v", usage, err)
 	}
@@ -124,7 +124,7 @@ func TestFullPrefixRejectsOnlyItsOwnPuts(t *testing.T) {
 			strings.Count(metrics, `hawser_prefix_quota_rejected_total{prefix="/a/"} 1`) == 3
 	})
 	c = cluster.Nodes[1].Client()
-	o.of(adminOfClient(c).SetQuota(ctx, &adminpb.SetQuotaRequest{Prefix: []byte("/a/"), Keys: proto.Int64(0)})).is(nil)
+	o.of(quotasOf(c).SetQuota(ctx, &adminpb.SetQuotaRequest{Prefix: []byte("/a/"), Keys: proto.Int64(0)})).is(nil)
 	o.of(c.Put(ctx, "/a/y", "v")).is(nil)
 	cluster.Each(func(n *testcluster.Node) { n.Kill() })
 }
@@ -137,7 +137,7 @@ func TestPutsThatWaitForAMeasurementShareTheMemoryBudget(t *testing.T) {
 	defer cluster.Nodes[0].Kill()
 	c, o := cluster.Nodes[0].Client(), outcome{t: t}
 	for _, prefix := range []string{"/0/", "/1/"} {
-		o.of(adminOfClient(c).SetQuota(t.Context(), &adminpb.SetQuotaRequest{Prefix: []byte(prefix), Bytes: proto.Int64(1)})).is(nil)
+		o.of(quotasOf(c).SetQuota(t.Context(), &adminpb.SetQuotaRequest{Prefix: []byte(prefix), Bytes: proto.Int64(1)})).is(nil)
 		o.of(c.Put(t.Context(), prefix, "v")).is(rpctypes.ErrNoSpace)
 	}
 	cluster.Nodes[1].Kill()
@@ -187,13 +187,13 @@ func TestUserLimits(t *testing.T) {
 	limit := func(l *adminpb.Limit) {
 		t.Helper()
 		l.User = "alice"
-		o.of(adminOfClient(root).SetLimit(ctx, &adminpb.SetLimitRequest{Limit: l})).is(nil)
+		o.of(quotasOf(root).SetLimit(ctx, &adminpb.SetLimitRequest{Limit: l})).is(nil)
 	}
-	o.of(adminOfClient(alice).SetLimit(ctx, &adminpb.SetLimitRequest{})).is(rpctypes.ErrPermissionDenied)
-	o.of(adminOfClient(alice).ListLimits(ctx, &adminpb.ListLimitsRequest{})).is(rpctypes.ErrPermissionDenied)
-	o.of(adminOfClient(alice).SetQuota(ctx, &adminpb.SetQuotaRequest{})).is(rpctypes.ErrPermissionDenied)
-	o.of(adminOfClient(alice).ListQuotas(ctx, &adminpb.ListQuotasRequest{})).is(rpctypes.ErrPermissionDenied)
-	o.of(adminOfClient(root).SetQuota(ctx, &adminpb.SetQuotaRequest{Prefix: []byte("secret"), Bytes: proto.Int64(1)})).is(nil)
+	o.of(quotasOf(alice).SetLimit(ctx, &adminpb.SetLimitRequest{})).is(rpctypes.ErrPermissionDenied)
+	o.of(quotasOf(alice).ListLimits(ctx, &adminpb.ListLimitsRequest{})).is(rpctypes.ErrPermissionDenied)
+	o.of(quotasOf(alice).SetQuota(ctx, &adminpb.SetQuotaRequest{})).is(rpctypes.ErrPermissionDenied)
+	o.of(quotasOf(alice).ListQuotas(ctx, &adminpb.ListQuotasRequest{})).is(rpctypes.ErrPermissionDenied)
+	o.of(quotasOf(root).SetQuota(ctx, &adminpb.SetQuotaRequest{Prefix: []byte("secret"), Bytes: proto.Int64(1)})).is(nil)
 	o.of(alice.Put(ctx, "secret", "v")).is(rpctypes.ErrPermissionDenied)
 
 	// The lease and the watcher from before the limit count.
@@ -247,10 +247,10 @@ func TestUserLimits(t *testing.T) {
 	})
 
 	o.of(root.UserDelete(ctx, "alice")).is(nil)
-	if _, err := adminOfClient(root).SetLimit(ctx, &adminpb.SetLimitRequest{Limit: &adminpb.Limit{User: "alice", Leases: proto.Int64(1)}}); status.Code(err) != codes.NotFound {
+	if _, err := quotasOf(root).SetLimit(ctx, &adminpb.SetLimitRequest{Limit: &adminpb.Limit{User: "alice", Leases: proto.Int64(1)}}); status.Code(err) != codes.NotFound {
 		t.Errorf("a limit for a deleted user: %v", err)
 	}
-	if list, err := adminOfClient(root).ListLimits(ctx, &adminpb.ListLimitsRequest{}); err != nil || len(list.Limits) > 0 {
+	if list, err := quotasOf(root).ListLimits(ctx, &adminpb.ListLimitsRequest{}); err != nil || len(list.Limits) > 0 {
 		t.Errorf("the limits after the deletion: %v, %v", list, err)
 	}
 	addUser("alice", "tenant")
