@@ -9,10 +9,12 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // authServer is etcd's Auth service. Changes go to S, which judges them; what is asked
@@ -25,11 +27,21 @@ type authServer struct {
 	passwords *auth.Passwords
 	logger    *zap.Logger
 	timeout   time.Duration
+	standby   *standby.Gate
 }
 
 // change makes a change as the caller and returns the header of its answer.
 func (s *authServer) change(ctx context.Context, change *placementpb.AuthChange) (*pb.ResponseHeader, error) {
 	c, err := s.guard.who(ctx)
+	if err != nil {
+		return nil, toGRPC(err)
+	}
+	err = s.standby.Write(ctx, func() int { return proto.Size(change) }, func(_ context.Context, source *standby.Source) error {
+		if source != nil {
+			return standby.ErrAuthChange
+		}
+		return nil
+	})
 	if err != nil {
 		return nil, toGRPC(err)
 	}
@@ -136,6 +148,9 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 		return nil, toGRPC(err)
 	}
 	token, err := s.authenticate(ctx, r.Name, password)
+	if source := s.standby.State().Source; err == nil && source != nil {
+		token, err = source.Login(ctx, token, r.Name, password)
+	}
 	if err != nil {
 		return nil, toGRPC(err)
 	}

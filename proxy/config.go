@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/tracing"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
@@ -176,6 +177,8 @@ type Config struct {
 	Stalled func() error
 	// Readiness is nil on a server without replicas.
 	Readiness Readiness
+	// Standby is the same as that of Watch. nil: the cluster never follows another.
+	Standby *standby.Gate
 	// Fallback answers some requests without a quorum.
 	Fallback Fallback
 	// Awaited says what reads on this node wait for at this moment, "" if for nothing

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/traffic"
 )
 
@@ -24,6 +25,7 @@ type kvServer struct {
 	guard   *Guard
 	hdr     *header
 	storage Storage
+	forward forwarder
 	// warnings refuse puts.
 	warnings *warnings
 	metrics  *Metrics
@@ -63,12 +65,18 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 		}
 	}
 	req := &mvcc.Request{Range: r}
+	if err := s.forward.beforeRead(ctx, req); err != nil {
+		return nil, toGRPC(err)
+	}
 	ctx, pass, err := s.gate.enterKeys(ctx, c.User, req)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
 	res, share, err := s.run(ctx, c, req)
 	pass.leave(ctx, res)
+	if err == nil {
+		err = s.forward.afterRead(share)
+	}
 	if err != nil {
 		return nil, toGRPC(err)
 	}
@@ -94,6 +102,9 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 				continue
 			}
 		}
+		if err == nil {
+			err = s.forward.beforeRead(stream.Context(), &mvcc.Request{Range: r})
+		}
 		if err != nil {
 			return toGRPC(err)
 		}
@@ -108,6 +119,9 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 		err = s.router.RangeStream(ctx, c.view.Permit(), r, s.maxRequestBytes, func(chunk *pb.RangeResponse) error {
 			if !sent && r.Serializable && s.guard.outdated(&c) {
 				return router.ErrStalePermit
+			}
+			if err := s.forward.standby.Complete(); err != nil {
+				return err
 			}
 			sent = true
 			sampling{s.sampler, stream.Context(), c.User}.read(r, chunk)
@@ -219,7 +233,7 @@ func (s *kvServer) Txn(ctx context.Context, r *pb.TxnRequest) (resp *pb.TxnRespo
 
 // write checks a request as etcd does and runs it. large: its size may exceed
 // the limit and has to be found; entry sets it into etcd's log entry for that.
-func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, entry func(*pb.InternalRaftRequest)) (res *mvcc.Result, _ *router.Share, _ error) {
+func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, entry func(*pb.InternalRaftRequest)) (res *mvcc.Result, share *router.Share, err error) {
 	if err := mvcc.CheckRequest(req, s.limits); err != nil {
 		return nil, nil, toGRPC(err)
 	}
@@ -234,9 +248,33 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 			return nil, nil, toGRPC(errRequestTooLarge)
 		}
 	}
+	if req.IsReadOnly() {
+		if err = s.forward.beforeRead(ctx, req); err == nil {
+			res, share, _, err = s.attempt(ctx, c, req, nil)
+		}
+		if err == nil {
+			err = s.forward.afterRead(share)
+		}
+		return res, share, toGRPC(err)
+	}
+	var forwarded int64
+	size := func() int { return proto.Size(writeMessage(req)) }
+	err = s.forward.standby.Write(ctx, size, func(ctx context.Context, source *standby.Source) (err error) {
+		res, share, forwarded, err = s.attempt(ctx, c, req, source)
+		return err
+	})
+	if forwarded != 0 {
+		s.forward.standby.Written(ctx, forwarded)
+	}
+	return res, share, toGRPC(err)
+}
+
+// attempt passes a request through the quotas and admission, and runs it. If source is not nil, it
+// runs there, and forwarded is the revision of its response.
+func (s *kvServer) attempt(ctx context.Context, c caller, req *mvcc.Request, source *standby.Source) (res *mvcc.Result, share *router.Share, forwarded int64, _ error) {
 	leaveQuotas, err := s.enterQuotas(ctx, &c, req)
 	if err != nil {
-		return nil, nil, toGRPC(err)
+		return nil, nil, 0, err
 	}
 	ambiguous := false
 	if leaveQuotas != nil {
@@ -244,24 +282,30 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 	}
 	ctx, pass, err := s.gate.enterKeys(ctx, c.User, req)
 	if err != nil {
-		return nil, nil, toGRPC(err)
+		return nil, nil, 0, err
 	}
 	defer func() { pass.leave(ctx, res) }()
 	if bytes, charged := QuotaCharge(req); charged {
 		if s.warnings.rejects(ctx, bytes) {
-			return nil, nil, toGRPC(cmp.Or(ctx.Err(), router.ErrNoSpace))
+			return nil, nil, 0, cmp.Or(ctx.Err(), router.ErrNoSpace)
 		}
 		defer s.warnings.alarms.Written(bytes)
 	}
-	res, share, err := s.run(ctx, c, req)
+	if source != nil {
+		res, forwarded, err = s.forward.write(ctx, source, req)
+		ambiguous = err != nil
+		sampling{s.sampler, ctx, c.User}.request(req, res)
+		return res, s.router.Responses().NewShare(), forwarded, err
+	}
+	res, share, err = s.run(ctx, c, req)
 	if err != nil {
 		ambiguous = isFailedProposal(err) || ctx.Err() != nil
 		if isFailedProposal(err) && !req.IsReadOnly() {
 			s.metrics.proposalsFailed.Inc()
 		}
-		return nil, nil, toGRPC(err)
+		return nil, nil, 0, err
 	}
-	return res, share, nil
+	return res, share, 0, nil
 }
 
 // attach leaves what a response holds to who encodes it. One that gRPC would not
@@ -289,6 +333,25 @@ func isFailedProposal(err error) bool {
 // Compact forgets old revisions (etcd/C1 to etcd/C3).
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (resp *pb.CompactionResponse, err error) {
 	defer s.metrics.observe(s.metrics.requests.compaction, time.Now(), &err)
+	err = s.forward.standby.Write(ctx, nil, func(ctx context.Context, source *standby.Source) (err error) {
+		if source == nil {
+			resp, err = s.compact(ctx, r)
+			return err
+		}
+		// The source must not forget what this cluster has yet to receive.
+		if err := s.forward.standby.CatchUp(ctx, source); err != nil {
+			return err
+		}
+		resp = &pb.CompactionResponse{}
+		return s.forward.call(ctx, source, s.forward.mayAdmin, pb.KV_Compact_FullMethodName, r, resp)
+	})
+	if err != nil {
+		return nil, toGRPC(err)
+	}
+	return resp, nil
+}
+
+func (s *kvServer) compact(ctx context.Context, r *pb.CompactionRequest) (resp *pb.CompactionResponse, err error) {
 	c, err := s.guard.admin(ctx)
 	if err != nil {
 		return nil, toGRPC(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
 
@@ -30,6 +31,7 @@ type leaseServer struct {
 	guard    *Guard
 	limiter  *userlimit.Limiter
 	fallback Fallback
+	forward  forwarder
 	hdr      *header
 	warnings *warnings
 	metrics  *Metrics
@@ -220,18 +222,33 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 }
 
 func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer) error {
-	return s.renewals.serve(ctx, stream, func(id int64) (_ *pb.LeaseKeepAliveResponse, err error) {
-		// The header is of before the renewal: a client that sees the lease revoked at
-		// a revision does not see it kept alive at a later one.
-		resp := &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{}, ID: id}
-		s.hdr.fill(resp.Header)
-		if err := s.mayKeepAlive(ctx, id); err != nil {
-			return nil, toResumable(ctx, err)
-		}
-		resp.TTL, err = s.leases.KeepAlive(ctx, id)
-		if err != nil && !errors.Is(err, mvcc.ErrLeaseNotFound) {
+	return s.renewals.serve(ctx, stream, func(id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
+		err = s.forward.standby.Idempotent(ctx, func(ctx context.Context, source *standby.Source) (err error) {
+			if source == nil {
+				resp, err = s.renew(ctx, id)
+			} else {
+				resp, err = s.forward.keepAlive(ctx, source, id)
+			}
+			return err
+		})
+		if err != nil {
 			return nil, toResumable(ctx, err)
 		}
 		return resp, nil
 	})
+}
+
+func (s *leaseServer) renew(ctx context.Context, id int64) (_ *pb.LeaseKeepAliveResponse, err error) {
+	// The header is of before the renewal: a client that sees the lease revoked at
+	// a revision does not see it kept alive at a later one.
+	resp := &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{}, ID: id}
+	s.hdr.fill(resp.Header)
+	if err := s.mayKeepAlive(ctx, id); err != nil {
+		return nil, err
+	}
+	resp.TTL, err = s.leases.KeepAlive(ctx, id)
+	if err != nil && !errors.Is(err, mvcc.ErrLeaseNotFound) {
+		return nil, err
+	}
+	return resp, nil
 }

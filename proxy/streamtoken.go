@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/hawser-kv/hawser/proxy/auth"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 // streamTokenKey marks the context of a stream whose token was valid when it began.
@@ -20,6 +21,7 @@ func (g *Guard) beginStream(ctx context.Context) context.Context {
 }
 
 func (g *Guard) identify(ctx context.Context, token string, revision uint64) (auth.Identity, bool) {
+	token = standby.LocalToken(token)
 	if tokens, ok := g.tokens.(auth.SecretTokens); ok && ctx.Value(streamTokenKey{}) != nil {
 		return tokens.IdentifyOnStream(token, revision)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/audit"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
@@ -46,6 +47,8 @@ type WatchConfig struct {
 	Responses *router.Responses
 	// Sent is told how many events a response had that was sent. May be nil.
 	Sent func(events int)
+	// Standby ends streams while the cluster loads a copy. May be nil.
+	Standby *standby.Gate
 	// Stopping is closed when the server drains: streams end then.
 	Stopping <-chan struct{}
 }
@@ -74,6 +77,10 @@ func NewWatchServer(cfg WatchConfig) pb.WatchServer {
 
 // Watch serves one stream: a goroutine receives, the caller's sends.
 func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]) error {
+	loading := s.cfg.Standby.Loading()
+	if err := s.cfg.Standby.Complete(); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithCancelCause(s.cfg.Guard.beginStream(stream.Context()))
 	defer cancel(nil)
 	client := s.cfg.Service.Open()
@@ -92,6 +99,8 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 		select {
 		case <-s.cfg.Stopping:
 			cancel(rpctypes.ErrGRPCStopped)
+		case <-loading:
+			cancel(standby.ErrLoading)
 		case <-ctx.Done():
 		}
 	}()
@@ -196,6 +205,9 @@ func (s *watchServer) send(ctx context.Context, stream grpc.BidiStreamingServer[
 	for {
 		ahead.Release()
 		responses, err := client.Next(ctx)
+		if err == nil {
+			err = s.cfg.Standby.Complete()
+		}
 		if err != nil {
 			return err
 		}

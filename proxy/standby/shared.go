@@ -1,0 +1,60 @@
+package standby
+
+import (
+	"context"
+	"sync"
+)
+
+// shared lets concurrent callers share a query. Each gets the result of one that began after its
+// call, so the result is as fresh as that of a query of its own.
+type shared[T any] struct {
+	// query must have a time limit of its own.
+	query func() (T, error)
+
+	mu      sync.Mutex
+	running bool
+	next    *result[T]
+}
+
+type result[T any] struct {
+	done  chan struct{}
+	value T
+	err   error
+}
+
+func (s *shared[T]) get(ctx context.Context) (value T, err error) {
+	r := s.join()
+	select {
+	case <-r.done:
+		return r.value, r.err
+	case <-ctx.Done():
+		return value, ctx.Err()
+	}
+}
+
+func (s *shared[T]) join() *result[T] {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.next == nil {
+		s.next = &result[T]{done: make(chan struct{})}
+	}
+	if !s.running {
+		s.running = true
+		go s.run()
+	}
+	return s.next
+}
+
+func (s *shared[T]) run() {
+	for {
+		s.mu.Lock()
+		r := s.next
+		s.next, s.running = nil, r != nil
+		s.mu.Unlock()
+		if r == nil {
+			return
+		}
+		r.value, r.err = s.query()
+		close(r.done)
+	}
+}

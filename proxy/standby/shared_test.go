@@ -1,0 +1,31 @@
+package standby
+
+import (
+	"testing"
+	"testing/synctest"
+)
+
+func TestCallersShareOnlyAQueryThatBeginsAfterThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		queries, answer := 0, make(chan struct{})
+		s := shared[int]{query: func() (int, error) {
+			queries++
+			<-answer
+			return queries, nil
+		}}
+		ask := func(want int) {
+			if got, err := s.get(t.Context()); got != want || err != nil {
+				t.Errorf("got the result of query %d, want %d: %v", got, want, err)
+			}
+		}
+		go ask(1)
+		synctest.Wait()
+		for range 100 {
+			go ask(2)
+		}
+		synctest.Wait()
+		close(answer)
+		synctest.Wait()
+		ask(3)
+	})
+}
