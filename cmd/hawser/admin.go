@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -120,11 +121,13 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		}
 		a := &admin{AdminClient: adminpb.NewAdminClient(conn), QuotasClient: adminpb.NewQuotasClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout}
 		probe, cancel := context.WithTimeout(ctx, c.dialTimeout)
-		if err = who.renew(probe, conn, ""); err == nil {
+		// The connection's state cannot tell whether a call reached a server: it may change after the reply.
+		var reached peer.Peer
+		if err = who.renew(probe, conn, "", grpc.Peer(&reached)); err == nil {
 			var info *adminpb.ServerInfoResponse
 			info, err = a.ServerInfo(probe, &adminpb.ServerInfoRequest{})
 			a.nodeID = info.GetNodeId()
-		} else if conn.GetState() == connectivity.Ready {
+		} else if reached.Addr != nil {
 			problem = "a server is up, but logging in with a password needs a quorum; " +
 				"start the nodes that are down, use a client certificate, or raise --dial-timeout"
 		}

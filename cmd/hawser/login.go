@@ -37,7 +37,7 @@ func (c *connection) newLogin() *login {
 }
 
 // renew replaces the token, unless it is no longer the rejected one.
-func (l *login) renew(ctx context.Context, conn *grpc.ClientConn, rejected string) error {
+func (l *login) renew(ctx context.Context, conn *grpc.ClientConn, rejected string, opts ...grpc.CallOption) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.name == "" || l.token != rejected {
@@ -45,7 +45,7 @@ func (l *login) renew(ctx context.Context, conn *grpc.ClientConn, rejected strin
 	}
 	ctx, cancel := context.WithTimeout(ctx, l.timeout)
 	defer cancel()
-	resp, err := pb.NewAuthClient(conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: l.name, Password: l.password})
+	resp, err := pb.NewAuthClient(conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: l.name, Password: l.password}, opts...)
 	if err != nil && rpctypes.Error(err) != rpctypes.ErrAuthNotEnabled {
 		return err
 	}
