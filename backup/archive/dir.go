@@ -67,20 +67,26 @@ func (d *Dir) Head() (*Head, error) {
 
 // Encrypted reports whether the newest backup with a readable file is encrypted, even if it is damaged.
 func (d *Dir) Encrypted() (bool, error) {
+	last, err := d.LastReadable()
+	return last != nil && last.Encrypted(), err
+}
+
+// LastReadable returns the last summary that can be read of the newest backup that has one, or nil.
+func (d *Dir) LastReadable() (*Summary, error) {
 	chains, _, err := d.location.scan()
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	extents, err := extentsOf(chains)
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	for _, i := range slices.Backward(rank(extents).order) {
 		if last := extents[i].last; last != nil {
-			return last.Encrypted(), nil
+			return last, nil
 		}
 	}
-	return false, nil
+	return nil, nil
 }
 
 // Holds reports whether the first and the last file of a backup still exist. During an outage it

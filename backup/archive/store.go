@@ -6,6 +6,7 @@ import (
 	"io"
 	"regexp"
 	"strings"
+	"time"
 )
 
 var (
@@ -69,6 +70,8 @@ type Location struct {
 	Recipients Recipients
 	// Identities decrypt versions and users. Nothing else needs them.
 	Identities Identities
+	// Interval is recorded in new files; see Summary.
+	Interval time.Duration
 	// Random is the source of backup IDs. The default is crypto/rand.
 	Random io.Reader
 }

@@ -182,7 +182,7 @@ func (w *Writer) Commit(parent *Head, s Summary, state State) (_ *Head, err erro
 			w.witnesses = w.witnesses.offer(witness)
 		}
 	}
-	s.Versions, s.Witnesses = w.versions, w.witnesses
+	s.Versions, s.Witnesses, s.Interval = w.versions, w.witnesses, w.dir.location.Interval
 	stored := state
 	if recipients := w.dir.location.Recipients; !recipients.Empty() {
 		s.Recipients, s.Witnesses, s.LastChange = recipients.digest, nil, w.lastChange(parent, s.Revision)

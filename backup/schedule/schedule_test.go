@@ -3,6 +3,7 @@ package schedule
 import (
 	"context"
 	"io"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -32,6 +33,10 @@ type emptyCluster struct {
 }
 
 func startEmptyCluster(t *testing.T, id uint64, bucket *memstore.Bucket) *emptyCluster {
+	return startEmptyClusterEvery(t, id, bucket, interval)
+}
+
+func startEmptyClusterEvery(t *testing.T, id uint64, bucket *memstore.Bucket, interval time.Duration) *emptyCluster {
 	c, g := &emptyCluster{id: id}, background.NewGroup(background.System{})
 	t.Cleanup(func() { g.Stop(); g.Wait() })
 	store := bucket.Store(func(string, string) error {
@@ -199,5 +204,55 @@ func TestOneOfTwoClustersWrites(t *testing.T) {
 		clusters[0].cutOff.Store(false)
 		pass(10 * interval)
 		want("the first cluster has returned", 1, 2)
+	})
+}
+
+func TestCopyLeavesTheLocationToALiveCluster(t *testing.T) {
+	for name, c := range map[string]struct {
+		// The original has written files, of which the last ones are corrupt.
+		files, corrupt int
+		interval       time.Duration
+	}{
+		"shorter interval":    {3, 0, interval / 10},
+		"corrupt newest file": {3, 1, interval / 10},
+		"no readable file":    {1, 1, interval},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				bucket := memstore.New(time.Now)
+				original := startEmptyCluster(t, 1, bucket)
+				pass(time.Duration(c.files)*interval - interval*3/4)
+				for _, f := range catalogOf(t, bucket)[0].Files[c.files-c.corrupt:] {
+					bucket.Set(f.Name(), []byte("corrupt"))
+				}
+				startEmptyClusterEvery(t, 2, bucket, c.interval)
+				copied := func() bool {
+					return slices.ContainsFunc(catalogOf(t, bucket), func(b *archive.Backup) bool { return len(b.Files) > 0 && b.Last().ClusterID == 2 })
+				}
+				if pass(10 * interval); copied() || original.progress.State().Age(time.Now()) > interval {
+					t.Fatalf("the bucket has %v, and the original reports %v", bucket.Names(), original.progress.State())
+				}
+				original.cutOff.Store(true)
+				if pass((quietIntervals + 3) * interval); !copied() {
+					t.Error("the copy did not take the location over once the original was gone")
+				}
+			})
+		})
+	}
+}
+
+func TestOwnUnreadableBackupIsReplacedAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bucket := memstore.New(time.Now)
+		startEmptyCluster(t, 1, bucket)
+		pass(interval / 2)
+		bucket.Set(catalogOf(t, bucket)[0].Files[0].Name(), []byte("corrupt"))
+		pass(interval)
+		bucket.Set(catalogOf(t, bucket)[0].ID+"-000000001.hbk", nil)
+		bucket.Set(catalogOf(t, bucket)[0].ID+"-000000005.hbk", []byte("corrupt"))
+		pass(interval)
+		if backups := catalogOf(t, bucket); len(backups) != 2 || backups[1].Problem != nil {
+			t.Errorf("the bucket has %v", bucket.Names())
+		}
 	})
 }

@@ -47,7 +47,10 @@ type writer struct {
 
 // otherCluster is what a writer has seen of another cluster's backups.
 type otherCluster struct {
+	// clusterID is 0 if no file can be read.
 	clusterID uint64
+	// quiet is how long it must add no file.
+	quiet time.Duration
 	// last has been the location's last file since a time.
 	last  string
 	since time.Time
@@ -55,7 +58,7 @@ type otherCluster struct {
 
 func (o *otherCluster) Error() string {
 	return fmt.Sprintf("the newest backup is of another cluster or history (cluster %x); this cluster takes the location over once that one "+
-		"has written nothing for %d intervals. If both are to keep running, give one another backup-url", o.clusterID, quietIntervals)
+		"has written nothing for %v. If both are to keep running, give one another backup-url", o.clusterID, o.quiet)
 }
 
 // backUp adds a file and returns it. own is the last file that this cluster is known to have written.
@@ -71,10 +74,11 @@ func (w *writer) backUp(ctx context.Context, t *background.Task, policy placemen
 			if o.last != seen.last {
 				o.last, o.since = seen.last, now
 			}
-			if now.Sub(o.since) < quietIntervals*policy.Interval {
+			if now.Sub(o.since) < o.quiet {
 				return o
 			}
 		}
+		location.Interval = policy.Interval
 		dir, err := location.Lock()
 		if err != nil {
 			return err
@@ -134,7 +138,9 @@ func (u update) run(ctx context.Context, seen tail, own string) error {
 	case err != nil:
 		return err
 	case reason == online.OtherCluster && (u.other == nil || u.other.last != seen.last):
-		u.other = &otherCluster{clusterID: parent.File.ClusterID, last: seen.last, since: u.now}
+		u.other = &otherCluster{
+			clusterID: parent.File.ClusterID, quiet: quietIntervals * max(parent.File.Interval, u.policy.Interval), last: seen.last, since: u.now,
+		}
 		return u.other
 	case reason == online.OtherCluster:
 		parent = nil
@@ -174,7 +180,7 @@ func (u update) findParent(ctx context.Context, seen tail, own string) (*archive
 	case errors.Is(err, archive.ErrNotCovered):
 		return u.head, online.First, nil
 	case errors.Is(err, archive.ErrDamaged):
-		return u.head, online.Damaged, nil
+		return u.findOwnerOfDamaged(ctx, seen, own)
 	case err != nil:
 		return nil, "", err
 	case head.File.Name() == own: // The replicated state vouches for it, even after a compaction.
@@ -185,6 +191,37 @@ func (u update) findParent(ctx context.Context, seen tail, own string) (*archive
 		return head, reason, nil
 	}
 	return head, "", err
+}
+
+// findOwnerOfDamaged is findParent if the newest backup is damaged, which does not make it this cluster's.
+func (u update) findOwnerOfDamaged(ctx context.Context, seen tail, own string) (*archive.Head, online.Reason, error) {
+	if id := backupOf(seen.last); id == backupOf(own) || u.head != nil && id == u.head.File.Backup {
+		return u.head, online.Damaged, nil
+	}
+	last, err := u.dir.LastReadable()
+	switch {
+	case err != nil:
+		return nil, "", err
+	case last == nil:
+		return &archive.Head{File: &archive.File{}}, online.OtherCluster, nil
+	}
+	file := &archive.File{Summary: *last}
+	err = u.cluster.Continues(ctx, file)
+	switch reason := online.BreakOf(err); {
+	case reason == online.OtherCluster:
+		return &archive.Head{File: file}, reason, nil
+	case reason == "" && err != nil:
+		return nil, "", err
+	}
+	return u.head, online.Damaged, nil
+}
+
+// backupOf returns the ID of the backup that a file belongs to, or "".
+func backupOf(file string) string {
+	if m := filePattern.FindStringSubmatch(file); m != nil {
+		return m[1]
+	}
+	return ""
 }
 
 // prune removes this cluster's backups that no restore of a time from before on needs. It follows a
