@@ -182,7 +182,7 @@ fuzz: ## every fuzz target for FUZZTIME each
 .PHONY: bench-programs
 bench-programs:
 	$(MAKE) build STATIC=$(or $(STATIC),1)
-	go build -o bin/benchmarks/ $(addprefix ./tests/bench/,. isolation kube roundtrips report)
+	go build -o bin/benchmarks/ $(addprefix ./tests/bench/,. follow isolation kube roundtrips report)
 
 # With BENCH_STORES_MB or BENCHCOUNT, bench-micro follows.
 .PHONY: bench
@@ -205,6 +205,10 @@ bench-soak: bench-programs ## 30 minutes of the Kubernetes workload on one node 
 .PHONY: bench-isolation
 bench-isolation: bench-programs bin/releases/740263f/hawser ## a quiet client beside heavy ones, then ten minutes under a memory limit; updates docs/benchmarks.md
 	bin/benchmarks/report -run isolation,memory-limit $(BENCHFLAGS)
+
+.PHONY: bench-follow
+bench-follow: bench-programs ## CPU, lag and memory of a follower 50 ms from etcd; updates docs/benchmarks.md
+	bin/benchmarks/report -run follow $(BENCHFLAGS)
 
 .PHONY: bench-micro
 bench-micro: build $(TOOLS)/.bench ## the Go benchmarks, BENCHCOUNT times each

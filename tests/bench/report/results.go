@@ -26,6 +26,8 @@ type record struct {
 	Soak    *soak             `json:"soak,omitempty"`
 	// Isolation replaces Figures in the sections of that program.
 	Isolation *isolation `json:"isolation,omitempty"`
+	// Follow does the same for that program.
+	Follow following `json:"follow,omitempty"`
 
 	// A figure of an earlier build is text, with the commit that published it.
 	Title  string `json:"title,omitempty"`
@@ -79,6 +81,8 @@ type measurement struct {
 	P50Millis  float64
 	LeasesLost int
 	Loads      []neighbour
+	// MaxMillis is from follow.
+	MaxMillis float64
 	// Value is from roundtrips, and the rest from kube.
 	Value                       float64
 	HighestRate, RestartSeconds float64
@@ -116,6 +120,9 @@ func (s *section) extract(out output, into *record) error {
 	}
 	if s.id == soakID {
 		return extractSoak(out, into)
+	}
+	if s.id == followID {
+		return extractFollow(out, into)
 	}
 	if s.id == isolationID || s.id == memoryLimitID {
 		return s.extractIsolation(out, into)
@@ -218,7 +225,7 @@ func (r record) size() int {
 	if r.Isolation != nil {
 		return len(r.Isolation.Runs)
 	}
-	return len(r.Figures)
+	return len(r.Figures) + len(r.Follow)
 }
 
 // with adds or replaces a record. A failed run replaces neither a complete one nor one with more figures.

@@ -186,6 +186,10 @@ var sections = []section{
 		id: memoryLimitID, title: "Memory limit", program: "isolation", limit: 20 * time.Minute, optional: true, members: 3,
 		args: "-memory -memory-limit-bytes 512MiB", quick: quickNeighbours,
 	},
+	{
+		id: followID, title: "Following", program: "follow", limit: 10 * time.Minute, optional: true, members: 3,
+		args: "-delay 50ms -memory-limit-bytes 256MiB", quick: "-duration 400ms -clients 8 -small-keys 2000 -large-keys 8000",
+	},
 	// The page has these only if they were recorded.
 	{
 		id: "few-clients", title: "One node, fewer clients", limit: 10 * time.Minute, optional: true, base: "etcd", subject: "hawser-1", members: 1,
