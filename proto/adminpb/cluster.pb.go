@@ -1065,7 +1065,9 @@ type ClusterStatusResponse struct {
 	// unknown says in sentences what the server could not find out.
 	Unknown []string `protobuf:"bytes,16,rep,name=unknown,proto3" json:"unknown,omitempty"`
 	// backup is absent while scheduled backups are off.
-	Backup        *BackupStatus `protobuf:"bytes,30,opt,name=backup,proto3" json:"backup,omitempty"`
+	Backup *BackupStatus `protobuf:"bytes,30,opt,name=backup,proto3" json:"backup,omitempty"`
+	// follow is absent unless the cluster is a follower or is fenced.
+	Follow        *FollowStatus `protobuf:"bytes,31,opt,name=follow,proto3" json:"follow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1215,6 +1217,13 @@ func (x *ClusterStatusResponse) GetUnknown() []string {
 func (x *ClusterStatusResponse) GetBackup() *BackupStatus {
 	if x != nil {
 		return x.Backup
+	}
+	return nil
+}
+
+func (x *ClusterStatusResponse) GetFollow() *FollowStatus {
+	if x != nil {
+		return x.Follow
 	}
 	return nil
 }
@@ -1459,7 +1468,7 @@ var File_proto_adminpb_cluster_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\"\xd2\x05\n" +
+	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\x1a\x1aproto/adminpb/follow.proto\"\xd2\x05\n" +
 	"\x0fClusterSettings\x12\x1f\n" +
 	"\breplicas\x18\x01 \x01(\rH\x00R\breplicas\x88\x01\x01\x12+\n" +
 	"\x0frange_max_bytes\x18\x02 \x01(\x04H\x01R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
@@ -1544,7 +1553,7 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x10CancelJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
 	"\x11CancelJobResponse\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xd3\x05\n" +
+	"\x14ClusterStatusRequest\"\x89\x06\n" +
 	"\x15ClusterStatusResponse\x12\x16\n" +
 	"\x06health\x18\x01 \x01(\tR\x06health\x12\x1d\n" +
 	"\n" +
@@ -1564,7 +1573,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x04jobs\x18\x0e \x01(\x04H\x02R\x04jobs\x88\x01\x01\x123\n" +
 	"\bproblems\x18\x0f \x03(\v2\x17.hawser.adminpb.ProblemR\bproblems\x12\x18\n" +
 	"\aunknown\x18\x10 \x03(\tR\aunknown\x124\n" +
-	"\x06backup\x18\x1e \x01(\v2\x1c.hawser.adminpb.BackupStatusR\x06backupB\b\n" +
+	"\x06backup\x18\x1e \x01(\v2\x1c.hawser.adminpb.BackupStatusR\x06backup\x124\n" +
+	"\x06follow\x18\x1f \x01(\v2\x1c.hawser.adminpb.FollowStatusR\x06followB\b\n" +
 	"\x06_bytesB\f\n" +
 	"\n" +
 	"_imbalanceB\a\n" +
@@ -1640,6 +1650,7 @@ var file_proto_adminpb_cluster_proto_goTypes = []any{
 	(*Problem)(nil),               // 20: hawser.adminpb.Problem
 	nil,                           // 21: hawser.adminpb.PlanRebalanceResponse.NodesEntry
 	(*BackupStatus)(nil),          // 22: hawser.adminpb.BackupStatus
+	(*FollowStatus)(nil),          // 23: hawser.adminpb.FollowStatus
 }
 var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	1,  // 0: hawser.adminpb.SetSettingsRequest.settings:type_name -> hawser.adminpb.ClusterSettings
@@ -1652,11 +1663,12 @@ var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	1,  // 7: hawser.adminpb.ClusterStatusResponse.settings:type_name -> hawser.adminpb.ClusterSettings
 	20, // 8: hawser.adminpb.ClusterStatusResponse.problems:type_name -> hawser.adminpb.Problem
 	22, // 9: hawser.adminpb.ClusterStatusResponse.backup:type_name -> hawser.adminpb.BackupStatus
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	23, // 10: hawser.adminpb.ClusterStatusResponse.follow:type_name -> hawser.adminpb.FollowStatus
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_cluster_proto_init() }
@@ -1665,6 +1677,7 @@ func file_proto_adminpb_cluster_proto_init() {
 		return
 	}
 	file_proto_adminpb_backupstatus_proto_init()
+	file_proto_adminpb_follow_proto_init()
 	file_proto_adminpb_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_adminpb_cluster_proto_msgTypes[17].OneofWrappers = []any{}
 	file_proto_adminpb_cluster_proto_msgTypes[18].OneofWrappers = []any{}

@@ -139,14 +139,17 @@ backup/schedule        backup/archive backup/online proto/placementpb      !net 
 backup/online          backup/... mvcc proto/adminpb                       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup                 backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
+# following another cluster
+follow/grpcsource      follow follow/ingest follow/load proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+
 # cmd knows everybody; its flags and commands know no data
 cmd/version
 cmd/config                                                                 !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-cmd/node               loglimit backup/... durable space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
+cmd/node               loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
 cmd/hawser             backup/... cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # tests may import everything
-tests/...              loglimit backup/... durable space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
+tests/...              loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
 `
 
 // rule is one line of the picture.

@@ -1,0 +1,123 @@
+// Package grpcsource reaches the source of a follower over gRPC: etcd 3.4 to 3.7, or Hawser.
+package grpcsource
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/resolver"
+	"google.golang.org/grpc/resolver/manual"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+const (
+	// window is what the source may send unread on one stream: 160 MiB/s at a round trip of 50 ms.
+	window       = 8 << 20
+	maxEndpoints = 64
+)
+
+// Dial returns a connection that uses all endpoints in turn. It connects on first use and does not
+// log in. It presents the client certificate, so a request without a token may run as that user.
+func Dial(s *adminpb.FollowSource, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
+	addresses, secure, err := parseEndpoints(s)
+	if err != nil {
+		return nil, err
+	}
+	transport := insecure.NewCredentials()
+	if secure {
+		cfg, err := tlsConfig(s)
+		if err != nil {
+			return nil, err
+		}
+		transport = credentials.NewTLS(cfg)
+	}
+	endpoints := manual.NewBuilderWithScheme("source")
+	endpoints.InitialState(resolver.State{Addresses: addresses})
+	return grpc.NewClient("source:///"+addresses[0].Addr, append([]grpc.DialOption{
+		grpc.WithResolvers(endpoints), grpc.WithTransportCredentials(transport),
+		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`),
+		grpc.WithConnectParams(grpc.ConnectParams{
+			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
+			MinConnectTimeout: 5 * time.Second,
+		}),
+		// etcd closes a connection that pings more often than every 5 s, or without a stream.
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
+		grpc.WithInitialWindowSize(window), grpc.WithInitialConnWindowSize(4 * window),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)),
+	}, opts...)...)
+}
+
+// DialAsFollower is Dial for calls under the follower's own user. It logs in when it has to.
+func DialAsFollower(s *adminpb.FollowSource, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
+	if s.GetLogin() == "" && s.GetPassword() != "" {
+		return nil, errors.New("the source has a password but no user")
+	}
+	l := &login{name: s.GetLogin(), password: s.GetPassword(), turn: make(chan struct{}, 1)}
+	return Dial(s, append([]grpc.DialOption{grpc.WithChainUnaryInterceptor(l.unary), grpc.WithChainStreamInterceptor(l.stream)}, opts...)...)
+}
+
+// parseEndpoints does not quote a bad endpoint, which may hold a password.
+func parseEndpoints(s *adminpb.FollowSource) (addresses []resolver.Address, secure bool, err error) {
+	if n := len(s.GetEndpoints()); n == 0 || n > maxEndpoints {
+		return nil, false, fmt.Errorf("the source needs 1 to %d endpoints", maxEndpoints)
+	}
+	hasTLS := len(s.CaPem)+len(s.CertPem)+len(s.KeyPem) > 0 || s.InsecureSkipVerify
+	for i, endpoint := range s.Endpoints {
+		if !strings.Contains(endpoint, "://") {
+			endpoint = "//" + endpoint
+		}
+		u, err := url.Parse(strings.TrimSuffix(endpoint, "/"))
+		if err != nil || !isHostAndPort(u) {
+			return nil, false, fmt.Errorf("endpoint %d of the source is not http://HOST:PORT, https://HOST:PORT or HOST:PORT", i+1)
+		}
+		usesTLS := u.Scheme == "https" || u.Scheme == "" && hasTLS
+		if i > 0 && usesTLS != secure {
+			return nil, false, errors.New("the endpoints of the source must all use TLS, or none of them")
+		}
+		secure = usesTLS
+		address := net.JoinHostPort(u.Hostname(), u.Port())
+		addresses = append(addresses, resolver.Address{Addr: address, ServerName: address})
+	}
+	if hasTLS && !secure {
+		return nil, false, errors.New("the source has TLS settings, but its endpoints begin with http://")
+	}
+	return addresses, secure, nil
+}
+
+func isHostAndPort(u *url.URL) bool {
+	port, err := strconv.ParseUint(u.Port(), 10, 16)
+	return err == nil && port != 0 && u.Hostname() != "" && u.User == nil && u.Path+u.RawQuery+u.Fragment == "" &&
+		(u.Scheme == "" || u.Scheme == "http" || u.Scheme == "https")
+}
+
+func tlsConfig(s *adminpb.FollowSource) (*tls.Config, error) {
+	cfg := &tls.Config{MinVersion: tls.VersionTLS12, InsecureSkipVerify: s.InsecureSkipVerify}
+	if len(s.CaPem) > 0 {
+		cfg.RootCAs = x509.NewCertPool()
+		if !cfg.RootCAs.AppendCertsFromPEM(s.CaPem) {
+			return nil, errors.New("the source's CA file holds no PEM certificate")
+		}
+	}
+	if len(s.CertPem)+len(s.KeyPem) > 0 {
+		pair, err := tls.X509KeyPair(s.CertPem, s.KeyPem)
+		if err != nil {
+			return nil, fmt.Errorf("the client certificate and key for the source: %w", err)
+		}
+		cfg.Certificates = []tls.Certificate{pair}
+	}
+	return cfg, nil
+}
