@@ -88,6 +88,14 @@ const (
 	RefusalReason_REFUSAL_REASON_MEMBER_ALIVE RefusalReason = 78
 	// The user has as many leases as the limit allows.
 	RefusalReason_REFUSAL_REASON_TOO_MANY_LEASES RefusalReason = 130
+	// The cluster follows another one, or is fenced (R14).
+	RefusalReason_REFUSAL_REASON_READ_ONLY RefusalReason = 160
+	// The follow state has another version or writer than the request names.
+	RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT RefusalReason = 161
+	// The cluster was written to, so it cannot begin to follow.
+	RefusalReason_REFUSAL_REASON_NOT_EMPTY RefusalReason = 162
+	// The mode would serve a history that has placeholders.
+	RefusalReason_REFUSAL_REASON_INCOMPLETE RefusalReason = 163
 )
 
 // Enum value maps for RefusalReason.
@@ -122,6 +130,10 @@ var (
 		77:  "REFUSAL_REASON_UNHEALTHY",
 		78:  "REFUSAL_REASON_MEMBER_ALIVE",
 		130: "REFUSAL_REASON_TOO_MANY_LEASES",
+		160: "REFUSAL_REASON_READ_ONLY",
+		161: "REFUSAL_REASON_FOLLOW_CONFLICT",
+		162: "REFUSAL_REASON_NOT_EMPTY",
+		163: "REFUSAL_REASON_INCOMPLETE",
 	}
 	RefusalReason_value = map[string]int32{
 		"REFUSAL_REASON_UNSPECIFIED":        0,
@@ -153,6 +165,10 @@ var (
 		"REFUSAL_REASON_UNHEALTHY":          77,
 		"REFUSAL_REASON_MEMBER_ALIVE":       78,
 		"REFUSAL_REASON_TOO_MANY_LEASES":    130,
+		"REFUSAL_REASON_READ_ONLY":          160,
+		"REFUSAL_REASON_FOLLOW_CONFLICT":    161,
+		"REFUSAL_REASON_NOT_EMPTY":          162,
+		"REFUSAL_REASON_INCOMPLETE":         163,
 	}
 )
 
@@ -657,6 +673,7 @@ type ToSequencer struct {
 	//	*ToSequencer_Witness
 	//	*ToSequencer_FenceReport
 	//	*ToSequencer_BackupReport
+	//	*ToSequencer_Follow
 	Body          isToSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -997,6 +1014,15 @@ func (x *ToSequencer) GetBackupReport() *BackupReport {
 	return nil
 }
 
+func (x *ToSequencer) GetFollow() *FollowRequest {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_Follow); ok {
+			return x.Follow
+		}
+	}
+	return nil
+}
+
 type isToSequencer_Body interface {
 	isToSequencer_Body()
 }
@@ -1123,6 +1149,10 @@ type ToSequencer_BackupReport struct {
 	BackupReport *BackupReport `protobuf:"bytes,150,opt,name=backup_report,json=backupReport,proto3,oneof"`
 }
 
+type ToSequencer_Follow struct {
+	Follow *FollowRequest `protobuf:"bytes,160,opt,name=follow,proto3,oneof"`
+}
+
 func (*ToSequencer_Subscribe) isToSequencer_Body() {}
 
 func (*ToSequencer_Register) isToSequencer_Body() {}
@@ -1183,6 +1213,8 @@ func (*ToSequencer_FenceReport) isToSequencer_Body() {}
 
 func (*ToSequencer_BackupReport) isToSequencer_Body() {}
 
+func (*ToSequencer_Follow) isToSequencer_Body() {}
+
 // FromSequencer is one message of S to a node. Without a body it says that S of
 // this epoch does not know the node's session: the node subscribes with a new
 // one.
@@ -1233,6 +1265,7 @@ type FromSequencer struct {
 	//	*FromSequencer_Witness
 	//	*FromSequencer_Confirmed
 	//	*FromSequencer_FencePoll
+	//	*FromSequencer_Follow
 	Body          isFromSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1558,6 +1591,15 @@ func (x *FromSequencer) GetFencePoll() *RangeTerm {
 	return nil
 }
 
+func (x *FromSequencer) GetFollow() *FollowResult {
+	if x != nil {
+		if x, ok := x.Body.(*FromSequencer_Follow); ok {
+			return x.Follow
+		}
+	}
+	return nil
+}
+
 type isFromSequencer_Body interface {
 	isFromSequencer_Body()
 }
@@ -1668,6 +1710,10 @@ type FromSequencer_FencePoll struct {
 	FencePoll *RangeTerm `protobuf:"bytes,120,opt,name=fence_poll,json=fencePoll,proto3,oneof"`
 }
 
+type FromSequencer_Follow struct {
+	Follow *FollowResult `protobuf:"bytes,160,opt,name=follow,proto3,oneof"`
+}
+
 func (*FromSequencer_Cut) isFromSequencer_Body() {}
 
 func (*FromSequencer_Registered) isFromSequencer_Body() {}
@@ -1719,6 +1765,8 @@ func (*FromSequencer_Witness) isFromSequencer_Body() {}
 func (*FromSequencer_Confirmed) isFromSequencer_Body() {}
 
 func (*FromSequencer_FencePoll) isFromSequencer_Body() {}
+
+func (*FromSequencer_Follow) isFromSequencer_Body() {}
 
 // CutPace says how soon the node needs the cuts of this session (cluster version 2). A session
 // begins with prompt cuts.
@@ -1876,7 +1924,8 @@ type Cut struct {
 	Compacted int64 `protobuf:"varint,5,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	// first marks the start of a subscription: forget all that came before.
 	First bool `protobuf:"varint,6,opt,name=first,proto3" json:"first,omitempty"`
-	// auth is the state of authentication; with the first cut of a subscription.
+	// auth is the state of authentication; with the first cut of a subscription, and when a
+	// follower has replaced it.
 	Auth *AuthSnapshot `protobuf:"bytes,20,opt,name=auth,proto3" json:"auth,omitempty"`
 	// auth_changes are what changed in it since the cut before, in order.
 	AuthChanges []*AuthChange `protobuf:"bytes,21,rep,name=auth_changes,json=authChanges,proto3" json:"auth_changes,omitempty"`
@@ -1894,7 +1943,9 @@ type Cut struct {
 	// backup comes with the first cut, if there is one, and after each change.
 	Backup *BackupState `protobuf:"bytes,150,opt,name=backup,proto3" json:"backup,omitempty"`
 	// policy comes when it has changed, and with the first cut unless it is empty.
-	Policy        *Policy `protobuf:"bytes,130,opt,name=policy,proto3" json:"policy,omitempty"`
+	Policy *Policy `protobuf:"bytes,130,opt,name=policy,proto3" json:"policy,omitempty"`
+	// follow comes with the first cut, if there is one, and after each change.
+	Follow        *FollowState `protobuf:"bytes,160,opt,name=follow,proto3" json:"follow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2023,6 +2074,13 @@ func (x *Cut) GetBackup() *BackupState {
 func (x *Cut) GetPolicy() *Policy {
 	if x != nil {
 		return x.Policy
+	}
+	return nil
+}
+
+func (x *Cut) GetFollow() *FollowState {
+	if x != nil {
+		return x.Follow
 	}
 	return nil
 }
@@ -3331,9 +3389,10 @@ func (*Decided_Merge) isDecided_Entry() {}
 
 // DecidedTxn is what one participant writes at the revision.
 type DecidedTxn struct {
-	state   protoimpl.MessageState `protogen:"open.v1"`
-	Owner   *TxnID                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
-	Effects []byte                 `protobuf:"bytes,2,opt,name=effects,proto3" json:"effects,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// owner is absent for an ingest, which takes no latch (R14).
+	Owner   *TxnID `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	Effects []byte `protobuf:"bytes,2,opt,name=effects,proto3" json:"effects,omitempty"`
 	// steps are there instead of effects if the transaction has several revisions; they
 	// ascend.
 	Steps         []*Step `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
@@ -7509,6 +7568,417 @@ func (x *LeaseExpired) GetLeases() []int64 {
 	return nil
 }
 
+// FollowRequest reads or changes what R14 governs. Each may be repeated. Without a change or an
+// ingest it only reads.
+type FollowRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Id     uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Change *FollowChange          `protobuf:"bytes,2,opt,name=change,proto3" json:"change,omitempty"`
+	Ingest *Ingest                `protobuf:"bytes,3,opt,name=ingest,proto3" json:"ingest,omitempty"`
+	// list_leases adds the leases to the answer of a read.
+	ListLeases    bool `protobuf:"varint,4,opt,name=list_leases,json=listLeases,proto3" json:"list_leases,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowRequest) Reset() {
+	*x = FollowRequest{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowRequest) ProtoMessage() {}
+
+func (x *FollowRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
+func (*FollowRequest) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
+}
+
+func (x *FollowRequest) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *FollowRequest) GetChange() *FollowChange {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *FollowRequest) GetIngest() *Ingest {
+	if x != nil {
+		return x.Ingest
+	}
+	return nil
+}
+
+func (x *FollowRequest) GetListLeases() bool {
+	if x != nil {
+		return x.ListLeases
+	}
+	return false
+}
+
+// Ingest is what a follower takes over from its source in one entry. All parts are optional.
+type Ingest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// writer is the sender's token.
+	Writer uint64 `protobuf:"varint,1,opt,name=writer,proto3" json:"writer,omitempty"`
+	// The participants' steps are all changes above revision after, up to through. Steps have their
+	// final revisions. Terms and sessions are not used.
+	After        int64          `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`
+	Through      int64          `protobuf:"varint,3,opt,name=through,proto3" json:"through,omitempty"`
+	Participants []*Participant `protobuf:"bytes,4,rep,name=participants,proto3" json:"participants,omitempty"`
+	// frees: the steps put nothing, so that the NOSPACE alarm lets them pass.
+	Frees bool `protobuf:"varint,5,opt,name=frees,proto3" json:"frees,omitempty"`
+	// leases are added, or get another TTL.
+	Leases []*MetaLease `protobuf:"bytes,6,rep,name=leases,proto3" json:"leases,omitempty"`
+	// drop_leases are removed, except those that a put has named after revision drop_as_of.
+	DropLeases []int64       `protobuf:"varint,7,rep,packed,name=drop_leases,json=dropLeases,proto3" json:"drop_leases,omitempty"`
+	DropAsOf   int64         `protobuf:"varint,8,opt,name=drop_as_of,json=dropAsOf,proto3" json:"drop_as_of,omitempty"`
+	Auth       *AuthSnapshot `protobuf:"bytes,9,opt,name=auth,proto3" json:"auth,omitempty"`
+	// compact and incomplete_until only rise.
+	Compact         int64 `protobuf:"varint,10,opt,name=compact,proto3" json:"compact,omitempty"`
+	IncompleteUntil int64 `protobuf:"varint,11,opt,name=incomplete_until,json=incompleteUntil,proto3" json:"incomplete_until,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Ingest) Reset() {
+	*x = Ingest{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Ingest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Ingest) ProtoMessage() {}
+
+func (x *Ingest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Ingest.ProtoReflect.Descriptor instead.
+func (*Ingest) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *Ingest) GetWriter() uint64 {
+	if x != nil {
+		return x.Writer
+	}
+	return 0
+}
+
+func (x *Ingest) GetAfter() int64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+func (x *Ingest) GetThrough() int64 {
+	if x != nil {
+		return x.Through
+	}
+	return 0
+}
+
+func (x *Ingest) GetParticipants() []*Participant {
+	if x != nil {
+		return x.Participants
+	}
+	return nil
+}
+
+func (x *Ingest) GetFrees() bool {
+	if x != nil {
+		return x.Frees
+	}
+	return false
+}
+
+func (x *Ingest) GetLeases() []*MetaLease {
+	if x != nil {
+		return x.Leases
+	}
+	return nil
+}
+
+func (x *Ingest) GetDropLeases() []int64 {
+	if x != nil {
+		return x.DropLeases
+	}
+	return nil
+}
+
+func (x *Ingest) GetDropAsOf() int64 {
+	if x != nil {
+		return x.DropAsOf
+	}
+	return 0
+}
+
+func (x *Ingest) GetAuth() *AuthSnapshot {
+	if x != nil {
+		return x.Auth
+	}
+	return nil
+}
+
+func (x *Ingest) GetCompact() int64 {
+	if x != nil {
+		return x.Compact
+	}
+	return 0
+}
+
+func (x *Ingest) GetIncompleteUntil() int64 {
+	if x != nil {
+		return x.IncompleteUntil
+	}
+	return 0
+}
+
+// FollowResult answers FollowRequest when what it proposed is committed.
+type FollowResult struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Id      uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Refused bool                   `protobuf:"varint,2,opt,name=refused,proto3" json:"refused,omitempty"`
+	Reason  RefusalReason          `protobuf:"varint,3,opt,name=reason,proto3,enum=hawser.placementpb.RefusalReason" json:"reason,omitempty"`
+	// blockers come with REFUSAL_REASON_CLUSTER_VERSION.
+	Blockers []*UpgradeBlocker `protobuf:"bytes,4,rep,name=blockers,proto3" json:"blockers,omitempty"`
+	// state, revision and compacted are absent from the answer to an ingest.
+	State     *FollowState `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
+	Revision  int64        `protobuf:"varint,6,opt,name=revision,proto3" json:"revision,omitempty"`
+	Compacted int64        `protobuf:"varint,7,opt,name=compacted,proto3" json:"compacted,omitempty"`
+	// lease_ids ascend, and lease_ttls has the TTL of each.
+	LeaseIds      []int64 `protobuf:"varint,8,rep,packed,name=lease_ids,json=leaseIds,proto3" json:"lease_ids,omitempty"`
+	LeaseTtls     []int64 `protobuf:"varint,9,rep,packed,name=lease_ttls,json=leaseTtls,proto3" json:"lease_ttls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowResult) Reset() {
+	*x = FollowResult{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowResult) ProtoMessage() {}
+
+func (x *FollowResult) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowResult.ProtoReflect.Descriptor instead.
+func (*FollowResult) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
+}
+
+func (x *FollowResult) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *FollowResult) GetRefused() bool {
+	if x != nil {
+		return x.Refused
+	}
+	return false
+}
+
+func (x *FollowResult) GetReason() RefusalReason {
+	if x != nil {
+		return x.Reason
+	}
+	return RefusalReason_REFUSAL_REASON_UNSPECIFIED
+}
+
+func (x *FollowResult) GetBlockers() []*UpgradeBlocker {
+	if x != nil {
+		return x.Blockers
+	}
+	return nil
+}
+
+func (x *FollowResult) GetState() *FollowState {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+func (x *FollowResult) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *FollowResult) GetCompacted() int64 {
+	if x != nil {
+		return x.Compacted
+	}
+	return 0
+}
+
+func (x *FollowResult) GetLeaseIds() []int64 {
+	if x != nil {
+		return x.LeaseIds
+	}
+	return nil
+}
+
+func (x *FollowResult) GetLeaseTtls() []int64 {
+	if x != nil {
+		return x.LeaseTtls
+	}
+	return nil
+}
+
+// FollowCommand is a change of the follow state, or an ingest. All parts are optional, and are
+// applied together.
+type FollowCommand struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	State *FollowState           `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
+	// revision becomes the bound.
+	Revision int64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// transaction has no owner.
+	Transaction   *Transaction  `protobuf:"bytes,3,opt,name=transaction,proto3" json:"transaction,omitempty"`
+	Leases        []*MetaLease  `protobuf:"bytes,4,rep,name=leases,proto3" json:"leases,omitempty"`
+	DropLeases    []int64       `protobuf:"varint,5,rep,packed,name=drop_leases,json=dropLeases,proto3" json:"drop_leases,omitempty"`
+	Auth          *AuthSnapshot `protobuf:"bytes,6,opt,name=auth,proto3" json:"auth,omitempty"`
+	Compact       int64         `protobuf:"varint,7,opt,name=compact,proto3" json:"compact,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowCommand) Reset() {
+	*x = FollowCommand{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowCommand) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowCommand) ProtoMessage() {}
+
+func (x *FollowCommand) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowCommand.ProtoReflect.Descriptor instead.
+func (*FollowCommand) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
+}
+
+func (x *FollowCommand) GetState() *FollowState {
+	if x != nil {
+		return x.State
+	}
+	return nil
+}
+
+func (x *FollowCommand) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *FollowCommand) GetTransaction() *Transaction {
+	if x != nil {
+		return x.Transaction
+	}
+	return nil
+}
+
+func (x *FollowCommand) GetLeases() []*MetaLease {
+	if x != nil {
+		return x.Leases
+	}
+	return nil
+}
+
+func (x *FollowCommand) GetDropLeases() []int64 {
+	if x != nil {
+		return x.DropLeases
+	}
+	return nil
+}
+
+func (x *FollowCommand) GetAuth() *AuthSnapshot {
+	if x != nil {
+		return x.Auth
+	}
+	return nil
+}
+
+func (x *FollowCommand) GetCompact() int64 {
+	if x != nil {
+		return x.Compact
+	}
+	return 0
+}
+
 // MetaCommand is one entry of the meta group's Raft log.
 type MetaCommand struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7542,6 +8012,7 @@ type MetaCommand struct {
 	//	*MetaCommand_FastRanges
 	//	*MetaCommand_Backup
 	//	*MetaCommand_Policy
+	//	*MetaCommand_Follow
 	Command       isMetaCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7549,7 +8020,7 @@ type MetaCommand struct {
 
 func (x *MetaCommand) Reset() {
 	*x = MetaCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7561,7 +8032,7 @@ func (x *MetaCommand) String() string {
 func (*MetaCommand) ProtoMessage() {}
 
 func (x *MetaCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7574,7 +8045,7 @@ func (x *MetaCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaCommand.ProtoReflect.Descriptor instead.
 func (*MetaCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *MetaCommand) GetFormat() uint32 {
@@ -7805,6 +8276,15 @@ func (x *MetaCommand) GetPolicy() *PolicyChange {
 	return nil
 }
 
+func (x *MetaCommand) GetFollow() *FollowCommand {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_Follow); ok {
+			return x.Follow
+		}
+	}
+	return nil
+}
+
 type isMetaCommand_Command interface {
 	isMetaCommand_Command()
 }
@@ -7903,6 +8383,11 @@ type MetaCommand_Policy struct {
 	Policy *PolicyChange `protobuf:"bytes,130,opt,name=policy,proto3,oneof"`
 }
 
+type MetaCommand_Follow struct {
+	// follow needs cluster version 3.
+	Follow *FollowCommand `protobuf:"bytes,160,opt,name=follow,proto3,oneof"`
+}
+
 func (*MetaCommand_Bootstrap) isMetaCommand_Command() {}
 
 func (*MetaCommand_RaiseBound) isMetaCommand_Command() {}
@@ -7949,6 +8434,8 @@ func (*MetaCommand_Backup) isMetaCommand_Command() {}
 
 func (*MetaCommand_Policy) isMetaCommand_Command() {}
 
+func (*MetaCommand_Follow) isMetaCommand_Command() {}
+
 // Bootstrap makes the first state of a cluster.
 type Bootstrap struct {
 	state     protoimpl.MessageState     `protogen:"open.v1"`
@@ -7962,7 +8449,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7974,7 +8461,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7987,7 +8474,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Bootstrap) GetClusterId() uint64 {
@@ -8021,7 +8508,7 @@ type RaiseBound struct {
 
 func (x *RaiseBound) Reset() {
 	*x = RaiseBound{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8033,7 +8520,7 @@ func (x *RaiseBound) String() string {
 func (*RaiseBound) ProtoMessage() {}
 
 func (x *RaiseBound) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8046,7 +8533,7 @@ func (x *RaiseBound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseBound.ProtoReflect.Descriptor instead.
 func (*RaiseBound) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RaiseBound) GetBound() int64 {
@@ -8066,7 +8553,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8078,7 +8565,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8091,7 +8578,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *HandOver) GetLast() int64 {
@@ -8111,7 +8598,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8123,7 +8610,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8136,7 +8623,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Activate) GetRangeIds() []uint64 {
@@ -8157,7 +8644,7 @@ type DeactivateRange struct {
 
 func (x *DeactivateRange) Reset() {
 	*x = DeactivateRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8169,7 +8656,7 @@ func (x *DeactivateRange) String() string {
 func (*DeactivateRange) ProtoMessage() {}
 
 func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8182,7 +8669,7 @@ func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeactivateRange.ProtoReflect.Descriptor instead.
 func (*DeactivateRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *DeactivateRange) GetRangeId() uint64 {
@@ -8216,7 +8703,7 @@ type Transaction struct {
 
 func (x *Transaction) Reset() {
 	*x = Transaction{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8228,7 +8715,7 @@ func (x *Transaction) String() string {
 func (*Transaction) ProtoMessage() {}
 
 func (x *Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8241,7 +8728,7 @@ func (x *Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transaction.ProtoReflect.Descriptor instead.
 func (*Transaction) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Transaction) GetOwner() *TxnID {
@@ -8285,7 +8772,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8297,7 +8784,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8310,7 +8797,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Split) GetLeft() *rangepb.RangeDescriptor {
@@ -8345,7 +8832,7 @@ type Reported struct {
 
 func (x *Reported) Reset() {
 	*x = Reported{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8357,7 +8844,7 @@ func (x *Reported) String() string {
 func (*Reported) ProtoMessage() {}
 
 func (x *Reported) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8370,7 +8857,7 @@ func (x *Reported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reported.ProtoReflect.Descriptor instead.
 func (*Reported) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Reported) GetRangeId() uint64 {
@@ -8397,7 +8884,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8409,7 +8896,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8422,7 +8909,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Compact) GetRevision() int64 {
@@ -8442,7 +8929,7 @@ type GrantLeases struct {
 
 func (x *GrantLeases) Reset() {
 	*x = GrantLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8454,7 +8941,7 @@ func (x *GrantLeases) String() string {
 func (*GrantLeases) ProtoMessage() {}
 
 func (x *GrantLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8467,7 +8954,7 @@ func (x *GrantLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeases.ProtoReflect.Descriptor instead.
 func (*GrantLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GrantLeases) GetLeases() []*MetaLease {
@@ -8487,7 +8974,7 @@ type RecordLeases struct {
 
 func (x *RecordLeases) Reset() {
 	*x = RecordLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8499,7 +8986,7 @@ func (x *RecordLeases) String() string {
 func (*RecordLeases) ProtoMessage() {}
 
 func (x *RecordLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8512,7 +8999,7 @@ func (x *RecordLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLeases.ProtoReflect.Descriptor instead.
 func (*RecordLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *RecordLeases) GetPairs() []*MetaLeasePair {
@@ -8532,7 +9019,7 @@ type CheckpointLeases struct {
 
 func (x *CheckpointLeases) Reset() {
 	*x = CheckpointLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8544,7 +9031,7 @@ func (x *CheckpointLeases) String() string {
 func (*CheckpointLeases) ProtoMessage() {}
 
 func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8557,7 +9044,7 @@ func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeases.ProtoReflect.Descriptor instead.
 func (*CheckpointLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *CheckpointLeases) GetLeases() []*LeaseCheckpoint {
@@ -8578,7 +9065,7 @@ type LeaseCheckpoint struct {
 
 func (x *LeaseCheckpoint) Reset() {
 	*x = LeaseCheckpoint{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8590,7 +9077,7 @@ func (x *LeaseCheckpoint) String() string {
 func (*LeaseCheckpoint) ProtoMessage() {}
 
 func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8603,7 +9090,7 @@ func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseCheckpoint.ProtoReflect.Descriptor instead.
 func (*LeaseCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *LeaseCheckpoint) GetLease() int64 {
@@ -8635,7 +9122,7 @@ type MetaLease struct {
 
 func (x *MetaLease) Reset() {
 	*x = MetaLease{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8647,7 +9134,7 @@ func (x *MetaLease) String() string {
 func (*MetaLease) ProtoMessage() {}
 
 func (x *MetaLease) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8660,7 +9147,7 @@ func (x *MetaLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLease.ProtoReflect.Descriptor instead.
 func (*MetaLease) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *MetaLease) GetLease() int64 {
@@ -8704,7 +9191,7 @@ type MetaLeasePair struct {
 
 func (x *MetaLeasePair) Reset() {
 	*x = MetaLeasePair{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8716,7 +9203,7 @@ func (x *MetaLeasePair) String() string {
 func (*MetaLeasePair) ProtoMessage() {}
 
 func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8729,7 +9216,7 @@ func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLeasePair.ProtoReflect.Descriptor instead.
 func (*MetaLeasePair) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *MetaLeasePair) GetLease() int64 {
@@ -8766,7 +9253,7 @@ type MetaFormerEnd struct {
 
 func (x *MetaFormerEnd) Reset() {
 	*x = MetaFormerEnd{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8778,7 +9265,7 @@ func (x *MetaFormerEnd) String() string {
 func (*MetaFormerEnd) ProtoMessage() {}
 
 func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8791,7 +9278,7 @@ func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaFormerEnd.ProtoReflect.Descriptor instead.
 func (*MetaFormerEnd) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *MetaFormerEnd) GetRangeId() uint64 {
@@ -8831,7 +9318,7 @@ type MetaRange struct {
 
 func (x *MetaRange) Reset() {
 	*x = MetaRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8843,7 +9330,7 @@ func (x *MetaRange) String() string {
 func (*MetaRange) ProtoMessage() {}
 
 func (x *MetaRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8856,7 +9343,7 @@ func (x *MetaRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaRange.ProtoReflect.Descriptor instead.
 func (*MetaRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *MetaRange) GetDesc() *rangepb.RangeDescriptor {
@@ -8908,7 +9395,7 @@ type MetaHeader struct {
 
 func (x *MetaHeader) Reset() {
 	*x = MetaHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8920,7 +9407,7 @@ func (x *MetaHeader) String() string {
 func (*MetaHeader) ProtoMessage() {}
 
 func (x *MetaHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8933,7 +9420,7 @@ func (x *MetaHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaHeader.ProtoReflect.Descriptor instead.
 func (*MetaHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *MetaHeader) GetFormat() uint32 {
@@ -8990,7 +9477,7 @@ type Founding struct {
 
 func (x *Founding) Reset() {
 	*x = Founding{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9002,7 +9489,7 @@ func (x *Founding) String() string {
 func (*Founding) ProtoMessage() {}
 
 func (x *Founding) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9015,7 +9502,7 @@ func (x *Founding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founding.ProtoReflect.Descriptor instead.
 func (*Founding) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{103}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *Founding) GetMembers() []*FoundingMember {
@@ -9059,7 +9546,7 @@ type FoundingAgreement struct {
 
 func (x *FoundingAgreement) Reset() {
 	*x = FoundingAgreement{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9071,7 +9558,7 @@ func (x *FoundingAgreement) String() string {
 func (*FoundingAgreement) ProtoMessage() {}
 
 func (x *FoundingAgreement) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9084,7 +9571,7 @@ func (x *FoundingAgreement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingAgreement.ProtoReflect.Descriptor instead.
 func (*FoundingAgreement) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{104}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *FoundingAgreement) GetClusterId() uint64 {
@@ -9113,7 +9600,7 @@ type FoundingMember struct {
 
 func (x *FoundingMember) Reset() {
 	*x = FoundingMember{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9125,7 +9612,7 @@ func (x *FoundingMember) String() string {
 func (*FoundingMember) ProtoMessage() {}
 
 func (x *FoundingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9138,7 +9625,7 @@ func (x *FoundingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingMember.ProtoReflect.Descriptor instead.
 func (*FoundingMember) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{105}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *FoundingMember) GetNodeId() uint64 {
@@ -9166,7 +9653,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\x80\x10\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xbe\x10\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -9211,8 +9698,9 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\fmerge_report\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\vmergeReport\x125\n" +
 	"\awitness\x18\x0f \x01(\v2\x19.hawser.placementpb.ProbeH\x00R\awitness\x12B\n" +
 	"\ffence_report\x18x \x01(\v2\x1d.hawser.placementpb.RangeTermH\x00R\vfenceReport\x12H\n" +
-	"\rbackup_report\x18\x96\x01 \x01(\v2 .hawser.placementpb.BackupReportH\x00R\fbackupReportB\x06\n" +
-	"\x04body\"\x83\x0e\n" +
+	"\rbackup_report\x18\x96\x01 \x01(\v2 .hawser.placementpb.BackupReportH\x00R\fbackupReport\x12<\n" +
+	"\x06follow\x18\xa0\x01 \x01(\v2!.hawser.placementpb.FollowRequestH\x00R\x06followB\x06\n" +
+	"\x04body\"\xc0\x0e\n" +
 	"\rFromSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -9254,7 +9742,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\awitness\x18\x0f \x01(\v2\x1b.hawser.placementpb.WitnessH\x00R\awitness\x12=\n" +
 	"\tconfirmed\x18y \x01(\v2\x1d.hawser.placementpb.ConfirmedH\x00R\tconfirmed\x12>\n" +
 	"\n" +
-	"fence_poll\x18x \x01(\v2\x1d.hawser.placementpb.RangeTermH\x00R\tfencePollB\x06\n" +
+	"fence_poll\x18x \x01(\v2\x1d.hawser.placementpb.RangeTermH\x00R\tfencePoll\x12;\n" +
+	"\x06follow\x18\xa0\x01 \x01(\v2 .hawser.placementpb.FollowResultH\x00R\x06followB\x06\n" +
 	"\x04body\"#\n" +
 	"\aCutPace\x12\x18\n" +
 	"\arelaxed\x18\x01 \x01(\bR\arelaxed\"\xd5\x01\n" +
@@ -9265,7 +9754,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12\x14\n" +
-	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xbd\x05\n" +
+	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xf7\x05\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12.\n" +
 	"\x05marks\x18\x02 \x03(\v2\x18.hawser.placementpb.MarkR\x05marks\x12A\n" +
@@ -9280,7 +9769,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06alarms\x18( \x01(\v2\x1d.hawser.placementpb.AlarmListR\x06alarms\x122\n" +
 	"\x05nodes\x182 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\x128\n" +
 	"\x06backup\x18\x96\x01 \x01(\v2\x1f.hawser.placementpb.BackupStateR\x06backup\x123\n" +
-	"\x06policy\x18\x82\x01 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\"=\n" +
+	"\x06policy\x18\x82\x01 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\x128\n" +
+	"\x06follow\x18\xa0\x01 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x06follow\"=\n" +
 	"\x04Mark\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\"=\n" +
@@ -9688,7 +10178,48 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\arefused\x18\x03 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x04 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\"*\n" +
 	"\fLeaseExpired\x12\x1a\n" +
-	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xa3\f\n" +
+	"\x06leases\x18\x01 \x03(\x03B\x02\x10\x00R\x06leases\"\xae\x01\n" +
+	"\rFollowRequest\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x128\n" +
+	"\x06change\x18\x02 \x01(\v2 .hawser.placementpb.FollowChangeR\x06change\x122\n" +
+	"\x06ingest\x18\x03 \x01(\v2\x1a.hawser.placementpb.IngestR\x06ingest\x12\x1f\n" +
+	"\vlist_leases\x18\x04 \x01(\bR\n" +
+	"listLeases\"\x9c\x03\n" +
+	"\x06Ingest\x12\x16\n" +
+	"\x06writer\x18\x01 \x01(\x04R\x06writer\x12\x14\n" +
+	"\x05after\x18\x02 \x01(\x03R\x05after\x12\x18\n" +
+	"\athrough\x18\x03 \x01(\x03R\athrough\x12C\n" +
+	"\fparticipants\x18\x04 \x03(\v2\x1f.hawser.placementpb.ParticipantR\fparticipants\x12\x14\n" +
+	"\x05frees\x18\x05 \x01(\bR\x05frees\x125\n" +
+	"\x06leases\x18\x06 \x03(\v2\x1d.hawser.placementpb.MetaLeaseR\x06leases\x12\x1f\n" +
+	"\vdrop_leases\x18\a \x03(\x03R\n" +
+	"dropLeases\x12\x1c\n" +
+	"\n" +
+	"drop_as_of\x18\b \x01(\x03R\bdropAsOf\x124\n" +
+	"\x04auth\x18\t \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12\x18\n" +
+	"\acompact\x18\n" +
+	" \x01(\x03R\acompact\x12)\n" +
+	"\x10incomplete_until\x18\v \x01(\x03R\x0fincompleteUntil\"\xe0\x02\n" +
+	"\fFollowResult\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
+	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
+	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x12>\n" +
+	"\bblockers\x18\x04 \x03(\v2\".hawser.placementpb.UpgradeBlockerR\bblockers\x125\n" +
+	"\x05state\x18\x05 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x05state\x12\x1a\n" +
+	"\brevision\x18\x06 \x01(\x03R\brevision\x12\x1c\n" +
+	"\tcompacted\x18\a \x01(\x03R\tcompacted\x12\x1b\n" +
+	"\tlease_ids\x18\b \x03(\x03R\bleaseIds\x12\x1d\n" +
+	"\n" +
+	"lease_ttls\x18\t \x03(\x03R\tleaseTtls\"\xcd\x02\n" +
+	"\rFollowCommand\x125\n" +
+	"\x05state\x18\x01 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x05state\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x03R\brevision\x12A\n" +
+	"\vtransaction\x18\x03 \x01(\v2\x1f.hawser.placementpb.TransactionR\vtransaction\x125\n" +
+	"\x06leases\x18\x04 \x03(\v2\x1d.hawser.placementpb.MetaLeaseR\x06leases\x12\x1f\n" +
+	"\vdrop_leases\x18\x05 \x03(\x03R\n" +
+	"dropLeases\x124\n" +
+	"\x04auth\x18\x06 \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12\x18\n" +
+	"\acompact\x18\a \x01(\x03R\acompact\"\xe1\f\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -9719,7 +10250,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vfast_ranges\x18x \x01(\v2\x1e.hawser.placementpb.FastRangesH\x00R\n" +
 	"fastRanges\x12:\n" +
 	"\x06backup\x18\x96\x01 \x01(\v2\x1f.hawser.placementpb.BackupStateH\x00R\x06backup\x12;\n" +
-	"\x06policy\x18\x82\x01 \x01(\v2 .hawser.placementpb.PolicyChangeH\x00R\x06policyB\t\n" +
+	"\x06policy\x18\x82\x01 \x01(\v2 .hawser.placementpb.PolicyChangeH\x00R\x06policy\x12<\n" +
+	"\x06follow\x18\xa0\x01 \x01(\v2!.hawser.placementpb.FollowCommandH\x00R\x06followB\t\n" +
 	"\acommand\"\x93\x01\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -9799,7 +10331,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x0eFoundingMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
-	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\xd8\a\n" +
+	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\xdb\b\n" +
 	"\rRefusalReason\x12\x1e\n" +
 	"\x1aREFUSAL_REASON_UNSPECIFIED\x10\x00\x12!\n" +
 	"\x1dREFUSAL_REASON_NOT_REGISTERED\x10\x01\x12\x1e\n" +
@@ -9830,7 +10362,11 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"!REFUSAL_REASON_NOT_ENOUGH_STARTED\x10L\x12\x1c\n" +
 	"\x18REFUSAL_REASON_UNHEALTHY\x10M\x12\x1f\n" +
 	"\x1bREFUSAL_REASON_MEMBER_ALIVE\x10N\x12#\n" +
-	"\x1eREFUSAL_REASON_TOO_MANY_LEASES\x10\x82\x01*\xfb\x04\n" +
+	"\x1eREFUSAL_REASON_TOO_MANY_LEASES\x10\x82\x01\x12\x1d\n" +
+	"\x18REFUSAL_REASON_READ_ONLY\x10\xa0\x01\x12#\n" +
+	"\x1eREFUSAL_REASON_FOLLOW_CONFLICT\x10\xa1\x01\x12\x1d\n" +
+	"\x18REFUSAL_REASON_NOT_EMPTY\x10\xa2\x01\x12\x1e\n" +
+	"\x19REFUSAL_REASON_INCOMPLETE\x10\xa3\x01*\xfb\x04\n" +
 	"\vAuthRefusal\x12\x1c\n" +
 	"\x18AUTH_REFUSAL_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eAUTH_REFUSAL_ROOT_USER_MISSING\x10\x01\x12\"\n" +
@@ -9886,7 +10422,7 @@ func file_proto_placementpb_placement_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_placement_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
+var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
 var file_proto_placementpb_placement_proto_goTypes = []any{
 	(RefusalReason)(0),              // 0: hawser.placementpb.RefusalReason
 	(AuthRefusal)(0),                // 1: hawser.placementpb.AuthRefusal
@@ -9980,55 +10516,61 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*LeaseSpan)(nil),               // 89: hawser.placementpb.LeaseSpan
 	(*LeaseListed)(nil),             // 90: hawser.placementpb.LeaseListed
 	(*LeaseExpired)(nil),            // 91: hawser.placementpb.LeaseExpired
-	(*MetaCommand)(nil),             // 92: hawser.placementpb.MetaCommand
-	(*Bootstrap)(nil),               // 93: hawser.placementpb.Bootstrap
-	(*RaiseBound)(nil),              // 94: hawser.placementpb.RaiseBound
-	(*HandOver)(nil),                // 95: hawser.placementpb.HandOver
-	(*Activate)(nil),                // 96: hawser.placementpb.Activate
-	(*DeactivateRange)(nil),         // 97: hawser.placementpb.DeactivateRange
-	(*Transaction)(nil),             // 98: hawser.placementpb.Transaction
-	(*Split)(nil),                   // 99: hawser.placementpb.Split
-	(*Reported)(nil),                // 100: hawser.placementpb.Reported
-	(*Compact)(nil),                 // 101: hawser.placementpb.Compact
-	(*GrantLeases)(nil),             // 102: hawser.placementpb.GrantLeases
-	(*RecordLeases)(nil),            // 103: hawser.placementpb.RecordLeases
-	(*CheckpointLeases)(nil),        // 104: hawser.placementpb.CheckpointLeases
-	(*LeaseCheckpoint)(nil),         // 105: hawser.placementpb.LeaseCheckpoint
-	(*MetaLease)(nil),               // 106: hawser.placementpb.MetaLease
-	(*MetaLeasePair)(nil),           // 107: hawser.placementpb.MetaLeasePair
-	(*MetaFormerEnd)(nil),           // 108: hawser.placementpb.MetaFormerEnd
-	(*MetaRange)(nil),               // 109: hawser.placementpb.MetaRange
-	(*MetaHeader)(nil),              // 110: hawser.placementpb.MetaHeader
-	(*Founding)(nil),                // 111: hawser.placementpb.Founding
-	(*FoundingAgreement)(nil),       // 112: hawser.placementpb.FoundingAgreement
-	(*FoundingMember)(nil),          // 113: hawser.placementpb.FoundingMember
-	(*VersionReport)(nil),           // 114: hawser.placementpb.VersionReport
-	(*PlacementRequest)(nil),        // 115: hawser.placementpb.PlacementRequest
-	(*StoreReport)(nil),             // 116: hawser.placementpb.StoreReport
-	(*ReplicaPosition)(nil),         // 117: hawser.placementpb.ReplicaPosition
-	(*Probe)(nil),                   // 118: hawser.placementpb.Probe
-	(*RangeTerm)(nil),               // 119: hawser.placementpb.RangeTerm
-	(*BackupReport)(nil),            // 120: hawser.placementpb.BackupReport
-	(*Quorum)(nil),                  // 121: hawser.placementpb.Quorum
-	(*SplitOrder)(nil),              // 122: hawser.placementpb.SplitOrder
-	(*Witness)(nil),                 // 123: hawser.placementpb.Witness
-	(*Confirmed)(nil),               // 124: hawser.placementpb.Confirmed
-	(*rangepb.RangeDescriptor)(nil), // 125: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 126: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 127: hawser.placementpb.UpgradeStep
-	(*BackupState)(nil),             // 128: hawser.placementpb.BackupState
-	(*Policy)(nil),                  // 129: hawser.placementpb.Policy
-	(*Merge)(nil),                   // 130: hawser.placementpb.Merge
-	(*UpgradeBlocker)(nil),          // 131: hawser.placementpb.UpgradeBlocker
-	(*Settings)(nil),                // 132: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 133: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 134: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 135: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 136: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 137: hawser.rangepb.ReplicaProgress
-	(*PinBoundary)(nil),             // 138: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 139: hawser.placementpb.FastRanges
-	(*PolicyChange)(nil),            // 140: hawser.placementpb.PolicyChange
+	(*FollowRequest)(nil),           // 92: hawser.placementpb.FollowRequest
+	(*Ingest)(nil),                  // 93: hawser.placementpb.Ingest
+	(*FollowResult)(nil),            // 94: hawser.placementpb.FollowResult
+	(*FollowCommand)(nil),           // 95: hawser.placementpb.FollowCommand
+	(*MetaCommand)(nil),             // 96: hawser.placementpb.MetaCommand
+	(*Bootstrap)(nil),               // 97: hawser.placementpb.Bootstrap
+	(*RaiseBound)(nil),              // 98: hawser.placementpb.RaiseBound
+	(*HandOver)(nil),                // 99: hawser.placementpb.HandOver
+	(*Activate)(nil),                // 100: hawser.placementpb.Activate
+	(*DeactivateRange)(nil),         // 101: hawser.placementpb.DeactivateRange
+	(*Transaction)(nil),             // 102: hawser.placementpb.Transaction
+	(*Split)(nil),                   // 103: hawser.placementpb.Split
+	(*Reported)(nil),                // 104: hawser.placementpb.Reported
+	(*Compact)(nil),                 // 105: hawser.placementpb.Compact
+	(*GrantLeases)(nil),             // 106: hawser.placementpb.GrantLeases
+	(*RecordLeases)(nil),            // 107: hawser.placementpb.RecordLeases
+	(*CheckpointLeases)(nil),        // 108: hawser.placementpb.CheckpointLeases
+	(*LeaseCheckpoint)(nil),         // 109: hawser.placementpb.LeaseCheckpoint
+	(*MetaLease)(nil),               // 110: hawser.placementpb.MetaLease
+	(*MetaLeasePair)(nil),           // 111: hawser.placementpb.MetaLeasePair
+	(*MetaFormerEnd)(nil),           // 112: hawser.placementpb.MetaFormerEnd
+	(*MetaRange)(nil),               // 113: hawser.placementpb.MetaRange
+	(*MetaHeader)(nil),              // 114: hawser.placementpb.MetaHeader
+	(*Founding)(nil),                // 115: hawser.placementpb.Founding
+	(*FoundingAgreement)(nil),       // 116: hawser.placementpb.FoundingAgreement
+	(*FoundingMember)(nil),          // 117: hawser.placementpb.FoundingMember
+	(*VersionReport)(nil),           // 118: hawser.placementpb.VersionReport
+	(*PlacementRequest)(nil),        // 119: hawser.placementpb.PlacementRequest
+	(*StoreReport)(nil),             // 120: hawser.placementpb.StoreReport
+	(*ReplicaPosition)(nil),         // 121: hawser.placementpb.ReplicaPosition
+	(*Probe)(nil),                   // 122: hawser.placementpb.Probe
+	(*RangeTerm)(nil),               // 123: hawser.placementpb.RangeTerm
+	(*BackupReport)(nil),            // 124: hawser.placementpb.BackupReport
+	(*Quorum)(nil),                  // 125: hawser.placementpb.Quorum
+	(*SplitOrder)(nil),              // 126: hawser.placementpb.SplitOrder
+	(*Witness)(nil),                 // 127: hawser.placementpb.Witness
+	(*Confirmed)(nil),               // 128: hawser.placementpb.Confirmed
+	(*rangepb.RangeDescriptor)(nil), // 129: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 130: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 131: hawser.placementpb.UpgradeStep
+	(*BackupState)(nil),             // 132: hawser.placementpb.BackupState
+	(*Policy)(nil),                  // 133: hawser.placementpb.Policy
+	(*FollowState)(nil),             // 134: hawser.placementpb.FollowState
+	(*Merge)(nil),                   // 135: hawser.placementpb.Merge
+	(*UpgradeBlocker)(nil),          // 136: hawser.placementpb.UpgradeBlocker
+	(*Settings)(nil),                // 137: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 138: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 139: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 140: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 141: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 142: hawser.rangepb.ReplicaProgress
+	(*FollowChange)(nil),            // 143: hawser.placementpb.FollowChange
+	(*PinBoundary)(nil),             // 144: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 145: hawser.placementpb.FastRanges
+	(*PolicyChange)(nil),            // 146: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	11,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -10043,7 +10585,7 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	38,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
 	42,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
 	40,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
-	114, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
+	118, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
 	65,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
 	82,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
 	83,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
@@ -10054,182 +10596,198 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	80,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
 	73,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
 	78,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
-	115, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
-	116, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
+	119, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
+	120, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
 	10,  // 25: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
-	117, // 26: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
-	118, // 27: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
-	119, // 28: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
-	120, // 29: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
-	121, // 30: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
-	12,  // 31: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	16,  // 32: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	18,  // 33: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	21,  // 34: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	27,  // 35: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	28,  // 36: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	31,  // 37: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	34,  // 38: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	35,  // 39: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	37,  // 40: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	39,  // 41: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	43,  // 42: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	41,  // 43: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	66,  // 44: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	88,  // 45: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	90,  // 46: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	91,  // 47: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	81,  // 48: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	74,  // 49: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	77,  // 50: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	72,  // 51: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	122, // 52: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	117, // 53: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	123, // 54: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
-	124, // 55: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
-	119, // 56: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
-	13,  // 57: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	125, // 58: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	57,  // 59: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	44,  // 60: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	126, // 61: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	127, // 62: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	64,  // 63: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	69,  // 64: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	128, // 65: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
-	129, // 66: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
-	28,  // 67: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 68: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	19,  // 69: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 70: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	14,  // 71: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 72: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	125, // 73: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	23,  // 74: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	24,  // 75: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 76: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	24,  // 77: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 78: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 79: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	29,  // 80: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	30,  // 81: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	130, // 82: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	24,  // 83: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 84: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	125, // 85: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	125, // 86: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	24,  // 87: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 88: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	125, // 89: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	125, // 90: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	0,   // 91: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 92: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	131, // 93: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	44,  // 94: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 95: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 96: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	45,  // 97: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	46,  // 98: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	47,  // 99: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	48,  // 100: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	49,  // 101: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	50,  // 102: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	51,  // 103: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	52,  // 104: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	53,  // 105: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	54,  // 106: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	55,  // 107: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	56,  // 108: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 109: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	56,  // 110: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	58,  // 111: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	61,  // 112: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	62,  // 113: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	59,  // 114: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	71,  // 115: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	60,  // 116: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	56,  // 117: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 118: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	63,  // 119: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 120: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	63,  // 121: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 122: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	64,  // 123: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	63,  // 124: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 125: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	68,  // 126: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	70,  // 127: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	132, // 128: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	132, // 129: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	129, // 130: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 131: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	131, // 132: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	133, // 133: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	134, // 134: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	134, // 135: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	135, // 136: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 137: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 138: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 139: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	75,  // 140: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	131, // 141: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 142: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	136, // 143: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	76,  // 144: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	125, // 145: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	137, // 146: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	125, // 147: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	76,  // 148: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	68,  // 149: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 150: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 151: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	24,  // 152: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 153: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 154: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	89,  // 155: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 156: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	93,  // 157: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	94,  // 158: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	95,  // 159: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	96,  // 160: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	97,  // 161: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	98,  // 162: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	99,  // 163: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	100, // 164: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	101, // 165: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	44,  // 166: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	126, // 167: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	67,  // 168: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	102, // 169: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	103, // 170: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	104, // 171: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	68,  // 172: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	69,  // 173: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	79,  // 174: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	130, // 175: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	138, // 176: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	139, // 177: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	128, // 178: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	140, // 179: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	125, // 180: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	68,  // 181: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	24,  // 182: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 183: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	125, // 184: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	125, // 185: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	106, // 186: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	107, // 187: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	105, // 188: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	125, // 189: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	76,  // 190: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	113, // 191: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	69,  // 192: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	112, // 193: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	194, // [194:194] is the sub-list for method output_type
-	194, // [194:194] is the sub-list for method input_type
-	194, // [194:194] is the sub-list for extension type_name
-	194, // [194:194] is the sub-list for extension extendee
-	0,   // [0:194] is the sub-list for field type_name
+	121, // 26: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
+	122, // 27: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
+	123, // 28: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
+	124, // 29: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
+	92,  // 30: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
+	125, // 31: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
+	12,  // 32: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	16,  // 33: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	18,  // 34: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	21,  // 35: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	27,  // 36: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	28,  // 37: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	31,  // 38: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	34,  // 39: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	35,  // 40: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	37,  // 41: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	39,  // 42: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	43,  // 43: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	41,  // 44: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	66,  // 45: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	88,  // 46: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	90,  // 47: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	91,  // 48: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	81,  // 49: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	74,  // 50: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	77,  // 51: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	72,  // 52: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	126, // 53: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	121, // 54: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	127, // 55: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
+	128, // 56: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
+	123, // 57: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
+	94,  // 58: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
+	13,  // 59: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	129, // 60: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	57,  // 61: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	44,  // 62: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	130, // 63: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	131, // 64: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	64,  // 65: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	69,  // 66: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	132, // 67: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
+	133, // 68: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
+	134, // 69: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
+	28,  // 70: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 71: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	19,  // 72: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 73: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	14,  // 74: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 75: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	129, // 76: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	23,  // 77: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	24,  // 78: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 79: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	24,  // 80: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 81: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 82: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	29,  // 83: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	30,  // 84: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	135, // 85: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	24,  // 86: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 87: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	129, // 88: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	129, // 89: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	24,  // 90: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 91: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	129, // 92: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	129, // 93: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	0,   // 94: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 95: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	136, // 96: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	44,  // 97: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 98: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 99: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	45,  // 100: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	46,  // 101: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	47,  // 102: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	48,  // 103: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	49,  // 104: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	50,  // 105: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	51,  // 106: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	52,  // 107: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	53,  // 108: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	54,  // 109: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	55,  // 110: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	56,  // 111: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 112: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	56,  // 113: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	58,  // 114: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	61,  // 115: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	62,  // 116: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	59,  // 117: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	71,  // 118: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	60,  // 119: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	56,  // 120: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 121: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	63,  // 122: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 123: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	63,  // 124: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 125: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	64,  // 126: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	63,  // 127: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 128: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	68,  // 129: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	70,  // 130: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	137, // 131: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	137, // 132: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	133, // 133: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 134: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	136, // 135: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	138, // 136: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	139, // 137: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	139, // 138: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	140, // 139: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 140: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 141: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 142: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	75,  // 143: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	136, // 144: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 145: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	141, // 146: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	76,  // 147: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	129, // 148: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	142, // 149: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	129, // 150: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	76,  // 151: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	68,  // 152: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 153: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 154: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	24,  // 155: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 156: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 157: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	89,  // 158: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 159: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	143, // 160: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	93,  // 161: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	22,  // 162: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	110, // 163: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	57,  // 164: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	0,   // 165: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	136, // 166: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	134, // 167: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	134, // 168: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	102, // 169: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	110, // 170: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	57,  // 171: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	97,  // 172: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	98,  // 173: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	99,  // 174: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	100, // 175: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	101, // 176: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	102, // 177: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	103, // 178: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	104, // 179: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	105, // 180: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	44,  // 181: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	130, // 182: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	67,  // 183: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	106, // 184: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	107, // 185: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	108, // 186: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	68,  // 187: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	69,  // 188: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	79,  // 189: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	135, // 190: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	144, // 191: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	145, // 192: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	132, // 193: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	146, // 194: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	95,  // 195: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	129, // 196: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	68,  // 197: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	24,  // 198: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 199: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	129, // 200: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	129, // 201: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	110, // 202: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	111, // 203: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	109, // 204: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	129, // 205: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	76,  // 206: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	117, // 207: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	69,  // 208: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	116, // 209: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	210, // [210:210] is the sub-list for method output_type
+	210, // [210:210] is the sub-list for method input_type
+	210, // [210:210] is the sub-list for extension type_name
+	210, // [210:210] is the sub-list for extension extendee
+	0,   // [0:210] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -10239,6 +10797,7 @@ func file_proto_placementpb_placement_proto_init() {
 	}
 	file_proto_placementpb_backup_proto_init()
 	file_proto_placementpb_confirmation_proto_init()
+	file_proto_placementpb_follow_proto_init()
 	file_proto_placementpb_merge_proto_init()
 	file_proto_placementpb_planning_proto_init()
 	file_proto_placementpb_policy_proto_init()
@@ -10274,6 +10833,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_Witness)(nil),
 		(*ToSequencer_FenceReport)(nil),
 		(*ToSequencer_BackupReport)(nil),
+		(*ToSequencer_Follow)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[1].OneofWrappers = []any{
 		(*FromSequencer_Cut)(nil),
@@ -10302,6 +10862,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*FromSequencer_Witness)(nil),
 		(*FromSequencer_Confirmed)(nil),
 		(*FromSequencer_FencePoll)(nil),
+		(*FromSequencer_Follow)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[20].OneofWrappers = []any{
 		(*Decided_Txn)(nil),
@@ -10321,7 +10882,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*AuthChange_GrantPermission)(nil),
 		(*AuthChange_RevokePermission)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[84].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[88].OneofWrappers = []any{
 		(*MetaCommand_Bootstrap)(nil),
 		(*MetaCommand_RaiseBound)(nil),
 		(*MetaCommand_HandOver)(nil),
@@ -10345,6 +10906,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_FastRanges)(nil),
 		(*MetaCommand_Backup)(nil),
 		(*MetaCommand_Policy)(nil),
+		(*MetaCommand_Follow)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -10352,7 +10914,7 @@ func file_proto_placementpb_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_placement_proto_rawDesc), len(file_proto_placementpb_placement_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   106,
+			NumMessages:   110,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

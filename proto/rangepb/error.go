@@ -39,12 +39,14 @@ const (
 	// Damaged: this replica is damaged and does not serve, and other nodes have one. Nothing
 	// was applied; ask those.
 	Damaged
+	// ReadOnly: the cluster follows another one, or is fenced (R14). Nothing was applied.
+	ReadOnly
 )
 
 var kindNames = [...]string{
 	Stale: "stale epoch", NotLeader: "not leader", Dropped: "dropped", Unresolved: "unresolved", NoSpace: "no space",
 	Busy: "busy", TooWide: "too wide", Unknown: "unknown fate", Stopped: "stopped", Corrupt: "corrupt",
-	Shortage: "shortage", StalePermit: "stale permit", Damaged: "damaged here",
+	Shortage: "shortage", StalePermit: "stale permit", Damaged: "damaged here", ReadOnly: "read-only",
 }
 
 // Known reports whether this release knows the kind.
