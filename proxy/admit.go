@@ -82,17 +82,39 @@ type pass struct {
 	probes  *atomic.Int32
 }
 
-// enterKeys admits a request of the KV service, and returns the context in which it runs.
-func (g gate) enterKeys(ctx context.Context, user string, req *mvcc.Request) (context.Context, pass, error) {
+// bypass lets a request in that must not wait for admission.
+func (g gate) bypass(ctx context.Context, req *mvcc.Request) (_ pass, ok bool) {
 	if req.Range != nil && isHealthProbe(req.Range) {
 		if g.probes.Add(1) <= maxProbes {
-			return ctx, pass{probes: g.probes}, nil
+			return pass{probes: g.probes}, true
 		}
 		g.probes.Add(-1)
 	}
 	// The key of a lock whose release was rejected would block all its waiters.
-	if req.DeleteRange != nil && connectionOf(ctx) == nil && clientAddress(ctx) == "internal" {
-		return ctx, pass{}, nil
+	return pass{}, req.DeleteRange != nil && connectionOf(ctx) == nil && clientAddress(ctx) == "internal"
+}
+
+// reserveKeys counts the memory of a request of the KV service that a follower holds or forwards.
+// It takes no place in a window, because it waits for another cluster.
+func (g gate) reserveKeys(ctx context.Context, user string, req *mvcc.Request) (release func(), err error) {
+	if p, ok := g.bypass(ctx, req); ok {
+		return func() { p.leave(ctx, nil) }, nil
+	}
+	return g.Reserve(admission.ForKeys(clientOf(ctx, user), req))
+}
+
+// reserveCall returns the same for a call without keys.
+func (g gate) reserveCall(ctx context.Context, guard *Guard, lane admission.Lane) func() (release func(), err error) {
+	return func() (func(), error) {
+		c, _ := guard.who(ctx) // the handler reports a bad token
+		return g.Reserve(admission.ForLease(clientOf(ctx, c.User), lane))
+	}
+}
+
+// enterKeys admits a request of the KV service, and returns the context in which it runs.
+func (g gate) enterKeys(ctx context.Context, user string, req *mvcc.Request) (context.Context, pass, error) {
+	if p, ok := g.bypass(ctx, req); ok {
+		return ctx, p, nil
 	}
 	r := admission.ForKeys(clientOf(ctx, user), req)
 	t, err := g.enter(ctx, r)

@@ -9,9 +9,9 @@ import (
 	"go.etcd.io/etcd/api/v3/authpb"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -28,32 +28,34 @@ type authServer struct {
 	logger    *zap.Logger
 	timeout   time.Duration
 	standby   *standby.Gate
+	gate      gate
 }
 
 // change makes a change as the caller and returns the header of its answer.
 func (s *authServer) change(ctx context.Context, change *placementpb.AuthChange) (*pb.ResponseHeader, error) {
-	c, err := s.guard.who(ctx)
-	if err != nil {
-		return nil, toGRPC(err)
-	}
-	err = s.standby.Write(ctx, func() int { return proto.Size(change) }, func(_ context.Context, source *standby.Source) error {
+	h := &pb.ResponseHeader{}
+	err := s.standby.Write(ctx, s.gate.reserveCall(ctx, s.guard, admission.Write), func(ctx context.Context, source *standby.Source) error {
 		if source != nil {
 			return standby.ErrAuthChange
 		}
+		c, err := s.guard.who(ctx)
+		if err != nil {
+			return toGRPC(err)
+		}
+		res, err := s.router.ChangeAuth(ctx, c.User, change)
+		if err != nil {
+			var refused *placementpb.AuthError
+			if errors.As(err, &refused) {
+				s.guard.count(err)
+			}
+			return toGRPC(err)
+		}
+		h.Revision = res.Revision
 		return nil
 	})
 	if err != nil {
 		return nil, toGRPC(err)
 	}
-	res, err := s.router.ChangeAuth(ctx, c.User, change)
-	if err != nil {
-		var refused *placementpb.AuthError
-		if errors.As(err, &refused) {
-			s.guard.count(err)
-		}
-		return nil, toGRPC(err)
-	}
-	h := &pb.ResponseHeader{Revision: res.Revision}
 	s.hdr.fill(h)
 	return h, nil
 }

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
@@ -16,51 +18,47 @@ import (
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
-// forwarder sends a follower's requests to its source, under the permissions of their callers.
+// forwarder sends a follower's requests to its source, which checks their callers' permissions.
 type forwarder struct {
 	standby *standby.Gate
 	guard   *Guard
 	router  *router.Router
 	hdr     *header
+	tokens  *certificateTokens
+	// timeout is the request timeout.
+	timeout time.Duration
 }
 
-// permission says whether a caller may make a request. It can ask the source as the follower.
-type permission func(ctx context.Context, c *caller, at standby.Session) error
-
-// session returns the caller's session at the source. The source checks callers with a token and
-// anonymous ones itself. Only one who is known by a certificate is checked here, by may.
-func (f forwarder) session(ctx context.Context, source *standby.Source, may permission) (standby.Session, error) {
+// asCaller runs call in the caller's session at the source.
+func (f forwarder) asCaller(ctx context.Context, source *standby.Source, call func(standby.Session) error) error {
 	c, err := f.guard.who(ctx)
 	if err != nil {
-		return standby.Session{}, err
+		return err
 	}
 	for _, key := range [...]string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {
 		if values := metadata.ValueFromIncomingContext(ctx, key); len(values) > 0 {
-			return source.As(strings.TrimPrefix(values[0], "Bearer ")), nil
+			return call(source.As(strings.TrimPrefix(values[0], "Bearer ")))
 		}
 	}
 	if c.User == "" {
-		return source.As(""), nil
+		return call(source.As(""))
 	}
-	at, err := source.Vouch(ctx, c.view.Revision())
-	if err == nil {
-		err = may(ctx, &c, at)
-	}
-	return at, err
+	return f.tokens.use(f.guard.tokens, c.Identity, func(token string) error { return call(source.As(token)) })
 }
 
 var errNoHeader = errors.New("hawser: the response of the source has no header")
 
 // response is a response of etcd's API.
-type response interface{ GetHeader() *pb.ResponseHeader }
+type response interface {
+	proto.Message
+	GetHeader() *pb.ResponseHeader
+}
 
 // call forwards a unary call. The response keeps the source's revision, and names this member.
-func (f forwarder) call(ctx context.Context, source *standby.Source, may permission, method string, req any, resp response) error {
-	at, err := f.session(ctx, source, may)
-	if err != nil {
-		return err
-	}
-	if err := at.Call(ctx, method, req, resp); err != nil {
+func (f forwarder) call(ctx context.Context, source *standby.Source, method string, req any, resp response) error {
+	// A response is in memory twice, decoded and encoded.
+	limit := grpc.MaxCallRecvMsgSize(int(min(f.router.Responses().Limit(), maxSendBytes) / 2))
+	if err := f.asCaller(ctx, source, func(s standby.Session) error { return s.Call(ctx, method, req, resp, limit) }); err != nil {
 		return err
 	}
 	if resp.GetHeader() == nil {
@@ -70,73 +68,41 @@ func (f forwarder) call(ctx context.Context, source *standby.Source, may permiss
 	return nil
 }
 
-// mayLease is the permission to read or write all keys that a lease has at the source.
-func (f forwarder) mayLease(id int64, write bool) permission {
-	return func(ctx context.Context, c *caller, at standby.Session) error {
-		if c.view.Admin(c.User) == nil {
-			return nil
-		}
-		var lease pb.LeaseTimeToLiveResponse
-		if err := at.Call(ctx, pb.Lease_LeaseTimeToLive_FullMethodName, &pb.LeaseTimeToLiveRequest{ID: id, Keys: true}, &lease); err != nil {
-			return err
-		}
-		return f.guard.count(c.mayAll(lease.Keys, write))
-	}
-}
-
-func (f forwarder) mayAdmin(_ context.Context, c *caller, _ standby.Session) error {
-	return f.guard.count(c.view.Admin(c.User))
-}
-
-func anyUser(context.Context, *caller, standby.Session) error { return nil }
-
-// write forwards a put, a delete or a transaction, and returns the revision of its response.
-func (f forwarder) write(ctx context.Context, source *standby.Source, req *mvcc.Request) (*mvcc.Result, int64, error) {
-	may := func(ctx context.Context, c *caller, at standby.Session) error {
-		if err := f.guard.allow(c, req, false); err != nil {
-			return err
-		}
-		for _, id := range router.NamedLeases(req) {
-			if err := f.mayLease(id, true)(ctx, c, at); err != nil {
-				return err
-			}
-		}
-		return nil
-	}
+// write forwards a put, a delete or a transaction, and waits until it has come back.
+func (f forwarder) write(ctx context.Context, source *standby.Source, req *mvcc.Request) (*mvcc.Result, *router.Share, error) {
 	var (
-		res    mvcc.Result
-		method string
-		resp   response
+		res     mvcc.Result
+		method  string
+		message proto.Message
+		resp    response
 	)
 	switch {
 	case req.Put != nil:
 		res.Put = &pb.PutResponse{}
-		method, resp = pb.KV_Put_FullMethodName, res.Put
+		method, message, resp = pb.KV_Put_FullMethodName, req.Put, res.Put
 	case req.DeleteRange != nil:
 		res.DeleteRange = &pb.DeleteRangeResponse{}
-		method, resp = pb.KV_DeleteRange_FullMethodName, res.DeleteRange
+		method, message, resp = pb.KV_DeleteRange_FullMethodName, req.DeleteRange, res.DeleteRange
 	default:
 		res.Txn = &pb.TxnResponse{}
-		method, resp = pb.KV_Txn_FullMethodName, res.Txn
+		method, message, resp = pb.KV_Txn_FullMethodName, req.Txn, res.Txn
 	}
-	if err := f.call(ctx, source, may, method, writeMessage(req), resp); err != nil {
-		return nil, 0, err
+	if err := f.call(ctx, source, method, message, resp); err != nil {
+		return nil, nil, err
 	}
-	return &res, resp.GetHeader().Revision, nil
-}
-
-func writeMessage(req *mvcc.Request) proto.Message {
-	switch {
-	case req.Put != nil:
-		return req.Put
-	case req.DeleteRange != nil:
-		return req.DeleteRange
+	share := f.router.Responses().NewShare()
+	waiting, cancel := context.WithTimeout(ctx, f.timeout/2)
+	defer cancel()
+	if f.router.Responses().Wait(waiting, share, 2*int64(proto.Size(resp))) != nil {
+		share.Release()
+		return nil, nil, router.ErrTimeout // the write is applied, so the error must not invite a retry
 	}
-	return req.Txn
+	f.standby.Written(ctx, resp.GetHeader().Revision)
+	return &res, share, nil
 }
 
 // beforeRead returns when a request that only reads may run on the local cluster.
-func (f forwarder) beforeRead(ctx context.Context, req *mvcc.Request) error {
+func (f forwarder) beforeRead(ctx context.Context, admit gate, user string, req *mvcc.Request) error {
 	state := f.standby.State()
 	switch {
 	case state.Mode == standby.Primary:
@@ -144,31 +110,28 @@ func (f forwarder) beforeRead(ctx context.Context, req *mvcc.Request) error {
 	case req.IsSerializable():
 		f.standby.Expect(ctx, req.Range.GetRevision())
 		return f.standby.Complete()
-	case state.Mode == standby.Fenced && len(metadata.ValueFromIncomingContext(ctx, standby.FollowerHeader)) > 0:
-		return nil
-	case state.Mode == standby.Following && state.Source == nil && req.Range != nil && isHealthProbe(req.Range):
-		return nil // a standby that has its copy is healthy
+	case state.Source == nil && req.Range != nil && isHealthProbe(req.Range):
+		return f.standby.Ready(ctx)
 	}
-	return f.standby.Linearize(ctx)
+	return f.standby.Linearize(ctx, func() (func(), error) { return admit.reserveKeys(ctx, user, req) })
 }
 
-// afterRead rejects what was read if a load has begun meanwhile.
-func (f forwarder) afterRead(share *router.Share) error {
-	err := f.standby.Complete()
-	if err != nil {
-		share.Release()
+// afterRead returns an error if a load or a fence has overtaken a read.
+func (f forwarder) afterRead(ctx context.Context, req *mvcc.Request) error {
+	if f.standby.State().Mode == standby.Fenced && !req.IsSerializable() {
+		return f.standby.Current(ctx)
 	}
-	return err
+	return f.standby.Complete()
 }
 
 // keepAlive renews a lease at the source. etcd's fence does not stop renewals, so a server that is
 // cut off from its own cluster must not go on confirming them after a promotion.
 func (f forwarder) keepAlive(ctx context.Context, source *standby.Source, id int64) (*pb.LeaseKeepAliveResponse, error) {
-	at, err := f.session(ctx, source, f.mayLease(id, true))
-	if err != nil {
-		return nil, err
-	}
-	theirs, err := at.KeepAlive(ctx, id)
+	var theirs *pb.LeaseKeepAliveResponse
+	err := f.asCaller(ctx, source, func(s standby.Session) (err error) {
+		theirs, err = s.KeepAlive(ctx, id)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

@@ -5,36 +5,43 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
-// fakeSource is at revision 9 and auth revision 5. Lease 1 has the key "v".
+// fakeSource is at revision 9.
 type fakeSource struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedLeaseServer
-	pb.UnimplementedAuthServer
-	// puts receives the metadata of each put.
-	puts chan metadata.MD
+	// puts is told of each put, which is answered only then.
+	puts chan struct{}
 }
 
 func (fakeSource) header() *pb.ResponseHeader { return &pb.ResponseHeader{ClusterId: 99, Revision: 9} }
 
 func (s fakeSource) Put(ctx context.Context, _ *pb.PutRequest) (*pb.PutResponse, error) {
-	md, _ := metadata.FromIncomingContext(ctx)
-	s.puts <- md
+	select {
+	case s.puts <- struct{}{}:
+	case <-ctx.Done():
+	}
 	return &pb.PutResponse{Header: s.header()}, nil
+}
+
+// DeleteRange returns a value of one MiB for each byte of the key.
+func (s fakeSource) DeleteRange(_ context.Context, r *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
+	return &pb.DeleteRangeResponse{Header: s.header(), PrevKvs: []*mvccpb.KeyValue{{Value: make([]byte, len(r.Key)<<20)}}}, nil
 }
 
 func (s fakeSource) Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, error) {
@@ -42,7 +49,7 @@ func (s fakeSource) Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse,
 }
 
 func (s fakeSource) LeaseTimeToLive(context.Context, *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
-	return &pb.LeaseTimeToLiveResponse{Header: s.header(), TTL: 42, Keys: [][]byte{[]byte("v")}}, nil
+	return &pb.LeaseTimeToLiveResponse{Header: s.header(), TTL: 42}, nil
 }
 
 func (s fakeSource) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
@@ -52,30 +59,18 @@ func (s fakeSource) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	return stream.Send(&pb.LeaseKeepAliveResponse{Header: s.header(), TTL: 42})
 }
 
-func (fakeSource) AuthStatus(context.Context, *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	return &pb.AuthStatusResponse{Enabled: true, AuthRevision: 5}, nil
-}
-
-func (fakeSource) Authenticate(_ context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
-	return &pb.AuthenticateResponse{Token: "of." + r.Name}, nil
-}
-
-func startSource(t *testing.T) (*standby.Source, <-chan metadata.MD) {
-	fake, server := fakeSource{puts: make(chan metadata.MD, 1)}, grpc.NewServer()
+func startSource(t *testing.T) (*standby.Source, <-chan struct{}) {
+	fake, server := fakeSource{puts: make(chan struct{}, 1)}, grpc.NewServer()
 	pb.RegisterKVServer(server, fake)
 	pb.RegisterLeaseServer(server, fake)
-	pb.RegisterAuthServer(server, fake)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	go func() { _ = server.Serve(l) }()
 	t.Cleanup(server.Stop)
-	asRoot := grpc.WithUnaryInterceptor(func(ctx context.Context, m string, req, resp any, cc *grpc.ClientConn, call grpc.UnaryInvoker, o ...grpc.CallOption) error {
-		return call(metadata.AppendToOutgoingContext(ctx, "token", "follower"), m, req, resp, cc, o...)
-	})
 	return standby.NewSource(standby.SourceConfig{
-		Callers: dial(t, l.Addr().String()), Follower: dial(t, l.Addr().String(), asRoot),
+		Callers: dial(t, l.Addr().String()), Follower: dial(t, l.Addr().String()),
 		IsFenced: func(error) bool { return false }, Timeout: time.Minute,
 	}), fake.puts
 }
@@ -86,9 +81,23 @@ func limited(t *testing.T) context.Context {
 	return ctx
 }
 
+// revisions implements standby.Cluster.
+type revisions func() int64
+
+func (r revisions) LocalRevision() int64        { return r() }
+func (revisions) Saw(int64)                     {}
+func (revisions) Confirm(context.Context) error { return nil }
+
+// forwardingGate has all of the source's revisions.
+func forwardingGate(source *standby.Source) *standby.Gate {
+	gate := standby.New(standby.Config{Cluster: revisions(func() int64 { return 9 }), Timeout: time.Minute})
+	gate.Set(standby.State{Mode: standby.Following, Source: source})
+	return gate
+}
+
 func TestWhatEachModeServes(t *testing.T) {
 	b, ctx := newBackend(t, router.Config{}), limited(t)
-	gate := standby.New(standby.Config{Revision: b.router.LocalRevision, Timeout: time.Minute})
+	gate := forwardingGate(nil)
 	_, addr := startServer(t, b, func(c *Config) { c.Standby = gate })
 	conn := dial(t, addr)
 	kv, key := pb.NewKVClient(conn), []byte("a")
@@ -96,6 +105,7 @@ func TestWhatEachModeServes(t *testing.T) {
 	for mode, want := range map[standby.Mode]struct{ serializable, probe, rest error }{
 		standby.Loading:   {standby.ErrLoading, standby.ErrLoading, standby.ErrLoading},
 		standby.Following: {nil, nil, standby.ErrStandby},
+		standby.Stopped:   {nil, standby.ErrStopped, standby.ErrStopped},
 		standby.Fenced:    {nil, standby.ErrFenced, standby.ErrFenced},
 	} {
 		gate.Set(standby.State{Mode: mode})
@@ -114,8 +124,10 @@ func TestWhatEachModeServes(t *testing.T) {
 				t.Errorf("mode %d, %s: got %v, want %v", mode, name, c[0], c[1])
 			}
 		}
-		if code, body, _ := httpGet(t, addr, "/readyz"); (code == http.StatusOK) != (want.probe == nil) {
-			t.Errorf("mode %d, /readyz: %d %s", mode, code, body)
+		for path, passes := range map[string]bool{"/readyz": want.probe == nil, "/health": want.probe == nil, "/livez": true, "/health?serializable=true": true} {
+			if code, body, _ := httpGet(t, addr, path); (code == http.StatusOK) != passes {
+				t.Errorf("mode %d, %s: %d %s", mode, path, code, body)
+			}
 		}
 	}
 }
@@ -126,10 +138,10 @@ func TestForwardedCallsWaitForTheirRevision(t *testing.T) {
 	// Each look at the local revision lets it advance by one.
 	var local atomic.Int64
 	var gate *standby.Gate
-	gate = standby.New(standby.Config{Timeout: time.Minute, Revision: func() int64 {
+	gate = standby.New(standby.Config{Timeout: time.Minute, Cluster: revisions(func() int64 {
 		defer gate.Advanced()
 		return local.Add(1)
-	}})
+	})})
 	gate.Set(standby.State{Mode: standby.Following, Source: source})
 	_, addr := startServer(t, b, func(c *Config) { c.Standby = gate })
 	conn := dial(t, addr)
@@ -150,41 +162,67 @@ func TestForwardedCallsWaitForTheirRevision(t *testing.T) {
 	}
 }
 
-func TestForwardingKeepsTheCallersPermissions(t *testing.T) {
+func TestForwardedAndHeldWritesTakeMemoryButNoWindow(t *testing.T) {
+	b, ctx := newBackend(t, router.Config{}), limited(t)
 	source, puts := startSource(t)
-	ctx := limited(t)
-	token, err := source.Login(ctx, "u", "u", "password")
-	if err != nil {
-		t.Fatal(err)
+	gate, admit := forwardingGate(source), newAdmission(admission.Config{Window: 1})
+	_, addr := startServer(t, b, func(c *Config) { c.Standby, c.Admission = gate, admit })
+	kv := pb.NewKVClient(dial(t, addr))
+	done := make(chan error, 3)
+	put := func() {
+		_, err := kv.Put(ctx, &pb.PutRequest{Key: []byte("a"), Value: make([]byte, 100<<10)})
+		done <- err
 	}
-	denied := rpctypes.ErrGRPCPermissionDenied
-	for name, c := range map[string]struct {
-		ctx   context.Context
-		view  AuthView
-		key   string
-		lease int64
-		token []string
-		err   error
-	}{
-		"token":                        {ctx: withMetadata(ctx, "token", token), view: onView{revision: 5}, key: "u", token: []string{"of.u"}},
-		"anonymous":                    {ctx: ctx, view: onView{revision: 5}, key: "u"},
-		"certificate":                  {ctx: withCertificate(ctx, "u"), view: onView{revision: 5}, key: "u", token: []string{"follower"}},
-		"certificate, auth off here":   {ctx: withCertificate(ctx, "u"), view: off{}, key: "u"},
-		"certificate, another's key":   {ctx: withCertificate(ctx, "u"), view: onView{revision: 5}, key: "v", err: denied},
-		"certificate, another's lease": {ctx: withCertificate(ctx, "u"), view: onView{revision: 5}, key: "u", lease: 1, err: denied},
-		"certificate, outdated roles":  {ctx: withCertificate(ctx, "u"), view: onView{revision: 4}, key: "u", err: standby.ErrAuthBehind},
-	} {
-		f := forwarder{guard: NewGuard(&states{view: c.view}, names{}, true), hdr: &header{meta: &backend{}}}
-		_, _, err := f.write(c.ctx, source, &mvcc.Request{Put: &pb.PutRequest{Key: []byte(c.key), Lease: c.lease}})
-		if !errors.Is(toGRPC(err), c.err) || (len(puts) == 1) != (c.err == nil) {
-			t.Fatalf("%s: got %v, want %v; %d puts were forwarded", name, err, c.err, len(puts))
+	awaitHeld := func(requests int64) {
+		t.Helper()
+		for tick := time.Tick(time.Millisecond); ctx.Err() == nil; <-tick {
+			if lanes, held := admit.Stats(); held/(100<<10) == requests {
+				if l := lanes[admission.BulkWrite]; l.InFlight != 0 || l.Waiting != 0 {
+					t.Errorf("%d requests: %+v", requests, l)
+				}
+				return
+			}
 		}
-		if c.err != nil {
-			continue
-		}
-		md := <-puts
-		if lent := slices.Contains(c.token, "follower"); !slices.Equal(md["token"], c.token) || !lent && len(md[gatewayHeader]) == 0 {
-			t.Errorf("%s: the source got %v", name, md)
-		}
+		t.Fatalf("admission never counted %d requests", requests)
+	}
+	put() // fills the source's channel, so that the next one waits there
+	go put()
+	awaitHeld(1)
+	gate.Set(standby.State{Mode: standby.Promoting, Source: source})
+	go put()
+	awaitHeld(2)
+	if code, body, _ := httpGet(t, addr, "/readyz"); code != http.StatusOK {
+		t.Errorf("/readyz during the promotion: %d %s", code, body)
+	}
+	gate.Set(standby.State{})
+	<-puts
+	if err := errors.Join(<-done, <-done, <-done); err != nil {
+		t.Error(err)
+	}
+	awaitHeld(0)
+}
+
+func TestForwardedResponsesCountInTheBudget(t *testing.T) {
+	responses := router.NewResponses(router.MinResponseBytes)
+	b, ctx := newBackend(t, router.Config{Responses: responses}), limited(t)
+	source, _ := startSource(t)
+	f := forwarder{standby: forwardingGate(source), router: b.router, guard: NewGuard(off{}, nil, false), hdr: &header{meta: b}, timeout: 20 * time.Millisecond}
+	remove := func(megabytes int) (*router.Share, error) {
+		_, share, err := f.write(ctx, source, &mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: make([]byte, megabytes)}})
+		return share, err
+	}
+	share, err := remove(5)
+	if held, _ := responses.Held(); err != nil || held < 10<<20 {
+		t.Fatalf("%d bytes are held: %v", held, err)
+	}
+	if _, err := remove(5); !errors.Is(err, router.ErrTimeout) {
+		t.Errorf("without room: %v", err)
+	}
+	share.Release()
+	if _, err := remove(9); status.Code(err) != codes.ResourceExhausted {
+		t.Errorf("beyond the budget: %v", err)
+	}
+	if held, _ := responses.Held(); held != 0 {
+		t.Errorf("%d bytes are still held", held)
 	}
 }

@@ -95,11 +95,13 @@ func (s *Server) readSomething(ctx context.Context, serializable bool) error {
 	if err := s.awaitReady(ctx, s.cfg.ElectionTimeout); err != nil {
 		return err
 	}
-	if err := s.cfg.Standby.Ready(); err != nil && !serializable {
-		return err
-	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 	defer cancel()
+	if !serializable {
+		if err := s.cfg.Standby.Ready(ctx); err != nil {
+			return err
+		}
+	}
 	resp, err := s.cfg.Router.Range(ctx, placementpb.Unchecked, &pb.RangeRequest{Key: []byte{0}, KeysOnly: true, Limit: 1, Serializable: serializable})
 	if err == nil {
 		if serializable || s.cfg.Readiness == nil {

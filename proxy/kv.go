@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/traffic"
@@ -65,7 +66,7 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 		}
 	}
 	req := &mvcc.Request{Range: r}
-	if err := s.forward.beforeRead(ctx, req); err != nil {
+	if err := s.forward.beforeRead(ctx, s.gate, c.User, req); err != nil {
 		return nil, toGRPC(err)
 	}
 	ctx, pass, err := s.gate.enterKeys(ctx, c.User, req)
@@ -75,7 +76,9 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 	res, share, err := s.run(ctx, c, req)
 	pass.leave(ctx, res)
 	if err == nil {
-		err = s.forward.afterRead(share)
+		if err = s.forward.afterRead(ctx, req); err != nil {
+			share.Release()
+		}
 	}
 	if err != nil {
 		return nil, toGRPC(err)
@@ -103,7 +106,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 			}
 		}
 		if err == nil {
-			err = s.forward.beforeRead(stream.Context(), &mvcc.Request{Range: r})
+			err = s.forward.beforeRead(stream.Context(), s.gate, c.User, &mvcc.Request{Range: r})
 		}
 		if err != nil {
 			return toGRPC(err)
@@ -120,7 +123,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 			if !sent && r.Serializable && s.guard.outdated(&c) {
 				return router.ErrStalePermit
 			}
-			if err := s.forward.standby.Complete(); err != nil {
+			if err := s.forward.afterRead(ctx, &mvcc.Request{Range: r}); err != nil {
 				return err
 			}
 			sent = true
@@ -249,53 +252,56 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 		}
 	}
 	if req.IsReadOnly() {
-		if err = s.forward.beforeRead(ctx, req); err == nil {
-			res, share, _, err = s.attempt(ctx, c, req, nil)
+		if err = s.forward.beforeRead(ctx, s.gate, c.User, req); err == nil {
+			res, share, err = s.attempt(ctx, c, req, nil)
 		}
 		if err == nil {
-			err = s.forward.afterRead(share)
+			if err = s.forward.afterRead(ctx, req); err != nil {
+				share.Release()
+			}
 		}
 		return res, share, toGRPC(err)
 	}
-	var forwarded int64
-	size := func() int { return proto.Size(writeMessage(req)) }
-	err = s.forward.standby.Write(ctx, size, func(ctx context.Context, source *standby.Source) (err error) {
-		res, share, forwarded, err = s.attempt(ctx, c, req, source)
-		return err
+	reserve := func() (func(), error) { return s.gate.reserveKeys(ctx, c.User, req) }
+	err = s.forward.standby.Write(ctx, reserve, func(ctx context.Context, source *standby.Source) (err error) {
+		if res, share, err = s.attempt(ctx, c, req, source); err != nil {
+			again := *req // the router may still hold the request as it was
+			req = &again
+		}
+		return toGRPC(err)
 	})
-	if forwarded != 0 {
-		s.forward.standby.Written(ctx, forwarded)
-	}
 	return res, share, toGRPC(err)
 }
 
-// attempt passes a request through the quotas and admission, and runs it. If source is not nil, it
-// runs there, and forwarded is the revision of its response.
-func (s *kvServer) attempt(ctx context.Context, c caller, req *mvcc.Request, source *standby.Source) (res *mvcc.Result, share *router.Share, forwarded int64, _ error) {
+// attempt passes a request through the quotas and runs it: at the source, or if that is nil, here
+// after admission.
+func (s *kvServer) attempt(ctx context.Context, c caller, req *mvcc.Request, source *standby.Source) (res *mvcc.Result, share *router.Share, _ error) {
 	leaveQuotas, err := s.enterQuotas(ctx, &c, req)
 	if err != nil {
-		return nil, nil, 0, err
+		return nil, nil, err
 	}
 	ambiguous := false
 	if leaveQuotas != nil {
 		defer func() { leaveQuotas(ambiguous) }()
 	}
-	ctx, pass, err := s.gate.enterKeys(ctx, c.User, req)
-	if err != nil {
-		return nil, nil, 0, err
+	if source == nil {
+		var pass pass
+		if ctx, pass, err = s.gate.enterKeys(ctx, c.User, req); err != nil {
+			return nil, nil, err
+		}
+		defer func() { pass.leave(ctx, res) }()
 	}
-	defer func() { pass.leave(ctx, res) }()
 	if bytes, charged := QuotaCharge(req); charged {
 		if s.warnings.rejects(ctx, bytes) {
-			return nil, nil, 0, cmp.Or(ctx.Err(), router.ErrNoSpace)
+			return nil, nil, cmp.Or(ctx.Err(), router.ErrNoSpace)
 		}
 		defer s.warnings.alarms.Written(bytes)
 	}
 	if source != nil {
-		res, forwarded, err = s.forward.write(ctx, source, req)
+		res, share, err = s.forward.write(ctx, source, req)
 		ambiguous = err != nil
 		sampling{s.sampler, ctx, c.User}.request(req, res)
-		return res, s.router.Responses().NewShare(), forwarded, err
+		return res, share, err
 	}
 	res, share, err = s.run(ctx, c, req)
 	if err != nil {
@@ -303,9 +309,9 @@ func (s *kvServer) attempt(ctx context.Context, c caller, req *mvcc.Request, sou
 		if isFailedProposal(err) && !req.IsReadOnly() {
 			s.metrics.proposalsFailed.Inc()
 		}
-		return nil, nil, 0, err
+		return nil, nil, err
 	}
-	return res, share, 0, nil
+	return res, share, nil
 }
 
 // attach leaves what a response holds to who encodes it. One that gRPC would not
@@ -333,7 +339,7 @@ func isFailedProposal(err error) bool {
 // Compact forgets old revisions (etcd/C1 to etcd/C3).
 func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (resp *pb.CompactionResponse, err error) {
 	defer s.metrics.observe(s.metrics.requests.compaction, time.Now(), &err)
-	err = s.forward.standby.Write(ctx, nil, func(ctx context.Context, source *standby.Source) (err error) {
+	err = s.forward.standby.Write(ctx, s.gate.reserveCall(ctx, s.guard, admission.Write), func(ctx context.Context, source *standby.Source) (err error) {
 		if source == nil {
 			resp, err = s.compact(ctx, r)
 			return err
@@ -343,7 +349,7 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (resp *
 			return err
 		}
 		resp = &pb.CompactionResponse{}
-		return s.forward.call(ctx, source, s.forward.mayAdmin, pb.KV_Compact_FullMethodName, r, resp)
+		return s.forward.call(ctx, source, pb.KV_Compact_FullMethodName, r, resp)
 	})
 	if err != nil {
 		return nil, toGRPC(err)

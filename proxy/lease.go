@@ -223,7 +223,7 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 
 func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer) error {
 	return s.renewals.serve(ctx, stream, func(id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
-		err = s.forward.standby.Idempotent(ctx, func(ctx context.Context, source *standby.Source) (err error) {
+		err = s.forward.standby.Renew(ctx, func(ctx context.Context, source *standby.Source) (err error) {
 			if source == nil {
 				resp, err = s.renew(ctx, id)
 			} else {

@@ -170,7 +170,7 @@ func (s *Server) register() (*etcdServices, error) {
 	hdr := &header{clusterID: c.ClusterID, memberID: c.MemberID, meta: c.Meta, revision: c.Router.LocalRevision}
 	admit := gate{c.Admission, new(atomic.Int32)}
 	c.Router.Responses().OnSending(stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch)
-	forward := forwarder{standby: c.Standby, guard: c.Guard, router: c.Router, hdr: hdr}
+	forward := forwarder{standby: c.Standby, guard: c.Guard, router: c.Router, hdr: hdr, tokens: &certificateTokens{}, timeout: c.RequestTimeout}
 	kv := &kvServer{
 		router: c.Router, gate: admit, guard: c.Guard, hdr: hdr, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
 		limits: mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
@@ -190,7 +190,7 @@ func (s *Server) register() (*etcdServices, error) {
 	own := sessions{s.inProcess.client, s.draining}
 	services := &etcdServices{
 		kv: kv, watch: c.sampledWatch(), lease: lease,
-		auth:    &authServer{hdr: hdr, router: c.Router, guard: c.Guard, passwords: c.Passwords, logger: c.Logger, timeout: c.RequestTimeout, standby: c.Standby},
+		auth:    &authServer{hdr: hdr, router: c.Router, guard: c.Guard, passwords: c.Passwords, logger: c.Logger, timeout: c.RequestTimeout, standby: c.Standby, gate: admit},
 		cluster: &clusterServer{hdr: hdr, guard: c.Guard, members: c.Members, metrics: s.metrics, requestTimeout: c.RequestTimeout},
 		maintenance: &maintenanceServer{
 			fallback: c.Fallback, admission: c.Admission, readiness: c.Readiness,

@@ -47,7 +47,7 @@ type WatchConfig struct {
 	Responses *router.Responses
 	// Sent is told how many events a response had that was sent. May be nil.
 	Sent func(events int)
-	// Standby ends streams while the cluster loads a copy. May be nil.
+	// Standby ends streams at a load, a revision bump and a fence. May be nil.
 	Standby *standby.Gate
 	// Stopping is closed when the server drains: streams end then.
 	Stopping <-chan struct{}
@@ -77,8 +77,8 @@ func NewWatchServer(cfg WatchConfig) pb.WatchServer {
 
 // Watch serves one stream: a goroutine receives, the caller's sends.
 func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]) error {
-	loading := s.cfg.Standby.Loading()
-	if err := s.cfg.Standby.Complete(); err != nil {
+	served := s.cfg.Standby.Watch(stream.Context())
+	if err := context.Cause(served); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(s.cfg.Guard.beginStream(stream.Context()))
@@ -99,12 +99,12 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 		select {
 		case <-s.cfg.Stopping:
 			cancel(rpctypes.ErrGRPCStopped)
-		case <-loading:
-			cancel(standby.ErrLoading)
+		case <-served.Done():
+			cancel(context.Cause(served))
 		case <-ctx.Done():
 		}
 	}()
-	err := s.send(ctx, stream, client)
+	err := s.send(ctx, served, stream, client)
 	switch cause := context.Cause(ctx); {
 	case stream.Context().Err() != nil:
 		if errors.Is(stream.Context().Err(), context.Canceled) {
@@ -199,14 +199,14 @@ func known(req *pb.WatchRequest) bool {
 	return false
 }
 
-// send sends what the service queues for the stream.
-func (s *watchServer) send(ctx context.Context, stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse], client *watch.Client) error {
+// send sends what the service queues for the stream, until served ends.
+func (s *watchServer) send(ctx, served context.Context, stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse], client *watch.Client) error {
 	ahead := watch.ReadAhead{One: s.cfg.Previous, Many: s.cfg.PreviousVersions}
 	for {
 		ahead.Release()
 		responses, err := client.Next(ctx)
-		if err == nil {
-			err = s.cfg.Standby.Complete()
+		if err == nil && served.Err() != nil {
+			err = context.Cause(served)
 		}
 		if err != nil {
 			return err

@@ -3,13 +3,14 @@
 package standby
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
 
@@ -24,6 +25,8 @@ const (
 	Loading
 	// Following has a complete copy, which may be behind.
 	Following
+	// Stopped has a complete copy, which no longer advances.
+	Stopped
 	// Promoting holds requests until it is known which cluster accepts writes.
 	Promoting
 	// Fenced has handed its writes over to a follower.
@@ -33,8 +36,10 @@ const (
 // State is what a gate decides by.
 type State struct {
 	Mode Mode
-	// Source is nil unless requests are forwarded.
+	// Source is nil unless requests are forwarded. It counts only in Following and Promoting.
 	Source *Source
+	// Epoch changes when the history gets a gap: at a load, and at a revision bump.
+	Epoch int64
 }
 
 // Errors for clients. None of these requests had an effect. clientv3 repeats a read at its other
@@ -43,28 +48,49 @@ var (
 	ErrLoading = status.Error(codes.Unavailable, "hawser: this cluster is loading a copy of its source; see `hawser follow status`")
 	ErrStandby = status.Error(codes.FailedPrecondition,
 		"hawser: this cluster is a read-only follower; it serves only serializable reads and watches")
+	ErrStopped = status.Error(codes.FailedPrecondition,
+		"hawser: this cluster is a read-only follower that has stopped following; see `hawser follow status`")
 	ErrFenced     = status.Error(codes.Unavailable, "hawser: this cluster is fenced; use the cluster that was promoted in its place")
 	ErrPromoting  = status.Error(codes.Unavailable, "hawser: the promotion of this cluster is taking too long; try again later")
 	ErrBehind     = status.Error(codes.Unavailable, "hawser: this follower is too far behind its source; see `hawser follow status`")
+	ErrGap        = status.Error(codes.Unavailable, "hawser: this cluster has skipped revisions; resume the watch")
 	ErrAuthChange = status.Error(codes.FailedPrecondition, "hawser: this cluster is a follower; change users and roles at its source")
 )
 
-const (
-	// holdLimit bounds the time that a promotion holds a request.
-	holdLimit = 30 * time.Second
-	// maxHeldBytes bounds the held requests of one server. Each counts requestOverhead more.
-	maxHeldBytes    = 256 << 20
-	requestOverhead = 8 << 10
-	// fenceRetry is the pause before a request that the source's fence rejected is sent again.
-	fenceRetry = 250 * time.Millisecond
-	// futureWait is how long a serializable read waits for the revision that it names.
-	futureWait = time.Second
-)
+// rejection is the error of a mode for requests that it does not serve.
+func (m Mode) rejection() error {
+	switch m {
+	case Loading:
+		return ErrLoading
+	case Stopped:
+		return ErrStopped
+	case Fenced:
+		return ErrFenced
+	}
+	return ErrStandby
+}
+
+// FollowerHeader is the metadata key by which a follower or a backup reads a cluster's own copy in
+// any mode but Loading. It grants no permission: it only accepts that the answer may be outdated.
+const FollowerHeader = "hawser-follower"
+
+func fromFollower(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, FollowerHeader)) > 0
+}
+
+// Cluster is the server's own cluster.
+type Cluster interface {
+	// LocalRevision returns the newest revision that the server knows of.
+	LocalRevision() int64
+	// Saw makes serializable reads include a revision, which is at most LocalRevision.
+	Saw(revision int64)
+	// Confirm returns once the gate has been told of every change of the state before the call.
+	Confirm(ctx context.Context) error
+}
 
 // Config configures a Gate.
 type Config struct {
-	// Revision returns the newest revision that this server knows its own cluster to have.
-	Revision func() int64
+	Cluster Cluster
 	// Timeout bounds each wait for the source or for its changes.
 	Timeout time.Duration
 }
@@ -73,53 +99,72 @@ type Config struct {
 type Gate struct {
 	cfg     Config
 	current atomic.Pointer[period]
-	held    atomic.Int64
-
-	mu sync.Mutex
+	// setting serializes Set.
+	setting sync.Mutex
 	// advanced is closed by the next Advanced. It is nil while nobody waits.
 	advanced atomic.Pointer[chan struct{}]
+}
+
+// lifetime is a context with the function that ends it.
+type lifetime struct {
+	context.Context
+	end context.CancelCauseFunc
+}
+
+// newLifetime returns one that has already ended if cause is not nil.
+func newLifetime(cause error) (l lifetime) {
+	if l.Context, l.end = context.WithCancelCause(context.Background()); cause != nil {
+		l.end(cause)
+	}
+	return l
 }
 
 // period is the time during which one state holds.
 type period struct {
 	State
-	// lasts ends with the period.
-	lasts context.Context
-	end   context.CancelFunc
-	// loading is closed if the mode is Loading, or when it next becomes that.
-	loading chan struct{}
+	lasts lifetime
+	// watches and followerWatches end with the streams of clients and of followers. They can
+	// span many periods.
+	watches, followerWatches lifetime
 }
+
+func (p *period) ended() bool { return p.lasts.Err() != nil }
 
 // New returns a gate in mode Primary.
 func New(cfg Config) *Gate {
 	g := &Gate{cfg: cfg}
-	g.current.Store(newPeriod(State{}, make(chan struct{})))
+	g.current.Store(&period{lasts: newLifetime(nil), watches: newLifetime(nil), followerWatches: newLifetime(nil)})
 	return g
-}
-
-func newPeriod(s State, loading chan struct{}) *period {
-	p := &period{State: s, loading: loading}
-	p.lasts, p.end = context.WithCancel(context.Background())
-	return p
 }
 
 // Set changes the state. Call it before the server learns of a revision written under that state.
 func (g *Gate) Set(s State) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	if s.Mode != Following && s.Mode != Promoting {
+		s.Source = nil
+	}
+	g.setting.Lock()
+	defer g.setting.Unlock()
 	old := g.current.Load()
 	if old.State == s {
 		return
 	}
-	loading := old.loading
-	switch was, is := old.Mode == Loading, s.Mode == Loading; {
-	case is && !was:
-		close(loading)
-	case was && !is:
-		loading = make(chan struct{})
+	next := func(streams lifetime, served bool) lifetime {
+		if served && s.Epoch == old.Epoch && streams.Err() == nil {
+			return streams
+		}
+		var cause error
+		if !served {
+			cause = s.Mode.rejection()
+		}
+		streams.end(cmp.Or(cause, ErrGap))
+		return newLifetime(cause)
 	}
-	g.current.Store(newPeriod(s, loading))
-	old.end()
+	g.current.Store(&period{
+		State: s, lasts: newLifetime(nil),
+		watches:         next(old.watches, s.Mode != Loading && s.Mode != Fenced),
+		followerWatches: next(old.followerWatches, s.Mode != Loading),
+	})
+	old.lasts.end(nil)
 }
 
 // State returns the current state.
@@ -130,12 +175,22 @@ func (g *Gate) State() State {
 	return g.current.Load().State
 }
 
-// Loading returns a channel that is closed once the copy is incomplete.
-func (g *Gate) Loading() <-chan struct{} {
+// Watch returns the lifetime of a watch stream that begins now. Its cause is the stream's error.
+// Check it between reading events and sending them.
+func (g *Gate) Watch(stream context.Context) context.Context {
 	if g == nil {
-		return nil
+		return context.Background()
 	}
-	return g.current.Load().loading
+	of := func(p *period) context.Context {
+		if fromFollower(stream) {
+			return p.followerWatches.Context
+		}
+		return p.watches.Context
+	}
+	if p := g.current.Load(); of(p).Err() != nil {
+		_ = p.wait(stream, retryPause) // clients reconnect at once
+	}
+	return of(g.current.Load())
 }
 
 // Complete returns ErrLoading while no data may be served. Ask before and after reading.
@@ -146,170 +201,26 @@ func (g *Gate) Complete() error {
 	return nil
 }
 
-// Ready returns why clients should not be sent to this server, or nil.
-func (g *Gate) Ready() error {
-	if g.State().Mode == Fenced {
+// Current is Complete after a linearizable read, which a fence can have overtaken.
+func (g *Gate) Current(ctx context.Context) error {
+	if g.State().Mode == Fenced && !fromFollower(ctx) {
 		return ErrFenced
 	}
 	return g.Complete()
 }
 
-// Attempt carries a request out: at the source, or locally if that is nil.
-type Attempt func(ctx context.Context, source *Source) error
-
-// Write runs a request that must not be applied twice. It repeats the attempt only after the
-// source's fence has rejected it. bytes is the request's size.
-func (g *Gate) Write(ctx context.Context, bytes func() int, attempt Attempt) error {
-	return g.do(ctx, bytes, false, attempt)
-}
-
-// Idempotent is Write for a request that may be repeated. It abandons an attempt at the source
-// when the state changes, because a forced promotion means that the source will never answer.
-func (g *Gate) Idempotent(ctx context.Context, attempt Attempt) error {
-	return g.do(ctx, nil, true, attempt)
-}
-
-func (g *Gate) do(ctx context.Context, bytes func() int, idempotent bool, attempt Attempt) error {
-	if g.State().Mode == Primary {
-		return attempt(ctx, nil)
-	}
-	began := time.Now()
-	var fencedSince time.Time
-	for {
-		p := g.current.Load()
-		switch {
-		case p.Mode == Primary:
-			return attempt(ctx, nil)
-		case p.Mode == Loading:
-			return ErrLoading
-		case p.Mode == Fenced:
-			return ErrFenced
-		case p.Mode == Promoting:
-			if err := g.hold(ctx, p, bytes, holdLimit-time.Since(began)); err != nil {
+// Ready returns why clients should not be sent to this server, or nil. A promotion does not hold it.
+func (g *Gate) Ready(ctx context.Context) error {
+	for g != nil {
+		switch p := g.current.Load(); {
+		case p.Mode == Loading, p.Mode == Stopped, p.Mode == Fenced:
+			return p.Mode.rejection()
+		case p.Mode != Following || p.Source == nil:
+			return nil
+		default:
+			if err := p.forward(ctx, read, g.CatchUp); err == nil || !p.ended() {
 				return err
 			}
-			if p.lasts.Err() == nil {
-				return ErrPromoting
-			}
-			fencedSince = time.Time{}
-			continue
-		case p.Source == nil:
-			return ErrStandby
-		}
-		err := p.forward(ctx, idempotent, attempt)
-		if err != nil && idempotent && p.lasts.Err() != nil && ctx.Err() == nil {
-			continue
-		}
-		if err == nil || !p.Source.cfg.IsFenced(err) {
-			return err
-		}
-		// Either this server has not heard of the promotion yet, or the fence is somebody else's.
-		if fencedSince.IsZero() {
-			fencedSince = time.Now()
-		} else if time.Since(fencedSince) > g.cfg.Timeout {
-			return err
-		}
-		if err := g.hold(ctx, p, bytes, fenceRetry); err != nil {
-			return err
-		}
-	}
-}
-
-func (p *period) forward(ctx context.Context, abandon bool, attempt Attempt) error {
-	if abandon {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithCancel(ctx)
-		defer cancel()
-		defer context.AfterFunc(p.lasts, cancel)()
-	}
-	return attempt(ctx, p.Source)
-}
-
-// hold waits for the end of a period, or for limit.
-func (g *Gate) hold(ctx context.Context, p *period, bytes func() int, limit time.Duration) error {
-	size := int64(requestOverhead)
-	if bytes != nil {
-		size += int64(bytes())
-	}
-	defer g.held.Add(-size)
-	if g.held.Add(size) > maxHeldBytes {
-		return rpctypes.ErrGRPCRequestTooManyRequests
-	}
-	select {
-	case <-p.lasts.Done():
-	case <-time.After(limit):
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	return nil
-}
-
-// Linearize returns once a linearizable read of the local cluster is linearizable for the clients
-// of both clusters.
-func (g *Gate) Linearize(ctx context.Context) error {
-	return g.Idempotent(ctx, func(ctx context.Context, source *Source) error {
-		if source == nil {
-			return nil
-		}
-		return g.CatchUp(ctx, source)
-	})
-}
-
-// CatchUp waits until the local cluster has the source's current revision.
-func (g *Gate) CatchUp(ctx context.Context, source *Source) error {
-	revision, err := source.revision.get(ctx)
-	if err != nil {
-		return err
-	}
-	return g.await(ctx, revision, g.cfg.Timeout)
-}
-
-// Expect gives a follower a moment to receive a revision that a client may know from the source.
-func (g *Gate) Expect(ctx context.Context, revision int64) {
-	if mode := g.State().Mode; revision > 0 && (mode == Following || mode == Promoting) {
-		_ = g.await(ctx, revision, futureWait) // the read reports a future revision
-	}
-}
-
-// Written waits until a forwarded write has come back, so that serializable reads see it too. The
-// write has succeeded, so it gives up while the client still has time for the response.
-func (g *Gate) Written(ctx context.Context, revision int64) {
-	limit := g.cfg.Timeout
-	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, time.Until(deadline)/2)
-	}
-	_ = g.await(ctx, revision, limit)
-}
-
-// Advanced reports that Config.Revision may have grown.
-func (g *Gate) Advanced() {
-	if g.advanced.Load() == nil {
-		return
-	}
-	if waiting := g.advanced.Swap(nil); waiting != nil {
-		close(*waiting)
-	}
-}
-
-func (g *Gate) await(ctx context.Context, revision int64, limit time.Duration) error {
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
-	for g.cfg.Revision() < revision {
-		advanced := g.advanced.Load()
-		if advanced == nil {
-			fresh := make(chan struct{})
-			g.advanced.CompareAndSwap(nil, &fresh)
-			continue
-		}
-		if g.cfg.Revision() >= revision {
-			break
-		}
-		select {
-		case <-*advanced:
-		case <-timer.C:
-			return ErrBehind
-		case <-ctx.Done():
-			return ctx.Err()
 		}
 	}
 	return nil

@@ -9,12 +9,28 @@ import (
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
+// cluster is at revision 1. confirm may be nil.
+type cluster struct{ confirm func() }
+
+func (cluster) LocalRevision() int64 { return 1 }
+func (cluster) Saw(int64)            {}
+
+func (c cluster) Confirm(context.Context) error {
+	if c.confirm != nil {
+		c.confirm()
+	}
+	return nil
+}
+
 func forwarding() (*Gate, *Source) {
-	g := New(Config{Revision: func() int64 { return 1 }, Timeout: 7 * time.Second})
+	g := New(Config{Cluster: cluster{}, Timeout: 7 * time.Second})
 	source := NewSource(SourceConfig{IsFenced: func(err error) bool { return errors.Is(err, rpctypes.ErrGRPCCorrupt) }})
-	g.Set(State{Following, source})
+	g.Set(State{Mode: Following, Source: source})
 	return g, source
 }
 
@@ -48,9 +64,9 @@ func TestAWriteAcrossAPromotion(t *testing.T) {
 					})
 				}()
 				synctest.Wait() // the fence comes before the news of the promotion
-				g.Set(State{Promoting, source})
+				g.Set(State{Mode: Promoting, Source: source})
 				synctest.Wait()
-				g.Set(State{c.end, source})
+				g.Set(State{Mode: c.end, Source: source})
 				if err := <-done; !errors.Is(err, c.err) || !slices.Equal(got, c.want) {
 					t.Errorf("attempts %v, error %v; want %v, %v", got, err, c.want, c.err)
 				}
@@ -72,7 +88,7 @@ func TestAFenceWithoutAPromotionIsReported(t *testing.T) {
 func TestAForcedPromotionEndsTheWaitForTheSource(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, _ := forwarding()
-		err := g.Idempotent(t.Context(), func(ctx context.Context, s *Source) error {
+		err := g.Read(t.Context(), nil, func(ctx context.Context, s *Source) error {
 			if s != nil {
 				g.Set(State{})
 				<-ctx.Done()
@@ -85,23 +101,129 @@ func TestAForcedPromotionEndsTheWaitForTheSource(t *testing.T) {
 	})
 }
 
-func TestHeldRequestsAreBounded(t *testing.T) {
+func TestAHeldRequestReservesMemoryUntilItRunsHere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, _ := forwarding()
 		g.Set(State{Mode: Promoting})
+		reserved, full := false, errors.New("full")
+		reserve := func() (func(), error) {
+			if reserved {
+				return nil, full
+			}
+			reserved = true
+			return func() { reserved = false }, nil
+		}
 		done := make(chan error)
 		for range 2 {
 			go func() {
-				done <- g.Write(t.Context(), func() int { return maxHeldBytes / 2 }, func(context.Context, *Source) error { return nil })
+				done <- g.Write(t.Context(), reserve, func(context.Context, *Source) error {
+					if reserved {
+						t.Error("the request counts twice")
+					}
+					return nil
+				})
 			}()
 			synctest.Wait()
 		}
-		if err := <-done; !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
+		if err := <-done; !errors.Is(err, full) {
 			t.Errorf("the second request: %v", err)
 		}
 		g.Set(State{})
-		if err := <-done; err != nil || g.held.Load() != 0 {
-			t.Errorf("the first request: %v, with %d bytes still held", err, g.held.Load())
+		if err := <-done; err != nil {
+			t.Errorf("the first request: %v", err)
 		}
 	})
+}
+
+func TestALocalWriteUnderAnOutdatedState(t *testing.T) {
+	for name, c := range map[string]struct {
+		news     Mode
+		attempts int
+		err      error
+	}{"follower": {Following, 2, nil}, "fenced": {Fenced, 1, ErrFenced}, "fence released": {Primary, 2, nil}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g, source := forwarding()
+				g.Set(State{})
+				time.AfterFunc(time.Millisecond, func() { g.Set(State{Mode: c.news, Source: source}) })
+				attempts := 0
+				err := g.Write(t.Context(), nil, func(_ context.Context, s *Source) error {
+					if attempts++; attempts == 1 {
+						return placementpb.ErrGRPCReadOnly
+					}
+					if (s != nil) != (c.news == Following) {
+						t.Errorf("the second attempt went to %v", s)
+					}
+					return nil
+				})
+				if !errors.Is(err, c.err) || attempts != c.attempts {
+					t.Errorf("%d attempts, error %v; want %d, %v", attempts, err, c.attempts, c.err)
+				}
+			})
+		})
+	}
+}
+
+func TestARejectionNeedsTheCurrentState(t *testing.T) {
+	var g *Gate
+	g = New(Config{Cluster: cluster{confirm: func() { g.Set(State{}) }}})
+	for _, outdated := range []Mode{Loading, Following, Stopped, Fenced} {
+		g.Set(State{Mode: outdated})
+		if err := g.Write(t.Context(), nil, func(context.Context, *Source) error { return nil }); err != nil {
+			t.Errorf("mode %d: %v", outdated, err)
+		}
+	}
+}
+
+func TestAFenceOvertakesARead(t *testing.T) {
+	g := New(Config{})
+	err := g.Read(t.Context(), nil, func(context.Context, *Source) error {
+		g.Set(State{Mode: Fenced})
+		return nil
+	})
+	if after := g.Current(t.Context()); !errors.Is(err, ErrFenced) || !errors.Is(after, ErrFenced) {
+		t.Errorf("got %v and %v", err, after)
+	}
+}
+
+func TestAPromotionDoesNotHoldRenewalsOrProbes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, source := forwarding()
+		g.Set(State{Mode: Promoting, Source: source})
+		var at *Source
+		err := g.Renew(t.Context(), func(_ context.Context, s *Source) error { at = s; return nil })
+		if err != nil || at != source {
+			t.Errorf("the renewal went to %v: %v", at, err)
+		}
+		if err := g.Ready(t.Context()); err != nil {
+			t.Errorf("the probe: %v", err)
+		}
+	})
+}
+
+func TestWhatEndsAWatchStream(t *testing.T) {
+	for name, c := range map[string]struct {
+		states           []State
+		client, follower error
+	}{
+		"promotion":     {states: []State{{Mode: Promoting}, {}}},
+		"stop":          {states: []State{{Mode: Stopped}}},
+		"reload":        {[]State{{Mode: Loading, Epoch: 1}, {Mode: Following, Epoch: 1}}, ErrLoading, ErrLoading},
+		"unseen reload": {[]State{{Mode: Following, Epoch: 1}}, ErrGap, ErrGap},
+		"bump":          {[]State{{Epoch: 1000}}, ErrGap, ErrGap},
+		"fence":         {[]State{{Mode: Fenced}, {}}, ErrFenced, nil},
+	} {
+		g, _ := forwarding()
+		client := g.Watch(t.Context())
+		follower := g.Watch(metadata.NewIncomingContext(t.Context(), metadata.Pairs(FollowerHeader, "1")))
+		for _, s := range c.states {
+			g.Set(s)
+		}
+		if a, b := context.Cause(client), context.Cause(follower); !errors.Is(a, c.client) || !errors.Is(b, c.follower) {
+			t.Errorf("%s: the client's stream: %v, the follower's: %v", name, a, b)
+		}
+		if err := g.Watch(t.Context()).Err(); err != nil {
+			t.Errorf("%s: a new stream: %v", name, err)
+		}
+	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"math"
 	"strings"
 	"time"
 
@@ -16,23 +15,13 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// FollowerHeader is the metadata key by which a follower reads its fenced source. It grants no
-// permission: it only accepts that the answer may be outdated.
-const FollowerHeader = "hawser-follower"
-
 // gatewayHeader makes etcd and Hawser ignore the name in the connection's certificate.
 const gatewayHeader = "grpcgateway-accept"
 
-// Errors for callers who are known by a certificate.
-var (
-	ErrAuthBehind = status.Error(codes.Unavailable, "hawser: users or roles have changed at the source, and this follower does not have them yet")
-	ErrOldSource  = status.Error(codes.FailedPrecondition,
-		"hawser: forwarding for a user known by certificate needs etcd 3.5 or later as the source; log in with a password")
-)
-
 // SourceConfig configures a Source. The caller closes the connections.
 type SourceConfig struct {
-	// Callers sends no token of its own. Follower is logged in as the follower's user.
+	// Callers sends no token of its own. Follower is logged in as the follower's user, and is
+	// only ever asked for the revision.
 	Callers, Follower grpc.ClientConnInterface
 	// IsFenced reports whether an error proves that a fence kept a request from having any effect.
 	IsFenced func(error) bool
@@ -44,7 +33,6 @@ type SourceConfig struct {
 type Source struct {
 	cfg      SourceConfig
 	revision shared[int64]
-	auth     shared[*pb.AuthStatusResponse]
 }
 
 // NewSource returns a source. It makes no call.
@@ -52,16 +40,9 @@ func NewSource(cfg SourceConfig) *Source {
 	s := &Source{cfg: cfg}
 	s.revision.query = func() (int64, error) {
 		var resp pb.RangeResponse
-		err := s.asFollower().Call(context.Background(), pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}, &resp)
+		follower := Session{conn: cfg.Follower, timeout: cfg.Timeout}
+		err := follower.Call(context.Background(), pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte{0}, CountOnly: true}, &resp)
 		return resp.GetHeader().GetRevision(), s.ownFailure(err)
-	}
-	s.auth.query = func() (*pb.AuthStatusResponse, error) {
-		var resp pb.AuthStatusResponse
-		err := s.asFollower().Call(context.Background(), pb.Auth_AuthStatus_FullMethodName, &pb.AuthStatusRequest{}, &resp)
-		if status.Code(err) == codes.Unimplemented {
-			return nil, ErrOldSource
-		}
-		return &resp, s.ownFailure(err)
 	}
 	return s
 }
@@ -82,8 +63,6 @@ type Session struct {
 	timeout  time.Duration
 }
 
-func (s *Source) asFollower() Session { return Session{conn: s.cfg.Follower, timeout: s.cfg.Timeout} }
-
 // As returns the session of a client's token, or an anonymous one if that is empty. The source
 // checks its permissions, and never takes it for the user of the follower's certificate.
 func (s *Source) As(token string) Session {
@@ -97,24 +76,10 @@ func (s *Source) As(token string) Session {
 	return Session{conn: s.cfg.Callers, metadata: md, timeout: s.cfg.Timeout}
 }
 
-// Vouch returns the follower's own session, for a client whose certificate cannot be passed on. The
-// caller must check each request against the users and roles of authRevision, which Vouch confirms
-// to be the source's current ones.
-func (s *Source) Vouch(ctx context.Context, authRevision uint64) (Session, error) {
-	current, err := s.auth.get(ctx)
-	if err != nil {
-		return Session{}, err
-	}
-	if current.AuthRevision != authRevision {
-		return Session{}, ErrAuthBehind
-	}
-	return s.asFollower(), nil
-}
-
 // Call makes a unary call, once.
-func (s Session) Call(ctx context.Context, method string, req, resp any) error {
+func (s Session) Call(ctx context.Context, method string, req, resp any, opts ...grpc.CallOption) error {
 	return s.within(ctx, func(ctx context.Context) error {
-		return s.conn.Invoke(ctx, method, req, resp, grpc.MaxCallRecvMsgSize(math.MaxInt32))
+		return s.conn.Invoke(ctx, method, req, resp, opts...)
 	})
 }
 

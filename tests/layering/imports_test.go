@@ -120,7 +120,7 @@ proxy/console          proto/adminpb                                       !os !
 proxy/audit            loglimit mvcc proto/adminpb proto/electionpb proto/lockpb proto/placementpb  !net !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/tracing          loglimit                                            !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/standby                                                              !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/standby          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/gateway          proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/admin            proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
