@@ -41,6 +41,8 @@ type Frontend struct {
 	Policy *policy
 	// BackupProgress is its copy of the progress of scheduled backups.
 	BackupProgress schedule.Progress
+	// Standby decides what a follower or a fenced cluster does with requests.
+	Standby standbyGate
 	// Keyspace is the ranges of all nodes. Frontier, Watch and Router are its parts.
 	Keyspace *proxy.Keyspace
 	Frontier *watch.Frontier
@@ -80,6 +82,7 @@ func (c *CoreConfig) ensureDefaults() {
 func newFrontend(cfg CoreConfig, clusterID, nodeID uint64, dir membership.Directory) *Frontend {
 	f := &Frontend{ClusterID: clusterID, NodeID: nodeID, Auth: auth.NewCopy(), log: cfg.Logger, cfg: cfg}
 	f.Policy = newPolicy(f)
+	f.Standby = newStandbyGate(f)
 	f.Meta.contact = new(contact.Tracker)
 	f.Version.Version = membership.NewVersion(membership.VersionConfig{
 		Supported: cfg.MaxVersion, Directory: dir, Logger: f.log,
@@ -164,11 +167,13 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	f.Policy.Cut(cut)
 	f.Members.Set(cut.Nodes)
 	f.BackupProgress.Cut(cut)
+	f.Standby.cut(cut)
 	if err := f.Keyspace.Cut(cut); err != nil {
 		// The sequencer (S) would have to be wrong: serving on would break the order of
 		// revisions, so the node stops loudly.
 		panic(fmt.Sprintf("node: cut at revision %d: %v", cut.Revision, err))
 	}
+	f.Standby.Advanced()
 }
 
 // paceCuts tells the sequencer how soon this node needs its cuts.

@@ -54,7 +54,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		ClusterID: c.ClusterID, MemberID: c.NodeID, Members: c.Members,
 		Version: version.Get().Version, ClusterVersion: &c.Version,
 		Policy: c.Policy, Limiter: &c.Policy.Limiter,
-		Router: c.Router, Admission: c.Keyspace.Admission,
+		Router: c.Router, Admission: c.Keyspace.Admission, Standby: c.Standby.Gate,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
 			Service: c.Watch, Current: c.currentOrLocal, Guard: n.guard, Limiter: &c.Policy.Limiter,
 			Previous:         c.Keyspace.History.Previous,
@@ -63,6 +63,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 			FragmentBytes:    n.cfg.MaxRequestBytes + 512<<10,
 			Responses:        c.Router.Responses(),
 			Sent:             n.metrics.SentEvents,
+			Standby:          c.Standby.Gate,
 			Stopping:         n.draining,
 		}),
 		Meta: own.Meta, Storage: own.Storage, Replicas: own.Replicas, Stats: own.Stats, BusiestRanges: own.BusiestRanges,
