@@ -154,6 +154,16 @@ func TestSettingsReachTheHook(t *testing.T) {
 	})
 }
 
+func TestEncryptionIsTurnedOffOnlyOnRequest(t *testing.T) {
+	requireTools(t)
+	for values, want := range map[string]bool{"backup.url=s3://bucket": false, "backup.url=s3://bucket,backup.recipients={none}": true} {
+		args := find[struct {
+			Spec struct{ Template pod }
+		}](t, render(t, chart, "--set="+values), "Job", prefix+"-hook").Spec.Template.Spec.Containers[0].Args
+		wantEqual(t, values, slices.Contains(args, "backup-recipients=none"), want)
+	}
+}
+
 // schemaOf describes a sample value.
 func schemaOf(sample any) object {
 	switch v := sample.(type) {

@@ -66,7 +66,7 @@ backup:
   fullInterval: ""
   retention: ""
   hold: ""
-  # age public keys. With a url, an empty list turns encryption off.
+  # age public keys. An empty list changes nothing, and [none] turns encryption off.
   recipients: []
   # For a server other than AWS.
   endpoint: ""

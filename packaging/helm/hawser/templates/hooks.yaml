@@ -14,8 +14,8 @@ one could otherwise go on removing members.
 {{- $settings = append $settings (print "backup-" (kebabcase $key) "=" .) }}
 {{- end }}
 {{- end }}
-{{- if or .Values.backup.recipients (hasPrefix "s3://" .Values.backup.url) }}
-{{- $settings = append $settings (print "backup-recipients=" (join "," .Values.backup.recipients | default "none")) }}
+{{- with .Values.backup.recipients }}
+{{- $settings = append $settings (print "backup-recipients=" (join "," .)) }}
 {{- end }}
 {{- range $command, $events := dict "prepare" "pre-upgrade,pre-rollback" "reconcile" "post-install,post-upgrade,post-rollback" }}
 {{- with $ }}
