@@ -140,6 +140,9 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 			if status.Code(err) == codes.DeadlineExceeded && conn.GetState() != connectivity.Ready {
 				reason += " (a node that starts without a quorum does not answer; read its log, and start the other nodes)"
 			}
+			if strings.Contains(reason, "looked like an HTTP/1.1 header") {
+				reason += " (a node that waits to join a cluster answers only HTTP; its /readyz says why it waits)"
+			}
 			silent = append(silent, fmt.Sprintf("%s: %s", endpoint, reason))
 		default:
 			err = a.explain(err)

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
@@ -50,6 +51,8 @@ func callJoins[Request, Response any](n *process, urls []string, r Request,
 		}
 		defer conn.Close()
 		switch resp, err = method(placementpb.NewJoinsClient(conn), ctx, r); {
+		case status.Code(err) == codes.Unimplemented && servesClients(ctx, conn):
+			err = errors.New("it is a client URL; --join takes peer URLs, usually with port 2380")
 		case status.Code(err) == codes.Unimplemented:
 			err = join.ErrOldRelease
 		case err != nil:
@@ -108,4 +111,10 @@ func (l *lobby) serveCandidate(c *join.Candidate) (stop func()) {
 		server.Stop()
 		network.Stop()
 	}
+}
+
+// servesClients tells a client port from the peer port of an earlier release.
+func servesClients(ctx context.Context, conn *grpc.ClientConn) bool {
+	_, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
+	return err == nil
 }

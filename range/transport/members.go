@@ -173,6 +173,10 @@ func (t *Transport) logWrongNode(wrong peernet.WrongNodeError) {
 	}
 	log := t.log.With(zap.String("peer", fmt.Sprintf("%x", wrong.Want.Node)), zap.String("address", strings.Join(t.urlsOf(wrong.Want.Node), ",")),
 		zap.Stringer("expected", wrong.Want), zap.Stringer("found", wrong.Got))
+	if wrong.Got.Cluster == 0 {
+		log.Info("a node without data answers at the address of a peer; redialing")
+		return
+	}
 	if !otherCluster {
 		log.Warn("another member answers at the address of a peer; redialing")
 		return

@@ -385,6 +385,17 @@ func TestJoinRefusals(t *testing.T) {
 	}
 }
 
+func TestJoinNamesAClientURL(t *testing.T) {
+	t.Parallel()
+	s := newSinglePod(t, testcluster.Options{})
+	s.start(0)
+	var clientURLs []url.URL
+	s.Nodes[0].Reconfigure(func(c *config.Config) { clientURLs = c.ListenClientURLs })
+	s.Nodes[1].Reconfigure(func(c *config.Config) { c.Join = clientURLs })
+	s.launch(1)
+	s.awaitReason(1, "it is a client URL")
+}
+
 // newSinglePod returns a node without --join, and one that would join it.
 func newSinglePod(t *testing.T, opt testcluster.Options, peerURLs ...string) *podSet {
 	s := newPodSet(t, 2, opt, peerURLs...)
