@@ -256,3 +256,26 @@ func TestOwnUnreadableBackupIsReplacedAtOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestFullBackupByHandEndsTheWaitForAnotherCluster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		bucket := memstore.New(time.Now)
+		gone := startEmptyClusterEvery(t, 1, bucket, time.Hour)
+		pass(interval)
+		gone.cutOff.Store(true)
+		restored := startEmptyCluster(t, 2, bucket)
+		pass(10 * interval)
+		dir, err := archive.Location{Store: bucket.Store(nil)}.Lock()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := (online.Cluster{Conn: restored, Timeout: time.Minute}).AddFull(t.Context(), dir, nil, time.Minute); err != nil {
+			t.Fatal(err)
+		}
+		_ = dir.Close()
+		pass(interval)
+		if backups, s := catalogOf(t, bucket), restored.progress.State(); len(backups) != 2 || s.File != backups[1].Last().Name() || s.Error != "" {
+			t.Errorf("the bucket has %v, and the state is %v", bucket.Names(), s)
+		}
+	})
+}

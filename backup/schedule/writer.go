@@ -58,7 +58,8 @@ type otherCluster struct {
 
 func (o *otherCluster) Error() string {
 	return fmt.Sprintf("the newest backup is of another cluster or history (cluster %x); this cluster takes the location over once that one "+
-		"has written nothing for %v. If both are to keep running, give one another backup-url", o.clusterID, o.quiet)
+		"has written nothing for %v. If it is gone, run `hawser backup create --full` with this location. "+
+		"If both are to keep running, give one another backup-url", o.clusterID, o.quiet)
 }
 
 // backUp adds a file and returns it. own is the last file that this cluster is known to have written.
@@ -68,6 +69,9 @@ func (w *writer) backUp(ctx context.Context, t *background.Task, policy placemen
 		seen, err := tailOf(location.Store)
 		if err != nil {
 			return err
+		}
+		if w.other != nil && backupOf(w.other.last) != backupOf(seen.last) {
+			w.other = nil // A new backup may be one of this cluster that an operator took.
 		}
 		// A cluster that waits takes no lock, which would disturb the other one.
 		if o := w.other; o != nil {
