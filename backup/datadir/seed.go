@@ -43,6 +43,8 @@ func (s Seed) list(ctx context.Context) (*archive.Catalog, error) {
 func (s Seed) Choose(ctx context.Context) ([]byte, error) {
 	catalog, err := s.list(ctx)
 	switch empty := errors.Is(err, archive.ErrNotCovered); {
+	case empty && s.Revision != 0:
+		return nil, fmt.Errorf("--restore-revision: %w", err)
 	case empty && s.AllowEmpty:
 		s.Logger.Warn("--restore-from has no backup; starting an empty cluster")
 		return nil, nil

@@ -22,6 +22,12 @@ func seedOf(n *process) datadir.Seed {
 			if l.Identities, err = readIdentities(flags.RestoreIdentityFile); err != nil {
 				return l, fmt.Errorf("--restore-identity-file: %w", err)
 			}
+			// A share that is not mounted must not pass for a location without backups.
+			if !archive.IsURL(flags.RestoreFrom) {
+				if _, err := os.Stat(flags.RestoreFrom); err != nil {
+					return l, err
+				}
+			}
 			l.Store, err = n.cfg.backupOpener()(ctx, flags.RestoreFrom)
 			return l, err
 		},

@@ -253,7 +253,15 @@ func TestRestoreFromRefusesWhatWouldLoseOrMixData(t *testing.T) {
 	if err := source.TryRestart(); err == nil || !strings.Contains(err.Error(), "--restore-allow-empty") {
 		t.Fatalf("an empty location: %v", err)
 	}
-	source.Reconfigure(func(c *config.Config) { c.Backups.RestoreAllowEmpty = true })
+	for from, revision := range map[string]int64{dir: 30, filepath.Join(dir, "unmounted"): 0} {
+		source.Reconfigure(func(c *config.Config) {
+			c.Backups.RestoreAllowEmpty, c.Backups.RestoreFrom, c.Backups.RestoreRevision = true, from, revision
+		})
+		if source.TryRestart() == nil {
+			t.Fatalf("revision %d of %s gave an empty cluster", revision, from)
+		}
+	}
+	source.Reconfigure(func(c *config.Config) { c.Backups.RestoreFrom, c.Backups.RestoreRevision = dir, 0 })
 	source.Restart()
 	c := source.Client()
 	for _, bad := range []*adminpb.ClusterSettings{
