@@ -20,10 +20,11 @@ func (a *app) backupPruneCommand() *cobra.Command {
 	cmd := &cobra.Command{Use: "prune LOCATION", Short: "Remove the backups that are older than a retention period", Args: cobra.ExactArgs(1)}
 	var format outputFormat
 	format.addFlag(cmd)
-	retention := cmd.Flags().Duration("retention", 0, "how far back a restore must be able to reach (required)")
+	retention := new(time.Duration)
+	cmd.Flags().Var((*longDuration)(retention), "retention", "how far back a restore must be able to reach (required)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !cmd.Flags().Changed("retention") || *retention < 0 {
-			return failf(exitUsage, "give --retention, such as 168h; 0s keeps only the newest backup")
+			return failf(exitUsage, "give --retention, such as 168h or 7d; 0s keeps only the newest backup")
 		}
 		return withBackupExitCode(a.untilSignal(cmd.Context(), func(ctx context.Context) error {
 			removed, err := a.pruneBackups(ctx, args[0], time.Now().Add(-*retention))

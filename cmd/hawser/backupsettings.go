@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
-	"strconv"
 	"strings"
 	"time"
 
@@ -22,8 +20,6 @@ const backupSettingsHelp = `
   backup-recipients=KEY,...|none  age public keys to encrypt backups to`
 
 const dayMs = uint64(24 * time.Hour / time.Millisecond)
-
-var daysPattern = regexp.MustCompile(`^([1-9][0-9]{0,5})d$`)
 
 // backupSettingsJSON is a part of settingsJSON. An empty text and a zero duration stand for off.
 type backupSettingsJSON struct {
@@ -90,16 +86,17 @@ func unquoted(err error) error {
 // backupDuration is a setting that also takes whole days.
 func backupDuration(name string, canBeOff bool, field func(*adminpb.ClusterSettings) **uint64, value func(settingsJSON) uint64) setting {
 	parse := func(text string, s *adminpb.ClusterSettings) (err error) {
-		if m := daysPattern.FindStringSubmatch(text); m != nil {
-			days, _ := strconv.ParseUint(m[1], 10, 64) // It has at most six digits.
+		if days, ok := parseDays(text); ok {
 			*field(s) = new(days * dayMs)
-			return nil
-		}
-		*field(s), err = parseDelay(text)
-		if !canBeOff && (err != nil || text == "off") {
+		} else if *field(s), err = parseDelay(text); !canBeOff && (err != nil || text == "off") {
 			return errors.New("must be a duration above zero such as 90s, 30m or 1d")
+		} else if err != nil {
+			return err
 		}
-		return err
+		return (&placementpb.Settings{
+			BackupIntervalMs: s.BackupIntervalMs, BackupFullIntervalMs: s.BackupFullIntervalMs,
+			BackupRetentionMs: s.BackupRetentionMs, BackupHoldMs: s.BackupHoldMs,
+		}).BackupPolicy().Check()
 	}
 	return setting{name, parse, func(s settingsJSON) string {
 		if ms := value(s); ms > dayMs && ms%dayMs == 0 {
