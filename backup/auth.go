@@ -39,10 +39,10 @@ func exportAuth(s *auth.State) etcdfile.Auth {
 // rootRole may be held by users while no such role exists.
 const rootRole = "root"
 
-// importAuth converts etcd's state of authentication, and warns of what it had to change. Hawser
+// ImportAuth converts etcd's state of authentication, and warns of what it had to change. Hawser
 // identifies users, roles and permissions by the auth revision that created them, which etcd does
 // not record, so they are numbered in order.
-func importAuth(in *etcdfile.Auth) (_ *auth.State, warnings []string, err error) {
+func ImportAuth(in *etcdfile.Auth) (_ *auth.State, warnings []string, err error) {
 	if in.Revision >= math.MaxInt64 {
 		return nil, nil, fmt.Errorf("%w: its auth revision is out of range", etcdfile.ErrDamaged)
 	}

@@ -121,7 +121,7 @@ func (r *Restore) readContent(ctx context.Context, file *etcdfile.Reader) error 
 	if err := r.adopt(state.Revision, state.Compacted, state.Leases); err != nil {
 		return err
 	}
-	if r.Meta.Auth, r.Warnings, err = importAuth(&state.Auth); err != nil {
+	if r.Meta.Auth, r.Warnings, err = ImportAuth(&state.Auth); err != nil {
 		return err
 	}
 	r.Warnings = append(r.Warnings, corruptionWarning(state.Corrupt)...)
