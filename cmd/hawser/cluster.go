@@ -55,6 +55,8 @@ type (
 		Unknown               []string         `json:"unknown"`
 		// Backup is null while scheduled backups are off.
 		Backup *backupStatusJSON `json:"backup"`
+		// Follow is null unless the cluster is a follower or is fenced.
+		Follow *followStatusJSON `json:"follow"`
 	}
 	nodeStatusJSON struct {
 		ID              uint64   `json:"id"`
@@ -103,6 +105,7 @@ func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 		Ranges: r.Ranges, UnavailableRanges: r.UnavailableRanges, UnderReplicatedRanges: r.UnderReplicatedRanges,
 		FailuresSurvived: r.FailuresSurvived, Bytes: r.Bytes, Imbalance: r.Imbalance, Jobs: r.Jobs, Settings: settingsOf(r.Settings),
 		Nodes: []nodeStatusJSON{}, Problems: []problemJSON{}, Unknown: orEmpty(r.Unknown), Backup: backupStatusOf(r.Backup),
+		Follow: clusterFollowOf(r.Follow),
 	}
 	for _, n := range r.Nodes {
 		st.Nodes = append(st.Nodes, nodeStatusJSON{
@@ -167,9 +170,7 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON) error {
 		survives = "no node failure"
 	}
 	replicas := known(st.Settings.Replicas, "unknown", replicasText)
-	var b strings.Builder
-	// A strings.Builder does not fail.
-	_ = writeTable(&b, []string{"Health", st.Health}, [][]string{
+	summary := [][]string{
 		{"Nodes", fmt.Sprintf("%d of %d up, %s", up, len(st.Nodes), sequencer)},
 		{"Survives", survives},
 		{"Ranges", fmt.Sprintf("%d (%d unavailable, %d under-replicated), replicas=%s", st.Ranges, st.UnavailableRanges, st.UnderReplicatedRanges, replicas)},
@@ -177,7 +178,13 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON) error {
 		{"Balance", known(st.Imbalance, "unknown", func(f float64) string { return fmt.Sprintf("every node within %.0f%% of the mean", 100*f) })},
 		{"Jobs", known(st.Jobs, "unknown", decimal)},
 		{"Backup", known(st.Backup, "off", backupStatusJSON.text)},
-	})
+	}
+	if st.Follow != nil {
+		summary = append(summary, []string{"Follow", st.Follow.text()})
+	}
+	var b strings.Builder
+	// A strings.Builder does not fail.
+	_ = writeTable(&b, []string{"Health", st.Health}, summary)
 	b.WriteByte('\n')
 	_ = writeTable(&b, []string{"NODE", "ZONE", "STATUS", "ROLE", "REPLICAS", "LEADERS", "DATA", "WRITES/S", "DISK USED", "DISK FREE"}, nodes)
 	if len(st.Problems) > 0 {

@@ -30,6 +30,8 @@ type clusterView struct {
 	memberJobs *placementpb.MemberResult
 	// backup is nil while scheduled backups are off.
 	backup *adminpb.BackupStatus
+	// follow is nil unless the cluster is a follower or is fenced.
+	follow *adminpb.FollowStatus
 }
 
 // statusService surveys the cluster, for its status, range map and metrics.
@@ -90,6 +92,7 @@ func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterVi
 	}
 	v.ranges, v.nodes, v.metaVoters, v.alarms = d.All(), s.placement.Nodes(), s.placement.MetaVoters(), s.alarms()
 	v.backup = backupStatusOf(s.placement, time.Now())
+	v.follow = followStatusOf(s.placement, v.quorum)
 	if v.quorum {
 		v.sequencer = s.leader()
 	}
@@ -102,7 +105,7 @@ func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterVi
 func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 	resp := &adminpb.ClusterStatusResponse{
 		Health: "healthy", ClusterVersion: uint32(v.version), Quorum: v.quorum, SequencerNodeId: v.sequencer,
-		Ranges: uint64(len(v.ranges)), Nodes: v.nodeStatuses(), Backup: v.backup,
+		Ranges: uint64(len(v.ranges)), Nodes: v.nodeStatuses(), Backup: v.backup, Follow: v.follow,
 		Settings: clusterSettings(v.nodes.GetHeader().GetReplicas(), v.nodes.GetHeader().GetSettings()),
 	}
 	if v.planner != nil {

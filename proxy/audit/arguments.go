@@ -2,6 +2,7 @@ package audit
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -14,7 +15,7 @@ import (
 // or a secret, also in a call that is added later.
 var shownText = map[protoreflect.Name]bool{
 	"name": true, "user": true, "role": true, "key": true, "range_end": true, "prefix": true,
-	"id": true, "version": true, "peerURLs": true, "backup_url": true, "backup_recipients": true,
+	"id": true, "version": true, "peerURLs": true, "backup_url": true, "backup_recipients": true, "endpoints": true,
 }
 
 const (
@@ -111,6 +112,9 @@ func scalar(f protoreflect.FieldDescriptor, v protoreflect.Value) any {
 	return v.Interface()
 }
 
+// plainEndpoint matches an address without a user, a path or a query.
+var plainEndpoint = regexp.MustCompile(`^(https?://)?([\w.-]+|\[[\w:.%]+\]):[0-9]{1,5}/?$`)
+
 // redact hides a secret that was given by mistake. Such a request is rejected, but recorded.
 func redact(field, text string) string {
 	var settings placementpb.Settings
@@ -118,6 +122,11 @@ func redact(field, text string) string {
 	case "peerURLs":
 		if at := strings.LastIndexByte(text, '@'); at >= 0 {
 			return "redacted" + text[at:]
+		}
+		return text
+	case "endpoints":
+		if !plainEndpoint.MatchString(text) {
+			return "redacted"
 		}
 		return text
 	case "backup_url":

@@ -66,6 +66,8 @@ var classes = map[string]class{
 	adminpb.Quotas_ListLimits_FullMethodName:   read,
 	adminpb.Admin_ServerInfo_FullMethodName:    read,
 	ConsoleOverview:                            read,
+
+	adminpb.Follow_GetFollowStatus_FullMethodName: read,
 }
 
 func classOf(method string, req any) class {

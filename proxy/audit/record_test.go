@@ -62,6 +62,8 @@ func TestWhichCallsAreRecorded(t *testing.T) {
 		{pb.KV_Range_FullMethodName, &pb.RangeRequest{}, rpctypes.ErrGRPCInvalidAuthToken, true, true},
 		{pb.Maintenance_Alarm_FullMethodName, &pb.AlarmRequest{}, nil, false, true},
 		{pb.Maintenance_Alarm_FullMethodName, &pb.AlarmRequest{Action: pb.AlarmRequest_DEACTIVATE}, nil, true, true},
+		{adminpb.Follow_GetFollowStatus_FullMethodName, &adminpb.GetFollowStatusRequest{}, nil, false, true},
+		{adminpb.Follow_Promote_FullMethodName, &adminpb.PromoteRequest{}, nil, true, true},
 		{"/grpc.health.v1.Health/Check", nil, nil, false, false},
 	} {
 		for reads, want := range map[bool]bool{false: tc.byDefault, true: tc.withReads} {
@@ -171,6 +173,18 @@ func TestBackupSettingsAreShownUnlessTheyMayBeSecrets(t *testing.T) {
 		if line := lineOf(t, false, Caller{}, adminpb.Admin_SetSettings_FullMethodName, req, nil, nil); !strings.Contains(line, tc.want) {
 			t.Errorf("%s lacks %s", line, tc.want)
 		}
+	}
+}
+
+func TestASourceIsShownWithoutItsCredentials(t *testing.T) {
+	secret := []byte("SECRET")
+	req := &adminpb.StartFollowingRequest{Forward: true, Source: &adminpb.FollowSource{
+		Endpoints: []string{"https://etcd-1.example:2379", "[::1]:2379", "http://root:SECRET@etcd:2379", "etcd:2379?p=SECRET", "root:SECRET"},
+		CaPem:     secret, CertPem: secret, KeyPem: secret, Login: "SECRET", Password: "SECRET",
+	}}
+	want := `{"forward":true,"source":{"endpoints":["https://etcd-1.example:2379","[::1]:2379","redacted","redacted","redacted"]}}`
+	if line := lineOf(t, false, Caller{}, adminpb.Follow_StartFollowing_FullMethodName, req, nil, nil); !strings.Contains(line, want) {
+		t.Errorf("%s lacks %s", line, want)
 	}
 }
 

@@ -1,7 +1,7 @@
 // The summary, the problems, the nodes and the jobs.
 
 import { $, bar, el, notice, show, table } from './dom.js';
-import { byName, count, hexID, plural, rate, size } from './text.js';
+import { byName, count, hexID, plain, plural, rate, size } from './text.js';
 
 const tile = (id, title, figure, note, tone = '') =>
   Object.assign(el('div', `tile ${tone}`, el('span', 'muted', title), el('strong', '', figure), el('span', 'muted', note)), { id });
@@ -40,7 +40,22 @@ function showSummary(status) {
     tile('range-count', 'Ranges', count(status.ranges), replication.filter(Boolean).join(', ') || 'fully replicated',
       unavailable ? 'bad' : weak ? 'warn' : ''),
     tile('data', 'Data', size(status.bytes), 'one copy, with history'),
-    ...(status.backup ? [backupTile(status)] : []));
+    ...(status.backup ? [backupTile(status)] : []),
+    ...(status.follow ? [followTile(status)] : []));
+}
+
+function followTile({ follow, problems }) {
+  const phase = follow.phase.replace('FOLLOW_PHASE_', '');
+  const figure = phase[0] + phase.slice(1).toLowerCase();
+  if (phase === 'FENCED') return tile('follow', 'Standby', figure, `at revision ${count(follow.revision)}`, 'bad');
+  const { load } = follow;
+  let note = `${plural(follow.lagRevisions, 'revision')}, ${(Number(follow.lagMs) / 1000).toFixed(1)} s behind`;
+  if (phase === 'LOADING') note = 'starting';
+  if (load) note = `${load.stage}: ${size(load.doneBytes)}${load.totalBytes === '0' ? '' : ` of ${size(load.totalBytes)}`}`;
+  const element = tile('follow', `Follower of ${follow.sourceIsHawser ? 'Hawser' : 'etcd'}`, figure, note,
+    problems.some((p) => p.kind.startsWith('follow-')) ? 'warn' : '');
+  element.title = plain(`Cluster ${hexID(follow.sourceClusterId)} at ${follow.endpoints.join(', ')}${follow.forward ? '; writes are forwarded' : ''}`);
+  return element;
 }
 
 function backupTile({ backup, problems }) {

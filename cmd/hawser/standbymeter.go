@@ -1,0 +1,38 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// standbyMeter shows the progress of a load or a promotion: a bar on a terminal if the total is
+// known, and otherwise a line now and then.
+type standbyMeter struct{ jobMeter }
+
+func newStandbyMeter(out io.Writer) *standbyMeter { return &standbyMeter{*newJobMeter(out)} }
+
+func (m *standbyMeter) update(now time.Time, s *adminpb.FollowStatus) {
+	st := followStatusOf(s)
+	if st.Error != "" && st.State != "halted" {
+		m.notify("retrying: " + printable(st.Error))
+	} else {
+		m.notice = ""
+	}
+	var line string
+	switch l, p := st.Load, st.Promotion; {
+	case l != nil && l.TotalBytes > 0 && m.terminal:
+		m.draw(fmt.Sprintf("%-9s ", printable(l.Stage)), meterBarWidth, l.percent(), " "+l.figures())
+	case l != nil:
+		line = l.text()
+	case p != nil && p.Step == "comparing" && p.ComparedKeys > 0:
+		line = p.text()
+	}
+	if line != "" && now.Sub(m.printed) >= meterLineEvery {
+		m.printed = now
+		m.erase()
+		fmt.Fprintln(m.out, line)
+	}
+}

@@ -1,0 +1,102 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// releaseWait is how long a failed promotion is given to lift its fence before the command warns.
+const releaseWait = 10 * time.Second
+
+func (c *standbyCommands) promoteCommand() *cobra.Command {
+	var r adminpb.PromoteRequest
+	cmd := &cobra.Command{
+		Use:   "promote",
+		Short: "Fence the source, and accept writes in its place",
+		Long: `Compare all keys with the source. Then hold requests, fence the source, receive its last writes, and
+serve. If a step fails, the source is released and stays the only writer, and the exit code is 7.
+
+--force is for a source that is gone. Writes that have not arrived are LOST, and nothing fences the
+source. "hawser follow status" shows how far behind the copy is.`,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case !r.Force && cmd.Flags().Changed("bump-revision"):
+				return failf(exitUsage, "--bump-revision needs --force")
+			case !r.Force:
+				r.BumpRevision = 0
+			case r.BumpRevision <= 0:
+				return failf(exitUsage, "--bump-revision must be above 0, or lost revisions would be used again")
+			}
+			return changeStandby(cmd.Context(), c, adminpb.FollowClient.Promote, &r, awaitPromotion)
+		},
+	}
+	cmd.Flags().BoolVar(&r.Force, "force", false, "promote without the source, and lose what has not arrived")
+	cmd.Flags().Int64Var(&r.BumpRevision, "bump-revision", 1_000_000_000, "with --force, add this to the revision; it must exceed the number of lost revisions")
+	c.addRetryFlag(cmd)
+	return cmd
+}
+
+func awaitPromotion(ctx context.Context, s *standbySession) (string, error) {
+	attempt := s.status.Promotion.GetAttempt()
+	var failed time.Time
+	err := s.await(ctx, "the promotion", func(st *adminpb.FollowStatus) bool {
+		switch p := st.Promotion; {
+		case p.GetAttempt() != attempt:
+			return true
+		case p.GetStep() == adminpb.FollowPromotion_STEP_FAILED:
+			if failed.IsZero() {
+				failed = time.Now()
+			}
+			return !p.FenceRemains || time.Since(failed) > releaseWait
+		default:
+			return p.GetStep() != adminpb.FollowPromotion_STEP_COMPARING && p.GetStep() != adminpb.FollowPromotion_STEP_SWITCHING
+		}
+	})
+	st := followStatusOf(s.status)
+	switch p := st.Promotion; {
+	case p != nil && p.Step == "done":
+		return promotedText(st), nil
+	case p != nil && p.Step == "failed" && p.FenceRemains:
+		return "", failf(exitPrecondition, "the promotion failed: %s\n%s", printable(p.Error), fenceAdvice(st))
+	case p != nil && p.Step == "failed":
+		return "", failf(exitPrecondition, "the promotion failed: %s\nThis cluster accepts no writes of its own, and the attempt left no fence on the source.", printable(p.Error))
+	case err != nil:
+		return "", err
+	}
+	return "", failf(exitCancelled, `another command has replaced this promotion; check with "hawser follow status"`)
+}
+
+func promotedText(st followStatusJSON) string {
+	p := st.Promotion
+	if !p.Forced {
+		return fmt.Sprintf("Promoted at revision %d, after comparing %s. Requests were held for %d ms.\n"+
+			"The source is fenced. Stop it, unless it is a Hawser that will follow this cluster.",
+			p.Revision, counted(uint64(p.ComparedKeys), "key"), p.PauseMs)
+	}
+	lines := []string{fmt.Sprintf("Promoted by force at revision %d. The revision is now %d, and watchers must list again.", p.Revision, p.BumpedTo)}
+	if lost := p.SourceRevision - p.Revision; lost > 0 {
+		lines = append(lines, fmt.Sprintf("Lost: the source had reached revision %d, %d more than this copy.", p.SourceRevision, lost))
+	}
+	if p.CompleteAt != nil {
+		lines = append(lines, fmt.Sprintf("May be lost: whatever the source accepted after %s.", *p.CompleteAt))
+	} else {
+		lines = append(lines, fmt.Sprintf("May be lost: whatever another cluster accepted after revision %d.", p.Revision))
+	}
+	return strings.Join(append(lines, `The other cluster is NOT fenced. If it returns, stop it, or run "hawser follow fence" there.`), "\n")
+}
+
+// fenceAdvice says how to lift a fence that a failed promotion may have left.
+func fenceAdvice(st followStatusJSON) string {
+	command := "etcdctl alarm disarm"
+	if st.SourceKind == "hawser" {
+		command = "hawser follow fence --release " + st.Promotion.FenceToken
+	}
+	return fmt.Sprintf("The source may still be fenced, so that neither cluster accepts writes. A running follower releases it once it "+
+		"can reach it. To do that by hand, run %q against the source.", command)
+}

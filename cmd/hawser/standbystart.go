@@ -1,0 +1,152 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// maxSourceFileBytes bounds a TLS file, which the cluster stores in its replicated state.
+const maxSourceFileBytes = 96 << 10
+
+// sourceFlags mirror etcdctl's connection flags.
+type sourceFlags struct {
+	endpoints         []string
+	cacert, cert, key string
+	skipVerify        bool
+	user, password    string
+}
+
+func (s *sourceFlags) add(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringSliceVar(&s.endpoints, "source", nil, "client addresses of the source, as this cluster's servers reach them")
+	f.StringVar(&s.cacert, "source-cacert", "", "CA bundle that verifies the source (default: that of each server's system)")
+	f.StringVar(&s.cert, "source-cert", "", "client certificate for the source")
+	f.StringVar(&s.key, "source-key", "", "private key of --source-cert")
+	f.BoolVar(&s.skipVerify, "source-insecure-skip-tls-verify", false, "do not verify the source's certificates")
+	f.StringVar(&s.user, "source-user", "", "NAME[:PASSWORD] of a user with the root role at the source (or $HAWSER_SOURCE_USER)")
+	f.StringVar(&s.password, "source-password", "", "password, if --source-user has none (or $HAWSER_SOURCE_PASSWORD)")
+}
+
+// source reads the files. As in etcdctl, a separate password makes a colon part of the name.
+func (s *sourceFlags) source(environ []string) (*adminpb.FollowSource, error) {
+	source := &adminpb.FollowSource{
+		Endpoints: s.endpoints, InsecureSkipVerify: s.skipVerify,
+		Login: cmp.Or(s.user, lookupEnv(environ, "HAWSER_SOURCE_USER")), Password: s.password,
+	}
+	if source.Password == "" {
+		var found bool
+		if source.Login, source.Password, found = strings.Cut(source.Login, ":"); !found {
+			source.Password = lookupEnv(environ, "HAWSER_SOURCE_PASSWORD")
+		}
+	}
+	switch {
+	case len(s.endpoints) == 0:
+		return nil, failf(exitUsage, "give --source, the endpoints of the cluster to follow")
+	case (s.cert == "") != (s.key == ""):
+		return nil, failf(exitUsage, "give --source-cert and --source-key together")
+	case (source.Login == "") != (source.Password == ""):
+		return nil, failf(exitUsage, "give the source's user with its password: --source-user NAME:PASSWORD, --source-password or HAWSER_SOURCE_PASSWORD")
+	}
+	for _, file := range []struct {
+		flag, path string
+		content    *[]byte
+	}{{"--source-cacert", s.cacert, &source.CaPem}, {"--source-cert", s.cert, &source.CertPem}, {"--source-key", s.key, &source.KeyPem}} {
+		var err error
+		if *file.content, err = readSourceFile(file.path); err != nil {
+			return nil, failf(exitUsage, "%s: %w", file.flag, err)
+		}
+	}
+	return source, nil
+}
+
+// readSourceFile returns nil for no path. It does not quote a private key that was given as the path.
+func readSourceFile(path string) ([]byte, error) {
+	if path == "" {
+		return nil, nil
+	}
+	if strings.Contains(path, "-----BEGIN") {
+		return nil, errors.New("must be the path of a file, not its content")
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	content, err := io.ReadAll(io.LimitReader(file, maxSourceFileBytes+1))
+	if err == nil && (len(content) == 0 || len(content) > maxSourceFileBytes) {
+		err = &fs.PathError{Op: "read", Path: path, Err: fmt.Errorf("must have 1 byte to %d KiB", maxSourceFileBytes>>10)}
+	}
+	return content, err
+}
+
+func (c *standbyCommands) startCommand() *cobra.Command {
+	var flags sourceFlags
+	var r adminpb.StartFollowingRequest
+	var wait bool
+	cmd := &cobra.Command{
+		Use:   "start --source ENDPOINTS",
+		Short: "Make an empty or fenced cluster a follower",
+		Long: `Check the source, load a snapshot of it, and then apply its changes. The source is etcd 3.4 to 3.7,
+or Hawser. Its users and roles replace this cluster's.
+
+The cluster stores the login and the content of the TLS files until it is stopped or promoted.
+Repeat the command, with all its flags, to change them or --forward, or to resume.`,
+		Example: "  hawser follow start --endpoints hawser1:2379 --source etcd1:2379,etcd2:2379,etcd3:2379 --forward --wait",
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if r.Source, err = flags.source(c.app.environ); err != nil {
+				return err
+			}
+			return changeStandby(cmd.Context(), c, adminpb.FollowClient.StartFollowing, &r, func(ctx context.Context, s *standbySession) (string, error) {
+				if wait {
+					if err := s.awaitLoad(ctx, r.Source); err != nil {
+						return "", err
+					}
+				}
+				return startedText(followStatusOf(s.status))
+			})
+		},
+	}
+	flags.add(cmd)
+	cmd.Flags().BoolVar(&r.Forward, "forward", false, "send clients' writes to the source, and serve linearizable reads")
+	cmd.Flags().BoolVar(&r.ReplaceAuth, "replace-auth", false, "accept that the source's users and roles replace existing ones")
+	cmd.Flags().BoolVar(&wait, "wait", false, "return when the snapshot is loaded")
+	c.addRetryFlag(cmd)
+	return cmd
+}
+
+// awaitLoad waits for the end of a load. The load brings the source's users, so if the command is
+// rejected meanwhile, it goes on as the source's user.
+func (s *standbySession) awaitLoad(ctx context.Context, source *adminpb.FollowSource) error {
+	const what = "the load, which replaces the users,"
+	loaded := func(st *adminpb.FollowStatus) bool { return st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_LOADING }
+	err := s.await(ctx, what, loaded)
+	var exit *exitError
+	if errors.As(err, &exit) && exit.code == exitFailed && source.Login != "" && !strings.Contains(source.Login, ":") {
+		s.servers.disconnect()
+		s.servers.conn.user, s.servers.conn.password = source.Login, source.Password
+		return s.await(ctx, what, loaded)
+	}
+	return err
+}
+
+func startedText(st followStatusJSON) (string, error) {
+	switch st.State {
+	case "loading":
+		return fmt.Sprintf("Loading a snapshot of %s. Watch it with \"hawser follow status\".", st.sourceText()), nil
+	case "following", "promoting":
+		return fmt.Sprintf("Following %s, at revision %d. %s.", st.sourceText(), st.Revision, st.writesText()), nil
+	case "halted":
+		return "", failf(exitPrecondition, "following has halted: %s", printable(st.Error))
+	}
+	return "", failf(exitCancelled, "another command has ended following; the state is now %q", st.State)
+}

@@ -1,0 +1,58 @@
+package admin
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// followerBehind is the lag above which a follower has a problem. The alert has the same.
+const followerBehind = time.Minute
+
+// FollowProgress is a Placement whose cluster can follow another.
+type FollowProgress interface {
+	// FollowStatus returns a new message with what this server knows, without waiting.
+	FollowStatus() *adminpb.FollowStatus
+}
+
+// followStatusOf returns nil unless the cluster is a follower or is fenced.
+func followStatusOf(p Placement, quorum bool) *adminpb.FollowStatus {
+	progress, ok := p.(FollowProgress)
+	if !ok {
+		return nil
+	}
+	st := progress.FollowStatus()
+	if st.GetPhase() == adminpb.FollowPhase_FOLLOW_PHASE_NONE {
+		return nil
+	}
+	st.Stale = !quorum
+	return st
+}
+
+func (v *clusterView) followProblems() (found []*adminpb.Problem) {
+	add := func(kind string, critical bool, format string, args ...any) {
+		found = append(found, &adminpb.Problem{Kind: kind, Critical: critical, Message: fmt.Sprintf(format, args...), Command: "hawser follow status"})
+	}
+	f := v.follow
+	lag := time.Duration(f.GetLagMs()) * time.Millisecond
+	switch phase := f.GetPhase(); {
+	case phase == adminpb.FollowPhase_FOLLOW_PHASE_FENCED:
+		add("fenced", true, "This cluster is fenced and rejects writes. Use the cluster that was promoted in its place; see docs/standby.md.")
+	case phase == adminpb.FollowPhase_FOLLOW_PHASE_HALTED:
+		add("follow-halted", false, "Following has halted, and the copy is read-only: %s", f.Error)
+	case phase == adminpb.FollowPhase_FOLLOW_PHASE_STOPPED:
+		add("follow-stopped", false, "Following was stopped, and the copy is read-only. Resume it or promote it; see docs/standby.md.")
+	case f.GetError() != "":
+		add("follow-failing", false, "Following fails, and is retried: %s", f.Error)
+	case phase != adminpb.FollowPhase_FOLLOW_PHASE_LOADING && lag > followerBehind:
+		add("follow-behind", false, "This follower is %v behind its source.", lag.Round(time.Second))
+	}
+	if f.GetPhase() == adminpb.FollowPhase_FOLLOW_PHASE_LOADING {
+		add("follow-loading", true, "This follower is loading a snapshot of its source, and serves no keys until that is done.")
+	}
+	if f.GetPromotion().GetFenceRemains() {
+		add("source-fenced", true, "A failed promotion may have left its fence on the source, so that neither cluster accepts writes.")
+	}
+	return found
+}
