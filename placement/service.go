@@ -156,6 +156,9 @@ func (s *Service) Receive(m *placementpb.ToSequencer) {
 	if commit := m.GetTxnCommit(); commit != nil && s.cfg.ExpectEntry != nil {
 		s.cfg.ExpectEntry(proto.Size(commit))
 	}
+	if ingest := m.GetFollow().GetIngest(); ingest != nil && s.cfg.ExpectEntry != nil {
+		s.cfg.ExpectEntry(proto.Size(ingest))
+	}
 	s.mu.Lock()
 	s.mu.seq.Receive(m)
 	if s.mu.departure.phase == dismissing {
@@ -222,6 +225,13 @@ func (s *Service) ClusterID() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.state.ClusterID
+}
+
+// FollowState is the follow state as far as this node has applied the meta log, or nil.
+func (s *Service) FollowState() *placementpb.FollowState {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.state.Follow()
 }
 
 // Nodes are the members of the cluster as far as this node has applied the meta log.

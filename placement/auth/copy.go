@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"bytes"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -69,6 +70,17 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 		if s.revision != old.revision || s.enabled != old.enabled {
 			all = true // what happened to users meanwhile is not known
 		}
+	} else if cut.Auth != nil { // a follower has taken its source's
+		var err error
+		if s, err = FromSnapshot(cut.Auth); err != nil {
+			return fmt.Errorf("auth: replaced state: %w", err)
+		}
+		all = old.enabled && !s.enabled
+		old.Users(func(was *User) {
+			if u := s.User(was.Name); u == nil || u.NoPassword != was.NoPassword || !bytes.Equal(u.Password, was.Password) {
+				ended = append(ended, was.Name)
+			}
+		})
 	}
 	for _, change := range cut.AuthChanges {
 		var err error

@@ -396,6 +396,8 @@ func (c *Client) handle(m *placementpb.FromSequencer) {
 		id = b.Member.Id
 	case *placementpb.FromSequencer_Placement:
 		id = b.Placement.Id
+	case *placementpb.FromSequencer_Follow:
+		id = b.Follow.Id
 	case *placementpb.FromSequencer_Lease:
 		id = b.Lease.Id
 	case *placementpb.FromSequencer_Leases:

@@ -23,6 +23,7 @@ import (
 //	'd' | range id (8) | meta index (8)  Decided
 //	'e' | range id (8) | epoch (8)       MetaFormerEnd
 //	'f' | range id (8)                   RangeDescriptor of a former range
+//	'i'                                  FollowState
 //	'k'                                  BackupState
 //	'l' | lease (8)                      MetaLease
 //	'm' | node id (8)                    Node

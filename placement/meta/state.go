@@ -36,6 +36,7 @@ type State struct {
 	fast           fast
 	backup         backup
 	policy         policy
+	following      following
 
 	parts []part
 	kinds map[byte]rowKind
@@ -76,6 +77,8 @@ func New() *State {
 	s.add(&s.backup)
 	s.policy = policy{current: &placementpb.Policy{}, authentication: &s.authentication}
 	s.add(&s.policy)
+	s.following.state = s
+	s.add(&s.following)
 	return s
 }
 

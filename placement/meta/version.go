@@ -27,7 +27,7 @@ func needsVersion2(cmd *placementpb.MetaCommand) bool {
 
 // needsVersion3 reports whether a command is valid only from cluster version 3 on.
 func needsVersion3(cmd *placementpb.MetaCommand) bool {
-	return cmd.GetFastRanges() != nil || cmd.GetPolicy() != nil || cmd.GetBackup() != nil
+	return cmd.GetFastRanges() != nil || cmd.GetPolicy() != nil || cmd.GetBackup() != nil || cmd.GetFollow() != nil
 }
 
 // checkGate rejects a command that the cluster version does not allow yet. The command that

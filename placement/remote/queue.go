@@ -62,7 +62,7 @@ func weigh(m proto.Message, size int) int {
 	payload := size > batchBytes
 	switch m := m.(type) {
 	case *placementpb.ToSequencer:
-		payload = payload || m.GetTxnCommit() != nil
+		payload = payload || m.GetTxnCommit() != nil || m.GetFollow() != nil
 	case *placementpb.FromSequencer:
 		payload = payload || m.GetDecided() != nil || len(m.GetRegistered().GetDecided()) > 0
 	}

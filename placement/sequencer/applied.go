@@ -21,7 +21,7 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 	case *placementpb.MetaCommand_Bootstrap:
 		s.load(bootstrapped(s.epoch, c.Bootstrap))
 		if s.phase == starting {
-			s.proposals.raise(s.bound.raise(1))
+			s.start()
 		}
 
 	case *placementpb.MetaCommand_RaiseBound:
@@ -106,6 +106,9 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 
 	case *placementpb.MetaCommand_Policy:
 		s.policy.applied(c.Policy, s.authentication.committed, &s.changes)
+
+	case *placementpb.MetaCommand_Follow:
+		s.following.applied(&p)
 
 	case *placementpb.MetaCommand_Backup:
 		s.backup.applied(c.Backup, &s.changes)

@@ -20,6 +20,8 @@ type authentication struct {
 	barrier uint64
 	// recent are the committed changes that some node's newest cut may lack.
 	recent []authChange
+	// replaced numbers the newest committed replacement of the whole state (R14).
+	replaced uint64
 }
 
 // authChange is a committed change, by its number among all changes.
@@ -47,8 +49,21 @@ func (a *authentication) commit(change *placementpb.AuthChange, number uint64) {
 	a.recent = append(a.recent, authChange{number, change})
 }
 
+// replace takes a whole state that was proposed, the number-th of all changes.
+func (a *authentication) replace(all *placementpb.AuthSnapshot, number uint64) {
+	next, err := auth.FromSnapshot(all)
+	if err != nil {
+		panic(fmt.Sprintf("sequencer: an auth state was applied and is rejected: %v", err))
+	}
+	a.committed, a.replaced = next, number
+}
+
 // fill puts into the cut what changed after the number.
 func (a *authentication) fill(cut *placementpb.Cut, after uint64) {
+	if a.replaced > after {
+		cut.Auth = a.committed.Snapshot()
+		return
+	}
 	for _, c := range a.recent {
 		if c.number > after {
 			cut.AuthChanges = append(cut.AuthChanges, c.change)

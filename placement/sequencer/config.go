@@ -17,6 +17,9 @@ type Config struct {
 	// steps; a step too small makes bursts wait for the meta log. Defaults 32
 	// and 1<<20.
 	MinBoundStep, MaxBoundStep int64
+	// KeepFirstRevision delays the first raise of the bound until the first write. A cluster that was
+	// never written to then stays at revision 1 through failovers, and can still follow another (R14).
+	KeepFirstRevision bool
 	// MaxHeld bounds the messages that wait until S serves or until the bound
 	// is raised; beyond it questions are refused as NOT_SERVING, and a node that
 	// speaks for its ranges must subscribe anew. Default 65536.

@@ -30,6 +30,7 @@ func (s *Sequencer) flushCuts() {
 			s.alarms.fill(cut, n.cut)
 			s.backup.fill(cut, n.cut)
 			s.policy.fill(cut, n.cut)
+			s.following.fill(cut, n.cut)
 			s.membership.fill(cut, n.cut)
 			s.speech.cut(n, cut)
 			n.cut = c.newest
@@ -58,6 +59,7 @@ func (s *Sequencer) firstCut(n *node) {
 	cut.Alarms = s.alarms.committed.List()
 	cut.Backup = s.backup.committed
 	s.policy.fill(cut, 0)
+	s.following.fill(cut, 0)
 	cut.Nodes = s.membership.committedList()
 	s.speech.cut(n, cut)
 	n.cut, n.began = s.changes.newest, true

@@ -61,6 +61,10 @@ func (s *Sequencer) judge(n *node, m *placementpb.ToSequencer) {
 
 // judgeServing applies the rule for the message.
 func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
+	if reason := s.following.rejects(m); reason != 0 {
+		s.refuse(n, m, reason)
+		return
+	}
 	switch b := m.Body.(type) {
 	case *placementpb.ToSequencer_Grant:
 		s.grant(n, m, b.Grant)
@@ -102,6 +106,8 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 		s.control.Directory.StoreReported(n.id, b.StoreReport)
 	case *placementpb.ToSequencer_BackupReport:
 		s.backup.reported(n, b.BackupReport, s.version.committed.Number(), &s.proposals, s.speech.voters.self)
+	case *placementpb.ToSequencer_Follow:
+		s.following.asked(n, b.Follow)
 	default:
 		s.leasing.receive(n, m)
 	}
@@ -113,7 +119,8 @@ func (s *Sequencer) hold(n *node, m *placementpb.ToSequencer) {
 		switch m.Body.(type) {
 		case *placementpb.ToSequencer_Query, *placementpb.ToSequencer_TxnCommit, *placementpb.ToSequencer_Split, *placementpb.ToSequencer_Compact, *placementpb.ToSequencer_Auth, *placementpb.ToSequencer_Alarm,
 			*placementpb.ToSequencer_Node, *placementpb.ToSequencer_LeaseGrant, *placementpb.ToSequencer_LeaseKeepAlive, *placementpb.ToSequencer_LeaseQuery,
-			*placementpb.ToSequencer_Member, *placementpb.ToSequencer_Placement, *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_LeaseList, *placementpb.ToSequencer_LeaseClose:
+			*placementpb.ToSequencer_Member, *placementpb.ToSequencer_Placement, *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_LeaseList, *placementpb.ToSequencer_LeaseClose,
+			*placementpb.ToSequencer_Follow:
 			s.refuse(n, m, placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING)
 		default:
 			// Answers about a range keep the order of its requests (R4), so one
@@ -167,6 +174,8 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 		s.speech.placementResult(n, &placementpb.PlacementResult{Id: b.Placement.Id, Refused: true, Reason: reason}, 0, 0)
 	case *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_MergeReport: // the next poll brings another
 	case *placementpb.ToSequencer_BackupReport: // its node repeats it
+	case *placementpb.ToSequencer_Follow:
+		s.following.refuse(n, b.Follow.Id, reason)
 	default:
 		s.leasing.refuseUnjudged(n, m, reason)
 	}

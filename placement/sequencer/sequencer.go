@@ -47,6 +47,7 @@ type Sequencer struct {
 	leasing        leasing
 	fast           fastRanges
 	fence          fence
+	following      following
 
 	// control decides on members, placement and upgrades. Each term has its own.
 	control        *control.Controller
@@ -112,6 +113,7 @@ func (s *Sequencer) reset() {
 	s.directory.init()
 	s.changes.init()
 	s.leasing.init(s)
+	s.following.s = s
 	s.control = control.New(control.Config{
 		Replicas: s.cfg.Replicas, PromoteTicks: s.cfg.PromoteTicks, UpgradeTicks: s.cfg.UpgradeTicks,
 		MinRangeMaxBytes: s.cfg.MinRangeMaxBytes, TickMillis: s.cfg.TickMillis,
@@ -150,6 +152,15 @@ func (s *Sequencer) Lead(term uint64, st *meta.State) {
 		}
 		return
 	}
+	s.start()
+}
+
+// start proposes the first raise of the bound, or does without it (R14).
+func (s *Sequencer) start() {
+	if s.following.defersRaise() {
+		s.maybeServe()
+		return
+	}
 	s.proposals.raise(s.bound.raise(1))
 }
 
@@ -184,13 +195,14 @@ func (s *Sequencer) load(st *meta.State) {
 		s.changes.touch(x)
 	}
 	s.leasing.load(st)
+	s.following.load(st)
 	s.fence, s.fast.inherited = fenceOf(st), st.FastRanges() != nil
 }
 
 // maybeServe begins to grant and answer once the first raise of the bound is applied (R2) and
 // the fence is lifted (R13).
 func (s *Sequencer) maybeServe() {
-	if s.phase != starting || !s.bound.covers(1) || !s.fence.lifted() {
+	if s.phase != starting || !s.bound.covers(1) && !s.following.defersRaise() || !s.fence.lifted() {
 		return
 	}
 	s.phase = serving
@@ -246,7 +258,7 @@ func (s *Sequencer) HandOver() {
 		s.release()
 		s.control.Tasks.Abandon()
 		s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_HandOver{
-			HandOver: &placementpb.HandOver{Last: s.bound.handOver()}}}, proposal{})
+			HandOver: &placementpb.HandOver{Last: max(s.bound.handOver(), s.following.revision)}}}, proposal{})
 	}
 }
 
@@ -259,7 +271,7 @@ func (s *Sequencer) HandedOver() bool { return s.phase == idle || s.phase == han
 func (s *Sequencer) Resume() {
 	if s.phase == handedOver {
 		s.phase = starting
-		s.proposals.raise(s.bound.raise(1))
+		s.start()
 	}
 }
 
@@ -267,7 +279,7 @@ func (s *Sequencer) Resume() {
 func (s *Sequencer) TickLeases() {
 	assigned := s.bound.sinceLeaseTick
 	s.bound.sinceLeaseTick = 0
-	if s.phase == serving {
+	if s.phase == serving && !s.following.readOnly() {
 		s.leasing.tick(assigned)
 	}
 }

@@ -105,7 +105,9 @@ type FollowState struct {
 	// bumped_to is the revision after the last bump.
 	BumpedTo int64 `protobuf:"varint,8,opt,name=bumped_to,json=bumpedTo,proto3" json:"bumped_to,omitempty"`
 	// change_id identifies the request that made this version, so that it can be repeated.
-	ChangeId      []byte `protobuf:"bytes,9,opt,name=change_id,json=changeId,proto3" json:"change_id,omitempty"`
+	ChangeId []byte `protobuf:"bytes,9,opt,name=change_id,json=changeId,proto3" json:"change_id,omitempty"`
+	// loaded_to is the highest incomplete_until so far. Compacted history below it had placeholders.
+	LoadedTo      int64 `protobuf:"varint,10,opt,name=loaded_to,json=loadedTo,proto3" json:"loaded_to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -203,10 +205,17 @@ func (x *FollowState) GetChangeId() []byte {
 	return nil
 }
 
+func (x *FollowState) GetLoadedTo() int64 {
+	if x != nil {
+		return x.LoadedTo
+	}
+	return 0
+}
+
 // FollowChange replaces the state if that still has state.version.
 type FollowChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The sequencer sets incomplete_until and bumped_to. writer must be the current one, or 0.
+	// The sequencer sets incomplete_until, loaded_to and bumped_to. writer must be the current one, or 0.
 	State *FollowState `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
 	// take_over gives writer a new token.
 	TakeOver bool `protobuf:"varint,2,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
@@ -271,7 +280,7 @@ var File_proto_placementpb_follow_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_follow_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/placementpb/follow.proto\x12\x12hawser.placementpb\"\xab\x02\n" +
+	"\x1eproto/placementpb/follow.proto\x12\x12hawser.placementpb\"\xc8\x02\n" +
 	"\vFollowState\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x122\n" +
 	"\x04mode\x18\x02 \x01(\x0e2\x1e.hawser.placementpb.FollowModeR\x04mode\x12\x18\n" +
@@ -282,7 +291,9 @@ const file_proto_placementpb_follow_proto_rawDesc = "" +
 	"\x06writer\x18\x06 \x01(\x04R\x06writer\x12)\n" +
 	"\x10incomplete_until\x18\a \x01(\x03R\x0fincompleteUntil\x12\x1b\n" +
 	"\tbumped_to\x18\b \x01(\x03R\bbumpedTo\x12\x1b\n" +
-	"\tchange_id\x18\t \x01(\fR\bchangeId\"v\n" +
+	"\tchange_id\x18\t \x01(\fR\bchangeId\x12\x1b\n" +
+	"\tloaded_to\x18\n" +
+	" \x01(\x03R\bloadedTo\"v\n" +
 	"\fFollowChange\x125\n" +
 	"\x05state\x18\x01 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x05state\x12\x1b\n" +
 	"\ttake_over\x18\x02 \x01(\bR\btakeOver\x12\x12\n" +

@@ -44,6 +44,11 @@ func (o *ask[T]) start() {
 				placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH:
 				o.r.retryLater(seen, o.attempt, o.start)
 				return
+			case placementpb.RefusalReason_REFUSAL_REASON_READ_ONLY:
+				if o.ended.CompareAndSwap(false, true) {
+					o.done(res, ErrReadOnly)
+				}
+				return
 			}
 		}
 		if err != nil && !errors.As(err, new(*rangepb.Error)) { // a range's comes before S is asked

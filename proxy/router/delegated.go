@@ -205,7 +205,7 @@ var delegatedErrors = []struct {
 	kind rangepb.ErrorKind
 }{
 	{ErrUnknownFate, rangepb.Unknown}, {ErrStalePermit, rangepb.StalePermit}, {ErrNoSpace, rangepb.NoSpace},
-	{ErrTooManyRequests, rangepb.Busy}, {mvcc.ErrTooWide, rangepb.TooWide},
+	{ErrTooManyRequests, rangepb.Busy}, {mvcc.ErrTooWide, rangepb.TooWide}, {ErrReadOnly, rangepb.ReadOnly},
 }
 
 func (d *Delegated) answer(res *mvcc.Result, err error) (*mvcc.Result, rangepb.WriteAnswer) {

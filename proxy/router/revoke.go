@@ -141,6 +141,9 @@ func (o *write) closeLeases() {
 		case a.Refused && a.Reason == placementpb.RefusalReason_REFUSAL_REASON_LEASE_NOT_FOUND:
 			o.finish(nil, mvcc.ErrLeaseNotFound)
 			return
+		case a.Reason == placementpb.RefusalReason_REFUSAL_REASON_READ_ONLY:
+			o.finish(nil, ErrReadOnly)
+			return
 		case a.Refused:
 			o.again(nil)
 			return

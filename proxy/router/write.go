@@ -10,7 +10,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/txn"
 	"github.com/hawser-kv/hawser/stages"
 )
 
@@ -287,11 +289,16 @@ func isEvaluationError(err error) bool {
 
 // clientError turns an error of a range that ends a write into the router's.
 func clientError(err error) error {
+	if reason, _ := txn.IsRefusal(err); reason == placementpb.RefusalReason_REFUSAL_REASON_READ_ONLY {
+		return ErrReadOnly
+	}
 	var re *rangepb.Error
 	if !errors.As(err, &re) {
 		return err
 	}
 	switch re.Kind {
+	case rangepb.ReadOnly:
+		return fmt.Errorf("%w (%w)", ErrReadOnly, err)
 	case rangepb.NoSpace:
 		return fmt.Errorf("%w (%w)", ErrNoSpace, err)
 	case rangepb.Busy:

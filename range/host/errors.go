@@ -77,6 +77,8 @@ func ErrorOf(rangeID uint64, err error) error {
 		out.Kind = rangepb.TooWide
 	case errors.Is(err, replica.ErrStalePermit):
 		out.Kind = rangepb.StalePermit
+	case errors.Is(err, replica.ErrReadOnly):
+		out.Kind = rangepb.ReadOnly
 	case errors.Is(err, replica.ErrTooManyRequests):
 		out.Kind = rangepb.Busy
 	case errors.Is(err, replica.ErrNotResolved), errors.Is(err, mvcc.ErrPending), errors.Is(err, mvcc.ErrReplaced),

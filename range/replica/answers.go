@@ -16,8 +16,8 @@ type answers struct {
 	term     uint64
 	finished int
 	writes   []answer
-	// reports are the meta indices of decided entries that were applied.
-	reports []uint64
+	// reports are the meta indices of decided entries that were applied. Those of ingests are apart.
+	reports, ingests []uint64
 	// refused: a command was refused that the leader has proposed.
 	refused bool
 }
@@ -70,7 +70,11 @@ func (a *answers) add(p *proposal, e *appliedEntry) {
 			refused = refused[1:]
 		}
 		a.refused = a.refused || err != nil
-		if c.decided != nil && c.decided.metaIndex != 0 && err == nil {
+		switch {
+		case c.decided == nil || c.decided.metaIndex == 0 || err != nil:
+		case c.decided.ingested:
+			a.ingests = append(a.ingests, c.decided.metaIndex)
+		default:
 			a.reports = append(a.reports, c.decided.metaIndex)
 		}
 		if c.request != nil {
@@ -86,6 +90,8 @@ func (l *leader) say(a *answers) {
 		for _, metaIndex := range a.reports {
 			l.reg.report(metaIndex, l.followersBehind())
 		}
+		l.ingests = append(l.ingests, a.ingests...)
+		l.reportIngests()
 		if a.refused {
 			// The leader throws away what it evaluated on top of it and registers anew,
 			// which resolves the revision.

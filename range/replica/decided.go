@@ -17,7 +17,7 @@ func (l *leader) handleDecided(d *placementpb.Decided) {
 		l.distrust("a decided entry does not grow (I1)", zap.Int64("revision", d.Revision))
 		return
 	}
-	if t := d.GetTxn(); t != nil && l.requests.givenLatch(ownerOf(t.Owner)) == nil {
+	if t := d.GetTxn(); t.GetOwner() != nil && l.requests.givenLatch(ownerOf(t.Owner)) == nil {
 		// Its effects are decided and come again with the registration, before
 		// which everything is dropped that was evaluated without them.
 		l.distrust("a decided transaction without a latch (I8)", zap.Any("owner", ownerOf(t.Owner)))
@@ -49,7 +49,7 @@ func (l *leader) takeDecided(d *placementpb.Decided) {
 			return
 		}
 		l.throttle.charge(mvcc.EffectsWeight(effects), len(effects))
-		what := &decided{effects: effects}
+		what := &decided{effects: effects, ingested: t.Owner == nil}
 		if s.Revision == d.Revision { // the last one: then all are in the log
 			what.metaIndex = d.MetaIndex
 		}
@@ -104,6 +104,18 @@ func (l *leader) takeDescriptor(desc *rangepb.RangeDescriptor) {
 		q = next
 	}
 	l.requests.moveEarly()
+}
+
+// reportIngests reports the ingested entries that are applied, unless writers are being slowed. The
+// sequencer accepts only a few more meanwhile, which is how the throttle reaches a follower (R14).
+func (l *leader) reportIngests() {
+	if len(l.ingests) == 0 || !l.throttle.admits() {
+		return
+	}
+	for _, metaIndex := range l.ingests {
+		l.reg.report(metaIndex, l.followersBehind())
+	}
+	l.ingests = nil
 }
 
 // reportIfVisible reports a decided entry whose place in the log is committed;

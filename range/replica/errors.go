@@ -20,6 +20,8 @@ var (
 	ErrLeaseNotFound = errors.New("replica: requested lease not found")
 	// ErrStalePermit: authentication has changed since the write was allowed (R9).
 	ErrStalePermit = errors.New("replica: authentication changed since the request was allowed")
+	// ErrReadOnly: the cluster follows another one, or is fenced (R14).
+	ErrReadOnly = errors.New("replica: the cluster is read-only")
 	// ErrAborted: the owner of the latch gave it back before it was given.
 	ErrAborted = errors.New("replica: the owner of the latch gave it up")
 	// ErrTooWide: the write reads more than may be evaluated on the worker. Its

@@ -192,6 +192,8 @@ func grantRefusal(rangeID uint64, reason placementpb.RefusalReason) error {
 		return ErrNoSpace
 	case placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT:
 		return ErrStalePermit
+	case placementpb.RefusalReason_REFUSAL_REASON_READ_ONLY:
+		return ErrReadOnly
 	case placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH:
 		// The split is on its way here; the descriptor is not known yet.
 		return staleEpoch(rangeID, nil)

@@ -84,6 +84,8 @@ type leadership struct {
 	settling []*request
 	// held are answers of S that came before the leader was serving.
 	held []*placementpb.FromSequencer
+	// ingests are the meta indices of ingested entries that are applied and not reported.
+	ingests []uint64
 
 	// lag caches followersBehind.
 	lag followerLag
@@ -138,6 +140,7 @@ func (l *leader) afterRaft() {
 func (l *leader) timePassed() {
 	l.tick++
 	l.throttle.tick()
+	l.reportIngests()
 	l.requests.expire(l.tick, uint64(l.limits.WaitTicks))
 	l.askAboutSilent()
 	l.sleep.idleTicks++

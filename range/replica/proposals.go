@@ -64,6 +64,7 @@ type decided struct {
 	metaIndex uint64
 	effects   []mvcc.Effect            // of a transaction
 	left      *rangepb.RangeDescriptor // of a split or a merge
+	ingested  bool
 }
 
 // effects returns those of a command.

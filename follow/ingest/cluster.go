@@ -1,0 +1,263 @@
+// Package ingest writes another cluster's revisions into this one, and changes the replicated state
+// that says whether clients may write (revisions.md R14). It knows nothing of the source.
+//
+// Its calls run in tasks. They repeat a request for up to Timeout, also through failovers. After
+// context.DeadlineExceeded or context.Canceled the request may still take effect.
+package ingest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+// Timeout bounds the wait for one request to the sequencer, and for one read.
+const Timeout = 15 * time.Second
+
+// The pause before a request is repeated doubles between these bounds.
+const (
+	minPause = time.Millisecond
+	maxPause = 50 * time.Millisecond
+)
+
+// Errors of this package. Each proves that the request had no effect, except as Change says.
+var (
+	ErrConflict   = errors.New("the follow state has changed meanwhile")
+	ErrNotEmpty   = errors.New("the cluster is not empty: it has been written to, or has leases")
+	ErrIncomplete = errors.New("the cluster has loaded only a part of its source")
+	ErrInvalid    = errors.New("invalid follow request")
+	ErrDeposed    = errors.New("another task follows the source, or following has ended")
+	ErrDiverged   = errors.New("the source's history does not continue this cluster's")
+)
+
+// errStale means that the ranges have changed since an ingest was divided among them.
+var errStale = errors.New("the ranges have changed")
+
+// Sequencer is the node's session with the sequencer: *client.Client.
+type Sequencer interface {
+	Follow(*placementpb.FollowRequest, func(*placementpb.FollowResult, error)) (withdraw func())
+	Upgrade(placementpb.Version, func(*placementpb.UpgradeResult, error)) (withdraw func())
+	NewOwner() *placementpb.TxnID
+}
+
+// Config is what a Cluster needs of its node. All fields are required.
+type Config struct {
+	Sequencer Sequencer
+	Router    *router.Router
+	// Version returns the cluster version as the node knows it.
+	Version func() placementpb.Version
+	// LowSpace reports whether the node's disk is too full for puts.
+	LowSpace func() bool
+}
+
+// Cluster is a node's access to the follow state. It is safe for concurrent use.
+type Cluster struct {
+	cfg   Config
+	state atomic.Pointer[placementpb.FollowState]
+
+	mu      sync.Mutex
+	signals []*background.Signal
+}
+
+// Status is the cluster's state at one moment. State is nil if it never followed and was never fenced.
+type Status struct {
+	State               *placementpb.FollowState
+	Revision, Compacted int64
+}
+
+// New returns a Cluster whose state is nil until a cut brings one.
+func New(cfg Config) *Cluster { return &Cluster{cfg: cfg} }
+
+// Cut takes the next cut of the node's subscription.
+func (c *Cluster) Cut(cut *placementpb.Cut) {
+	if cut.Follow == nil {
+		return
+	}
+	c.state.Store(cut.Follow)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, s := range c.signals {
+		s.Notify()
+	}
+}
+
+// State returns this node's copy of the state, which may be nil. It is immutable.
+func (c *Cluster) State() *placementpb.FollowState { return c.state.Load() }
+
+// Notify has the signal notified after each change of the copy.
+func (c *Cluster) Notify(s *background.Signal) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.signals = append(c.signals, s)
+}
+
+// Read returns the current status. It is linearizable.
+func (c *Cluster) Read(t *background.Task) (Status, error) {
+	if c.cfg.Version() < placementpb.Version3 {
+		// There is no state yet, and the sequencer may be too old to answer.
+		p, err := read(t, c.cfg.Router, nil, func(p router.Point, _ mvcc.View) (router.Point, error) { return p, nil })
+		if err != nil || c.cfg.Version() < placementpb.Version3 {
+			return Status{Revision: p.Revision, Compacted: p.Compacted}, err
+		}
+	}
+	res, err := c.ask(t, &placementpb.FollowRequest{})
+	return statusOf(res), err
+}
+
+// Change replaces the state, if that still has next.Version. After entering a read-only mode, the
+// status has the final revision. With ErrConflict it has the current state; if an answer was lost, that
+// state may be a later change of this one. The cluster version is raised first, which may fail with
+// *placementpb.UpgradeError.
+func (c *Cluster) Change(t *background.Task, next *placementpb.FollowState) (Status, error) {
+	return c.change(t, &placementpb.FollowChange{State: proto.CloneOf(next)})
+}
+
+// Promote is Change to the mode NONE. A bump above 0 is added to the revision, which is then compacted.
+func (c *Cluster) Promote(t *background.Task, next *placementpb.FollowState, bump int64) (Status, error) {
+	if next = proto.CloneOf(next); next != nil {
+		next.Mode = placementpb.FollowMode_FOLLOW_MODE_NONE
+	}
+	return c.change(t, &placementpb.FollowChange{State: next, Bump: bump})
+}
+
+// TakeOver is Change that also deposes the former writer, and returns the new one.
+func (c *Cluster) TakeOver(t *background.Task, state *placementpb.FollowState) (*Writer, Status, error) {
+	status, err := c.change(t, &placementpb.FollowChange{State: proto.CloneOf(state), TakeOver: true})
+	if err != nil {
+		return nil, status, err
+	}
+	w := &Writer{cluster: c, token: status.State.Writer}
+	w.revision.Store(status.Revision)
+	return w, status, nil
+}
+
+func (c *Cluster) change(t *background.Task, change *placementpb.FollowChange) (Status, error) {
+	if change.State == nil {
+		return Status{}, ErrInvalid
+	}
+	if err := c.raiseVersion(t); err != nil {
+		return Status{}, err
+	}
+	id := c.cfg.Sequencer.NewOwner()
+	change.State.ChangeId = fmt.Appendf(nil, "%x.%x.%x", id.NodeId, id.Session, id.Number)
+	res, err := c.ask(t, &placementpb.FollowRequest{Change: change})
+	return statusOf(res), err
+}
+
+// raiseVersion uses a request that a sequencer of the previous release answers too.
+func (c *Cluster) raiseVersion(t *background.Task) error {
+	if c.cfg.Version() >= placementpb.Version3 {
+		return nil
+	}
+	res, err := repeat(t, func(done func(*placementpb.UpgradeResult, error)) func() {
+		return c.cfg.Sequencer.Upgrade(placementpb.Version3, done)
+	})
+	switch {
+	case err != nil:
+		return err
+	case len(res.Blockers) > 0:
+		return &placementpb.UpgradeError{Version: placementpb.Version3, Blockers: res.Blockers}
+	case res.Refused:
+		return errors.New("following needs cluster version 3; upgrade every member first")
+	}
+	return nil
+}
+
+// View reads spans, which ascend, at the current revision. eval may run again, and must not wait. After
+// an error it may still be running.
+func (c *Cluster) View(t *background.Task, spans []mvcc.Access, eval func(revision int64, v mvcc.View) error) error {
+	_, err := read(t, c.cfg.Router, spans, func(p router.Point, v mvcc.View) (struct{}, error) { return struct{}{}, eval(p.Revision, v) })
+	return err
+}
+
+// read returns what eval makes of a linearizable view.
+func read[T any](t *background.Task, r *router.Router, spans []mvcc.Access, eval func(router.Point, mvcc.View) (T, error)) (T, error) {
+	return background.Await(t, Timeout, func(done func(T, error)) func() {
+		var result T
+		return r.StartView(spans, t.Group().Exec, func(p router.Point, v mvcc.View) (err error) {
+			result, err = eval(p, v)
+			return err
+		}, func(err error) { done(result, err) })
+	})
+}
+
+func statusOf(res *placementpb.FollowResult) Status {
+	return Status{State: res.GetState(), Revision: res.GetRevision(), Compacted: res.GetCompacted()}
+}
+
+// ask returns the sequencer's answer, also with the error that a rejection stands for.
+func (c *Cluster) ask(t *background.Task, r *placementpb.FollowRequest) (*placementpb.FollowResult, error) {
+	res, err := repeat(t, func(done func(*placementpb.FollowResult, error)) func() { return c.cfg.Sequencer.Follow(r, done) })
+	if err != nil || !res.Refused {
+		return res, err
+	}
+	switch res.Reason {
+	case placementpb.RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT:
+		if r.Ingest != nil {
+			return res, ErrDeposed
+		}
+		return res, ErrConflict
+	case placementpb.RefusalReason_REFUSAL_REASON_NOT_EMPTY:
+		return res, ErrNotEmpty
+	case placementpb.RefusalReason_REFUSAL_REASON_INCOMPLETE:
+		return res, ErrIncomplete
+	case placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH:
+		return res, errStale
+	case placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE:
+		return res, router.ErrNoSpace
+	case placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION:
+		return res, mvcc.ErrFutureRev
+	case placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION:
+		return res, &placementpb.UpgradeError{Version: placementpb.Version3, Blockers: res.Blockers}
+	}
+	return res, ErrInvalid
+}
+
+// repeat sends a request until the sequencer judges it.
+func repeat[T interface {
+	GetReason() placementpb.RefusalReason
+}](t *background.Task, send func(done func(T, error)) (withdraw func())) (none T, _ error) {
+	for retry := newRetry(t); ; {
+		res, err := background.Await(t, retry.left(), send)
+		if reason := res.GetReason(); err != nil ||
+			reason != placementpb.RefusalReason_REFUSAL_REASON_BUSY && reason != placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING {
+			return res, err
+		}
+		if err := retry.pause(); err != nil {
+			return none, err
+		}
+	}
+}
+
+// retry paces attempts that share one Timeout.
+type retry struct {
+	task *background.Task
+	left func() time.Duration
+	next time.Duration
+}
+
+func newRetry(t *background.Task) *retry {
+	return &retry{task: t, left: t.Countdown(Timeout), next: minPause}
+}
+
+// pause waits before the next attempt, or says why there is none.
+func (r *retry) pause() error {
+	if r.left() <= r.next {
+		return context.DeadlineExceeded
+	}
+	if !r.task.Sleep(r.next) {
+		return context.Canceled
+	}
+	r.next = min(2*r.next, maxPause)
+	return nil
+}

@@ -1,0 +1,291 @@
+package sequencer
+
+import (
+	"bytes"
+	"math"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// following is the rules of a cluster that follows another one, or is fenced (R14). This file has
+// its state and the changes of it; ingest.go has what the writer sends.
+//
+// While either state is read-only, nothing is granted, and the committed bound is R.
+type following struct {
+	s *Sequencer
+
+	proposed, committed *placementpb.FollowState
+	// changed numbers the newest committed change among all changes.
+	changed uint64
+	// revision is R with all proposed entries applied, while read-only; otherwise at most R.
+	revision int64
+	// ingested: data was ingested since the sessions were last ended.
+	ingested bool
+	// named has the last revision at which a put named a lease. Of other leases it is at most
+	// namedBefore.
+	named       map[int64]int64
+	namedBefore int64
+}
+
+func (f *following) load(st *meta.State) {
+	f.proposed, f.committed = st.Follow(), st.Follow()
+	if f.readOnly() {
+		f.startAt(st.Bound)
+	}
+}
+
+func (f *following) startAt(revision int64) {
+	f.revision, f.named, f.namedBefore = revision, map[int64]int64{}, revision
+}
+
+func (f *following) readOnly() bool { return f.proposed.ReadOnly() || f.committed.ReadOnly() }
+
+// defersRaise reports whether the sequencer serves without raising the bound first. A raise would
+// move R at the next failover, past revisions that the source has yet to send.
+func (f *following) defersRaise() bool {
+	return f.readOnly() || f.s.cfg.KeepFirstRevision && f.s.bound.committed == meta.FirstRevision
+}
+
+// rejects returns the reason to reject a client's write, or 0. While the mode changes, the writer
+// is told to try again (I6).
+func (f *following) rejects(m *placementpb.ToSequencer) placementpb.RefusalReason {
+	if !f.readOnly() {
+		return 0
+	}
+	switch b := m.Body.(type) {
+	case *placementpb.ToSequencer_Grant, *placementpb.ToSequencer_TxnCommit, *placementpb.ToSequencer_Compact,
+		*placementpb.ToSequencer_LeaseGrant, *placementpb.ToSequencer_LeaseClose:
+	case *placementpb.ToSequencer_Auth:
+		if b.Auth.Change == nil {
+			return 0
+		}
+	default:
+		return 0
+	}
+	if f.proposed.ReadOnly() != f.committed.ReadOnly() {
+		return placementpb.RefusalReason_REFUSAL_REASON_BUSY
+	}
+	return placementpb.RefusalReason_REFUSAL_REASON_READ_ONLY
+}
+
+// asked judges a request. None is judged while a change of the state is undecided.
+func (f *following) asked(n *node, r *placementpb.FollowRequest) {
+	switch {
+	case f.proposed != f.committed:
+		f.refuse(n, r.Id, placementpb.RefusalReason_REFUSAL_REASON_BUSY)
+	case r.Change != nil:
+		f.change(n, r.Id, r.Change)
+	case r.Ingest != nil:
+		f.ingest(n, r.Id, r.Ingest)
+	case r.ListLeases:
+		f.listLeases(n, r.Id)
+	default:
+		f.answer(n, f.status(r.Id), 0)
+	}
+}
+
+func (f *following) status(id uint64) *placementpb.FollowResult {
+	return &placementpb.FollowResult{Id: id, State: f.committed, Revision: f.s.bound.revision(), Compacted: f.s.compaction.committed}
+}
+
+func (f *following) message(n *node, r *placementpb.FollowResult) *placementpb.FromSequencer {
+	m := f.s.speech.to(n)
+	m.Body = &placementpb.FromSequencer_Follow{Follow: r}
+	return m
+}
+
+// answer sends what needs no entry, once it is confirmed that this sequencer leads.
+func (f *following) answer(n *node, r *placementpb.FollowResult, barrier uint64) {
+	m := f.message(n, r)
+	f.s.speech.reply(n, m, f.s.speech.confirmation(n, m), barrier)
+}
+
+// refuse rejects a request for a reason that passes, or that depends on no state.
+func (f *following) refuse(n *node, id uint64, reason placementpb.RefusalReason) {
+	f.s.speech.reply(n, f.message(n, &placementpb.FollowResult{Id: id, Refused: true, Reason: reason}), 0, 0)
+}
+
+// refuseForGood rejects a request, and says what the state is.
+func (f *following) refuseForGood(n *node, id uint64, reason placementpb.RefusalReason) {
+	r := f.status(id)
+	r.Refused, r.Reason = true, reason
+	f.answer(n, r, f.s.proposals.newest)
+}
+
+func (f *following) listLeases(n *node, id uint64) {
+	r, table := f.status(id), f.s.leasing.table
+	table.EachID(func(id int64) { r.LeaseIds = append(r.LeaseIds, id) })
+	slices.Sort(r.LeaseIds)
+	for _, id := range r.LeaseIds {
+		r.LeaseTtls = append(r.LeaseTtls, table.Get(id).TTL())
+	}
+	f.answer(n, r, f.s.proposals.newest)
+}
+
+// newest is R with all proposed entries applied.
+func (f *following) newest() int64 { return max(f.revision, f.s.bound.revision()) }
+
+// judgeChange returns the reason to reject a change, or 0.
+func (f *following) judgeChange(c *placementpb.FollowChange) placementpb.RefusalReason {
+	old, next := f.committed, c.State
+	_, known := placementpb.FollowMode_name[int32(next.GetMode())]
+	begins := !old.ReadOnly() && next.ReadOnly() && next.Mode != placementpb.FollowMode_FOLLOW_MODE_FENCED
+	switch {
+	case next == nil || !known || len(next.Detail) > placementpb.MaxFollowDetailBytes:
+		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
+	case next.Version != old.GetVersion():
+		return placementpb.RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT
+	case next.Writer != 0 && next.Writer != old.GetWriter(),
+		c.TakeOver && !next.Ingests(),
+		c.Bump < 0 || c.Bump > math.MaxInt64/2-f.newest(),
+		c.Bump > 0 && (!old.ReadOnly() || next.ReadOnly()),
+		begins && next.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING && next.Mode != placementpb.FollowMode_FOLLOW_MODE_FOLLOWING:
+		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
+	case begins && (f.newest() != meta.FirstRevision || f.s.leasing.table.Len() > 0):
+		return placementpb.RefusalReason_REFUSAL_REASON_NOT_EMPTY
+	case old.GetIncompleteUntil() != 0 && next.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING && next.Mode != placementpb.FollowMode_FOLLOW_MODE_STOPPED:
+		return placementpb.RefusalReason_REFUSAL_REASON_INCOMPLETE
+	}
+	return 0
+}
+
+// change proposes the next state, if it replaces the current one.
+func (f *following) change(n *node, id uint64, c *placementpb.FollowChange) {
+	s, old := f.s, f.committed
+	if by := c.State.GetChangeId(); len(by) > 0 && bytes.Equal(by, old.GetChangeId()) {
+		f.answer(n, f.status(id), 0) // a repeat
+		return
+	}
+	if reason := f.judgeChange(c); reason != 0 {
+		f.refuseForGood(n, id, reason)
+		return
+	}
+	if ok, blockers := s.control.Upgrade.Require(placementpb.Version3, 0); !ok {
+		r := &placementpb.FollowResult{Id: id, Refused: true, Reason: placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING, Blockers: blockers}
+		if len(blockers) > 0 {
+			r.Reason = placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION
+		}
+		s.speech.reply(n, f.message(n, r), 0, 0)
+		return
+	}
+	next := proto.CloneOf(c.State)
+	next.Version++
+	next.IncompleteUntil, next.LoadedTo, next.BumpedTo = old.GetIncompleteUntil(), old.GetLoadedTo(), old.GetBumpedTo()
+	switch {
+	case c.TakeOver:
+		next.Writer = next.Version
+	case !next.ReadOnly():
+		next.Writer = 0
+	}
+	cmd := &placementpb.FollowCommand{State: next}
+	enters := next.ReadOnly() && !old.ReadOnly()
+	switch {
+	case enters:
+		cmd.Revision = s.bound.handOver()
+		f.startAt(cmd.Revision)
+	case c.Bump > 0:
+		f.revision += c.Bump
+		cmd.Revision, cmd.Compact, next.BumpedTo = f.revision, f.revision, f.revision
+	}
+	f.propose(n, id, cmd)
+	if enters {
+		s.release() // what waits for the bound must not raise it again
+	}
+}
+
+// propose adds an entry, whose request is answered when it is applied, and returns its number.
+func (f *following) propose(n *node, id uint64, cmd *placementpb.FollowCommand) uint64 {
+	s := f.s
+	barrier := s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Follow{Follow: cmd}},
+		proposal{node: n, session: n.session, request: id})
+	if cmd.State != nil {
+		f.proposed = cmd.State
+	}
+	if cmd.Compact != 0 {
+		s.compaction.proposed, s.compaction.barrier = cmd.Compact, barrier
+	}
+	return barrier
+}
+
+// applied takes a committed entry. Only now does R rise, so that it never falls at a failover.
+func (f *following) applied(p *proposal) {
+	s, cmd := f.s, p.command.GetFollow()
+	if cmd.Revision != 0 {
+		s.bound.load(cmd.Revision)
+	}
+	for _, x := range p.ledgers {
+		s.changes.touch(x)
+	}
+	// A cut goes out before the answer, so that the asking node knows what it has changed.
+	if cmd.Transaction == nil || cmd.Compact != 0 || cmd.Auth != nil || cmd.State != nil {
+		s.changes.elsewhere()
+	}
+	s.changes.now = true
+	if cmd.Compact != 0 {
+		s.compaction.committed = cmd.Compact
+	}
+	if cmd.Auth != nil {
+		s.authentication.replace(cmd.Auth, s.changes.newest)
+		s.policy.commit(meta.PolicyForUsers(s.policy.committed, s.authentication.committed), &s.changes)
+	}
+	result := &placementpb.FollowResult{Id: p.request}
+	if cmd.State != nil {
+		switched := cmd.State.ReadOnly() != f.committed.ReadOnly()
+		f.committed, f.changed = cmd.State, s.changes.newest
+		if switched {
+			f.restartLeases()
+		}
+		if !f.readOnly() && f.ingested {
+			f.endSessions() // the request is repeated in the next session
+			return
+		}
+		result = f.status(p.request)
+	}
+	m := f.message(p.node, result)
+	m.Session = p.session
+	s.speech.replyInOrder(p.node, m, 0)
+}
+
+// restartLeases gives all leases their whole TTL, and ends the revokes that have not committed.
+func (f *following) restartLeases() {
+	g := &f.s.leasing
+	g.table.Restart()
+	clear(g.closed)
+	var waiting []int64
+	// In any order: sorted below.
+	for id := range g.renewals {
+		waiting = append(waiting, id)
+	}
+	slices.Sort(waiting)
+	for _, id := range waiting {
+		g.reopen(id)
+	}
+}
+
+// endSessions voids all evaluated writes and latches. An ingest takes no latch, so they may rest on
+// values that it has replaced.
+func (f *following) endSessions() {
+	f.ingested = false
+	for _, n := range f.s.sessions.order {
+		if n.session != 0 && !n.ended {
+			f.s.endSession(n, n.session)
+		}
+	}
+}
+
+// fill puts the state into a cut if it changed after the number. It also lowers the marks of an
+// undecided ingest to R.
+func (f *following) fill(cut *placementpb.Cut, after uint64) {
+	if cut.First || f.changed > after {
+		cut.Follow = f.committed
+	}
+	if f.revision > cut.Revision {
+		for _, m := range cut.Marks {
+			m.Revision = min(m.Revision, cut.Revision)
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package sequencer
+
+import (
+	"math"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/placement/lease"
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// maxUnreported bounds a range's decided entries beside which it gets an ingest. A leader delays
+// its reports under write pressure, and so slows the writer.
+const maxUnreported = 2
+
+// ingest proposes what the writer has taken from the source, as one entry (R14).
+func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
+	s := f.s
+	switch {
+	case in.Writer == 0 || in.Writer != f.committed.GetWriter() || !f.committed.Ingests():
+		f.refuseForGood(n, id, placementpb.RefusalReason_REFUSAL_REASON_FOLLOW_CONFLICT)
+		return
+	case in.Through != 0 && in.Through <= f.revision:
+		f.answer(n, &placementpb.FollowResult{Id: id}, s.proposals.newest) // a repeat
+		return
+	}
+	var users *auth.State
+	reason := f.judgeIngest(in)
+	if reason == 0 && in.Auth != nil {
+		var err error
+		if users, err = auth.FromSnapshot(in.Auth); err != nil {
+			reason = placementpb.RefusalReason_REFUSAL_REASON_INVALID
+		}
+	}
+	if reason != 0 {
+		f.refuse(n, id, reason)
+		return
+	}
+
+	cmd := &placementpb.FollowCommand{Revision: in.Through}
+	f.revision = max(f.revision, in.Through)
+	if in.Compact > max(s.compaction.proposed, 0) {
+		cmd.Compact = in.Compact
+	}
+	until := max(f.committed.IncompleteUntil, in.IncompleteUntil)
+	if until <= max(in.Compact, s.compaction.proposed) {
+		until = 0
+	}
+	if until != f.committed.IncompleteUntil {
+		cmd.State = proto.CloneOf(f.committed)
+		cmd.State.IncompleteUntil, cmd.State.LoadedTo = until, max(until, cmd.State.LoadedTo)
+	}
+	if users != nil {
+		cmd.Auth = users.Snapshot()
+		s.authentication.proposed, s.policy.proposed = users, meta.PolicyForUsers(s.policy.proposed, users)
+	}
+	f.takeLeases(in, cmd)
+	for _, p := range in.Participants {
+		if x := s.directory.get(p.RangeId); !x.active {
+			s.activate(x)
+		}
+	}
+	if len(in.Participants) > 0 {
+		cmd.Transaction = &placementpb.Transaction{Revision: in.Through, Participants: in.Participants}
+	}
+	barrier := f.propose(n, id, cmd)
+	for _, p := range in.Participants {
+		f.decide(s.directory.get(p.RangeId), cmd.Transaction.Decided(p), barrier)
+	}
+}
+
+// decide gives a range its part of the ingest that was just proposed.
+func (f *following) decide(x *ledger, entry *placementpb.Decided, barrier uint64) {
+	s, last := f.s, f.s.proposals.open()
+	f.ingested = true
+	x.mark(entry.Revision)
+	x.decided, x.outbox.barrier = append(x.decided, decided{entry: entry}), barrier
+	last.ledgers, last.decided = append(last.ledgers, x), append(last.decided, entry)
+	if x.open { // otherwise the next registration delivers it
+		s.speech.decided(x, s.sessions.get(x.reg.node), entry)
+	}
+}
+
+// judgeIngest returns the reason to reject the current writer's ingest, or 0.
+func (f *following) judgeIngest(in *placementpb.Ingest) placementpb.RefusalReason {
+	s := f.s
+	badLease := func(l *placementpb.MetaLease) bool { return l.Lease == 0 || l.Ttl <= 0 || l.Ttl > lease.MaxTTL }
+	switch {
+	case in.Through != 0 && in.After != f.revision, in.Through > math.MaxInt64/2, slices.ContainsFunc(in.Leases, badLease),
+		in.IncompleteUntil != 0 && f.committed.Mode != placementpb.FollowMode_FOLLOW_MODE_LOADING:
+		return placementpb.RefusalReason_REFUSAL_REASON_INVALID
+	case in.Compact > max(f.revision, in.Through):
+		return placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION
+	case s.alarms.noSpace && len(in.Participants) > 0 && !in.Frees:
+		return placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE
+	}
+	seen := make(map[uint64]bool, len(in.Participants))
+	for _, p := range in.Participants {
+		x := s.directory.get(p.RangeId)
+		switch {
+		case x == nil || x.desc.Epoch != p.Epoch:
+			return placementpb.RefusalReason_REFUSAL_REASON_STALE_EPOCH
+		case seen[p.RangeId] || !stepsWithin(p, f.revision, in.Through) || slices.Contains(p.Leases, 0):
+			return placementpb.RefusalReason_REFUSAL_REASON_INVALID
+		case x.frozen() || x.backlog() > maxUnreported:
+			return placementpb.RefusalReason_REFUSAL_REASON_BUSY
+		case !x.active && (len(x.outbox.items) > 0 || !s.speech.settled(x.outbox.barrier)):
+			// Its leader must hear of the deactivation before it is woken.
+			return placementpb.RefusalReason_REFUSAL_REASON_BUSY
+		}
+		seen[p.RangeId] = true
+	}
+	return 0
+}
+
+// stepsWithin reports whether a participant has steps, and they ascend in (after, through].
+func stepsWithin(p *placementpb.Participant, after, through int64) bool {
+	for _, step := range p.Steps {
+		if step.Revision <= after || step.Revision > through || len(step.Effects) == 0 {
+			return false
+		}
+		after = step.Revision
+	}
+	return len(p.Steps) > 0 && len(p.Effects) == 0
+}
+
+// backlog counts the decided entries that wait for the range's report.
+func (x *ledger) backlog() (n int) {
+	for _, d := range x.decided {
+		if !d.reporting {
+			n++
+		}
+	}
+	return n
+}
+
+// takeLeases applies an ingest to the lease table, and adds what changes to the command. A lease that
+// only a put names is created.
+func (f *following) takeLeases(in *placementpb.Ingest, cmd *placementpb.FollowCommand) {
+	g := &f.s.leasing
+	adopt := func(id, ttl int64) {
+		g.table.Adopt(id, ttl)
+		cmd.Leases = append(cmd.Leases, &placementpb.MetaLease{Lease: id, Ttl: ttl})
+	}
+	for _, l := range in.Leases {
+		if old := g.table.Get(l.Lease); old == nil || old.TTL() != l.Ttl {
+			adopt(l.Lease, l.Ttl)
+		}
+	}
+	for _, p := range in.Participants {
+		for _, id := range p.Leases {
+			if g.table.Get(id) == nil {
+				adopt(id, placementpb.UnknownLeaseTTL)
+			}
+			if l := g.table.Get(id); !g.directory.get(p.RangeId).recorded(l) {
+				l.Record(p.RangeId, p.Epoch)
+			}
+			f.named[id] = in.Through
+		}
+	}
+	for _, id := range slices.Sorted(slices.Values(in.DropLeases)) {
+		if l := g.table.Get(id); l != nil && max(f.named[id], f.namedBefore) <= in.DropAsOf {
+			g.table.Remove(l)
+			g.owners.remove(id)
+			delete(f.named, id)
+			cmd.DropLeases = append(cmd.DropLeases, id)
+		}
+	}
+}
