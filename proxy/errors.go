@@ -66,6 +66,7 @@ var errorTable = []struct{ ours, etcd error }{
 	{errClientAPIVersion, rpctypes.ErrGRPCInvalidClientAPIVersion},
 
 	{router.ErrNoSpace, rpctypes.ErrGRPCNoSpace},
+	{router.ErrReadOnly, placementpb.ErrGRPCReadOnly},
 	{router.ErrTooManyRequests, errTooManyRequests},
 	{admission.ErrOverloaded, errTooManyRequests},
 	{router.ErrTimeout, rpctypes.ErrGRPCTimeout},

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"errors"
+
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/placement/autocompact"
@@ -31,6 +33,8 @@ func startAutoCompaction(g *background.Group, cfg *CoreConfig, r *router.Router)
 			return r.StartCompact(placementpb.Unchecked, revision, func(res *placementpb.CompactResult, err error) {
 				if err == nil {
 					_, err = r.CompactOutcome(revision, res)
+				} else if errors.Is(err, router.ErrReadOnly) { // a follower compacts when its source does
+					err = nil
 				}
 				done(err)
 			})

@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/client"
@@ -43,6 +44,8 @@ type Frontend struct {
 	BackupProgress schedule.Progress
 	// Standby decides what a follower or a fenced cluster does with requests.
 	Standby standbyGate
+	// Follow is its copy of the follow state, and the way to change it.
+	Follow *ingest.Cluster
 	// Keyspace is the ranges of all nodes. Frontier, Watch and Router are its parts.
 	Keyspace *proxy.Keyspace
 	Frontier *watch.Frontier
@@ -58,11 +61,12 @@ type Frontend struct {
 // localData is what a member's own data adds to its frontend. The zero value adds nothing.
 type localData struct {
 	// failed is closed when the engine has a fault, which err returns.
-	failed <-chan struct{}
-	err    func() error
-	load   func() *placementpb.NodeLoad
-	hasher check.Local
-	pin    func(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
+	failed   <-chan struct{}
+	err      func() error
+	load     func() *placementpb.NodeLoad
+	lowSpace func() bool
+	hasher   check.Local
+	pin      func(rev, compacted int64, pieces []rangepb.Piece) (mvcc.PinnedVersions, error)
 }
 
 // ensureDefaults completes the settings that members and standalone proxies share.
@@ -131,6 +135,10 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 		return err
 	}
 	f.Keyspace, f.Router, f.Frontier, f.Watch = k, k.Router, k.Frontier, k.Watch
+	f.Follow = ingest.New(ingest.Config{
+		Sequencer: f.Client, Router: f.Router, Version: f.Version.Current,
+		LowSpace: func() bool { return f.local.lowSpace != nil && f.local.lowSpace() },
+	})
 	return nil
 }
 
@@ -167,6 +175,7 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	f.Policy.Cut(cut)
 	f.Members.Set(cut.Nodes)
 	f.BackupProgress.Cut(cut)
+	f.Follow.Cut(cut)
 	f.Standby.cut(cut)
 	if err := f.Keyspace.Cut(cut); err != nil {
 		// The sequencer (S) would have to be wrong: serving on would break the order of

@@ -42,7 +42,8 @@ func enforceQuota(c *Core, g *background.Group) {
 			revision, _ := c.Frontier.Revision()
 			return revision
 		},
-		Alone: c.Members.Alone,
+		// A follower's writes pass no proxy either.
+		Alone: func() bool { return c.Members.Alone() && !c.Follow.State().Ingests() },
 	})
 }
 

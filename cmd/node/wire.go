@@ -41,7 +41,7 @@ func (c *Core) wire() error {
 	wireSpace(c)
 	c.Ranges = host.New(c.hostConfig())
 	c.local = localData{
-		failed: c.engine.Fault.Failed(), err: c.Err, load: c.NodeLoad,
+		failed: c.engine.Fault.Failed(), err: c.Err, load: c.NodeLoad, lowSpace: c.LowSpace,
 		hasher: &c.Integrity.Hasher, pin: export.ForScan(c.engine, c.Ranges.PinVersions),
 	}
 	c.metaMember.UseCarrier(c.Ranges.Snapshots.Carrier())
@@ -55,6 +55,7 @@ func (c *Core) wire() error {
 	if err := c.wireKeyspace(ids); err != nil {
 		return err
 	}
+	c.Follow.Cut(&placementpb.Cut{Follow: c.Placement.FollowState()}) // for what is served without a quorum
 	c.Remote.AcceptDelegation(c.Router.Delegated())
 	wireLeaders(c)
 	c.wireCompaction()
@@ -75,6 +76,7 @@ func (c *Core) wire() error {
 // end of the conversation with the sequencer.
 func (c *Core) wirePlacement() (err error) {
 	sc := c.cfg.Sequencer
+	sc.KeepFirstRevision = true
 	sc.NewSecret = membership.SecretsFrom(c.cfg.Random)
 	sc.Replicas = c.founding.ReplicaTarget(c.cfg.Replicas)
 	if c.founding.Joined == nil {

@@ -80,7 +80,7 @@ func New(cfg Config) *Cluster { return &Cluster{cfg: cfg} }
 
 // Cut takes the next cut of the node's subscription.
 func (c *Cluster) Cut(cut *placementpb.Cut) {
-	if cut.Follow == nil {
+	if cut.Follow == nil || cut.Follow.Version < c.State().GetVersion() {
 		return
 	}
 	c.state.Store(cut.Follow)

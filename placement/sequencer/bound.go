@@ -1,7 +1,5 @@
 package sequencer
 
-import "github.com/hawser-kv/hawser/placement/meta"
-
 // bound is the revisions that the sequencer (S) may hand out without asking the
 // meta log again (R2).
 //
@@ -62,7 +60,7 @@ func (b *bound) assign(count int64) (first, raise int64) {
 // exhausted returns the bound to propose for count revisions that it did not
 // cover, 0 if one that is proposed will do.
 func (b *bound) exhausted(count int64) (raise int64) {
-	if b.proposed == b.committed && b.committed > meta.FirstRevision {
+	if b.proposed == b.committed {
 		b.step = min(b.step*4, b.maxStep)
 	}
 	if b.proposed < b.next-1+count {

@@ -140,6 +140,7 @@ backup/online          backup/... mvcc proto/adminpb                       !go.e
 backup                 backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # following another cluster
+follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/grpcsource      follow follow/ingest follow/load proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # cmd knows everybody; its flags and commands know no data
