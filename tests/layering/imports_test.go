@@ -136,11 +136,12 @@ backup/s3              backup/archive                                      !go.e
 backup/datadir         backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/...  !net !go.etcd.io/raft/v3
 backup/export          backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
 backup/schedule        backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-backup/online          backup/... mvcc proto/adminpb                       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+backup/online          backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup                 backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # following another cluster
 follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow/load            backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/grpcsource      follow follow/ingest follow/load proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # cmd knows everybody; its flags and commands know no data

@@ -1,0 +1,120 @@
+package load
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+var (
+	// ErrOldSnapshot means that the follower is ahead of the snapshot. The member that sent it may
+	// lag, or the source was restored.
+	ErrOldSnapshot = errors.New("the source's snapshot is older than this cluster's copy")
+	// ErrLostWrites means that the follower has writes which the forced promotion of its source
+	// lost. An error that wraps it also wraps ingest.ErrDiverged.
+	ErrLostWrites = errors.New("this cluster has writes that the forced promotion lost: " +
+		"keep it to salvage them, and follow from an empty cluster")
+)
+
+// Cluster is the part of ingest.Cluster that a load uses.
+type Cluster interface {
+	Read(t *background.Task) (ingest.Status, error)
+	View(t *background.Task, spans []mvcc.Access, eval func(revision int64, v mvcc.View) error) error
+}
+
+// Writer is the part of ingest.Writer that a load uses.
+type Writer interface {
+	Revision() int64
+	MarkIncomplete(t *background.Task, until int64) error
+	ApplyVersions(t *background.Task, versions []mvcc.Version, through int64) error
+	Compact(t *background.Task, revision int64) error
+	SetAuth(t *background.Task, state *placementpb.AuthSnapshot) error
+	Leases(t *background.Task) (all []ingest.Lease, asOf int64, err error)
+	SetLeases(t *background.Task, leases []ingest.Lease) error
+	DropLeases(t *background.Task, ids []int64, asOf int64) error
+}
+
+// Load brings a follower to the state of a snapshot, from any earlier state of the same source or
+// from an interrupted Load. It compares all of the follower's keys with the snapshot before it
+// changes anything. Errors: ErrOldSnapshot, ingest.ErrDiverged, ErrLostWrites, scratch.ErrNoSpace,
+// and those of cluster and w.
+func Load(t *background.Task, cluster Cluster, w Writer, s *Snapshot, opts Options) error {
+	status, err := cluster.Read(t)
+	if err != nil {
+		return err
+	}
+	applied, until := w.Revision(), status.State.GetIncompleteUntil()
+	interrupted := applied < until
+	switch {
+	case s.Revision < applied:
+		return fmt.Errorf("%w: its revision is %d, and this cluster has %d", ErrOldSnapshot, s.Revision, applied)
+	case interrupted && s.Compacted < until:
+		return fmt.Errorf("%w: it is compacted at %d, and the snapshot of the interrupted load at %d", ErrOldSnapshot, s.Compacted, until)
+	}
+	p := &plan{sorter: opts.newSorter()}
+	defer p.sorter.Close() // Only scratch space is at stake.
+	c := &comparison{snapshot: s, plan: p, applied: applied, interrupted: interrupted}
+	if err := c.run(t, cluster, opts); err != nil {
+		return opts.explain(err)
+	}
+
+	// Users come first, so that the data is never less protected than at the source.
+	if s.Auth.State != nil {
+		if err := w.SetAuth(t, s.Auth.State); err != nil {
+			return err
+		}
+	}
+	if applied < s.Compacted {
+		if err := w.MarkIncomplete(t, s.Compacted); err != nil {
+			return err
+		}
+	}
+	if len(s.Leases) > 0 {
+		if err := w.SetLeases(t, s.Leases); err != nil {
+			return err
+		}
+	}
+	if err := replay(t, w, s, p, opts.batchBytes(), opts.begin(t.Context(), Applying, c.newerBytes)); err != nil {
+		return opts.explain(err)
+	}
+	if err := dropEndedLeases(t, w, s.Leases); err != nil {
+		return err
+	}
+	compacted := s.Compacted
+	if until != 0 {
+		compacted = max(compacted, until)
+	}
+	if compacted < 0 {
+		return nil
+	}
+	return w.Compact(t, compacted)
+}
+
+// dropEndedLeases removes the leases that the snapshot lacks: older ones of the follower, and
+// those that only its history names.
+func dropEndedLeases(t *background.Task, w Writer, current []ingest.Lease) error {
+	all, asOf, err := w.Leases(t)
+	if err != nil {
+		return err
+	}
+	keep := make([]int64, len(current))
+	for i, l := range current {
+		keep[i] = l.ID
+	}
+	slices.Sort(keep)
+	var ended []int64
+	for _, l := range all {
+		if _, ok := slices.BinarySearch(keep, l.ID); !ok {
+			ended = append(ended, l.ID)
+		}
+	}
+	if len(ended) == 0 {
+		return nil
+	}
+	return w.DropLeases(t, ended, asOf)
+}

@@ -1,0 +1,97 @@
+// Package load brings a follower to the revision of its source's snapshot, with the same history,
+// leases and users. See DESIGN.md.
+package load
+
+import (
+	"cmp"
+	"io"
+	"slices"
+
+	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Snapshot is the state of a source at one revision.
+type Snapshot struct {
+	Revision int64
+	// Compacted is -1 if the source was never compacted.
+	Compacted int64
+	Leases    []ingest.Lease
+	Auth      Auth
+	// Versions visits all versions by revision and sub-revision, and may be called again. A version
+	// is valid during its visit.
+	Versions func(visit func(*mvcc.Version) error) error
+	// Bytes estimates the size of the keys and values, for progress reports.
+	Bytes int64
+	// Skipped is not in the file. The caller sets it if the source was promoted by force.
+	Skipped Skipped
+
+	file io.Closer
+}
+
+// Close frees the snapshot's scratch space.
+func (s *Snapshot) Close() error {
+	file := s.file
+	if s.file = nil; file == nil {
+		return nil
+	}
+	return file.Close()
+}
+
+// Auth is the users and roles of a source.
+type Auth struct {
+	// State may be nil, which leaves those of the follower unchanged.
+	State *placementpb.AuthSnapshot
+	// Revision is the source's auth revision.
+	Revision uint64
+	// Warnings tell the operator where State differs from the source's.
+	Warnings []string
+}
+
+// Skipped is the revisions that a forced promotion jumped over: above After, up to Through.
+type Skipped struct{ After, Through int64 }
+
+func (s Skipped) contains(revision int64) bool { return s.After < revision && revision <= s.Through }
+
+// Versions returns Snapshot.Versions for versions in memory, given in any order.
+func Versions(all []mvcc.Version) func(visit func(*mvcc.Version) error) error {
+	all = slices.SortedFunc(slices.Values(all), func(a, b mvcc.Version) int { return comparePlaces(a.Place, b.Place) })
+	return func(visit func(*mvcc.Version) error) error {
+		for _, v := range all {
+			if err := visit(&v); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+}
+
+func comparePlaces(a, b mvcc.Place) int {
+	return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Sub, b.Sub))
+}
+
+// Options configure Receive and Load.
+type Options struct {
+	// Space holds the snapshot, and the sorts that exceed SortBytes.
+	Space scratch.Space
+	// SortBytes is the memory of each of the two sorts. It defaults to scratch.DefaultSortBytes.
+	SortBytes int
+	// BatchBytes bounds what one call reads from the follower or applies. It defaults to 4 MiB.
+	BatchBytes int
+	// Progress, unless nil, is called at the start and end of each stage and about once per MiB.
+	Progress func(Progress)
+}
+
+// space returns Space as a server uses it. In that mode a sort starts no goroutine.
+func (o Options) space() scratch.Space {
+	o.Space.BesideServer = true
+	return o.Space
+}
+
+func (o Options) batchBytes() int { return cmp.Or(o.BatchBytes, 4<<20) }
+
+func (o Options) newSorter() *scratch.Sorter {
+	return scratch.NewSorter(o.space(), cmp.Or(o.SortBytes, scratch.DefaultSortBytes))
+}
