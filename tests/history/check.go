@@ -19,6 +19,8 @@ type Run struct {
 	// Revision is the current one at the end: above the last event's if there
 	// are gaps.
 	Revision int64
+	// Copied is the last revision that came from another cluster. No request of the run made those.
+	Copied int64
 	// Dense: nothing failed, so revisions have no gap (history/K2).
 	Dense bool
 	// Leases were granted, each under an id of its own. Those with keys may end at any
@@ -53,7 +55,7 @@ func CheckLeases(r *Run) (ended map[int64]int64, errs []error) {
 		c.checkDense()
 	}
 	c.checkAnswers(r.Ops)
-	c.checkOwners(r.Ops)
+	c.checkOwners(r.Ops, r.Copied)
 	c.checkLeases()
 	c.checkRealTime(r.Ops)
 	for _, w := range r.Watches {
@@ -140,7 +142,7 @@ func (c *checker) checkAnswers(ops []*Op) {
 
 // checkOwners finds for each revision what made it: an answered request, or one with an
 // unknown fate, or the end of a lease, each used once.
-func (c *checker) checkOwners(ops []*Op) {
+func (c *checker) checkOwners(ops []*Op, copied int64) {
 	m := makers{t: c.t, leases: c.leases, made: map[any]int64{}}
 	for _, o := range ops {
 		if o.Outcome == Unknown && o.writes() {
@@ -150,7 +152,7 @@ func (c *checker) checkOwners(ops []*Op) {
 			m.answered = append(m.answered, o)
 		}
 	}
-	for r := int64(2); r <= c.t.last; r++ {
+	for r := max(2, copied+1); r <= c.t.last; r++ {
 		if len(c.t.events[r]) > 0 && c.owners[r] == nil && !m.find(r, map[any]bool{}) {
 			c.failf("revision %d (%s) was made by no request", r, show(c.t.events[r]))
 		}
