@@ -43,7 +43,7 @@ func (b backups) Changes(ctx context.Context, after int64, begin func(router.Poi
 		return err
 	case after > at.Revision:
 		return mvcc.ErrFutureRev
-	case after < at.Compacted && !b.readsHeld:
+	case after < at.Compacted && (!b.readsHeld || keyspace.hasGapAbove(after)):
 		return mvcc.ErrCompacted
 	}
 	at.Compacted = min(at.Compacted, after) // The backup has the history from there on.

@@ -29,6 +29,9 @@ func (k *Keyspace) Pin(ctx context.Context, local remote.LocalPin) (at router.Po
 		resolved := false
 		err := k.Router.OpenKeyspace(ctx, func(p router.Point, pieces []rangepb.Piece) (err error) {
 			resolved, at = true, p
+			if err := k.checkLoaded(p); err != nil {
+				return err
+			}
 			pinned, err = k.Ranges.PinVersions(ctx, local, p.Revision, p.Compacted, pieces)
 			return err
 		})
@@ -45,7 +48,7 @@ func (k *Keyspace) Pin(ctx context.Context, local remote.LocalPin) (at router.Po
 func (k *Keyspace) resolveAll(ctx context.Context) (at router.Point, all []rangepb.Piece, err error) {
 	err = k.Router.OpenKeyspace(ctx, func(p router.Point, pieces []rangepb.Piece) error {
 		at, all = p, pieces
-		return nil
+		return k.checkLoaded(p)
 	})
 	return at, all, err
 }

@@ -31,6 +31,8 @@ type KeyspaceConfig struct {
 	// PaceCuts tells the sequencer whether this node can wait for its cuts, and reports whether
 	// the sequencer understands that. nil: cuts are always prompt.
 	PaceCuts func(relaxed bool) (sent bool)
+	// Follow returns the node's copy of the follow state. May be nil.
+	Follow func() *placementpb.FollowState
 	// WrapRanges lets a test come between the router and the ranges. May be nil.
 	WrapRanges func(router.Ranges) router.Ranges
 	// Logger may be nil.
@@ -57,6 +59,7 @@ type Keyspace struct {
 
 	nodeID  uint64
 	damaged func(rangeID uint64) bool
+	follow  func() *placementpb.FollowState
 	// ticks counts the calls of Tick.
 	ticks int
 	pace  cutPace
@@ -69,7 +72,7 @@ const releaseTimeouts = 2
 // NewKeyspace returns a keyspace that serves from the first cut on. The caller starts and stops
 // Watch, stops Router and closes Ranges.
 func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
-	k := &Keyspace{History: cfg.History, Frontier: watch.NewFrontier(), nodeID: cfg.Ranges.NodeID, damaged: cfg.Damaged}
+	k := &Keyspace{History: cfg.History, Frontier: watch.NewFrontier(), nodeID: cfg.Ranges.NodeID, damaged: cfg.Damaged, follow: cfg.Follow}
 	k.Admission = newAdmission(cfg.Admission)
 	if k.History == nil {
 		k.History = &remote.History{}

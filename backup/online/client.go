@@ -15,10 +15,12 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
 const (
@@ -39,6 +41,11 @@ func call[Req, Resp any](ctx context.Context, c Cluster, rpc func(context.Contex
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	return rpc(ctx, req)
+}
+
+// ownCopy has a follower or a fenced cluster answer reads from the data that is being backed up.
+func ownCopy(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, "1")
 }
 
 // stream receives the versions above a revision, or all of them if after is 0. It calls begin
@@ -76,7 +83,7 @@ func (c Cluster) stream(ctx context.Context, after int64, begin func(*adminpb.Ba
 
 // leases returns the TTL of every lease. It asks only for those for which known returns 0.
 func (c Cluster) leases(ctx context.Context, known func(id int64) int64) (map[int64]int64, error) {
-	client := pb.NewLeaseClient(c.Conn)
+	ctx, client := ownCopy(ctx), pb.NewLeaseClient(c.Conn)
 	list, err := call(ctx, c, client.LeaseLeases, &pb.LeaseLeasesRequest{})
 	if err != nil {
 		return nil, err
@@ -153,6 +160,7 @@ func sameCluster(got, want uint64) error {
 
 // continues returns a *breakError unless the cluster still has the history that ends with last.
 func (c Cluster) continues(ctx context.Context, last *archive.File) error {
+	ctx = ownCopy(ctx)
 	info, err := call(ctx, c, adminpb.NewAdminClient(c.Conn).ServerInfo, &adminpb.ServerInfoRequest{})
 	if err != nil {
 		return err

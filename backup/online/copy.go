@@ -7,6 +7,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // draft is a file that is not committed yet.
@@ -61,7 +62,8 @@ func (in *increment) fetch(ctx context.Context, c Cluster, progress func(*archiv
 // commit returns parent if nothing has changed.
 func (in *increment) commit(ctx context.Context, c Cluster, parent *archive.Head) (*archive.Head, error) {
 	leases, err := c.leases(ctx, func(id int64) int64 {
-		if in.attached[id] {
+		// A follower learns the TTL of a lease after its keys.
+		if in.attached[id] || parent.State.Leases[id] == placementpb.UnknownLeaseTTL {
 			return 0
 		}
 		return parent.State.Leases[id]

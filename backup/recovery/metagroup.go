@@ -27,7 +27,7 @@ type metaGroup struct {
 
 	// lastIndex is that of the last entry in state.
 	lastIndex uint64
-	// txns are the transactions in the retained log.
+	// txns are the transactions and the ingests in the retained log.
 	txns []*placementpb.Transaction
 	// hasQuorum is true if the log has every committed entry.
 	hasQuorum bool
@@ -77,7 +77,7 @@ func (g *metaGroup) replay(isVoid func(*placementpb.Transaction) (bool, error)) 
 			if err != nil {
 				return err
 			}
-			if t := cmd.GetTransaction(); t != nil && cmd.Epoch == e.GetTerm() {
+			if t := cmp.Or(cmd.GetTransaction(), cmd.GetFollow().GetTransaction()); t != nil && cmd.Epoch == e.GetTerm() {
 				if !applied {
 					if void, err := isVoid(t); void || err != nil {
 						return cmp.Or(err, errVoid)

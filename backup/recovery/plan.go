@@ -119,6 +119,9 @@ func NewPlan(ctx context.Context, from []Survivor, opts Options) (*Plan, error) 
 		if err := p.chooseRevision(); err != nil {
 			return nil, err
 		}
+		if err := p.checkFollower(warn); err != nil {
+			return nil, err
+		}
 		if err := p.Check(); err != nil && opts.CheckFirst {
 			return nil, err
 		}

@@ -3,12 +3,15 @@ package node
 import (
 	"context"
 
+	"google.golang.org/grpc/metadata"
+
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/remote"
+	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/space"
 )
 
@@ -48,11 +51,17 @@ var (
 
 // SaveSnapshot implements proxy.Snapshotter.
 func (c *Core) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFile, error) {
-	file, err := c.saver.Save(ctx, true, pause)
+	file, err := c.saver.Save(ctx, acceptsLocalSnapshot(ctx), pause)
 	if err != nil {
 		return nil, err
 	}
 	return file, nil
+}
+
+// acceptsLocalSnapshot reports whether the caller may get a snapshot that was made without a quorum.
+// A follower may not: such a snapshot can lack writes below its revision, which no watch would bring.
+func acceptsLocalSnapshot(ctx context.Context) bool {
+	return len(metadata.ValueFromIncomingContext(ctx, standby.FollowerHeader)) == 0
 }
 
 // BackupSource implements proxy.BackupStorage.

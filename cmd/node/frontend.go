@@ -127,6 +127,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	kc.Ranges.SilentAfter, kc.Ranges.Home = f.cfg.electionTimeout(), f.Meta.Leader
 	kc.Router, kc.Watch, kc.PaceCuts, kc.Logger = f.cfg.Router, f.cfg.Watch, f.paceCuts, f.log
 	kc.Router.Sequencer, kc.Router.Leases, kc.Router.Version = f.Client, f.Client, f.Version.Current
+	kc.Follow = func() *placementpb.FollowState { return f.Follow.State() }
 	if f.peers != nil && f.peers.TuneKeyspace != nil {
 		f.peers.TuneKeyspace(&kc)
 	}

@@ -92,7 +92,7 @@ func (s proxyStorage) SaveSnapshot(ctx context.Context, _ func()) (_ proxy.Snaps
 	nodes = slices.DeleteFunc(append(nodes, c.Meta.Leader()), func(id uint64) bool { return id == 0 || c.Keyspace.Ranges.Silent(id) })
 	err = status.Error(codes.Unavailable, "hawser: no member answers this proxy")
 	// A member that is cut off must not answer from its own data while another has a quorum.
-	for _, allowLocal := range []bool{false, true} {
+	for _, allowLocal := range slices.Compact([]bool{false, acceptsLocalSnapshot(ctx)}) {
 		for _, node := range nodes {
 			file, failed := s.snapshotOn(ctx, node, allowLocal)
 			if failed == nil {
