@@ -267,6 +267,10 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 		if res, share, err = s.attempt(ctx, c, req, source); err != nil {
 			again := *req // the router may still hold the request as it was
 			req = &again
+		} else if source == nil && !res.Changes() { // it has only read
+			if err = s.forward.standby.Current(ctx); err != nil {
+				share.Release()
+			}
 		}
 		return toGRPC(err)
 	})

@@ -127,6 +127,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	kc.Ranges.SilentAfter, kc.Ranges.Home = f.cfg.electionTimeout(), f.Meta.Leader
 	kc.Router, kc.Watch, kc.PaceCuts, kc.Logger = f.cfg.Router, f.cfg.Watch, f.paceCuts, f.log
 	kc.Router.Sequencer, kc.Router.Leases, kc.Router.Version = f.Client, f.Client, f.Version.Current
+	kc.Router.Fenced = f.Standby.fenced
 	kc.Follow = func() *placementpb.FollowState { return f.Follow.State() }
 	if f.peers != nil && f.peers.TuneKeyspace != nil {
 		f.peers.TuneKeyspace(&kc)
@@ -177,7 +178,9 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	f.Members.Set(cut.Nodes)
 	f.BackupProgress.Cut(cut)
 	f.Follow.Cut(cut)
-	f.Standby.cut(cut)
+	if cut.Follow != nil {
+		f.Standby.set(f.Follow.State())
+	}
 	if err := f.Keyspace.Cut(cut); err != nil {
 		// The sequencer (S) would have to be wrong: serving on would break the order of
 		// revisions, so the node stops loudly.

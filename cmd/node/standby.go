@@ -36,13 +36,11 @@ func newStandbyGate(f *Frontend) standbyGate {
 // standbyTimeout is the servers' request timeout.
 func (f *Frontend) standbyTimeout() time.Duration { return 5*time.Second + 2*f.cfg.electionTimeout() }
 
-// cut must come before the keyspace takes the cut.
-func (g standbyGate) cut(cut *placementpb.Cut) {
-	state := cut.Follow
-	if state == nil && !cut.First {
-		return
-	}
-	next := standby.State{Mode: standbyModes[state.GetMode()], Epoch: state.GetBumpedTo()}
+func (g standbyGate) fenced() bool { return g.State().Mode == standby.Fenced }
+
+// set must come before the keyspace takes the cut that has the state, which may be nil.
+func (g standbyGate) set(state *placementpb.FollowState) {
+	next := standby.State{Mode: standbyModes[state.GetMode()], Epoch: max(state.GetLoadedTo(), state.GetBumpedTo())}
 	if state.GetIncompleteUntil() != 0 {
 		next.Mode = standby.Loading
 	}

@@ -56,6 +56,7 @@ func (c *Core) wire() error {
 		return err
 	}
 	c.Follow.Cut(&placementpb.Cut{Follow: c.Placement.FollowState()}) // for what is served without a quorum
+	c.Standby.set(c.Follow.State())
 	c.Remote.AcceptDelegation(c.Router.Delegated())
 	wireLeaders(c)
 	c.wireCompaction()

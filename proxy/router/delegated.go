@@ -184,6 +184,9 @@ func (x *delegation) end(res *mvcc.Result, err error) {
 		// Nothing counts a response on its way to the sender, which can read this one for itself.
 		res, err = nil, mvcc.ErrTooWide
 	}
+	if fenced := d.r.cfg.Fenced; res != nil && !res.Changes() && fenced != nil && fenced() {
+		res, err = nil, mvcc.ErrTooWide
+	}
 	x.done(d.answer(res, err))
 	x.share.Release()
 
