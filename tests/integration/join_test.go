@@ -389,9 +389,7 @@ func TestJoinNamesAClientURL(t *testing.T) {
 	t.Parallel()
 	s := newSinglePod(t, testcluster.Options{})
 	s.start(0)
-	var clientURLs []url.URL
-	s.Nodes[0].Reconfigure(func(c *config.Config) { clientURLs = c.ListenClientURLs })
-	s.Nodes[1].Reconfigure(func(c *config.Config) { c.Join = clientURLs })
+	s.Nodes[1].Reconfigure(func(c *config.Config) { c.Join = mustURL("http://" + s.Nodes[0].Inside().ClientAddr()) })
 	s.launch(1)
 	s.awaitReason(1, "it is a client URL")
 }
