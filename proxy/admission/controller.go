@@ -83,6 +83,7 @@ func New(cfg Config) *Controller {
 	open(BulkWrite, 512<<10, 2*time.Millisecond, stuckAfter)
 	// Scans need only a processor, so their window is fixed.
 	open(Scan, int64(max(cfg.Cores*3/4, 1))*sliceBytes, 0, scanStuckAfter)
+	open(Fetch, 2*sliceBytes, 10*time.Millisecond, stuckAfter)
 	return c
 }
 

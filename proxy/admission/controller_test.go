@@ -313,6 +313,35 @@ func TestOnlyLargeReadsTakeTurns(t *testing.T) {
 	}
 }
 
+func TestFetchesOfLargeReadsTakeTurns(t *testing.T) {
+	c := (&model{}).node(Config{Cores: 2})
+	large := func() *Scanner {
+		s := submit(t, c, listOf("a")).Scanner(t.Context())
+		if err := s.Scanned(&mvccpb.KeyValue{Value: make([]byte, sliceBytes)}); err != nil {
+			t.Fatal(err)
+		}
+		s.Pause()
+		return s
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	// Each fetch begins the next one while it is in flight, until one would have to wait.
+	inFlight, small := 0, false
+	var fetch func() int
+	fetch = func() int {
+		if inFlight++; inFlight < 100 && large().Fetch()(ctx, fetch) != nil {
+			_ = submit(t, c, listOf("a")).Scanner(ctx).Fetch()(ctx, func() int { small = true; return 0 })
+		}
+		return sliceBytes
+	}
+	if err := large().Fetch()(ctx, fetch); err != nil || inFlight != 2 || !small {
+		t.Errorf("%d chunks were in flight, and a small list passed them: %t (%v)", inFlight, small, err)
+	}
+	if lanes, _ := c.Stats(); lanes[Fetch].InFlight != 0 || lanes[Fetch].Waiting != 0 {
+		t.Errorf("the lane is left with %+v", lanes[Fetch])
+	}
+}
+
 func TestBackgroundWorkYieldsButNeverStops(t *testing.T) {
 	m := &model{}
 	c := m.node(Config{})

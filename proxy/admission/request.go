@@ -30,14 +30,18 @@ const (
 	BulkWrite
 	// Scan is a slice of a read that has turned out to be large.
 	Scan
+	// Fetch is a chunk of such a read from another node.
+	Fetch
 
 	laneCount
 )
 
 // Lanes lists the lanes.
-var Lanes = [laneCount]Lane{Read, Write, BulkWrite, Scan}
+var Lanes = [laneCount]Lane{Read, Write, BulkWrite, Scan, Fetch}
 
-func (l Lane) String() string { return [laneCount]string{"read", "write", "bulk_write", "scan"}[l] }
+func (l Lane) String() string {
+	return [laneCount]string{"read", "write", "bulk_write", "scan", "fetch"}[l]
+}
 
 // Costs are in bytes: a fixed amount of work counts like the data that takes as long to write.
 const (

@@ -51,19 +51,21 @@ func (s *Scanner) Scanned(kv *mvccpb.KeyValue) error {
 	return s.nextTurn()
 }
 
-func (s *Scanner) nextTurn() error {
-	c := s.first.of
-	r := Request{Client: s.first.Client, lane: Scan, cost: sliceBytes, begun: s.begun}
+// slice returns the request for the next slice in a lane.
+func (s *Scanner) slice(l Lane) Request {
+	r := Request{Client: s.first.Client, lane: l, cost: sliceBytes, begun: s.begun}
 	switch {
 	case s.read >= hugeBytes && !s.KeepsLittle:
-		r.Client = hugeScans
-		r.resumed = s.huge
-		s.huge = true
+		r.Client, r.resumed = hugeScans, s.huge
 	case s.read >= sliceBytes:
-		r.tier = largeTier
-		r.resumed = s.large && !s.KeepsLittle
-		s.large = true
+		r.tier, r.resumed = largeTier, s.large && !s.KeepsLittle
 	}
+	return r
+}
+
+func (s *Scanner) nextTurn() error {
+	c, r := s.first.of, s.slice(Scan)
+	s.large, s.huge = s.read >= sliceBytes, s.read >= hugeBytes
 	t, err := c.submit(r, s.turn)
 	s.turn = nil
 	if err != nil {
@@ -92,5 +94,29 @@ func (s *Scanner) Pause() {
 	if s.turn != nil {
 		s.turn.Done(false)
 		s.turn, s.allowed = nil, s.read
+	}
+}
+
+// Principal returns who reads.
+func (s *Scanner) Principal() string { return s.first.Client.Principal }
+
+// Fetch returns the function that runs a read from another node when its turn has come. That function
+// may be called in another goroutine, and read returns how many bytes have arrived. Its error is the
+// context's.
+func (s *Scanner) Fetch() func(ctx context.Context, read func() (bytes int)) error {
+	c, r := s.first.of, s.slice(Fetch)
+	return func(ctx context.Context, read func() int) error {
+		if !r.begun { // It still has its place in the Read lane.
+			read()
+			return nil
+		}
+		t, err := c.Submit(r)
+		if err == nil {
+			err = t.Wait(ctx)
+		}
+		if err == nil {
+			t.Done(read() >= sliceBytes/2) // A short chunk would lower the baseline.
+		}
+		return err
 	}
 }

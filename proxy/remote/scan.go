@@ -22,6 +22,7 @@ func (v *view) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.Key
 	}
 	ctx, cancel := context.WithCancel(v.ctx)
 	s := &scan{v: v, ctx: ctx, span: span, keysOnly: opt.KeysOnly, left: opt.Limit, bounded: opt.Limit > 0}
+	s.pacer, _ = opt.Pacer.(fetchPacer)
 	defer s.fetches.Wait()
 	defer cancel()
 	if s.width = aheadParts; s.bounded {
@@ -38,12 +39,19 @@ func (v *view) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.Key
 	return nil
 }
 
+// fetchPacer is a mvcc.Pacer that also limits the chunks in flight. See admission.Scanner.
+type fetchPacer interface {
+	Fetch() func(ctx context.Context, read func() (bytes int)) error
+}
+
 // scan is where a scan stands.
 type scan struct {
 	v        *view
 	ctx      context.Context
 	span     rangepb.Span
 	keysOnly bool
+	// pacer may be nil.
+	pacer fetchPacer
 	// left is how many rows the caller may still take, if that is bounded.
 	left    int64
 	bounded bool
@@ -77,25 +85,38 @@ func (f *fetch) await(pacer mvcc.Pacer) {
 	}
 }
 
-// begin asks for the rows of a part from a key on.
-func (s *scan) begin(p *part, from []byte, end []byte, maxBytes uint32) *fetch {
+// begin asks for the rows of a part from a key on. The chunks of later parts are not paced, so that
+// a list of many small ranges does not wait once for each.
+func (s *scan) begin(p *part, from []byte, end []byte, maxBytes uint32, paced bool) *fetch {
 	f := &fetch{done: make(chan struct{})}
 	op := &rangepb.ReadOp{Span: &rangepb.KeySpan{Start: from, End: end}, KeysOnly: s.keysOnly}
 	if s.bounded {
 		op.Limit = s.left
 	}
-	s.fetches.Add(1)
-	s.v.r.readAside(func() {
-		defer s.fetches.Done()
-		defer close(f.done)
+	read := func() int {
 		out, err := s.v.r.readAtMost(s.ctx, &p.piece, s.v.rev, []*rangepb.ReadOp{op}, maxBytes)
 		if err != nil {
 			f.err = err
-			return
+			return 0
 		}
 		f.more, f.size = out.Results[0].GetMore(), len(out.Results[0].GetRows())
 		f.rows, err = rowsOf(out.Results[0], rangepb.Span{Start: from, End: end})
 		if err != nil {
+			f.err = failed(rangepb.Unresolved, p.piece.RangeID, err)
+		}
+		return f.size
+	}
+	var inTurn func(context.Context, func() int) error
+	if paced && s.pacer != nil {
+		inTurn = s.pacer.Fetch()
+	}
+	s.fetches.Add(1)
+	s.v.r.readAside(func() {
+		defer s.fetches.Done()
+		defer close(f.done)
+		if inTurn == nil {
+			read()
+		} else if err := inTurn(s.ctx, read); err != nil {
 			f.err = failed(rangepb.Unresolved, p.piece.RangeID, err)
 		}
 	})
@@ -111,7 +132,7 @@ func (s *scan) ahead(i int) {
 		}
 		if p := &s.parts[j]; !p.local && s.first[j] == nil {
 			clip := p.piece.Span().Clip(s.span)
-			s.first[j] = s.begin(p, clip.Start, clip.End, maxBytes)
+			s.first[j] = s.begin(p, clip.Start, clip.End, maxBytes, j == i)
 		}
 	}
 }
@@ -158,7 +179,7 @@ func (s *scan) visit(i int, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (boo
 		}
 		if f.more && (!s.bounded || s.left > int64(n)) {
 			s.left -= int64(n)
-			next = s.begin(p, append(bytes.Clone(f.rows[n-1].Key), 0), clip.End, s.v.r.cfg.ChunkBytes)
+			next = s.begin(p, append(bytes.Clone(f.rows[n-1].Key), 0), clip.End, s.v.r.cfg.ChunkBytes, true)
 		} else {
 			s.left -= int64(n)
 		}
@@ -170,7 +191,7 @@ func (s *scan) visit(i int, opt mvcc.ScanOptions, fn func(*mvccpb.KeyValue) (boo
 		if s.bounded && s.left <= 0 && f.more {
 			// The caller has taken all that it said, and wants more.
 			s.bounded = false
-			next = s.begin(p, append(bytes.Clone(f.rows[n-1].Key), 0), clip.End, s.v.r.cfg.ChunkBytes)
+			next = s.begin(p, append(bytes.Clone(f.rows[n-1].Key), 0), clip.End, s.v.r.cfg.ChunkBytes, true)
 		}
 	}
 	s.widen(size)

@@ -32,3 +32,11 @@ func pause(p mvcc.Pacer) {
 		p.Pause()
 	}
 }
+
+// principal returns whose response it is. Those that are not of a list share the empty name.
+func (s *Share) principal() string {
+	if p, ok := s.pacer.(interface{ Principal() string }); ok {
+		return p.Principal()
+	}
+	return ""
+}

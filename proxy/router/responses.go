@@ -1,7 +1,6 @@
 package router
 
 import (
-	"container/list"
 	"context"
 	"errors"
 	"fmt"
@@ -50,8 +49,8 @@ var errNoRoom = errors.New("router: other responses have the memory")
 //
 // A response that finds no room gives up what it holds and waits for its turn, so no
 // two of them wait for each other; what it needs then is reserved for it in one
-// piece, twice as much at each try, up to the limit. Turns come in the order of
-// waiting, and whoever comes while others wait queues behind them, unless the reserve
+// piece, twice as much at each try, up to the limit. Turns come in the order of the
+// roomQueue, which nobody overtakes unless the reserve
 // serves it. Safe for concurrent use; it never blocks.
 type Responses struct {
 	limit int64
@@ -71,8 +70,7 @@ type Responses struct {
 		reserved int64
 		// released counts the bytes that were ever given back.
 		released int64
-		// queue has the *roomWait in the order of their coming.
-		queue list.List
+		queue    roomQueue
 	}
 }
 
@@ -97,13 +95,6 @@ func (r *Responses) Held() (held, released int64) {
 // Limit returns the bound in bytes.
 func (r *Responses) Limit() int64 { return r.limit }
 
-// roomWait is a response that waits for its turn.
-type roomWait struct {
-	share *Share
-	need  int64
-	f     func()
-}
-
 // take gives a share n more bytes unless others have or wait for them.
 func (r *Responses) take(s *Share, n int64) bool {
 	r.mu.Lock()
@@ -111,7 +102,7 @@ func (r *Responses) take(s *Share, n int64) bool {
 	switch {
 	case s.released:
 		return false
-	case r.mu.queue.Len() == 0 && r.mu.held-r.mu.reserved+s.reserved+n <= r.limit:
+	case r.mu.held-r.mu.reserved+s.reserved+n <= r.limit && r.mu.queue.passes(s, n):
 		r.mu.reserved, s.reserved = r.mu.reserved-s.reserved, 0
 	case s.held+n <= r.reserve/2 && r.mu.reserved+n <= r.reserve:
 		r.mu.reserved, s.reserved = r.mu.reserved+n, s.reserved+n
@@ -146,17 +137,19 @@ func (r *Responses) giveUp(s *Share, forGood bool) {
 }
 
 func (r *Responses) turnsLocked() (turns []*roomWait) {
-	for e := r.mu.queue.Front(); e != nil; e = r.mu.queue.Front() {
-		w := e.Value.(*roomWait)
-		if !w.share.released {
+	for !r.mu.queue.empty() {
+		w := r.mu.queue.head()
+		if w.share.released {
+			r.mu.queue.remove(w)
+		} else {
 			if r.mu.held-r.mu.reserved+w.need > r.limit {
 				break
 			}
 			r.mu.held += w.need
 			w.share.held = w.need
 			w.share.room = w.need
+			r.mu.queue.serve(w)
 		}
-		r.mu.queue.Remove(e)
 		turns = append(turns, w)
 	}
 	return turns
@@ -170,12 +163,12 @@ func (r *Responses) whenRoom(s *Share, f func()) (cancel func()) {
 	s.room = 0
 	r.waits.Add(1)
 	r.mu.Lock()
-	e := r.mu.queue.PushBack(w)
+	r.mu.queue.push(w)
 	r.mu.Unlock()
 	r.giveUp(s, false)
 	return func() {
 		r.mu.Lock()
-		r.mu.queue.Remove(e) // nothing if it had its turn
+		r.mu.queue.remove(w)
 		turns := r.turnsLocked()
 		r.mu.Unlock()
 		for _, t := range turns {
@@ -244,6 +237,8 @@ type Share struct {
 	// any more.
 	held, reserved int64
 	released       bool
+	// arrival is its place in the roomQueue, also for later tries.
+	arrival uint64
 	// pacer may be nil.
 	pacer mvcc.Pacer
 	// list: the response is that of a Range call.

@@ -19,5 +19,5 @@ func (r *Responses) Waits() uint64 { return r.waits.Load() }
 func (r *Responses) WaitedSince(mark uint64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.mu.queue.Len() > 0 || r.waits.Load() != mark
+	return !r.mu.queue.empty() || r.waits.Load() != mark
 }

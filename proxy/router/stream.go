@@ -54,7 +54,12 @@ func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRe
 		s.left = math.MaxInt64
 	}
 	keys := int64(firstChunkKeys)
-	share := r.cfg.Responses.NewShare()
+	newShare := func() *Share {
+		share := r.cfg.Responses.NewShare()
+		share.pacer = s.pacer
+		return share
+	}
+	share := newShare()
 	defer func() { share.Release() }()
 	for {
 		chunk, err := s.read(ctx, min(keys, s.left))
@@ -84,7 +89,7 @@ func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRe
 			return err
 		}
 		sent := share
-		share = r.cfg.Responses.NewShare()
+		share = newShare()
 		if err := r.sendChunk(ctx, resp, sent, send); err != nil || last {
 			return err
 		}

@@ -1,0 +1,104 @@
+package router
+
+import (
+	"container/list"
+	"slices"
+)
+
+// roomQueue orders the responses that wait for memory. Principals share it by the bytes that they are
+// given, through self-clocked fair queueing. The responses of one principal keep the order in which
+// they first waited, so that the oldest is finished before the next one grows.
+type roomQueue struct {
+	// flows are the principals that wait.
+	flows []*roomFlow
+	// now is the virtual time, in bytes.
+	now      int64
+	arrivals uint64
+}
+
+type roomFlow struct {
+	principal string
+	// start is the virtual time at which its next turn begins.
+	start int64
+	waits list.List
+}
+
+// roomWait is a response that waits for its turn.
+type roomWait struct {
+	share *Share
+	need  int64
+	f     func()
+	// flow is nil unless it is in the queue.
+	flow  *roomFlow
+	place *list.Element
+}
+
+func (f *roomFlow) front() *roomWait { return f.waits.Front().Value.(*roomWait) }
+func (f *roomFlow) finish() int64    { return f.start + f.front().need }
+
+func (q *roomQueue) empty() bool { return len(q.flows) == 0 }
+
+// head returns whose turn is next. The queue must not be empty.
+func (q *roomQueue) head() *roomWait {
+	next := q.flows[0]
+	for _, f := range q.flows[1:] {
+		if f.finish() < next.finish() {
+			next = f
+		}
+	}
+	return next.front()
+}
+
+func (q *roomQueue) push(w *roomWait) {
+	principal := w.share.principal()
+	at := slices.IndexFunc(q.flows, func(f *roomFlow) bool { return f.principal == principal })
+	if at < 0 {
+		at, q.flows = len(q.flows), append(q.flows, &roomFlow{principal: principal, start: q.now})
+	}
+	w.flow = q.flows[at]
+	if w.share.arrival == 0 {
+		q.arrivals++
+		w.share.arrival = q.arrivals
+	} else {
+		for e := w.flow.waits.Front(); e != nil; e = e.Next() {
+			if e.Value.(*roomWait).share.arrival > w.share.arrival {
+				w.place = w.flow.waits.InsertBefore(w, e)
+				return
+			}
+		}
+	}
+	w.place = w.flow.waits.PushBack(w)
+}
+
+// remove does nothing if w has left the queue.
+func (q *roomQueue) remove(w *roomWait) {
+	f := w.flow
+	if f == nil {
+		return
+	}
+	f.waits.Remove(w.place)
+	if w.flow = nil; f.waits.Len() == 0 {
+		q.flows = slices.DeleteFunc(q.flows, func(other *roomFlow) bool { return other == f })
+	}
+}
+
+// serve removes the head, and charges its principal.
+func (q *roomQueue) serve(w *roomWait) {
+	w.flow.start = w.flow.finish()
+	q.now = max(q.now, w.flow.start)
+	q.remove(w)
+}
+
+// passes reports whether a share may have n more bytes before all who wait, and charges for them if so.
+func (q *roomQueue) passes(s *Share, n int64) bool {
+	if q.empty() {
+		return true
+	}
+	w := &roomWait{share: s, need: n}
+	if q.push(w); q.head() != w {
+		q.remove(w)
+		return false
+	}
+	q.serve(w)
+	return true
+}
