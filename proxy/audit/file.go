@@ -31,8 +31,25 @@ func File(rotating *lumberjack.Logger) func() (io.WriteCloser, error) {
 		if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() {
 			return f, nil
 		}
-		return rotating, f.Close()
+		return &namedFile{Logger: rotating}, f.Close()
 	}
+}
+
+// namedFile opens its path again if the file was deleted or renamed since the last write.
+type namedFile struct {
+	*lumberjack.Logger
+	written os.FileInfo
+}
+
+func (f *namedFile) Write(lines []byte) (int, error) {
+	if now, err := os.Stat(f.Filename); err != nil || !os.SameFile(now, f.written) {
+		if err := f.Close(); err != nil {
+			return 0, err
+		}
+	}
+	n, err := f.Logger.Write(lines)
+	f.written, _ = os.Stat(f.Filename) // Without it, the next write opens the path.
+	return n, err
 }
 
 func endsInsideLine(path string) bool {

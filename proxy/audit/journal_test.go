@@ -3,6 +3,8 @@ package audit
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -188,5 +190,27 @@ func TestRotationAndRestartsKeepLinesWhole(t *testing.T) {
 	}
 	if records != 52 {
 		t.Errorf("%d records, want 50 between start and stop", records)
+	}
+}
+
+func TestDeletedOrRenamedFileIsCreatedAgain(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit.log")
+	file, err := File(&lumberjack.Logger{Filename: path})()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	for line, before := range []func() error{
+		func() error { return nil },
+		func() error { return os.Remove(path) },
+		func() error { return errors.Join(os.Rename(path, path+".1"), os.WriteFile(path, nil, 0o600)) },
+	} {
+		if err := before(); err != nil {
+			t.Fatal(err)
+		}
+		_, err := fmt.Fprintln(file, line)
+		if content, _ := os.ReadFile(path); err != nil || string(content) != fmt.Sprintln(line) {
+			t.Errorf("after line %d the file has %q: %v", line, content, err)
+		}
 	}
 }
