@@ -24,6 +24,8 @@ type calls struct {
 	members     Members
 	slowRequest time.Duration
 	logger      *zap.Logger
+	// user names the caller of a slow request, or returns "".
+	user func(context.Context) string
 
 	methods       map[string]*methodMetrics
 	unary, stream versions
@@ -186,7 +188,7 @@ func (c *calls) unaryInterceptor(ctx context.Context, req any, info *grpc.UnaryS
 	m.sent.Inc()
 	m.done(start, err)
 	if took := time.Since(start); took > c.slowRequest {
-		c.logSlow(ctx, info.FullMethod, took, req, resp)
+		c.logSlow(ctx, info.FullMethod, took, req, resp, err)
 	}
 	return resp, err
 }

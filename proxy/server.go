@@ -115,6 +115,10 @@ func NewServer(cfg Config) (_ *Server, err error) {
 	}()
 
 	around := newCalls(s.metrics, cfg.Meta, cfg.Members, cfg.SlowRequest, cfg.Logger)
+	around.user = func(ctx context.Context) string {
+		c, _ := cfg.Guard.who(ctx)
+		return c.User
+	}
 	rates := userRates{cfg.Limiter, cfg.Guard}
 	calls := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(newCountingCodec(s.metrics, cfg.Router.Responses())),

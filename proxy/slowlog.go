@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proxy/audit"
@@ -16,7 +17,7 @@ import (
 )
 
 // logSlow logs a slow request as etcd does (etcd/X11), keys but no values.
-func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, req, resp any) {
+func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, req, resp any, err error) {
 	remote := "unknown"
 	if p, ok := peer.FromContext(ctx); ok {
 		remote = p.Addr.String()
@@ -26,6 +27,12 @@ func (c *calls) logSlow(ctx context.Context, method string, took time.Duration, 
 		}
 	}
 	fields := []zap.Field{zap.Duration("time spent", took), zap.String("remote", remote), zap.String("response type", method)}
+	if user := c.user(ctx); user != "" {
+		fields = append(fields, zap.String("user", audit.KeyText([]byte(user))))
+	}
+	if err != nil {
+		fields = append(fields, zap.String("error", audit.KeyText([]byte(status.Convert(err).Message()))))
+	}
 	if m, ok := req.(proto.Message); ok {
 		fields = append(fields, zap.Int("request size", proto.Size(m)))
 	}
