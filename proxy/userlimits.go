@@ -23,7 +23,7 @@ type userRates struct {
 // that a limit can always be lifted, nor do keep-alives and health checks. Watchers count when
 // they are created.
 func rateLimited(method string) bool {
-	if method == pb.Lease_LeaseKeepAlive_FullMethodName {
+	if method == pb.Lease_LeaseKeepAlive_FullMethodName || method == pb.KV_Compact_FullMethodName {
 		return false
 	}
 	service, _, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/archive"
@@ -211,8 +212,11 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)
 	bar.end(err == nil)
 	if r.warnOfUnknownLeases(unknown); err != nil {
+		full := errors.Is(err, rpctypes.ErrGRPCNoSpace)
 		if err = dialer.explain(err); ctx.Err() != nil {
 			err = errors.New("interrupted")
+		} else if full {
+			err = fmt.Errorf("%w; first make room (see `hawser quota list` and `etcdctl alarm list`)", err)
 		}
 		if done.Begun {
 			err = fmt.Errorf("%w; the prefix may be partly restored (%s); run the command again with --existing keep, overwrite or replace", err, counts)

@@ -255,7 +255,7 @@ func parseByteSize(text string) (*uint64, error) {
 			return new(uint64(size)), nil
 		}
 	}
-	return nil, errors.New("must be a size such as 64MiB, 1.5GB or 1048576")
+	return nil, errors.New("must be a size from 1 byte to 8192TiB, such as 64MiB, 1.5GB or 1048576")
 }
 
 // parseDelay returns milliseconds, 0 for off. It rejects a duration of zero, which could mean
