@@ -90,7 +90,7 @@ func TestFollowCommandsReportEachOutcome(t *testing.T) {
 	const (
 		source    = `source_cluster_id: 0xabc source_version: "3.5\x1b[2J" endpoints: "a\x1b:1" revision: 7 `
 		loading   = source + `phase: FOLLOW_PHASE_LOADING load {stage: "download" done_bytes: 1024 total_bytes: 4096} `
-		following = source + `phase: FOLLOW_PHASE_FOLLOWING `
+		following = source + `phase: FOLLOW_PHASE_FOLLOWING node_id: 1 `
 		comparing = following + `promotion {attempt: 2 step: STEP_COMPARING compared_keys: 5}`
 		promoted  = `promotion {attempt: 2 step: STEP_DONE revision: 9 pause_ms: 31 compared_keys: 6}`
 		failed    = `promotion {attempt: 2 step: STEP_FAILED error: "key \x1b differs" fence_token: 255 `
@@ -114,6 +114,8 @@ func TestFollowCommandsReportEachOutcome(t *testing.T) {
 		{start + "--wait", []any{loading, loading + `error: "reset \x1b"`, rpctypes.ErrGRPCTimeout, "stale: true", following}, 0,
 			`retrying: "reset \x1b" download: 25%, 1024 B of 4096 B no answer from the cluster; retrying Following etcd`},
 		{start + "--wait", []any{loading, `phase: FOLLOW_PHASE_HALTED error: "restored \x1b"`}, exitPrecondition, `halted: "restored \x1b"`},
+		{start + "--wait", []any{following + "source_revision: 9", following, loading, "phase: FOLLOW_PHASE_HALTED"}, exitPrecondition, "halted"},
+		{start + "--wait", []any{"phase: FOLLOW_PHASE_FOLLOWING", following + "lag_ms: 2500", following}, 0, "catching up: 0 revisions, 2.5 s Following"},
 		{start + "--wait", []any{loading, "phase: FOLLOW_PHASE_STOPPED"}, exitCancelled, `"stopped"`},
 		{start + "--wait --retry-for 1ms", []any{loading, "stale: true"}, exitNoAnswer, "goes on without this command"},
 		{start + "--wait", []any{loading, rpctypes.ErrGRPCUserEmpty}, exitFailed, "replaces the users"},

@@ -29,6 +29,8 @@ func (m *standbyMeter) update(now time.Time, s *adminpb.FollowStatus) {
 		line = l.text()
 	case p != nil && p.Step == "comparing" && p.ComparedKeys > 0:
 		line = p.text()
+	case st.State == "following" && s.LagMs >= caughtUp.Milliseconds() && st.Error == "":
+		line = "catching up: " + st.lagText()
 	}
 	if line != "" && now.Sub(m.printed) >= meterLineEvery {
 		m.printed = now

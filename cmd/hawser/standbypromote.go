@@ -88,7 +88,7 @@ func promotedText(st followStatusJSON) string {
 	} else {
 		lines = append(lines, fmt.Sprintf("May be lost: whatever another cluster accepted after revision %d.", p.Revision))
 	}
-	return strings.Join(append(lines, `The other cluster is NOT fenced. If it returns, stop it, or run "hawser follow fence" there.`), "\n")
+	return strings.Join(append(lines, `This has not fenced the other cluster. If it returns, stop it, or run "hawser follow fence" there.`), "\n")
 }
 
 // fenceAdvice says how to lift a fence that a failed promotion may have left.

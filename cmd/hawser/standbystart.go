@@ -9,14 +9,19 @@ import (
 	"io/fs"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
-// maxSourceFileBytes bounds a TLS file, which the cluster stores in its replicated state.
-const maxSourceFileBytes = 96 << 10
+const (
+	// maxSourceFileBytes bounds a TLS file, which the cluster stores in its replicated state.
+	maxSourceFileBytes = 96 << 10
+	// caughtUp is the lag below which --wait returns.
+	caughtUp = 2 * time.Second
+)
 
 // sourceFlags mirror etcdctl's connection flags.
 type sourceFlags struct {
@@ -108,7 +113,7 @@ Repeat the command, with all its flags, to change them or --forward, or to resum
 			}
 			return changeStandby(cmd.Context(), c, adminpb.FollowClient.StartFollowing, &r, func(ctx context.Context, s *standbySession) (string, error) {
 				if wait {
-					if err := s.awaitLoad(ctx, r.Source); err != nil {
+					if err := s.awaitCatchUp(ctx, r.Source); err != nil {
 						return "", err
 					}
 				}
@@ -119,22 +124,29 @@ Repeat the command, with all its flags, to change them or --forward, or to resum
 	flags.add(cmd)
 	cmd.Flags().BoolVar(&r.Forward, "forward", false, "send clients' writes to the source, and serve linearizable reads")
 	cmd.Flags().BoolVar(&r.ReplaceAuth, "replace-auth", false, "accept that the source's users and roles replace existing ones")
-	cmd.Flags().BoolVar(&wait, "wait", false, "return when the snapshot is loaded")
+	cmd.Flags().BoolVar(&wait, "wait", false, "return when the copy is loaded and has caught up")
 	c.addRetryFlag(cmd)
 	return cmd
 }
 
-// awaitLoad waits for the end of a load. The load brings the source's users, so if the command is
-// rejected meanwhile, it goes on as the source's user.
-func (s *standbySession) awaitLoad(ctx context.Context, source *adminpb.FollowSource) error {
-	const what = "the load, which replaces the users,"
-	loaded := func(st *adminpb.FollowStatus) bool { return st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_LOADING }
-	err := s.await(ctx, what, loaded)
+// awaitCatchUp also waits while the phase is FOLLOWING, because a follower that resumes may yet find
+// that it must load again, or halt. A load brings the source's users, so if the command is rejected
+// meanwhile, it goes on as the source's user.
+func (s *standbySession) awaitCatchUp(ctx context.Context, source *adminpb.FollowSource) error {
+	const what = "following, which replaces the users,"
+	target := s.status.SourceRevision
+	done := func(st *adminpb.FollowStatus) bool {
+		if st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_FOLLOWING {
+			return st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_LOADING
+		}
+		return st.NodeId != 0 && st.Load == nil && st.Error == "" && st.Revision >= target && st.LagMs < caughtUp.Milliseconds()
+	}
+	err := s.await(ctx, what, done)
 	var exit *exitError
 	if errors.As(err, &exit) && exit.code == exitFailed && source.Login != "" && !strings.Contains(source.Login, ":") {
 		s.servers.disconnect()
 		s.servers.conn.user, s.servers.conn.password = source.Login, source.Password
-		return s.await(ctx, what, loaded)
+		return s.await(ctx, what, done)
 	}
 	return err
 }
