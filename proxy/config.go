@@ -197,6 +197,8 @@ type Config struct {
 	TransferLeader func(ctx context.Context, rangeID, node uint64) error
 	// Placement may be nil: the admin calls that need it fail.
 	Placement admin.Placement
+	// Follower may be nil: the calls of adminpb.Follow fail.
+	Follower admin.Follower
 	// Stats is called for a scrape of the metrics. nil: they are left out.
 	Stats func() Stats
 	// BusiestRanges returns the ranges that have metrics of their own, if they are

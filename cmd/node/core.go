@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/export"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/schedule"
+	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -112,6 +113,8 @@ type CoreConfig struct {
 	ProbeDisk func(*background.Task)
 	// Backups lets the node write scheduled backups. nil: it writes none.
 	Backups *schedule.Access
+	// Follow lets the node follow another cluster. Its scratch space defaults to that of snapshots.
+	Follow follow.Options
 	// CorruptCheckTime is the pause between two periodic checks of all replicas. 0: none.
 	CorruptCheckTime time.Duration
 	// MaxVersion is the highest cluster version that the node supports. Tests lower it to

@@ -8,6 +8,8 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/grpcsource"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/placement/sequencer"
@@ -82,6 +84,7 @@ func (n *process) frontendConfig() CoreConfig {
 		Watch: watch.Config{ProgressInterval: c.WatchProgressNotifyInterval, Limits: watch.Limits{
 			BufferBytes: int(memory.WatchBuffer), StreamBytes: int(memory.WatchStream), QueuedBytes: int(memory.WatchQueues),
 		}},
+		Follow:   follow.Options{Dial: grpcsource.Open},
 		Ceiling:  reclaim.Ceiling{Process: c.Memory, Limit: memory.Total, Heap: memory.Heap},
 		Requests: admission.Config{MaxBytes: memory.Requests, MaxWait: requestTimeout / 2},
 		Router: router.Config{
@@ -101,7 +104,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	front := n.frontendConfig()
 	return CoreConfig{
 		Logger: front.Logger, MemberPolicy: front.MemberPolicy, ElectionTicks: front.ElectionTicks, Watch: front.Watch, Router: front.Router,
-		Requests: front.Requests, Ceiling: front.Ceiling, LogCacheBytes: n.memory.RaftLog,
+		Requests: front.Requests, Ceiling: front.Ceiling, Follow: front.Follow, LogCacheBytes: n.memory.RaftLog,
 		Engine: engine.Config{
 			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/export"
+	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -15,13 +16,18 @@ import (
 	"github.com/hawser-kv/hawser/space"
 )
 
+// scratchSpaceOf returns the place for a running node's temporary files.
+func scratchSpaceOf(c *Core) scratch.Space {
+	s := datadir.ScratchSpace(c.cfg.Engine.FS, c.engine.Dir(), c.engine.FreeBytes)
+	s.Reserve, s.BesideServer = s.Reserve+space.Reserve, true
+	return s
+}
+
 // newSaver returns what builds a node's snapshots.
 func newSaver(c *Core) *export.Saver {
-	scratch := datadir.ScratchSpace(c.cfg.Engine.FS, c.engine.Dir(), c.engine.FreeBytes)
-	scratch.Reserve, scratch.BesideServer = scratch.Reserve+space.Reserve, true
 	leasing, local := c.Router.Leasing(), export.ForScan(c.engine, c.Ranges.PinVersions)
 	return export.NewSaver(export.Config{
-		Engine: c.engine, Scratch: scratch, SourceLost: remote.ErrSourceLost, ContactLost: c.Meta.contact.WhenLost,
+		Engine: c.engine, Scratch: scratchSpaceOf(c), SourceLost: remote.ErrSourceLost, ContactLost: c.Meta.contact.WhenLost,
 		ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log,
 		Pin: func(ctx context.Context) (revision, compacted int64, _ mvcc.PinnedVersions, _ error) {
 			at, pinned, err := c.Cluster.Pin(ctx, local)

@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -46,6 +47,8 @@ type Frontend struct {
 	Standby standbyGate
 	// Follow is its copy of the follow state, and the way to change it.
 	Follow *ingest.Cluster
+	// FollowAdmin starts, promotes, stops and fences.
+	FollowAdmin *follow.Admin
 	// Keyspace is the ranges of all nodes. Frontier, Watch and Router are its parts.
 	Keyspace *proxy.Keyspace
 	Frontier *watch.Frontier
@@ -141,6 +144,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 		Sequencer: f.Client, Router: f.Router, Version: f.Version.Current,
 		LowSpace: func() bool { return f.local.lowSpace != nil && f.local.lowSpace() },
 	})
+	f.FollowAdmin = follow.NewAdmin(f.followConfig())
 	return nil
 }
 

@@ -70,6 +70,7 @@ func (c *Core) StartMemberTasks(g *background.Group) {
 	periodicCheckOf(c).Start(g)
 	startAutoCompaction(g, &c.cfg, c.Router)
 	startBackups(c, g)
+	startFollower(c, g)
 	c.watchdog().Start(g)
 	g.Go(func(t *background.Task) {
 		defer c.ReportStatistics()()

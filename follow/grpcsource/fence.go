@@ -1,10 +1,17 @@
 package grpcsource
 
 import (
+	"context"
 	"errors"
+	"fmt"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
 
@@ -14,4 +21,77 @@ func IsFenced(err error, sourceIsHawser bool) bool {
 		return errors.Is(err, standby.ErrFenced)
 	}
 	return errors.Is(err, rpctypes.ErrGRPCCorrupt)
+}
+
+var errOldHawser = errors.New("this release of Hawser cannot be fenced; upgrade the source")
+
+// Fence raises a CORRUPT alarm in etcd, with the token as its member ID.
+func (s *source) Fence(t *background.Task, token uint64) error {
+	if s.hawser {
+		return s.fenceHawser(t, &adminpb.FenceRequest{Token: token})
+	}
+	if _, err := s.alarm(t, pb.AlarmRequest_ACTIVATE, token); err != nil {
+		return err
+	}
+	// Not every server that speaks etcd's API honours the alarm. No lease has the ID 0.
+	_, err := call(t, s.member, callTimeout, func(ctx context.Context) (struct{}, error) {
+		_, err := pb.NewLeaseClient(s.conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{})
+		switch {
+		case IsFenced(err, false):
+			err = nil
+		case err == nil, status.Code(err) == codes.NotFound:
+			err = fmt.Errorf("it accepts writes despite its %v alarm", pb.AlarmType_CORRUPT)
+		}
+		return struct{}{}, err
+	})
+	return err
+}
+
+func (s *source) Release(t *background.Task, token uint64) error {
+	if s.hawser {
+		return s.fenceHawser(t, &adminpb.FenceRequest{Token: token, Release: true})
+	}
+	_, err := s.alarm(t, pb.AlarmRequest_DEACTIVATE, token)
+	return err
+}
+
+func (s *source) Fences(t *background.Task) (tokens []uint64, err error) {
+	if s.hawser {
+		return call(t, s.member, callTimeout, s.hawserFences)
+	}
+	resp, err := s.alarm(t, pb.AlarmRequest_GET, 0)
+	for _, a := range resp.GetAlarms() {
+		if a.Alarm == pb.AlarmType_CORRUPT {
+			tokens = append(tokens, a.MemberID)
+		}
+	}
+	return tokens, err
+}
+
+func (s *source) alarm(t *background.Task, action pb.AlarmRequest_AlarmAction, token uint64) (*pb.AlarmResponse, error) {
+	return call(t, s.member, callTimeout, func(ctx context.Context) (*pb.AlarmResponse, error) {
+		return pb.NewMaintenanceClient(s.conn).Alarm(ctx, &pb.AlarmRequest{Action: action, Alarm: pb.AlarmType_CORRUPT, MemberID: token})
+	})
+}
+
+func (s *source) fenceHawser(t *background.Task, r *adminpb.FenceRequest) error {
+	_, err := call(t, s.member, callTimeout, func(ctx context.Context) (*adminpb.FollowStatus, error) {
+		return adminpb.NewFollowClient(s.conn).Fence(ctx, r)
+	})
+	return err
+}
+
+func (s *source) hawserFences(ctx context.Context) ([]uint64, error) {
+	st, err := adminpb.NewFollowClient(s.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
+	switch {
+	case status.Code(err) == codes.Unimplemented:
+		return nil, errOldHawser
+	case err != nil:
+		return nil, err
+	case st.Stale:
+		return nil, errors.New("the member has no quorum")
+	case st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_FENCED:
+		return []uint64{st.FenceToken}, nil
+	}
+	return nil, nil
 }

@@ -740,8 +740,10 @@ type FollowPromotion struct {
 	BumpedTo       int64 `protobuf:"varint,12,opt,name=bumped_to,json=bumpedTo,proto3" json:"bumped_to,omitempty"`
 	SourceRevision int64 `protobuf:"varint,13,opt,name=source_revision,json=sourceRevision,proto3" json:"source_revision,omitempty"`
 	CompleteUnixMs int64 `protobuf:"varint,14,opt,name=complete_unix_ms,json=completeUnixMs,proto3" json:"complete_unix_ms,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// held_unix_ms is the time at which STEP_SWITCHING began.
+	HeldUnixMs    int64 `protobuf:"varint,15,opt,name=held_unix_ms,json=heldUnixMs,proto3" json:"held_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FollowPromotion) Reset() {
@@ -868,6 +870,13 @@ func (x *FollowPromotion) GetSourceRevision() int64 {
 func (x *FollowPromotion) GetCompleteUnixMs() int64 {
 	if x != nil {
 		return x.CompleteUnixMs
+	}
+	return 0
+}
+
+func (x *FollowPromotion) GetHeldUnixMs() int64 {
+	if x != nil {
+		return x.HeldUnixMs
 	}
 	return 0
 }
@@ -1146,7 +1155,7 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\n" +
 	"done_bytes\x18\x02 \x01(\x03R\tdoneBytes\x12\x1f\n" +
 	"\vtotal_bytes\x18\x03 \x01(\x03R\n" +
-	"totalBytes\"\xdb\x04\n" +
+	"totalBytes\"\xfd\x04\n" +
 	"\x0fFollowPromotion\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\x04R\aattempt\x128\n" +
 	"\x04step\x18\x02 \x01(\x0e2$.hawser.adminpb.FollowPromotion.StepR\x04step\x12\x16\n" +
@@ -1163,7 +1172,9 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\rended_unix_ms\x18\v \x01(\x03R\vendedUnixMs\x12\x1b\n" +
 	"\tbumped_to\x18\f \x01(\x03R\bbumpedTo\x12'\n" +
 	"\x0fsource_revision\x18\r \x01(\x03R\x0esourceRevision\x12(\n" +
-	"\x10complete_unix_ms\x18\x0e \x01(\x03R\x0ecompleteUnixMs\"d\n" +
+	"\x10complete_unix_ms\x18\x0e \x01(\x03R\x0ecompleteUnixMs\x12 \n" +
+	"\fheld_unix_ms\x18\x0f \x01(\x03R\n" +
+	"heldUnixMs\"d\n" +
 	"\x04Step\x12\x14\n" +
 	"\x10STEP_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eSTEP_COMPARING\x10\x01\x12\x12\n" +

@@ -38,6 +38,7 @@ type Config struct {
 	ClusterVersion ClusterVersion
 	Backups        Backups
 	Policy         Policy
+	Follower       Follower
 	Inspector      *inspect.Inspector
 	// NodeLoads returns the loads of the nodes that answer before ctx ends.
 	NodeLoads func(ctx context.Context) map[uint64]*placementpb.NodeLoad

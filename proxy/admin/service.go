@@ -16,6 +16,7 @@ type Service struct {
 	*inspectService
 	*policyService
 	*backupService
+	*followService
 	unimplemented
 }
 
@@ -41,5 +42,6 @@ func New(cfg Config) *Service {
 		inspectService: &inspectService{cfg.Access, cfg.Inspector, cfg.Policy},
 		policyService:  &policyService{planner: &plannerService{c}, policy: cfg.Policy},
 		backupService:  &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining},
+		followService:  &followService{access: cfg.Access, follower: cfg.Follower},
 	}
 }

@@ -142,7 +142,8 @@ backup                 backup/... mvcc placement/auth placement/meta proto/place
 # following another cluster
 follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/load            backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-follow/grpcsource      follow follow/ingest follow/load proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+follow                 follow/ingest follow/load proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+follow/grpcsource      follow follow/ingest follow/load mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # cmd knows everybody; its flags and commands know no data
 cmd/version

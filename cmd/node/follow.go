@@ -1,0 +1,138 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+// followStatusTimeout is how long the status waits for a quorum.
+const followStatusTimeout = 2 * time.Second
+
+// followConfig needs the keyspace.
+func (f *Frontend) followConfig() follow.Config {
+	return follow.Config{
+		Options: f.cfg.Follow, ClusterID: f.ClusterID, NodeID: f.NodeID, Cluster: f.Follow, Logger: f.log,
+		Leads:    func() bool { return f.Meta.Leader() == f.NodeID },
+		Revision: f.Router.LocalRevision,
+		Changed:  f.changedBetween,
+		HasAuth: func() bool {
+			users, roles := f.Auth.View().Len()
+			return users+roles > 0
+		},
+		Range: func(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+			res, err := background.Await(t, ingest.Timeout, func(done func(*mvcc.Result, error)) func() {
+				return f.Router.Start(&mvcc.Request{Range: r, Permit: placementpb.Unchecked}, t.Group().Exec, done)
+			})
+			if err != nil {
+				return nil, err
+			}
+			return res.Range, nil
+		},
+	}
+}
+
+func (f *Frontend) changedBetween(t *background.Task, after, through int64) (bool, error) {
+	found := errors.New("found an event")
+	err := background.AwaitErr(t, ingest.Timeout, func(done func(error)) func() {
+		return f.Router.StartOpenKeyspace(t.Group().Exec, func(at router.Point, pieces []rangepb.Piece) error {
+			if at.Compacted > after {
+				return found // Only a writable cluster compacts there, and the events are gone.
+			}
+			return f.Keyspace.History.Changes(pieces, mvcc.Place{Revision: after + 1}, through, func(*mvcc.Event) error { return found })
+		}, done)
+	})
+	if errors.Is(err, found) {
+		return true, nil
+	}
+	return false, err
+}
+
+func startFollower(c *Core, g *background.Group) {
+	cfg := c.followConfig()
+	if cfg.Load.Space.Dir == "" {
+		cfg.Load.Space = scratchSpaceOf(c)
+	}
+	follow.Start(g, cfg)
+}
+
+// FollowStatus returns the status as this node knows it. It does not block.
+func (f *Frontend) FollowStatus() *adminpb.FollowStatus { return f.FollowAdmin.LocalStatus(time.Now()) }
+
+// followCalls implements admin.Follower.
+type followCalls struct {
+	front *Frontend
+	// stopping ends the calls.
+	stopping <-chan struct{}
+}
+
+func (c followCalls) run(ctx context.Context, call func(*background.Task) (*adminpb.FollowStatus, error)) (result *adminpb.FollowStatus, err error) {
+	limited, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		select {
+		case <-c.stopping:
+			cancel()
+		case <-limited.Done():
+		}
+	}()
+	err = runTask(limited, func(t *background.Task) (err error) {
+		result, err = call(t)
+		return err
+	})
+	switch {
+	case err == nil:
+		return result, nil
+	case errors.Is(err, follow.ErrInvalid):
+		return nil, status.Error(codes.InvalidArgument, "hawser: "+err.Error())
+	case errors.Is(err, follow.ErrRefused):
+		return nil, status.Error(codes.FailedPrecondition, "hawser: "+err.Error())
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case limited.Err() != nil:
+		return nil, router.ErrStopped
+	case errors.Is(err, context.DeadlineExceeded):
+		return nil, router.ErrTimeout
+	}
+	return nil, err
+}
+
+func (c followCalls) Start(ctx context.Context, r *adminpb.StartFollowingRequest) (*adminpb.FollowStatus, error) {
+	return c.run(ctx, func(t *background.Task) (*adminpb.FollowStatus, error) { return c.front.FollowAdmin.Start(t, r) })
+}
+
+func (c followCalls) Promote(ctx context.Context, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
+	return c.run(ctx, func(t *background.Task) (*adminpb.FollowStatus, error) { return c.front.FollowAdmin.Promote(t, r) })
+}
+
+func (c followCalls) Fence(ctx context.Context, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
+	return c.run(ctx, func(t *background.Task) (*adminpb.FollowStatus, error) { return c.front.FollowAdmin.Fence(t, r) })
+}
+
+func (c followCalls) Stop(ctx context.Context) (*adminpb.FollowStatus, error) {
+	return c.run(ctx, c.front.FollowAdmin.Stop)
+}
+
+func (c followCalls) Status(ctx context.Context) (*adminpb.FollowStatus, error) {
+	limited, cancel := context.WithTimeout(ctx, followStatusTimeout)
+	defer cancel()
+	result, err := c.run(limited, c.front.FollowAdmin.Status)
+	if err != nil {
+		result = c.front.FollowStatus()
+		result.Stale = true
+	}
+	return result, ctx.Err()
+}

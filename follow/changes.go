@@ -1,0 +1,190 @@
+package follow
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/load"
+)
+
+// stallTimeout is how long a stream may be silent while the source is ahead. A dead connection is
+// noticed sooner, by the poll of the source's revision.
+const stallTimeout = time.Minute
+
+// copyChanges is the first task of a session. It starts the polls.
+func (s *session) copyChanges(t *background.Task) (err error) {
+	if err := s.identify(t); err != nil {
+		return err
+	}
+	s.spawn(t, s.pollRevision)
+	witnessed, err := s.prepare(t)
+	if err != nil {
+		return err
+	}
+	// The stream repeats the last applied revision. Its events witness that the history is the same,
+	// and old versions of etcd lose the deletes of a watch's first revision if that is compacted.
+	from := s.writer.Revision()
+	if s.stream, err = s.source.Watch(t, from); err != nil {
+		return fmt.Errorf("watch the source: %w", err)
+	}
+	defer s.stream.Close()
+	s.progress.setError(jobChanges, nil)
+	s.live.Store(true)
+	s.wake.Notify()
+	s.startPolls(t)
+	s.Logger.Info("following the source", zap.Int64("revision", from))
+	return s.applyStream(t, from, witnessed)
+}
+
+// identify checks that the source is the cluster that was copied.
+func (s *session) identify(t *background.Task) (err error) {
+	if s.identity, err = s.source.Identify(t); err != nil {
+		return err
+	}
+	if s.identity.ClusterID != s.record.SourceClusterId {
+		return halt("the source is now cluster %x and was %x, so it was restored or replaced", s.identity.ClusterID, s.record.SourceClusterId)
+	}
+	if err := s.identity.checkWritable(); err != nil {
+		return err
+	}
+	_, err = s.sourceRevision(t)
+	return err
+}
+
+// sourceRevision returns the source's current revision, which cannot be below the copy's.
+func (s *session) sourceRevision(t *background.Task) (int64, error) {
+	asked, applied := t.Now(), s.writer.Revision()
+	revision, err := s.source.Revision(t)
+	if err != nil {
+		return 0, fmt.Errorf("read the source's revision: %w", err)
+	}
+	if revision < applied {
+		return 0, restored(revision, applied)
+	}
+	s.progress.sawSource(asked, revision)
+	return revision, nil
+}
+
+// prepare makes the copy one that the source's stream can continue. witnessed means that the
+// stream's first revision needs no check.
+func (s *session) prepare(t *background.Task) (witnessed bool, err error) {
+	if s.first.State.Mode == modeLoading {
+		s.progress.setError(jobChanges, nil)
+		return true, s.load(t)
+	}
+	applied := s.writer.Revision()
+	compacted, err := s.source.Compacted(t, applied-1)
+	if err != nil {
+		return false, fmt.Errorf("read the source's compacted revision: %w", err)
+	}
+	if compacted <= applied {
+		return compacted == applied, s.checkSample(t, applied)
+	}
+	err = fmt.Errorf("the source is compacted at revision %d and this copy is at %d, so it must load a snapshot again", compacted, applied)
+	if underWay(s.record.Promotion) {
+		return false, err
+	}
+	s.Logger.Warn("the source has compacted past this follower; loading a snapshot again", zap.Int64("compacted", compacted), zap.Int64("revision", applied))
+	s.progress.setError(jobChanges, err)
+	return true, s.load(t)
+}
+
+// load brings the copy to a snapshot of the source. A complete copy serves until that has arrived.
+func (s *session) load(t *background.Task) error {
+	s.loading.Store(true)
+	opts := s.Load
+	opts.Progress = s.progress.setLoad
+	s.progress.setLoad(load.Progress{Stage: load.Downloading})
+	snapshot, err := s.source.Snapshot(t, opts)
+	if err != nil {
+		return fmt.Errorf("fetch a snapshot: %w", err)
+	}
+	defer snapshot.Close() // Only scratch space is at stake.
+	if p := s.identity.promotedFrom(s.ClusterID); p.GetForced() {
+		snapshot.Skipped = load.Skipped{After: p.Revision, Through: p.BumpedTo}
+	}
+	if err := s.update(t, func(d *draft) error {
+		d.failPromotion("the source has compacted past this copy", t.Now())
+		d.state.Mode, d.record.Loaded = modeLoading, false
+		s.fillReport(t, d)
+		return nil
+	}); err != nil {
+		return err
+	}
+	if err := load.Load(t, s.Cluster, s.writer, snapshot, opts); err != nil {
+		return fmt.Errorf("load the snapshot: %w", err)
+	}
+	s.logAuthWarnings(snapshot.Auth)
+	s.progress.setLoad(load.Progress{})
+	s.progress.setError(jobChanges, nil)
+	if err := s.update(t, func(d *draft) error {
+		d.state.Mode, d.record.Loaded = modeFollowing, true
+		d.setAuth(snapshot.Auth)
+		s.fillReport(t, d)
+		return nil
+	}); err != nil {
+		return err
+	}
+	s.loading.Store(false)
+	s.Logger.Info("loaded the source's snapshot", zap.Int64("revision", snapshot.Revision), zap.Int64("bytes", snapshot.Bytes))
+	return nil
+}
+
+// applyStream applies everything that has arrived as one batch, so batches grow with the rate.
+func (s *session) applyStream(t *background.Task, from int64, witnessed bool) error {
+	last, heard := from, t.Now()
+	for !s.ended() {
+		changes, err := s.stream.Next(t, time.Second)
+		if err != nil {
+			return fmt.Errorf("watch the source: %w", err)
+		}
+		applied, events := s.writer.Revision(), changes.Events
+		if len(events) > 0 || changes.Through > applied || !s.progress.behind(applied) {
+			heard = t.Now()
+		} else if t.Now().Sub(heard) > stallTimeout {
+			return errors.New("the source has newer revisions, but its watch does not send them")
+		}
+
+		repeated := 0
+		for repeated < len(events) && events[repeated].Kv.ModRevision <= from {
+			repeated++
+		}
+		if repeated > 0 && changes.Through >= from && !witnessed {
+			if err := s.checkEvent(t, events[repeated-1]); err != nil {
+				return err
+			}
+		}
+		if events = events[repeated:]; len(events) == 0 && changes.Through <= applied {
+			continue
+		}
+		if last, err = s.checkOrder(events, from, last); err != nil {
+			return err
+		}
+		if err := s.writer.Apply(t, events, max(changes.Through, applied)); err != nil {
+			return fmt.Errorf("apply the source's changes: %w", err)
+		}
+		if len(events) > 0 {
+			s.lastKey.Store(&events[len(events)-1].Kv.Key)
+		}
+		s.awaiters.notify()
+	}
+	return nil
+}
+
+// checkOrder finds revisions that an etcd source has left out, and returns the last event's.
+func (s *session) checkOrder(events []*mvccpb.Event, from, last int64) (int64, error) {
+	for _, e := range events {
+		revision := e.Kv.ModRevision
+		if revision < last || revision > last+1 && !s.identity.Hawser {
+			// A compaction can cause this in old versions of etcd. The next session tells which it was.
+			return 0, fmt.Errorf("the source's watch from revision %d sent revision %d after %d", from, revision, last)
+		}
+		last = revision
+	}
+	return last, nil
+}

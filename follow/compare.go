@@ -1,0 +1,140 @@
+package follow
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/background"
+)
+
+const (
+	// A page aims at pageBytes, judging by the page before it.
+	pageBytes                   = 4 << 20
+	sampleKeys, defaultPageKeys = 8, 4096
+	// pageAttempts bounds the reads of one page, which fail if a compaction overtakes them.
+	pageAttempts = 8
+)
+
+// errDiffers matches the errors that say how the copy differs from the source.
+var errDiffers = errors.New("differs")
+
+// firstKey is the lowest key, and as a range end it means no end.
+var firstKey = []byte{0}
+
+func differs(key []byte, revision int64, how string) error {
+	return kindError{errDiffers, fmt.Sprintf("at revision %d, the key %.100q %s", revision, key, how)}
+}
+
+// page is the result of comparing consecutive keys.
+type page struct {
+	keys, bytes int64
+	// next is nil after the last page.
+	next []byte
+}
+
+// compareAll compares every key, each page at the revision that is applied by then. It thus needs no
+// revision to stay uncompacted for long.
+func (s *session) compareAll(t *background.Task) (keys int64, err error) {
+	maxKeys := cmp.Or(s.PageKeys, defaultPageKeys)
+	start, limit, attempts := firstKey, min(sampleKeys, maxKeys), 0
+	for start != nil {
+		s.progress.setCompared(keys)
+		p, err := s.comparePage(t, start, limit, s.writer.Revision())
+		if err != nil {
+			if attempts++; errors.Is(err, errDiffers) || attempts == pageAttempts || !s.pause(t, leaderPoll) {
+				return 0, err
+			}
+			limit = max(limit/4, 1) // It may have been too large.
+			continue
+		}
+		start, keys, attempts = p.next, keys+p.keys, 0
+		limit = max(min(p.keys*pageBytes/max(p.bytes, 1), 4*limit, maxKeys), 1)
+	}
+	return keys, nil
+}
+
+// comparePage asks the source only for the span of the local page, because etcd visits every key of
+// a span whatever the limit.
+func (s *session) comparePage(t *background.Task, start []byte, limit, revision int64) (p page, err error) {
+	ours, err := s.Range(t, &pb.RangeRequest{Key: start, RangeEnd: firstKey, Limit: limit, Revision: revision})
+	if err != nil {
+		return p, fmt.Errorf("read this cluster's keys: %w", err)
+	}
+	end := firstKey
+	if ours.More {
+		p.next = slices.Concat(ours.Kvs[len(ours.Kvs)-1].Key, firstKey)
+		end = p.next
+	}
+	theirs, err := s.source.Range(t, &pb.RangeRequest{Key: start, RangeEnd: end, Limit: limit + 1, Revision: revision})
+	if err != nil {
+		return p, fmt.Errorf("read the source's keys: %w", err)
+	}
+	for _, kv := range ours.Kvs {
+		p.keys, p.bytes = p.keys+1, p.bytes+int64(len(kv.Key)+len(kv.Value))
+	}
+	return p, compareKeys(ours.Kvs, theirs.Kvs, revision)
+}
+
+// compareKeys returns the first difference between two ascending lists.
+func compareKeys(ours, theirs []*mvccpb.KeyValue, revision int64) error {
+	for i := range max(len(ours), len(theirs)) {
+		switch {
+		case i == len(theirs) || i < len(ours) && bytes.Compare(ours[i].Key, theirs[i].Key) < 0:
+			return differs(ours[i].Key, revision, "exists here but not at the source")
+		case i == len(ours) || !bytes.Equal(ours[i].Key, theirs[i].Key):
+			return differs(theirs[i].Key, revision, "exists at the source but not here")
+		}
+		a, b := ours[i], theirs[i]
+		if a.ModRevision != b.ModRevision || a.CreateRevision != b.CreateRevision || a.Version != b.Version ||
+			a.Lease != b.Lease || !bytes.Equal(a.Value, b.Value) {
+			return differs(a.Key, revision, "has another value, version or lease at the source")
+		}
+	}
+	return nil
+}
+
+// checkSample compares the number of keys and the first few. A restored source can have the same
+// cluster ID, and can have passed the copy's revision again.
+func (s *session) checkSample(t *background.Task, revision int64) error {
+	count := &pb.RangeRequest{Key: firstKey, RangeEnd: firstKey, CountOnly: true, Revision: revision}
+	ours, err := s.Range(t, count)
+	if err != nil {
+		return fmt.Errorf("count this cluster's keys: %w", err)
+	}
+	theirs, err := s.source.Range(t, count)
+	if err != nil {
+		return fmt.Errorf("count the source's keys: %w", err)
+	}
+	if ours.Count != theirs.Count {
+		return halt("at revision %d, the source has %d keys and this copy %d, so the source was restored or replaced", revision, theirs.Count, ours.Count)
+	}
+	_, err = s.comparePage(t, firstKey, sampleKeys, revision)
+	return otherHistory(err)
+}
+
+// checkEvent compares the last event of an applied revision with the copy.
+func (s *session) checkEvent(t *background.Task, e *mvccpb.Event) error {
+	revision := e.Kv.ModRevision
+	ours, err := s.Range(t, &pb.RangeRequest{Key: e.Kv.Key, Revision: revision})
+	if err != nil {
+		return fmt.Errorf("read this cluster's keys: %w", err)
+	}
+	var theirs []*mvccpb.KeyValue
+	if e.Type == mvccpb.Event_PUT {
+		theirs = append(theirs, e.Kv)
+	}
+	return otherHistory(compareKeys(ours.Kvs, theirs, revision))
+}
+
+func otherHistory(err error) error {
+	if errors.Is(err, errDiffers) {
+		return halt("%v, so the source was restored or replaced", err)
+	}
+	return err
+}

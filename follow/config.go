@@ -1,0 +1,74 @@
+package follow
+
+import (
+	"fmt"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// Options are the parts in which a server and the simulation differ.
+type Options struct {
+	// Dial checks the settings and does not wait. If it is nil, the node cannot follow.
+	Dial func(*adminpb.FollowSource) (Source, error)
+	// Load has no Progress: the follower sets its own.
+	Load load.Options
+	// PageKeys bounds a page of the comparison. 0 means 4,096.
+	PageKeys int64
+}
+
+// Config connects the follower task and Admin to their node.
+type Config struct {
+	Options
+	ClusterID, NodeID uint64
+	Cluster           *ingest.Cluster
+	// Leads reports whether this node is the sequencer's.
+	Leads func() bool
+	// Revision returns the newest revision that this node knows of.
+	Revision func() int64
+	// Range reads this cluster's keys.
+	Range func(*background.Task, *pb.RangeRequest) (*pb.RangeResponse, error)
+	// Changed reports whether this cluster has, or may have had, an event above after, up to through.
+	Changed func(t *background.Task, after, through int64) (bool, error)
+	// HasAuth reports whether this cluster has a user or a role.
+	HasAuth func() bool
+	Logger  *zap.Logger
+}
+
+// connect returns an identified source, which the caller closes.
+func (c *Config) connect(t *background.Task, settings *adminpb.FollowSource) (Source, Identity, error) {
+	if c.Dial == nil {
+		return nil, Identity{}, refuse("this server cannot connect to a source")
+	}
+	source, err := c.Dial(settings)
+	if err != nil {
+		return nil, Identity{}, invalid("%v", err)
+	}
+	id, err := source.Identify(t)
+	if err != nil {
+		source.Close()
+		return nil, Identity{}, err
+	}
+	return source, id, nil
+}
+
+// checkWritable rejects a source that does not decide its own history.
+func (id Identity) checkWritable() error {
+	if phase := id.Status.GetPhase(); phase != adminpb.FollowPhase_FOLLOW_PHASE_NONE && phase != adminpb.FollowPhase_FOLLOW_PHASE_FENCED {
+		return fmt.Errorf("the source is itself a follower, of cluster %x: follow that cluster instead", id.Status.SourceClusterId)
+	}
+	return nil
+}
+
+// promotedFrom returns the promotion by which the source took the place of a cluster, or nil.
+func (id Identity) promotedFrom(clusterID uint64) *adminpb.FollowPromotion {
+	if p := id.Status.GetPromotion(); p.GetStep() == adminpb.FollowPromotion_STEP_DONE && p.SourceClusterId == clusterID {
+		return p
+	}
+	return nil
+}

@@ -1,0 +1,77 @@
+package follow
+
+import (
+	"fmt"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// releaseFailed is sweep on a connection of its own.
+func (c *Config) releaseFailed(t *background.Task, record *adminpb.FollowRecord) error {
+	source, _, err := c.connect(t, record.Source)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	return c.sweep(t, source, record)
+}
+
+// sweep releases the fences of failed attempts. Any node may do so at any time, with a committed
+// record of any age, because a failed attempt stays failed and its token is never used again.
+func (c *Config) sweep(t *background.Task, source Source, record *adminpb.FollowRecord) error {
+	failed := failedAttempts(record)
+	if failed == 0 {
+		return nil
+	}
+	tokens, err := source.Fences(t)
+	if err != nil {
+		return fmt.Errorf("list the source's fences: %w", err)
+	}
+	for _, token := range tokens {
+		if attempt := token - record.FenceBase; attempt == 0 || attempt > failed {
+			continue
+		}
+		if err := source.Release(t, token); err != nil {
+			return fmt.Errorf("release the source's fence: %w", err)
+		}
+		c.Logger.Info("released the source's fence", zap.Uint64("token", token))
+	}
+	if !record.Promotion.FenceRemains {
+		return nil
+	}
+	_, err = update(t, c.Cluster, func(d *draft) error {
+		p := d.record.Promotion
+		if !p.GetFenceRemains() || p.FenceToken != record.Promotion.FenceToken {
+			return errUnchanged
+		}
+		p.FenceRemains = false
+		return nil
+	})
+	return err
+}
+
+// checkFences requires that the source has no fence but the given one, and has that if wanted. Of
+// two followers that promote at once, at least one thus fails.
+func (s *session) checkFences(t *background.Task, own uint64, wanted bool) error {
+	tokens, err := s.source.Fences(t)
+	if err != nil {
+		return fmt.Errorf("list the source's fences: %w", err)
+	}
+	for _, token := range tokens {
+		switch {
+		case token == own:
+			wanted = false
+		case s.identity.Hawser:
+			return fmt.Errorf("the source is already fenced, by an operator or another follower (token %d)", token)
+		default:
+			return fmt.Errorf("the source has a CORRUPT alarm (member ID %d): it is corrupt, or another follower has fenced it", token)
+		}
+	}
+	if wanted {
+		return fmt.Errorf("somebody has lifted the source's fence (token %d)", own)
+	}
+	return nil
+}

@@ -1,0 +1,257 @@
+package grpcsource
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proxy/standby"
+)
+
+const (
+	// identifyTimeout lets an operator's command end within etcdctl's usual five seconds.
+	identifyTimeout = 4 * time.Second
+	callTimeout     = 5 * time.Second
+	// bulkTimeout is for calls whose cost grows with the store.
+	bulkTimeout = time.Minute
+)
+
+// source implements follow.Source. Its calls block their goroutine, so they need the system's runtime.
+type source struct {
+	// members has a connection for each endpoint. Identify chooses one for all later calls, because
+	// etcd answers some from the state of the member alone.
+	members []*member
+	*member
+	hawser bool
+}
+
+// member is the connection to one endpoint.
+type member struct {
+	endpoint  string
+	conn      *grpc.ClientConn
+	clusterID atomic.Uint64
+}
+
+// Open returns the source that the settings name. It does not connect yet.
+func Open(settings *adminpb.FollowSource) (follow.Source, error) {
+	if _, _, err := parseEndpoints(settings); err != nil {
+		return nil, err
+	}
+	s := new(source)
+	for _, endpoint := range settings.Endpoints {
+		one, m := proto.CloneOf(settings), &member{endpoint: endpoint}
+		one.Endpoints = []string{endpoint}
+		var err error
+		if m.conn, err = DialAsFollower(one, grpc.WithChainUnaryInterceptor(m.intercept)); err != nil {
+			s.Close()
+			return nil, err
+		}
+		s.members = append(s.members, m)
+	}
+	return s, nil
+}
+
+func (s *source) Close() {
+	for _, m := range s.members {
+		_ = m.conn.Close() // It fails only if it is closed already.
+	}
+}
+
+// intercept rejects the answers of another cluster, which a new connection may have reached.
+func (m *member) intercept(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	if err := invoke(ctx, method, req, resp, conn, opts...); err != nil {
+		return err
+	}
+	if r, ok := resp.(interface{ GetHeader() *pb.ResponseHeader }); ok {
+		return m.checkHeader(r.GetHeader())
+	}
+	return nil
+}
+
+func (m *member) checkHeader(h *pb.ResponseHeader) error {
+	if id := h.GetClusterId(); id != 0 && !m.clusterID.CompareAndSwap(0, id) && m.clusterID.Load() != id {
+		return fmt.Errorf("cluster %x answered in place of %x", id, m.clusterID.Load())
+	}
+	return nil
+}
+
+// asFollower marks calls that a fenced Hawser still serves.
+func asFollower(ctx context.Context) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, "1")
+}
+
+// call runs the calls of f within a timeout.
+func call[T any](t *background.Task, m *member, timeout time.Duration, f func(context.Context) (T, error)) (T, error) {
+	ctx, cancel := context.WithTimeout(asFollower(t.Context()), timeout)
+	defer cancel()
+	result, err := f(ctx)
+	return result, m.explain(err)
+}
+
+// explain names the endpoint, and turns a gRPC status into text, so that no caller takes the
+// source's error for this cluster's.
+func (m *member) explain(err error) error {
+	s, ok := status.FromError(err)
+	switch message := s.Message(); {
+	case err == nil:
+		return nil
+	case !ok:
+		return fmt.Errorf("%s: %w", m.endpoint, err)
+	case message == rpctypes.ErrCompacted.Error():
+		return fmt.Errorf("%s: %w", m.endpoint, mvcc.ErrCompacted)
+	case needsLogin(err), message == rpctypes.ErrAuthFailed.Error(), message == rpctypes.ErrUserNotFound.Error(),
+		strings.HasSuffix(message, "permission denied") && s.Code() != codes.Unavailable:
+		return fmt.Errorf("%w (%s: %s)", follow.ErrDenied, m.endpoint, message)
+	case s.Code() == codes.DeadlineExceeded:
+		return fmt.Errorf("%s: no answer in time", m.endpoint)
+	default:
+		return fmt.Errorf("%s: %s", m.endpoint, message)
+	}
+}
+
+// Identify asks all endpoints at once, and keeps the first that answers.
+func (s *source) Identify(t *background.Task) (follow.Identity, error) {
+	type answer struct {
+		member *member
+		id     follow.Identity
+		err    error
+	}
+	answers := make(chan answer, len(s.members))
+	for _, m := range s.members {
+		go func() {
+			id, err := call(t, m, identifyTimeout, m.identify)
+			answers <- answer{m, id, err}
+		}()
+	}
+	var denied error
+	var failures []string
+	for range s.members {
+		a := <-answers
+		if a.err == nil {
+			s.member, s.hawser = a.member, a.id.Hawser
+			for _, m := range s.members {
+				if m != a.member {
+					_ = m.conn.Close()
+				}
+			}
+			return a.id, nil
+		}
+		if failures = append(failures, a.err.Error()); errors.Is(a.err, follow.ErrDenied) {
+			denied = a.err
+		}
+	}
+	if denied != nil {
+		return follow.Identity{}, denied
+	}
+	return follow.Identity{}, fmt.Errorf("cannot reach the source: %s", strings.Join(failures, "; "))
+}
+
+// identify succeeds only for root, and only on a member that has a quorum.
+func (m *member) identify(ctx context.Context) (id follow.Identity, err error) {
+	info, err := adminpb.NewAdminClient(m.conn).ServerInfo(ctx, &adminpb.ServerInfoRequest{})
+	if status.Code(err) == codes.Unimplemented {
+		return m.identifyEtcd(ctx)
+	} else if err != nil {
+		return id, err
+	}
+	m.clusterID.Store(info.ClusterId)
+	id = follow.Identity{ClusterID: info.ClusterId, Version: info.Version, Hawser: true}
+	id.Status, err = adminpb.NewFollowClient(m.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
+	switch {
+	case status.Code(err) == codes.Unimplemented:
+		_, err = m.current(ctx)
+	case id.Status.GetStale():
+		err = errors.New("the member has no quorum")
+	}
+	return id, err
+}
+
+func (m *member) identifyEtcd(ctx context.Context) (id follow.Identity, err error) {
+	if _, err := pb.NewAuthClient(m.conn).RoleList(ctx, &pb.AuthRoleListRequest{}); err != nil {
+		return id, err
+	}
+	st, err := pb.NewMaintenanceClient(m.conn).Status(ctx, &pb.StatusRequest{})
+	if err != nil {
+		return id, err
+	}
+	var major, minor int
+	if _, err := fmt.Sscanf(st.Version, "%d.%d", &major, &minor); err != nil || major != 3 || minor < 4 {
+		return id, fmt.Errorf("it runs etcd %.20q, and the source must be etcd 3.4 or later", st.Version)
+	}
+	return follow.Identity{ClusterID: st.Header.GetClusterId(), Version: st.Version}, nil
+}
+
+// current is a linearizable read of nothing. It also renews the token.
+func (m *member) current(ctx context.Context) (*pb.ResponseHeader, error) {
+	resp, err := pb.NewKVClient(m.conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true})
+	return resp.GetHeader(), err
+}
+
+func (s *source) Revision(t *background.Task) (int64, error) {
+	header, err := call(t, s.member, callTimeout, s.current)
+	return header.GetRevision(), err
+}
+
+func (s *source) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	return call(t, s.member, bulkTimeout, func(ctx context.Context) (*pb.RangeResponse, error) {
+		return pb.NewKVClient(s.conn).Range(ctx, r)
+	})
+}
+
+func (s *source) Auth(t *background.Task) (follow.AuthStatus, error) {
+	return call(t, s.member, callTimeout, func(ctx context.Context) (follow.AuthStatus, error) {
+		resp, err := pb.NewAuthClient(s.conn).AuthStatus(ctx, &pb.AuthStatusRequest{})
+		if status.Code(err) == codes.Unimplemented {
+			err = nil
+		}
+		return follow.AuthStatus{Revision: resp.GetAuthRevision(), Enabled: resp.GetEnabled()}, err
+	})
+}
+
+// Snapshot has no timeout, because a source may take long to begin. Keep-alives end it if the
+// connection dies.
+func (s *source) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error) {
+	// The member then has everything that was committed before this call.
+	if _, err := s.Revision(t); err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(asFollower(t.Context()))
+	defer cancel()
+	stream, err := pb.NewMaintenanceClient(s.conn).Snapshot(ctx, &pb.SnapshotRequest{})
+	if err != nil {
+		return nil, s.explain(err)
+	}
+	snapshot, err := load.Receive(ctx, stream.Recv, opts)
+	if err != nil {
+		return nil, s.explain(err)
+	}
+	// A snapshot does not name its cluster. The next answer does.
+	if _, err := s.Revision(t); err != nil {
+		return nil, errors.Join(err, snapshot.Close())
+	}
+	return snapshot, nil
+}
+
+func (s *source) AuthSnapshot(t *background.Task, opts load.Options) (load.Auth, error) {
+	snapshot, err := s.Snapshot(t, opts)
+	if err != nil {
+		return load.Auth{}, err
+	}
+	return snapshot.Auth, snapshot.Close()
+}

@@ -1,0 +1,143 @@
+package follow
+
+import (
+	"cmp"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+const (
+	// The task reports each reportInterval, or each idleReportInterval while nothing changes.
+	reportInterval     = time.Second
+	idleReportInterval = 5 * time.Second
+	maxSamples         = 1024
+)
+
+// job names the origin of an error in the status. The first job that fails is shown.
+type job int
+
+const (
+	jobChanges job = iota
+	jobAuth
+	jobLeases
+	jobUpkeep
+	jobs
+)
+
+// sample is a revision that the source had reached at or after a time.
+type sample struct {
+	unixMs, revision int64
+}
+
+// progress collects what the tasks of a session report. It is safe for concurrent use.
+type progress struct {
+	mu sync.Mutex
+	// pending are the samples that the copy has not reached, oldest first.
+	pending        []sample
+	sourceRevision int64
+	completeUnixMs int64
+	load           *adminpb.FollowLoad
+	errors         [jobs]string
+	comparedKeys   int64
+}
+
+// resume continues from the last report of an earlier session.
+func (p *progress) resume(last *adminpb.FollowReport) {
+	p.sourceRevision, p.completeUnixMs, p.errors[jobChanges] = last.SourceRevision, last.CompleteUnixMs, last.Error
+}
+
+func (p *progress) sawSource(asked time.Time, revision int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.pending) == maxSamples {
+		for i := range maxSamples / 2 {
+			p.pending[i] = p.pending[2*i]
+		}
+		p.pending = p.pending[:maxSamples/2]
+	}
+	p.pending = append(p.pending, sample{asked.UnixMilli(), revision})
+	p.sourceRevision = max(p.sourceRevision, revision)
+}
+
+func (p *progress) behind(applied int64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.sourceRevision > applied
+}
+
+// setLoad takes the zero value for the end of the load.
+func (p *progress) setLoad(l load.Progress) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.load = nil; l.Stage != "" {
+		p.load = &adminpb.FollowLoad{Stage: string(l.Stage), DoneBytes: l.Done, TotalBytes: l.Total}
+	}
+}
+
+func (p *progress) setError(j job, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.errors[j] = ""; err != nil {
+		p.errors[j] = storable(err.Error())
+	}
+}
+
+func (p *progress) setCompared(keys int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.comparedKeys = keys
+}
+
+// report returns the state of a copy that has reached a revision.
+func (p *progress) report(now time.Time, applied int64) (_ *adminpb.FollowReport, comparedKeys int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	reached := 0
+	for ; reached < len(p.pending) && p.pending[reached].revision <= applied; reached++ {
+		p.completeUnixMs = max(p.completeUnixMs, p.pending[reached].unixMs)
+	}
+	p.pending = slices.Delete(p.pending, 0, reached)
+	return &adminpb.FollowReport{
+		UnixMs: now.UnixMilli(), SourceRevision: max(p.sourceRevision, applied), LagRevisions: max(p.sourceRevision-applied, 0),
+		CompleteUnixMs: p.completeUnixMs, Load: p.load, Error: cmp.Or(p.errors[:]...),
+	}, p.comparedKeys
+}
+
+// fillReport puts the session's progress in a draft.
+func (s *session) fillReport(t *background.Task, d *draft) {
+	report, comparedKeys := s.progress.report(t.Now(), s.writer.Revision())
+	d.record.Report, report.NodeId = report, s.NodeID
+	if p := d.record.Promotion; p.GetStep() == stepComparing {
+		p.ComparedKeys = comparedKeys
+	}
+}
+
+// report replicates the progress, so that every node can show it.
+func (s *session) report(t *background.Task) error {
+	return s.update(t, func(d *draft) error {
+		last := d.record.Report
+		s.fillReport(t, d)
+		next := d.record.Report
+		idle := next.NodeId == last.NodeId && next.SourceRevision == last.SourceRevision && next.Error == last.Error &&
+			next.LagRevisions+last.LagRevisions == 0 && proto.Equal(next.Load, last.Load) && !underWay(d.record.Promotion) &&
+			max(next.UnixMs-next.CompleteUnixMs, last.UnixMs-last.CompleteUnixMs) < reportInterval.Milliseconds()
+		if age := next.UnixMs - last.UnixMs; idle && 0 <= age && age < idleReportInterval.Milliseconds() {
+			return errUnchanged
+		}
+		return nil
+	})
+}
+
+func (s *session) keepReporting(t *background.Task) error {
+	for s.pause(t, reportInterval) {
+		_ = s.report(t) // A missing report shows in the status, and the next one replaces it.
+	}
+	return nil
+}

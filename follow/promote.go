@@ -1,0 +1,187 @@
+package follow
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+const (
+	// Requests are held only once the copy is less than closeLag behind, which may take catchUpTimeout.
+	closeLag       = 500 * time.Millisecond
+	catchUpTimeout = time.Minute
+	drainTimeout   = 5 * time.Second
+)
+
+var errBehind = errors.New("this copy does not catch up with the source")
+
+// promote runs an attempt from its step to its end. After a failure the session goes on.
+func (s *session) promote(t *background.Task, p *adminpb.FollowPromotion) error {
+	cause := s.attempt(t, p)
+	if cause == nil {
+		s.end(nil)
+		return nil
+	}
+	if s.ended() || t.Stopped() || halts(cause) || errors.Is(cause, ingest.ErrDeposed) {
+		return cause
+	}
+	// The promotion may have committed after all. It has then deposed this writer, and the update fails.
+	var record *adminpb.FollowRecord
+	if err := s.update(t, func(d *draft) error {
+		d.failPromotion(cause.Error(), t.Now())
+		record = d.record
+		return nil
+	}); err != nil {
+		return fmt.Errorf("%v; then: %w", cause, err)
+	}
+	s.Logger.Warn("the promotion failed; the source remains the only writer", zap.Uint64("attempt", p.Attempt), zap.Error(cause))
+	return s.sweep(t, s.source, record)
+}
+
+func (s *session) attempt(t *background.Task, p *adminpb.FollowPromotion) error {
+	token, compared := s.record.FenceBase+p.Attempt, p.ComparedKeys
+	if p.Step == stepComparing {
+		var err error
+		if compared, err = s.compareWhileServing(t, token); err != nil {
+			return err
+		}
+	}
+	if !s.take(t, &s.leasesTurn) {
+		return errEnded
+	}
+	defer s.leasesTurn.Store(false)
+	if p.Step == stepComparing {
+		if err := s.approach(t); err != nil {
+			return err
+		}
+		if err := s.advance(t, p, func(d *draft, p *adminpb.FollowPromotion) {
+			d.state.Mode, p.Step, p.ComparedKeys, p.HeldUnixMs = modePromoting, stepSwitching, compared, t.Now().UnixMilli()
+		}); err != nil {
+			return err
+		}
+	}
+	final, err := s.fenceAndDrain(t, token)
+	if err != nil {
+		return err
+	}
+	if err := s.compareFenced(t, token, final); err != nil {
+		return err
+	}
+	if err := s.advance(t, p, func(d *draft, p *adminpb.FollowPromotion) {
+		d.leave(modeNone)
+		p.Step, p.Revision, p.SourceRevision, p.FenceToken, p.FenceRemains = stepDone, final, final, token, false
+		p.EndedUnixMs = t.Now().UnixMilli()
+		p.PauseMs = max(p.EndedUnixMs-p.HeldUnixMs, 0)
+	}); err != nil {
+		return err
+	}
+	s.Logger.Info("promoted this cluster", zap.Int64("revision", final))
+	return nil
+}
+
+// advance commits the next step of an attempt that is still under way.
+func (s *session) advance(t *background.Task, attempt *adminpb.FollowPromotion, edit func(*draft, *adminpb.FollowPromotion)) error {
+	return s.update(t, func(d *draft) error {
+		p := d.record.Promotion
+		if !underWay(p) || p.Attempt != attempt.Attempt {
+			return ingest.ErrDeposed
+		}
+		edit(d, p)
+		return nil
+	})
+}
+
+// compareWhileServing does the work that grows with the store, before any request is held.
+func (s *session) compareWhileServing(t *background.Task, token uint64) (keys int64, err error) {
+	if err := s.sweep(t, s.source, RecordOf(s.Cluster.State())); err != nil {
+		return 0, err
+	}
+	if err := s.checkFences(t, token, false); err != nil {
+		return 0, err
+	}
+	if err := s.catchUp(t); err != nil {
+		return 0, err
+	}
+	if keys, err = s.compareAll(t); err != nil {
+		return 0, err
+	}
+	if !s.take(t, &s.leasesTurn) {
+		return 0, errEnded
+	}
+	_, err = s.copyLeases(t, true)
+	if s.leasesTurn.Store(false); err != nil {
+		return 0, err
+	}
+	_, err = s.copyAuth(t, true)
+	return keys, err
+}
+
+// approach leaves as little as possible for the pause.
+func (s *session) approach(t *background.Task) error {
+	if _, err := s.copyLeases(t, false); err != nil {
+		return err
+	}
+	return s.catchUp(t)
+}
+
+func (s *session) catchUp(t *background.Task) error {
+	for left := t.Countdown(catchUpTimeout); left() > 0; {
+		revision, err := s.sourceRevision(t)
+		if err != nil {
+			return err
+		}
+		began := t.Now()
+		if !s.awaitRevision(t, revision, left()) {
+			break
+		}
+		if t.Now().Sub(began) < closeLag {
+			return nil
+		}
+	}
+	return errBehind
+}
+
+// fenceAndDrain returns the source's last revision, once that is applied.
+func (s *session) fenceAndDrain(t *background.Task, token uint64) (final int64, err error) {
+	if err := s.source.Fence(t, token); err != nil {
+		return 0, fmt.Errorf("fence the source: %w", err)
+	}
+	if final, err = s.sourceRevision(t); err != nil {
+		return 0, err
+	}
+	if !s.awaitRevision(t, final, drainTimeout) {
+		return 0, fmt.Errorf("the source's last revision, %d, did not arrive within %v", final, drainTimeout)
+	}
+	return final, nil
+}
+
+// compareFenced takes a fixed number of round trips, whatever the size of the store.
+func (s *session) compareFenced(t *background.Task, token uint64, final int64) error {
+	if _, err := s.copyLeases(t, false); err != nil {
+		return err
+	}
+	if key := s.lastKey.Load(); key != nil {
+		if _, err := s.comparePage(t, *key, sampleKeys, final); err != nil {
+			return err
+		}
+	}
+	if known, current, err := s.authIsCurrent(t); err != nil {
+		return err
+	} else if known && !current {
+		return errors.New("the source's users or roles changed during the promotion")
+	}
+	if err := s.checkFences(t, token, true); err != nil {
+		return err
+	}
+	revision, err := s.sourceRevision(t)
+	if err == nil && revision != final {
+		return fmt.Errorf("the source went from revision %d to %d behind its fence", final, revision)
+	}
+	return err
+}

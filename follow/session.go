@@ -1,0 +1,206 @@
+package follow
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// session is the work under one writer token and one connection. Its tasks end together, and the
+// next session starts from the replicated state alone.
+type session struct {
+	*Config
+	writer *ingest.Writer
+	// first and record are as of the takeover.
+	first  ingest.Status
+	record *adminpb.FollowRecord
+	source Source
+	// identity is set before any task but the first starts, and stream before live.
+	identity Identity
+	stream   Stream
+
+	progress progress
+	// loading is set during a load, and stays set if that fails. live is set once changes are applied.
+	loading, live atomic.Bool
+	// lastKey is that of the last applied event.
+	lastKey atomic.Pointer[[]byte]
+	// leasesTurn and authTurn keep a poll and a promotion from copying at the same time.
+	leasesTurn, authTurn atomic.Bool
+
+	// wake wakes the task that supervises the session.
+	wake    *background.Signal
+	tasks   atomic.Int32
+	outcome atomic.Pointer[error]
+	// sleepers wake when the session ends, and awaiters also when the revision advances.
+	sleepers, awaiters waiters
+}
+
+func newSession(cfg *Config, writer *ingest.Writer, first ingest.Status, wake *background.Signal) *session {
+	s := &session{Config: cfg, writer: writer, first: first, record: RecordOf(first.State), wake: wake}
+	s.progress.resume(s.record.Report)
+	return s
+}
+
+// run returns when all tasks of the session have, with the first error. That is nil if the work
+// has moved elsewhere or is done.
+func (s *session) run(t *background.Task) (err error) {
+	if s.source, err = s.Dial(s.record.Source); err != nil {
+		return err
+	}
+	s.spawn(t, s.copyChanges)
+	s.spawn(t, s.keepReporting)
+	s.supervise(t)
+	s.end(nil)
+	s.source.Close()
+	for s.tasks.Load() > 0 && t.Wait(s.wake, background.Forever) {
+	}
+	return *s.outcome.Load()
+}
+
+// supervise starts the promotions that operators request, until the session must end.
+func (s *session) supervise(t *background.Task) {
+	var seen *placementpb.FollowState
+	var requested *adminpb.FollowPromotion
+	var started uint64
+	for !s.ended() && s.Leads() {
+		if state := s.Cluster.State(); state != seen && state.GetVersion() >= s.first.State.Version {
+			if state.Writer != s.first.State.Writer {
+				return
+			}
+			seen, requested = state, RecordOf(state).Promotion
+		}
+		if p := requested; underWay(p) && p.Attempt != started && s.live.Load() {
+			started = p.Attempt
+			s.spawn(t, func(t *background.Task) error { return s.promote(t, p) })
+		}
+		if !t.Wait(s.wake, leaderPoll) {
+			return
+		}
+	}
+}
+
+// conclude records the error that ended the session, and reports whether a fence must be released.
+func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) {
+	s.progress.setLoad(load.Progress{})
+	s.progress.setError(jobChanges, cause)
+	// If this fails, the next session meets the same cause.
+	_ = s.update(t, func(d *draft) error {
+		s.fillReport(t, d)
+		fenceRemains = d.state.Mode == modePromoting
+		d.failPromotion(cause.Error(), t.Now())
+		if halts(cause) {
+			d.state.Mode, d.state.Writer, d.record.Halted = modeStopped, 0, haltReason(cause)
+		}
+		return nil
+	})
+	return fenceRemains
+}
+
+func haltReason(cause error) string {
+	if errors.Is(cause, load.ErrLostWrites) {
+		return storable(cause.Error())
+	}
+	return storable(cause.Error()) + "; this copy is kept: promote it with --force, or follow the source from an empty cluster"
+}
+
+// update edits the replicated state unless another writer has taken over.
+func (s *session) update(t *background.Task, edit func(*draft) error) error {
+	_, err := update(t, s.Cluster, func(d *draft) error {
+		if d.state.Writer != s.first.State.Writer {
+			return ingest.ErrDeposed
+		}
+		return edit(d)
+	})
+	return err
+}
+
+// spawn starts a task whose error ends the session.
+func (s *session) spawn(t *background.Task, run func(*background.Task) error) {
+	s.tasks.Add(1)
+	t.Group().Go(func(t *background.Task) {
+		if err := run(t); err != nil {
+			s.end(err)
+		}
+		s.tasks.Add(-1)
+		s.wake.Notify()
+	})
+}
+
+func (s *session) end(err error) {
+	if s.outcome.CompareAndSwap(nil, &err) {
+		s.sleepers.notify()
+		s.awaiters.notify()
+		s.wake.Notify()
+	}
+}
+
+func (s *session) ended() bool { return s.outcome.Load() != nil }
+
+// pause sleeps, and reports whether the session goes on.
+func (s *session) pause(t *background.Task, d time.Duration) bool {
+	s.sleepers.wait(t, d, s.ended)
+	return !s.ended() && !t.Stopped()
+}
+
+// awaitRevision reports whether the copy has reached one of the source's revisions in time.
+func (s *session) awaitRevision(t *background.Task, revision int64, timeout time.Duration) bool {
+	reached := func() bool { return s.writer.Revision() >= revision }
+	for left := t.Countdown(timeout); !reached() && left() > 0 && !s.ended() && !t.Stopped(); {
+		s.requestProgress()
+		s.awaiters.wait(t, min(left(), leaderPoll), func() bool { return reached() || s.ended() })
+	}
+	return reached()
+}
+
+// requestProgress skips etcd, whose revisions all have events, and whose progress notifications can
+// overtake events in some versions.
+func (s *session) requestProgress() {
+	if s.identity.Hawser && s.live.Load() {
+		s.stream.RequestProgress()
+	}
+}
+
+// take waits for a turn, and reports whether the session goes on. If so, the caller clears the turn.
+func (s *session) take(t *background.Task, turn *atomic.Bool) bool {
+	for !turn.CompareAndSwap(false, true) {
+		if !s.pause(t, 10*time.Millisecond) {
+			return false
+		}
+	}
+	return true
+}
+
+// waiters are tasks that wait for conditions.
+type waiters struct {
+	mu      sync.Mutex
+	signals []*background.Signal
+}
+
+// wait returns when done holds, the timeout passes or the group stops.
+func (w *waiters) wait(t *background.Task, timeout time.Duration, done func() bool) {
+	signal := new(background.Signal)
+	w.mu.Lock()
+	w.signals = append(w.signals, signal)
+	w.mu.Unlock()
+	for left := t.Countdown(timeout); !done() && left() > 0 && t.Wait(signal, left()); {
+	}
+	w.mu.Lock()
+	w.signals = slices.DeleteFunc(w.signals, func(s *background.Signal) bool { return s == signal })
+	w.mu.Unlock()
+}
+
+func (w *waiters) notify() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, s := range w.signals {
+		s.Notify()
+	}
+}

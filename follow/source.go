@@ -1,0 +1,87 @@
+// Package follow keeps this cluster a copy of another one, its source, and promotes it. See
+// DESIGN.md.
+package follow
+
+import (
+	"errors"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// ErrDenied means that the source rejected the follower's login or permissions.
+var ErrDenied = errors.New("the source needs a user with the role root")
+
+// Source is a connection to the cluster that is followed. Several tasks may call it at once. Every
+// call fails in bounded time if the source is silent, and at once after Close.
+type Source interface {
+	// Identify is the first call. Later ones fail if another cluster answers. ErrDenied.
+	Identify(t *background.Task) (Identity, error)
+	// Revision returns the current revision, linearizably.
+	Revision(t *background.Task) (int64, error)
+	// Range reads at the request's revision. mvcc.ErrCompacted.
+	Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error)
+	// Compacted returns the greater of known and the compacted revision.
+	Compacted(t *background.Task, known int64) (int64, error)
+	// Watch streams the changes of all keys, from a revision on.
+	Watch(t *background.Task, from int64) (Stream, error)
+
+	// Snapshot returns the whole state. The caller closes it.
+	Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error)
+	// AuthSnapshot returns the users and roles. It costs as much as Snapshot.
+	AuthSnapshot(t *background.Task, opts load.Options) (load.Auth, error)
+	// Auth is linearizable.
+	Auth(t *background.Task) (AuthStatus, error)
+	// Leases lists the leases, linearizably.
+	Leases(t *background.Task) ([]int64, error)
+	// TTLs returns the granted TTLs of those leases that still exist.
+	TTLs(t *background.Task, ids []int64) ([]ingest.Lease, error)
+
+	// Fence returns once the source rejects all changes of keys and leases. It can be repeated.
+	Fence(t *background.Task, token uint64) error
+	// Release lifts the fence that has this token, if there is one.
+	Release(t *background.Task, token uint64) error
+	// Fences returns the tokens of all fences, linearizably.
+	Fences(t *background.Task) ([]uint64, error)
+
+	Close()
+}
+
+// Identity describes a source.
+type Identity struct {
+	ClusterID uint64
+	Version   string
+	Hawser    bool
+	// Status is the source's own. It is nil for etcd, and for a Hawser that cannot be fenced.
+	Status *adminpb.FollowStatus
+}
+
+// AuthStatus changes with every change of users or roles.
+type AuthStatus struct {
+	// Revision is 0 if the source cannot tell, like etcd 3.4.
+	Revision uint64
+	Enabled  bool
+}
+
+// Stream is a watch of all keys.
+type Stream interface {
+	// Next returns all that has arrived, or the zero value after the timeout. An error ends the stream.
+	Next(t *background.Task, timeout time.Duration) (Changes, error)
+	// RequestProgress asks a Hawser source to advance Through over revisions that have no events. Any
+	// task may call it, and it does not block.
+	RequestProgress()
+	Close()
+}
+
+// Changes are consecutive events of a stream.
+type Changes struct {
+	Events []*mvccpb.Event
+	// Through is the last complete revision. Events above it begin or continue one revision.
+	Through int64
+}

@@ -1,0 +1,106 @@
+package follow
+
+import (
+	"errors"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
+)
+
+const (
+	// leaderPoll is how often a member of a follower checks whether it leads.
+	leaderPoll = 100 * time.Millisecond
+	// The pause between sessions doubles while they fail. A failed load has cost the source a snapshot.
+	firstRetryPause, maxRetryPause, maxLoadPause = 50 * time.Millisecond, time.Second, 30 * time.Second
+)
+
+// Start starts the follower task of a member. It works while its node is the sequencer's, and only
+// waits in a cluster that does not follow.
+func Start(g *background.Group, cfg Config) {
+	if cfg.Dial == nil {
+		return
+	}
+	f := &follower{Config: cfg}
+	cfg.Cluster.Notify(&f.changed)
+	g.Go(f.run)
+}
+
+// follower runs one session after another.
+type follower struct {
+	Config
+	changed background.Signal
+	failing background.Episode
+	pause   time.Duration
+}
+
+func (f *follower) run(t *background.Task) {
+	for !t.Stopped() {
+		state := f.Cluster.State()
+		record := RecordOf(state)
+		// A halted follower keeps its credentials, so it can still release its fence.
+		mustRelease := record.Promotion.GetFenceRemains() && (active(state.GetMode()) || record.Halted != "")
+		switch {
+		case !active(state.GetMode()) && !mustRelease:
+			f.pause = 0
+			t.Wait(&f.changed, background.Forever)
+		case !f.Leads():
+			for f.Cluster.State() == state && !f.Leads() && t.Wait(&f.changed, leaderPoll) {
+			}
+		default:
+			if mustRelease {
+				_ = f.releaseFailed(t, record) // The session reports a source that cannot be reached.
+			}
+			f.backOff(t, f.runSession(t))
+		}
+	}
+}
+
+// runSession returns the longest pause that may follow.
+func (f *follower) runSession(t *background.Task) (maxPause time.Duration) {
+	current, err := f.Cluster.Read(t)
+	if err != nil || !active(current.State.GetMode()) {
+		return maxRetryPause
+	}
+	writer, current, err := f.Cluster.TakeOver(t, current.State)
+	if err != nil {
+		return maxRetryPause
+	}
+	s := newSession(&f.Config, writer, current, &f.changed)
+	began := t.Now()
+	err = s.run(t)
+	if s.live.Load() && t.Now().Sub(began) > maxRetryPause {
+		f.pause = 0
+		f.failing.Begins(nil)
+	}
+	if err == nil || errors.Is(err, ingest.ErrDeposed) || t.Stopped() {
+		f.pause = 0
+		return maxRetryPause
+	}
+	if halts(err) {
+		f.Logger.Error("stopped following: the source's history differs from this copy", zap.Error(err))
+	} else if f.failing.Begins(err) {
+		f.Logger.Warn("cannot follow the source; retrying", zap.Error(err))
+	}
+	if s.conclude(t, err) {
+		f.pause = 0 // The source is waiting for its release.
+	}
+	if s.loading.Load() {
+		return maxLoadPause
+	}
+	return maxRetryPause
+}
+
+// backOff ends early when an operator has changed the settings, which deposes the writer.
+func (f *follower) backOff(t *background.Task, maxPause time.Duration) {
+	f.pause = min(max(2*f.pause, firstRetryPause), maxPause)
+	left := t.Countdown(f.pause)
+	t.Sleep(firstRetryPause)
+	for left() > 0 {
+		if state := f.Cluster.State(); active(state.GetMode()) && state.Writer == 0 || !t.Wait(&f.changed, left()) {
+			return
+		}
+	}
+}

@@ -1,0 +1,65 @@
+package admin
+
+import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// Follower carries out the calls of adminpb.Follow for a caller who is root.
+type Follower interface {
+	Start(context.Context, *adminpb.StartFollowingRequest) (*adminpb.FollowStatus, error)
+	Promote(context.Context, *adminpb.PromoteRequest) (*adminpb.FollowStatus, error)
+	Stop(context.Context) (*adminpb.FollowStatus, error)
+	Fence(context.Context, *adminpb.FenceRequest) (*adminpb.FollowStatus, error)
+	// Status needs no quorum.
+	Status(context.Context) (*adminpb.FollowStatus, error)
+}
+
+var errNoFollower = status.Error(codes.Unimplemented, "hawser: this server cannot follow another cluster")
+
+// followService starts, shows and ends the following of another cluster.
+type followService struct {
+	adminpb.UnsafeFollowServer
+	access   Access
+	follower Follower
+}
+
+func (s *followService) asRoot(ctx context.Context, call func() (*adminpb.FollowStatus, error)) (*adminpb.FollowStatus, error) {
+	if err := s.access.CheckRoot(ctx); err != nil {
+		return nil, err
+	}
+	if s.follower == nil {
+		return nil, errNoFollower
+	}
+	result, err := call()
+	return result, s.access.Status(err)
+}
+
+// StartFollowing makes the cluster a follower.
+func (s *followService) StartFollowing(ctx context.Context, r *adminpb.StartFollowingRequest) (*adminpb.FollowStatus, error) {
+	return s.asRoot(ctx, func() (*adminpb.FollowStatus, error) { return s.follower.Start(ctx, r) })
+}
+
+// GetFollowStatus returns the phase, the lag and the last promotion.
+func (s *followService) GetFollowStatus(ctx context.Context, _ *adminpb.GetFollowStatusRequest) (*adminpb.FollowStatus, error) {
+	return s.asRoot(ctx, func() (*adminpb.FollowStatus, error) { return s.follower.Status(ctx) })
+}
+
+// Promote begins to make a follower writable.
+func (s *followService) Promote(ctx context.Context, r *adminpb.PromoteRequest) (*adminpb.FollowStatus, error) {
+	return s.asRoot(ctx, func() (*adminpb.FollowStatus, error) { return s.follower.Promote(ctx, r) })
+}
+
+// StopFollowing leaves a read-only copy.
+func (s *followService) StopFollowing(ctx context.Context, _ *adminpb.StopFollowingRequest) (*adminpb.FollowStatus, error) {
+	return s.asRoot(ctx, func() (*adminpb.FollowStatus, error) { return s.follower.Stop(ctx) })
+}
+
+// Fence makes the cluster read-only, or releases a follower's fence.
+func (s *followService) Fence(ctx context.Context, r *adminpb.FenceRequest) (*adminpb.FollowStatus, error) {
+	return s.asRoot(ctx, func() (*adminpb.FollowStatus, error) { return s.follower.Fence(ctx, r) })
+}
