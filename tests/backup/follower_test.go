@@ -25,11 +25,15 @@ import (
 	"github.com/hawser-kv/hawser/backup/online"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -291,5 +295,62 @@ func TestFollowerGetsNoSnapshotWithoutAQuorum(t *testing.T) {
 		if code := status.Code(err); code != codes.Unavailable && code != codes.FailedPrecondition {
 			t.Errorf("a follower's snapshot: %v", err)
 		}
+	}
+}
+
+// Only the meta group's log has the ingests that a lagging replica lacks.
+func TestRecoveryOfAFollowerWithALaggingRange(t *testing.T) {
+	source := testcluster.Start(t, testcluster.Options{}).Client()
+	f := newFollower(t, testcluster.Start(t, testcluster.Options{Tune: func(c *node.CoreConfig) { c.Boundaries = [][]byte{[]byte("b")} }}))
+	core := f.Inside().Core()
+	r := &recording{t: t, client: source, nodeID: core.NodeID}
+	for phase := range 3 {
+		r.revisions[phase] = commit(t, source, clientv3.OpPut("a/account", fmt.Sprint(-phase)), clientv3.OpPut("b/account", fmt.Sprint(phase)))
+		f.load(source, true)
+		testcluster.Wait(t, func() string { return "the ranges to report the ingest" }, func() bool {
+			return !slices.ContainsFunc(must(meta.Load(core.DB))(t).Ranges(), func(r *meta.Range) bool { return len(r.Decided) > 0 })
+		})
+		r.engines[phase] = memoryEngine(t)
+		t.Cleanup(func() { check(t, r.engines[phase].Close()) })
+		copyRows(t, r.engines[phase], core.DB, nil, nil, nil)
+	}
+	lagging := r.assemble(map[uint64]progress{keys.MetaGroupID: {2, 2, false}, 1: {2, 2, true}, 2: {0, 0, true}}, noMarks)
+	r.wantPrefix(t, "a lagging range", must(recovery.NewPlan(t.Context(), []recovery.Survivor{lagging}, recovery.Options{}))(t), 2)
+}
+
+// The deletion needs a placeholder for each key, and the reload a tombstone for each.
+func TestLoadOfLargeDeletions(t *testing.T) {
+	const transactions = 80
+	source := testcluster.Start(t, testcluster.Options{}).Client()
+	f := newFollower(t, testcluster.Start(t, testcluster.Options{Splits: []string{"early/4", "late/4"}}))
+	for _, prefix := range []string{"early/", "late/"} {
+		for i := range transactions {
+			puts := make([]clientv3.Op, 128)
+			for j := range puts {
+				puts[j] = clientv3.OpPut(fmt.Sprint(prefix, i, "/", j), "")
+			}
+			commit(t, source, puts...)
+		}
+	}
+	revision := commit(t, source, clientv3.OpDelete("early/", clientv3.WithPrefix()))
+	must(source.Compact(t.Context(), revision))(t)
+	f.load(source, true)
+	c, deletes := f.Client(), 0
+	for watch := c.Watch(t.Context(), "", clientv3.WithPrefix(), clientv3.WithRev(revision)); deletes < transactions*128; {
+		response := deadline.Receive(t, watch)
+		check(t, response.Err())
+		for _, e := range response.Events {
+			if deletes++; e.Type != clientv3.EventTypeDelete || !bytes.HasPrefix(e.Kv.Key, []byte("early/")) {
+				t.Fatalf("event %v", e)
+			}
+		}
+	}
+	commit(t, source, clientv3.OpDelete("late/1", clientv3.WithFromKey()))
+	must(source.Compact(t.Context(), commit(t, source, clientv3.OpPut("late/5/5", "again"))))(t)
+	f.load(source, true)
+	f.promote(0)
+	wantSame(t, "keys", describeKeys(t, c), describeKeys(t, source))
+	if got := must(c.Get(t.Context(), "", clientv3.WithPrefix(), clientv3.WithCountOnly()))(t); got.Count != 129 {
+		t.Errorf("%d keys", got.Count)
 	}
 }
