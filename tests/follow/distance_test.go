@@ -1,0 +1,133 @@
+package follow
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/delay"
+	"github.com/hawser-kv/hawser/tests/processes"
+)
+
+// longLink forwards to a source with a round trip of 50 ms.
+type longLink struct {
+	settings *adminpb.FollowSource
+	cuts     atomic.Int64
+}
+
+// cut makes the existing connections drop all bytes, without closing them.
+func (l *longLink) cut() { l.cuts.Add(1) }
+
+type cuttableConn struct {
+	net.Conn
+	link *longLink
+	cuts int64
+}
+
+func (c cuttableConn) Read(p []byte) (int, error) {
+	for {
+		if n, err := c.Conn.Read(p); err != nil || c.link.cuts.Load() == c.cuts {
+			return n, err
+		}
+	}
+}
+
+func (c cuttableConn) Write(p []byte) (int, error) {
+	if c.link.cuts.Load() != c.cuts {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
+
+func (r rig) linkTo(m *processes.Member) *longLink {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	r.must(listener, err)
+	l := &longLink{settings: &adminpb.FollowSource{Endpoints: []string{listener.Addr().String()}}}
+	ctx, cancel := context.WithCancel(r.ctx)
+	var running sync.WaitGroup
+	r.Cleanup(func() { cancel(); _ = listener.Close(); running.Wait() })
+	running.Go(func() {
+		delay.Forward(ctx, listener, func() (net.Conn, error) {
+			conn, err := m.Dial(ctx)
+			return cuttableConn{conn, l, l.cuts.Load()}, err
+		}, 50*time.Millisecond)
+	})
+	return l
+}
+
+func TestASilentlyCutConnectionIsReplaced(t *testing.T) {
+	onlyInLongRuns(t)
+	r := newRig(t)
+	etcd, s := r.etcd(processes.Options{}), r.hawser(1, nil)
+	link, w := r.linkTo(etcd.cluster.Members[0]), r.keepWriting(etcd.Client)
+	s.follow(link.settings)
+	w.awaitFollowed(s)
+	link.cut()
+	cut := time.Now()
+	w.awaitFollowed(s)
+	t.Logf("following resumed after %v", time.Since(cut))
+}
+
+// repeat calls f with the numbers below n, on several goroutines.
+func (r rig) repeat(n int, f func(int) error) {
+	var next atomic.Int64
+	var all sync.WaitGroup
+	for range 64 {
+		all.Go(func() {
+			for i := int(next.Add(1)) - 1; i < n && !r.Failed(); i = int(next.Add(1)) - 1 {
+				if err := f(i); err != nil {
+					r.Error(err)
+				}
+			}
+		})
+	}
+	if all.Wait(); r.Failed() {
+		r.FailNow()
+	}
+}
+
+// The test logs the pause. It would time out if a step took one round trip per lease or key.
+func TestALargeDistantSource(t *testing.T) {
+	onlyInLongRuns(t)
+	const leases, batches, batchKeys = 100_000, 2000, 100
+	r := serialRig(t)
+	etcd, s := r.etcd(processes.Options{}), r.hawser(1, nil)
+	grant := func(int) error {
+		_, err := etcd.Grant(r.ctx, 3600)
+		return err
+	}
+	r.repeat(leases/2, grant)
+	r.repeat(batches, func(batch int) error {
+		var ops []clientv3.Op
+		for i := range batchKeys {
+			ops = append(ops, clientv3.OpPut(fmt.Sprintf("large/%d/%d/%d", batch%2, batch, i), "value"))
+		}
+		_, err := etcd.Txn(r.ctx).Then(ops...).Commit()
+		return err
+	})
+	s.follow(r.linkTo(etcd.cluster.Members[0]).settings)
+	r.repeat(leases/2, grant)
+	r.must(etcd.Delete(r.ctx, "large/0/", clientv3.WithPrefix()))
+
+	w, began := r.keepWriting(etcd.Client), time.Now()
+	p := s.promote()
+	w.stop()
+	t.Logf("the promotion took %v, compared %d keys and paused for %d ms", time.Since(began), p.ComparedKeys, p.PauseMs)
+	if p.ComparedKeys < batches*batchKeys/2 || p.Revision < w.acknowledged.Load() {
+		t.Errorf("revision %d was acknowledged, and the promotion is %v", w.acknowledged.Load(), p)
+	}
+	want, err := etcd.Leases(r.ctx)
+	r.must(want, err)
+	got, err := s.Leases(r.ctx)
+	r.must(got, err)
+	if len(got.Leases) != len(want.Leases) || len(got.Leases) < leases {
+		t.Errorf("the source has %d leases, and the follower %d", len(want.Leases), len(got.Leases))
+	}
+}
