@@ -97,7 +97,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		return err
 	}
 	n.server = server
-	n.metrics.Registry().MustRegister(policyCollector{c.Policy})
+	n.metrics.Registry().MustRegister(policyCollector{c.Policy}, followCollector{c})
 	clients := server.Serve
 	if len(n.webListeners) > 0 {
 		clients = server.ServeGRPC
