@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/grpcsource"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -45,9 +46,9 @@ func (g standbyGate) set(state *placementpb.FollowState) {
 		next.Mode = standby.Loading
 	}
 	if g.link != nil {
-		var record adminpb.FollowRecord
+		record := new(adminpb.FollowRecord)
 		if state.GetForward() && (next.Mode == standby.Following || next.Mode == standby.Promoting) {
-			_ = proto.Unmarshal(state.Detail, &record)
+			record = follow.RecordOf(state)
 		}
 		next.Source = g.link.to(record.Source, record.SourceIsHawser)
 	}
