@@ -20,6 +20,8 @@ type Options struct {
 	Load load.Options
 	// PageKeys bounds a page of the comparison. 0 means 4,096.
 	PageKeys int64
+	// BatchChanges is ingest.Config.BatchChanges.
+	BatchChanges int
 }
 
 // Config connects the follower task and Admin to their node.

@@ -141,7 +141,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	}
 	f.Keyspace, f.Router, f.Frontier, f.Watch = k, k.Router, k.Frontier, k.Watch
 	f.Follow = ingest.New(ingest.Config{
-		Sequencer: f.Client, Router: f.Router, Version: f.Version.Current,
+		Sequencer: f.Client, Router: f.Router, Version: f.Version.Current, BatchChanges: f.cfg.Follow.BatchChanges,
 		LowSpace: func() bool { return f.local.lowSpace != nil && f.local.lowSpace() },
 	})
 	f.FollowAdmin = follow.NewAdmin(f.followConfig())

@@ -6,6 +6,7 @@
 package ingest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,7 +51,7 @@ type Sequencer interface {
 	NewOwner() *placementpb.TxnID
 }
 
-// Config is what a Cluster needs of its node. All fields are required.
+// Config is what a Cluster needs of its node. All fields but the last are required.
 type Config struct {
 	Sequencer Sequencer
 	Router    *router.Router
@@ -58,6 +59,8 @@ type Config struct {
 	Version func() placementpb.Version
 	// LowSpace reports whether the node's disk is too full for puts.
 	LowSpace func() bool
+	// BatchChanges bounds the changes in an entry of several revisions. 0 means 4,096.
+	BatchChanges int
 }
 
 // Cluster is a node's access to the follow state. It is safe for concurrent use.
@@ -76,7 +79,10 @@ type Status struct {
 }
 
 // New returns a Cluster whose state is nil until a cut brings one.
-func New(cfg Config) *Cluster { return &Cluster{cfg: cfg} }
+func New(cfg Config) *Cluster {
+	cfg.BatchChanges = cmp.Or(cfg.BatchChanges, batchChanges)
+	return &Cluster{cfg: cfg}
+}
 
 // Cut takes the next cut of the node's subscription.
 func (c *Cluster) Cut(cut *placementpb.Cut) {

@@ -11,12 +11,8 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-const (
-	// minSpanKeys is the shortest run of deletes that begins a span deletion.
-	minSpanKeys = 1024
-	// maxSpans bounds those of a revision, because reads look through all that are pending.
-	maxSpans = 32
-)
+// maxSpans bounds the span deletions of a revision, because reads look through all that are pending.
+const maxSpans = 32
 
 // largeRevision collects one revision that comes in parts, or has more changes than a batch. A source
 // reports the delete of a span key by key. Such runs become span deletions again, so their memory does
@@ -29,11 +25,14 @@ type largeRevision struct {
 	waiting []mvcc.Version
 }
 
+// minSpanKeys is the shortest run of deletes that begins a span deletion.
+func (r *largeRevision) minSpanKeys() int { return max(r.w.cluster.cfg.BatchChanges/4, 2) }
+
 func (r *largeRevision) add(t *background.Task, versions []mvcc.Version) error {
 	for len(versions) > 0 {
-		n := min(len(versions), batchChanges-len(r.waiting))
+		n := min(len(versions), r.w.cluster.cfg.BatchChanges-len(r.waiting))
 		r.waiting, r.last = append(r.waiting, versions[:n]...), versions[n-1].Place
-		if versions = versions[n:]; len(r.waiting) == batchChanges {
+		if versions = versions[n:]; len(r.waiting) == r.w.cluster.cfg.BatchChanges {
 			if err := r.flush(t); err != nil {
 				return err
 			}
@@ -59,7 +58,7 @@ func (r *largeRevision) flush(t *background.Task) error {
 	versions, staged := r.waiting, 0
 	for i := 0; i < len(versions); {
 		run := versions[i : i+runOf(versions[i:])]
-		if len(run) >= minSpanKeys || i == 0 && r.continuesSpan(&run[0]) {
+		if len(run) >= r.minSpanKeys() || i == 0 && r.continuesSpan(&run[0]) {
 			if err := r.stage(t, versions[staged:i]); err != nil {
 				return err
 			}
@@ -107,7 +106,7 @@ func (r *largeRevision) fold(t *background.Task, run []mvcc.Version) (folded boo
 			last.End, last.Count = end, last.Count+int64(len(run))
 		}
 	}
-	if folded || err != nil || len(run) < minSpanKeys || len(r.spans) == maxSpans {
+	if folded || err != nil || len(run) < r.minSpanKeys() || len(r.spans) == maxSpans {
 		return folded, err
 	}
 	start := bytes.Clone(run[0].Key)

@@ -121,7 +121,7 @@ func (w *Writer) advance(t *background.Task, versions []mvcc.Version, through in
 			w.open = nil
 			continue
 		}
-		n := batchOf(versions, through)
+		n := w.batchOf(versions, through)
 		if n == 0 {
 			w.open = &largeRevision{batch: newBatch(w, sparse), last: versions[0].Place}
 			continue
@@ -153,10 +153,10 @@ func countOf(versions []mvcc.Version, revision int64) (n int) {
 }
 
 // batchOf returns how many of the first versions make one entry: complete revisions that are not large.
-func batchOf(versions []mvcc.Version, through int64) (n int) {
+func (w *Writer) batchOf(versions []mvcc.Version, through int64) (n int) {
 	for size := 0; n < len(versions) && size < batchBytes && versions[n].Revision <= through; {
 		end := n + countOf(versions[n:], versions[n].Revision)
-		if end > batchChanges {
+		if end > w.cluster.cfg.BatchChanges {
 			break
 		}
 		for ; n < end; n++ {
