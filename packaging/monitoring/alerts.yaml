@@ -174,3 +174,19 @@ groups:
         annotations:
           summary: Scheduled backups, or the removal of expired ones, keep failing.
           runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scheduled-backups.md#monitor-backups
+  - name: hawser-follower
+    rules:
+      - alert: HawserFollowerBehind
+        expr: min by (job) (hawser_follow_lag_seconds{job=~"hawser.*"}) > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The follower is more than a minute behind its source, and a forced promotion would lose those writes.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/standby.md#monitor-a-follower
+      - alert: HawserFollowerFailing
+        expr: min by (job) (hawser_follow_failing{job=~"hawser.*"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Following the source keeps failing, or has halted.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/standby.md#monitor-a-follower

@@ -288,3 +288,27 @@ tests:
             exp_annotations:
               summary: Scheduled backups, or the removal of expired ones, keep failing.
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scheduled-backups.md#monitor-backups
+  # n2 is cut off from the start, which says nothing about its cluster.
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_follow_lag_seconds{job="hawser", instance="n1"}', values: 0+0x10 60+60x60}
+      - {series: 'hawser_follow_lag_seconds{job="hawser", instance="n2"}', values: 0+60x71}
+      - {series: 'hawser_follow_failing{job="hawser", instance="n1"}', values: 0+0x10 1+0x60}
+      - {series: 'hawser_follow_failing{job="hawser", instance="n2"}', values: 1+0x71}
+    alert_rule_test:
+      - {alertname: HawserFollowerBehind, eval_time: 15m, exp_alerts: []}
+      - {alertname: HawserFollowerFailing, eval_time: 15m, exp_alerts: []}
+      - alertname: HawserFollowerBehind
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: hawser, severity: warning}
+            exp_annotations:
+              summary: The follower is more than a minute behind its source, and a forced promotion would lose those writes.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/standby.md#monitor-a-follower
+      - alertname: HawserFollowerFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {job: hawser, severity: warning}
+            exp_annotations:
+              summary: Following the source keeps failing, or has halted.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/standby.md#monitor-a-follower

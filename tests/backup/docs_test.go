@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -9,6 +10,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
@@ -25,6 +29,19 @@ var (
 // runPage runs the shell blocks of manual pages as one script, and returns its output. Their
 // first server is the given one, and their other addresses become reserved ports.
 func runPage(t *testing.T, server string, pages ...string) string {
+	var text string
+	for _, page := range pages {
+		text += readPage(t, page)
+	}
+	return runBlocks(t, server, text)
+}
+
+func readPage(t *testing.T, page string) string {
+	return string(must(os.ReadFile(filepath.Join("../../docs", page)))(t))
+}
+
+// runBlocks is runPage for any text.
+func runBlocks(t *testing.T, server, text string) string {
 	dir := testcluster.Dir(t)
 	bin := t.TempDir()
 	for name, path := range map[string]string{
@@ -36,11 +53,7 @@ func runPage(t *testing.T, server string, pages ...string) string {
 	script := "trap 'kill $(jobs -p); wait' EXIT\n"
 	// Some commands of etcdctl start their timeout before they read the environment.
 	script += `etcdctl() { env -u ETCDCTL_COMMAND_TIMEOUT etcdctl --command-timeout 2m "$@"; }` + "\n"
-	var text []byte
-	for _, page := range pages {
-		text = append(text, must(os.ReadFile(filepath.Join("../../docs", page)))(t)...)
-	}
-	for _, block := range shellBlock.FindAllStringSubmatch(string(text), -1) {
+	for _, block := range shellBlock.FindAllStringSubmatch(text, -1) {
 		for line := range strings.Lines(block[1]) {
 			if strings.HasSuffix(line, "&\n") && !strings.Contains(line, "--listen-peer-urls") && !strings.HasPrefix(line, "hawser backup") {
 				line = strings.TrimSuffix(line, "&\n") + "--listen-peer-urls http://" + ports.Loopback(t) + " &\n"
@@ -66,7 +79,7 @@ func runPage(t *testing.T, server string, pages ...string) string {
 	cmd.Dir, cmd.Stderr = dir, &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s\n%s", pages, err, out, stderr.String()[max(0, stderr.Len()-4000):])
+		t.Fatalf("%v\n%s\n%s", err, out, stderr.String()[max(0, stderr.Len()-4000):])
 	}
 	return string(out)
 }
@@ -101,7 +114,35 @@ func TestMigrationPage(t *testing.T) {
 	t.Parallel()
 	etcd := etcdtools.StartEtcd(t)
 	must(dial(t, etcd.Endpoint, "").Put(t.Context(), "/greeting", "hello"))(t)
-	wantOutput(t, runPage(t, etcd.Endpoint, "migration.md"), 1, 4)
+	// The live migration comes last, because it leaves etcd fenced.
+	live, bySnapshot, _ := strings.Cut(readPage(t, "migration.md"), "\n## From etcd\n")
+	wantOutput(t, runBlocks(t, etcd.Endpoint, bySnapshot), 1, 4)
+	wantInOrder(t, runBlocks(t, etcd.Endpoint, live), "Following etcd", "/app/store\nhawser\n", "forwarded", "Promoted at revision 3", "OK\n")
+	if _, err := dial(t, etcd.Endpoint, "").Put(t.Context(), "/greeting", "late"); !errors.Is(err, rpctypes.ErrCorrupt) {
+		t.Errorf("a put at etcd after the promotion: %v", err)
+	}
+}
+
+func TestStandbyPage(t *testing.T) {
+	t.Parallel()
+	n := testcluster.Start(t, testcluster.Options{})
+	must(n.Client().Put(t.Context(), "/greeting", "hello"))(t)
+	wantInOrder(t, runPage(t, address(n), "standby.md"), "Following Hawser", "/greeting\n", "Promoted at", "Following Hawser", "Promoted at",
+		"Following Hawser", "Stopped following", "Promoted by force", "Fenced at", "Following Hawser")
+	site := must(n.Client().Get(t.Context(), "/site", clientv3.WithSerializable()))(t)
+	if site.Count != 1 || site.Header.Revision < 1_000_000_000 {
+		t.Errorf("the first cluster ends with %v", site)
+	}
+}
+
+func wantInOrder(t *testing.T, out string, texts ...string) {
+	t.Helper()
+	rest, found := out, false
+	for _, text := range texts {
+		if _, rest, found = strings.Cut(rest, text); !found {
+			t.Fatalf("want %q next in:\n%s", text, out)
+		}
+	}
 }
 
 func TestStatusPrintsWhatEtcdutlPrints(t *testing.T) {

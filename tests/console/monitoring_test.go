@@ -95,8 +95,14 @@ func TestEveryNamedMetricExists(t *testing.T) {
 	// An alarm has no series until it is raised.
 	must(t)(pb.NewMaintenanceClient(c.ActiveConnection()).Alarm(t.Context(),
 		&pb.AlarmRequest{Action: pb.AlarmRequest_ACTIVATE, MemberID: put.Header.MemberId, Alarm: pb.AlarmType_NOSPACE}))
+	follower := testcluster.Start(t, testcluster.Options{})
+	testcluster.Wait(t, func() string { return fmt.Sprint("a follower: ", err) }, func() bool {
+		_, err = adminpb.NewFollowClient(follower.Client().ActiveConnection()).StartFollowing(t.Context(),
+			&adminpb.StartFollowingRequest{Source: &adminpb.FollowSource{Endpoints: []string{cluster.Nodes[0].Inside().ClientAddr()}}})
+		return err == nil
+	})
 	scrape := func() (all string) {
-		for _, n := range cluster.Nodes {
+		for _, n := range append([]*testcluster.Node{follower}, cluster.Nodes...) {
 			all += visitor{t: t, url: "http://" + n.Inside().ClientAddr()}.request("GET", "/metrics", "").body
 		}
 		return all
