@@ -48,8 +48,19 @@ type follower struct {
 	writer *ingest.Writer
 }
 
-func newFollower(t *testing.T, n *testcluster.Node) *follower {
-	return &follower{t: t, Node: n}
+// withoutTask keeps the nodes from following by themselves.
+func withoutTask(opt testcluster.Options) testcluster.Options {
+	tune := opt.Tune
+	opt.Tune = func(c *node.CoreConfig) {
+		if c.Follow.Dial = nil; tune != nil {
+			tune(c)
+		}
+	}
+	return opt
+}
+
+func startFollower(t *testing.T, opt testcluster.Options) *follower {
+	return &follower{t: t, Node: testcluster.Start(t, withoutTask(opt))}
 }
 
 func (f *follower) do(step func(*background.Task, *ingest.Cluster) error) (err error) {
@@ -154,8 +165,8 @@ func TestLoadFromEtcdKeepsWhatClientsSee(t *testing.T) {
 	etcd := startEtcd(t, etcdtools.Server.Path(t), t.TempDir())
 	populate(t, etcd.Endpoint)
 	source := dial(t, etcd.Endpoint, "root")
-	c := startCluster(t, 3, testcluster.Options{Splits: []string{"/k/\x0020", "/k/\x0040"}})
-	f := newFollower(t, c.Nodes[1])
+	c := startCluster(t, 3, withoutTask(testcluster.Options{Splits: []string{"/k/\x0020", "/k/\x0040"}}))
+	f := &follower{t: t, Node: c.Nodes[1]}
 	f.load(source, false)
 	f.load(source, true)
 	advance(t, source, 3)
@@ -170,7 +181,7 @@ func TestLoadFromEtcdKeepsWhatClientsSee(t *testing.T) {
 
 func TestBackupsOfAFollower(t *testing.T) {
 	source, dir := leasedSource(t), t.TempDir()
-	f := newFollower(t, testcluster.Start(t, testcluster.Options{Splits: []string{"/k/\x0030"}}))
+	f := startFollower(t, testcluster.Options{Splits: []string{"/k/\x0030"}})
 	wantNothingToBackUp := func() {
 		t.Helper()
 		stream := must(pb.NewMaintenanceClient(f.Client().ActiveConnection()).Snapshot(t.Context(), &pb.SnapshotRequest{}))(t)
@@ -222,7 +233,7 @@ func TestBackupsOfAFollower(t *testing.T) {
 // The nodes hold back compacted history for a scheduled backup. It must not continue across a gap.
 func TestScheduledBackupStartsAgainAfterALoadOrABump(t *testing.T) {
 	source, dir := leasedSource(t), t.TempDir()
-	f := newFollower(t, testcluster.Start(t, scheduledIn(dir, nil)))
+	f := startFollower(t, scheduledIn(dir, nil))
 	revision := advance(t, source, 1)
 	f.load(source, true)
 	setSchedule(t, f.Client(), often(dir))
@@ -251,7 +262,7 @@ func TestScheduledBackupStartsAgainAfterALoadOrABump(t *testing.T) {
 
 func TestRecoveryOfAFollower(t *testing.T) {
 	source := leasedSource(t)
-	f := newFollower(t, testcluster.Start(t, testcluster.Options{Splits: []string{"/k/\x0030"}}))
+	f := startFollower(t, testcluster.Options{Splits: []string{"/k/\x0030"}})
 	advance(t, source, 1)
 	f.load(source, false)
 	f.Kill()
@@ -301,7 +312,7 @@ func TestFollowerGetsNoSnapshotWithoutAQuorum(t *testing.T) {
 // Only the meta group's log has the ingests that a lagging replica lacks.
 func TestRecoveryOfAFollowerWithALaggingRange(t *testing.T) {
 	source := testcluster.Start(t, testcluster.Options{}).Client()
-	f := newFollower(t, testcluster.Start(t, testcluster.Options{Tune: func(c *node.CoreConfig) { c.Boundaries = [][]byte{[]byte("b")} }}))
+	f := startFollower(t, testcluster.Options{Tune: func(c *node.CoreConfig) { c.Boundaries = [][]byte{[]byte("b")} }})
 	core := f.Inside().Core()
 	r := &recording{t: t, client: source, nodeID: core.NodeID}
 	for phase := range 3 {
@@ -322,7 +333,7 @@ func TestRecoveryOfAFollowerWithALaggingRange(t *testing.T) {
 func TestLoadOfLargeDeletions(t *testing.T) {
 	const transactions = 80
 	source := testcluster.Start(t, testcluster.Options{}).Client()
-	f := newFollower(t, testcluster.Start(t, testcluster.Options{Splits: []string{"early/4", "late/4"}}))
+	f := startFollower(t, testcluster.Options{Splits: []string{"early/4", "late/4"}})
 	for _, prefix := range []string{"early/", "late/"} {
 		for i := range transactions {
 			puts := make([]clientv3.Op, 128)
