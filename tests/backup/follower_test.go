@@ -2,7 +2,9 @@ package backup
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -30,16 +32,18 @@ import (
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/etcdtools"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
-// sourceSecret stands for the credentials in a follower's state.
-const sourceSecret = "the password for the source"
+// The source that a follower's state names. Nothing connects to it.
+const sourceEndpoint, sourceSecret = "http://127.0.0.1:1", "the password for the source"
 
 // follower drives a cluster's follow state by hand, in place of the follower's task.
 type follower struct {
@@ -78,7 +82,8 @@ func (f *follower) change(mode placementpb.FollowMode, step func(*background.Tas
 		}
 		next := &placementpb.FollowState{}
 		proto.Merge(next, now.State)
-		next.Mode, next.Detail = mode, []byte(sourceSecret)
+		source := &adminpb.FollowSource{Endpoints: []string{sourceEndpoint}, Login: "root", Password: sourceSecret, KeyPem: []byte(sourceSecret)}
+		next.Mode, next.Detail = mode, must(proto.Marshal(&adminpb.FollowRecord{Source: source}))(f.t)
 		return step(task, c, next)
 	}))
 }
@@ -363,5 +368,19 @@ func TestLoadOfLargeDeletions(t *testing.T) {
 	wantSame(t, "keys", describeKeys(t, c), describeKeys(t, source))
 	if got := must(c.Get(t.Context(), "", clientv3.WithPrefix(), clientv3.WithCountOnly()))(t); got.Count != 129 {
 		t.Errorf("%d keys", got.Count)
+	}
+}
+
+func TestSupportBundleOfAFollowerHasNoCredentials(t *testing.T) {
+	f, path := startFollower(t, testcluster.Options{}), filepath.Join(t.TempDir(), "bundle.tar.gz")
+	f.enter(placementpb.FollowMode_FOLLOW_MODE_LOADING)
+	run(t, compat.HawserBinary(t), "debug", "bundle", path, "--cpu-seconds", "0", "--endpoints", address(f.Node), "--command-timeout", "1m")
+	bundle := string(must(io.ReadAll(must(gzip.NewReader(bytes.NewReader(must(os.ReadFile(path))(t))))(t)))(t))
+	for text, want := range map[string]bool{
+		sourceEndpoint: true, "errors.txt": false, sourceSecret: false, base64.StdEncoding.EncodeToString([]byte(sourceSecret)): false,
+	} {
+		if strings.Contains(bundle, text) != want {
+			t.Errorf("the bundle has %q: %t", text, !want)
+		}
 	}
 }
