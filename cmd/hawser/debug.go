@@ -40,7 +40,8 @@ func (a *app) debugCommand() *cobra.Command {
 		Short: "Save the status, settings, metrics and profiles of all nodes in one archive",
 		Long: `Save the status, settings, metrics and profiles of all nodes in a .tar.gz archive. FILE must
 not exist; the default is hawser-debug-TIME.tar.gz. The archive holds no values or secrets, but
-it does hold the first key of each range. What cannot be collected is listed in its errors.txt.`,
+it does hold the first key of each range, and any that a follower's error names. What cannot be
+collected is listed in its errors.txt.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cpuSeconds > adminpb.MaxProfileSeconds {
