@@ -24,7 +24,12 @@ import (
 )
 
 const (
+	none      = placementpb.FollowMode_FOLLOW_MODE_NONE
+	loading   = placementpb.FollowMode_FOLLOW_MODE_LOADING
 	following = placementpb.FollowMode_FOLLOW_MODE_FOLLOWING
+	promoting = placementpb.FollowMode_FOLLOW_MODE_PROMOTING
+	stopped   = placementpb.FollowMode_FOLLOW_MODE_STOPPED
+	fenced    = placementpb.FollowMode_FOLLOW_MODE_FENCED
 
 	unchecked = placementpb.Unchecked
 )

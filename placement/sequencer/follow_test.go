@@ -1,0 +1,179 @@
+package sequencer
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	modeNone      = placementpb.FollowMode_FOLLOW_MODE_NONE
+	modeFollowing = placementpb.FollowMode_FOLLOW_MODE_FOLLOWING
+	modeFenced    = placementpb.FollowMode_FOLLOW_MODE_FENCED
+)
+
+// followWorld is a mergeWorld at cluster version 3. Ranges 1 and 2 are open, and range 3 is inactive.
+type followWorld struct{ *mergeWorld }
+
+func newFollowWorld(t *testing.T) followWorld {
+	w := followWorld{newMergeWorld(t)}
+	w.seq.HandOver() // back to revision 1
+	w.settle()
+	w.seq.cfg.KeepFirstRevision = true
+	w.seq.Resume()
+	w.resubscribe()
+	return w
+}
+
+func (w followWorld) resubscribe() {
+	for id := uint64(1); id <= 3; id++ {
+		w.send(id, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Subscribe{Subscribe: &placementpb.Subscribe{MaxVersion: 3, StoredVersion: 3}}})
+	}
+	w.register(1)
+	w.register(2)
+}
+
+func (w followWorld) failOver() {
+	w.lead()
+	w.resubscribe()
+}
+
+// ask returns the answer, or nil if there is none yet.
+func (w followWorld) ask(r *placementpb.FollowRequest) *placementpb.FollowResult {
+	w.heard = nil
+	w.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Follow{Follow: r}})
+	return lastHeard(w.mergeWorld, (*placementpb.FromSequencer).GetFollow)
+}
+
+func (w followWorld) changeTo(mode placementpb.FollowMode) *placementpb.FollowRequest {
+	version := w.state.Follow().GetVersion()
+	return &placementpb.FollowRequest{Change: &placementpb.FollowChange{
+		State: &placementpb.FollowState{Version: version, Mode: mode, ChangeId: fmt.Append(nil, version)}, TakeOver: mode == modeFollowing}}
+}
+
+// ingest writes the revision after another in each of the ranges.
+func (w followWorld) ingest(after int64, ranges ...uint64) *placementpb.FollowResult {
+	in := &placementpb.Ingest{Writer: w.state.Follow().Writer, After: after, Through: after + 1}
+	for _, id := range ranges {
+		in.Participants = append(in.Participants, &placementpb.Participant{RangeId: id, Epoch: 1, Steps: []*placementpb.Step{{Revision: after + 1, Effects: []byte{1}}}})
+	}
+	return w.ask(&placementpb.FollowRequest{Ingest: in})
+}
+
+func (w followWorld) commit() {
+	w.holding = false
+	w.settle()
+}
+
+func (w followWorld) wantReason(what string, got interface {
+	GetReason() placementpb.RefusalReason
+}, want string) {
+	w.t.Helper()
+	if got.GetReason().String() != "REFUSAL_REASON_"+want {
+		w.t.Fatalf("%s: %v, want %s", what, got, want)
+	}
+}
+
+func TestUndecidedIngestIsInvisible(t *testing.T) {
+	w := newFollowWorld(t)
+	w.ask(w.changeTo(modeFollowing))
+	w.holding = true
+	if res := w.ingest(1, 1, 3); res != nil {
+		t.Fatalf("answered before the commit: %v", res)
+	}
+	w.resubscribe()
+	cut := lastHeard(w.mergeWorld, (*placementpb.FromSequencer).GetCut)
+	if cut.Revision != 1 || cut.Marks[0].Revision != 1 || cut.Marks[2].Revision != 1 {
+		t.Fatalf("cut %v", cut)
+	}
+	w.failOver()
+	for range 2 { // the second is a repeat
+		if res := w.ingest(1, 1, 3); res == nil || res.Refused || w.state.Bound != 2 || len(w.state.Range(1).Decided) != 1 {
+			t.Fatalf("answer %v, bound %d", res, w.state.Bound)
+		}
+	}
+	w.failOver()
+	if got := w.register(3); got.R0 != 2 || len(got.Decided) != 1 || w.state.Bound != 2 {
+		t.Fatalf("the range that was inactive gets %v; bound %d", got, w.state.Bound)
+	}
+}
+
+func TestHandOverKeepsAProposedIngest(t *testing.T) {
+	w := newFollowWorld(t)
+	w.ask(w.changeTo(modeFollowing))
+	w.holding = true
+	w.ingest(1, 1)
+	w.seq.HandOver()
+	w.commit()
+	w.seq.Resume()
+	if res := w.ask(&placementpb.FollowRequest{}); res.GetRevision() != 2 || w.state.Bound != 2 {
+		t.Fatalf("status %v, bound %d", res, w.state.Bound)
+	}
+}
+
+func TestFenceRejectsWhatWaitsForTheBound(t *testing.T) {
+	w := newFollowWorld(t)
+	w.holding = true
+	if g := w.grant(1); g != nil {
+		t.Fatalf("granted beyond the bound: %v", g)
+	}
+	w.ask(w.changeTo(modeFenced))
+	w.wantReason("while the fence is undecided", lastHeard(w.mergeWorld, (*placementpb.FromSequencer).GetGrant), "BUSY")
+	w.commit()
+	w.wantReason("under the fence", w.grant(1), "READ_ONLY")
+	if w.failOver(); w.state.Bound != 1 {
+		t.Fatalf("bound %d", w.state.Bound)
+	}
+	w.holding = true
+	w.ask(w.changeTo(modeNone))
+	w.wantReason("while the release is undecided", w.grant(1), "BUSY")
+	w.commit()
+	if g := w.grant(1); g.First != 2 {
+		t.Fatalf("after the release: %v", g)
+	}
+}
+
+func TestPromotionVoidsWhatWasEvaluatedBeforeAnIngest(t *testing.T) {
+	w := newFollowWorld(t)
+	w.ask(w.changeTo(modeFollowing))
+	w.ingest(1, 1)
+	promote := w.changeTo(modeNone)
+	w.ask(promote)
+	if g := w.grant(1); g != nil {
+		t.Fatalf("a request of the old session gets %v", g)
+	}
+	w.resubscribe()
+	if res := w.ask(promote); res.Refused || res.State.ReadOnly() || res.Revision != 2 {
+		t.Fatalf("the repeat gets %v", res)
+	}
+	if g := w.grant(1); g.First != 3 {
+		t.Fatalf("in the new session: %v", g)
+	}
+}
+
+func TestIngestWaitsForReportsAndMerges(t *testing.T) {
+	w := newFollowWorld(t)
+	w.ask(w.changeTo(modeFollowing))
+	after := int64(1)
+	for ; after <= maxUnreported+1; after++ {
+		w.wantReason("within the backlog", w.ingest(after, 1), "UNSPECIFIED")
+	}
+	w.wantReason("beyond the backlog", w.ingest(after, 2, 1), "BUSY")
+	w.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Report{Report: &placementpb.Report{RangeId: 1, MetaIndex: w.state.Range(1).Decided[0].MetaIndex}}})
+	w.wantReason("after a report", w.ingest(after, 2, 1), "UNSPECIFIED")
+
+	w.start()
+	w.answer(1, 2, 3)
+	w.wantReason("a frozen range", w.ingest(after+1, 2), "BUSY")
+	w.answer(1, 2, 3)
+	w.wantReason("a merged range", w.ingest(after+1, 2), "STALE_EPOCH")
+	w.wantReason("a gap", w.ingest(after+5, 3), "INVALID")
+}
+
+func TestFollowingNeedsVersion3(t *testing.T) {
+	w := followWorld{newMergeWorld(t)}
+	if res := w.ask(w.changeTo(modeFenced)); len(res.Blockers) != 3 || w.state.Follow() != nil {
+		t.Fatalf("with members of version 2: %v", res)
+	}
+}
