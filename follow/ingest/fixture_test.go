@@ -73,6 +73,13 @@ func (f fixture) cluster(nodes int, opt testcluster.Options) *testcluster.Cluste
 			configure(c)
 		}
 	}
+	tune := opt.Tune
+	opt.Tune = func(c *node.CoreConfig) {
+		c.Follow.Dial = nil // no follower task: the test is the writer
+		if tune != nil {
+			tune(c)
+		}
+	}
 	return testcluster.StartCluster(f.T, nodes, opt)
 }
 

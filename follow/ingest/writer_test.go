@@ -21,9 +21,9 @@ import (
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
-// spanKeys makes revisions with more than so many changes large.
-func spanKeys(n int64) func(*node.CoreConfig) {
-	return func(c *node.CoreConfig) { c.Router.SpanKeys = n }
+// batchChanges makes revisions with more than so many changes large.
+func batchChanges(n int) func(*node.CoreConfig) {
+	return func(c *node.CoreConfig) { c.Follow.BatchChanges = n }
 }
 
 func TestDeposedWriterChangesNothing(t *testing.T) {
@@ -85,7 +85,7 @@ func TestRevisionsInFragmentsAreAtomic(t *testing.T) {
 	t.Parallel()
 	run(t, func(f fixture) {
 		source, h := f.source(150)
-		n := f.single(testcluster.Options{Splits: []string{"k07", "k20", "k33"}, Tune: spanKeys(2)})
+		n := f.single(testcluster.Options{Splits: []string{"k07", "k20", "k33"}, Tune: batchChanges(2)})
 		w := f.takeOver(n, following)
 		all := slices.Concat(h...)
 		for at := 0; at < len(all); {
@@ -114,7 +114,7 @@ func TestLargeDeleteTakesBoundedMemory(t *testing.T) {
 	run(t, func(f fixture) {
 		const keys, limit = 10_000, 256
 		key := func(i int) string { return fmt.Sprintf("%06d", i) }
-		n := f.single(testcluster.Options{Splits: []string{key(3000), key(7000)}, Tune: spanKeys(limit)})
+		n := f.single(testcluster.Options{Splits: []string{key(3000), key(7000)}, Tune: batchChanges(limit)})
 		w := f.takeOver(n, following)
 		var puts, revision []*mvccpb.Event
 		for i := range keys {
@@ -187,7 +187,7 @@ func TestIngestDuringSplitsMovesAndMerges(t *testing.T) {
 	t.Parallel()
 	run(t, func(f fixture) {
 		source, h := f.source(300)
-		c := f.cluster(4, testcluster.Options{Splits: []string{"k10", "k20"}, Tune: spanKeys(8), Configure: func(c *config.Config) { c.Replicas = 3 }})
+		c := f.cluster(4, testcluster.Options{Splits: []string{"k10", "k20"}, Tune: batchChanges(8), Configure: func(c *config.Config) { c.Replicas = 3 }})
 		w := f.takeOver(c.Nodes[3], following)
 		driver := churn.New(adminpb.NewAdminClient(c.Nodes[0].Client().ActiveConnection()), 1)
 		for i := 0; i < 40; i += 4 {
