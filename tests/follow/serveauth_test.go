@@ -16,6 +16,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"go.etcd.io/etcd/client/pkg/v3/transport"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/hawser-kv/hawser/cmd/config"
@@ -146,7 +148,11 @@ func TestForwardedCallsHaveTheCallersPermissions(t *testing.T) {
 	g.wantErrors("anonymous", g.calls(g.dial(g.plain), "app/", rootsLease), rpctypes.ErrUserEmpty.Error())
 	g.wantErrors("certificate", g.calls(g.byCertificate("app"), "app/", rootsLease), "the same JWT keys")
 
-	joined, kv := g.token(g.plain), pb.NewKVClient(g.dial(g.plain).ActiveConnection())
+	// etcd's client would repeat a call with an invalid token for seconds.
+	conn, err := grpc.NewClient("passthrough:///"+g.plain, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	g.must(conn, err)
+	defer conn.Close()
+	joined, kv := g.token(g.plain), pb.NewKVClient(conn)
 	for who, token := range map[string]string{"the source's": g.token(g.source), "the follower's": strings.Split(joined, "~")[0]} {
 		_, err := kv.Put(metadata.AppendToOutgoingContext(g.ctx, "token", token), &pb.PutRequest{Key: []byte("root/k")})
 		if !errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) {
