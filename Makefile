@@ -266,6 +266,10 @@ kube: build ## Kubernetes' own tests of its storage, on bin/hawser: one node, th
 kube-migration: build ## a kube-apiserver's data from etcd to three nodes and back (KUBE_APISERVER names the binary)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
+.PHONY: kube-follow
+kube-follow: build ## two kube-apiservers move from three etcd members to three nodes, under steady writes
+	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesMovesWithoutDowntime$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
 .PHONY: s3
 s3: build ## backups in a real object store, SeaweedFS on loopback (HAWSER_WEED names the binary)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/s3 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
