@@ -66,13 +66,21 @@ func (s *session) attempt(t *background.Task, p *adminpb.FollowPromotion) error 
 			return err
 		}
 	}
-	final, err := s.fenceAndDrain(t, token)
+	held := t.Now()
+	if err := s.source.Fence(t, token); err != nil {
+		return fmt.Errorf("fence the source: %w", err)
+	}
+	// A long list of leases is the slowest part of the pause, so it overlaps the drain.
+	fenced, leases := t.Now(), beside(t, s, s.listLeases)
+	final, err := s.drain(t)
 	if err != nil {
 		return err
 	}
-	if err := s.compareFenced(t, token, final); err != nil {
+	drained := t.Now()
+	if err := s.compareFenced(t, token, final, leases); err != nil {
 		return err
 	}
+	checked := t.Now()
 	if err := s.advance(t, p, func(d *draft, p *adminpb.FollowPromotion) {
 		d.leave(modeNone)
 		p.Step, p.Revision, p.SourceRevision, p.FenceToken, p.FenceRemains = stepDone, final, final, token, false
@@ -81,7 +89,8 @@ func (s *session) attempt(t *background.Task, p *adminpb.FollowPromotion) error 
 	}); err != nil {
 		return err
 	}
-	s.Logger.Info("promoted this cluster", zap.Int64("revision", final))
+	s.Logger.Info("promoted this cluster", zap.Int64("revision", final), zap.Duration("fence", fenced.Sub(held)),
+		zap.Duration("drain", drained.Sub(fenced)), zap.Duration("compare", checked.Sub(drained)), zap.Duration("commit", t.Now().Sub(checked)))
 	return nil
 }
 
@@ -147,11 +156,8 @@ func (s *session) catchUp(t *background.Task) error {
 	return errBehind
 }
 
-// fenceAndDrain returns the source's last revision, once that is applied.
-func (s *session) fenceAndDrain(t *background.Task, token uint64) (final int64, err error) {
-	if err := s.source.Fence(t, token); err != nil {
-		return 0, fmt.Errorf("fence the source: %w", err)
-	}
+// drain returns the fenced source's last revision, once that is applied.
+func (s *session) drain(t *background.Task) (final int64, err error) {
 	if final, err = s.sourceRevision(t); err != nil {
 		return 0, err
 	}
@@ -162,14 +168,14 @@ func (s *session) fenceAndDrain(t *background.Task, token uint64) (final int64, 
 }
 
 // compareFenced takes a fixed number of round trips, whatever the size of the store.
-func (s *session) compareFenced(t *background.Task, token uint64, final int64) error {
-	if _, err := s.copyLeases(t, false); err != nil {
-		return err
-	}
+func (s *session) compareFenced(t *background.Task, token uint64, final int64, leases func() ([]int64, error)) error {
 	if key := s.lastKey.Load(); key != nil {
 		if _, err := s.comparePage(t, *key, sampleKeys, final); err != nil {
 			return err
 		}
+	}
+	if err := s.copyFinalLeases(t, leases); err != nil {
+		return err
 	}
 	if known, current, err := s.authIsCurrent(t); err != nil {
 		return err

@@ -134,6 +134,24 @@ func (s *session) spawn(t *background.Task, run func(*background.Task) error) {
 	})
 }
 
+// beside starts a call in another task. t may call result once, which waits for it.
+func beside[T any](t *background.Task, s *session, call func(*background.Task) (T, error)) (result func() (T, error)) {
+	var done background.Signal
+	var value T
+	var err error
+	s.spawn(t, func(t *background.Task) error {
+		value, err = call(t)
+		done.Notify()
+		return nil
+	})
+	return func() (none T, _ error) {
+		if !t.Wait(&done, background.Forever) {
+			return none, errEnded
+		}
+		return value, err
+	}
+}
+
 func (s *session) end(err error) {
 	if s.outcome.CompareAndSwap(nil, &err) {
 		s.sleepers.notify()

@@ -120,6 +120,8 @@ func TestALargeDistantSource(t *testing.T) {
 	p := s.promote()
 	w.stop()
 	t.Logf("the promotion took %v, compared %d keys and paused for %d ms", time.Since(began), p.ComparedKeys, p.PauseMs)
+	r.await("the log line", func() bool { return s.logs.FilterMessage("promoted this cluster").Len() > 0 })
+	t.Log(s.logs.FilterMessage("promoted this cluster").All()[0].ContextMap())
 	if p.ComparedKeys < batches*batchKeys/2 || p.Revision < w.acknowledged.Load() {
 		t.Errorf("revision %d was acknowledged, and the promotion is %v", w.acknowledged.Load(), p)
 	}

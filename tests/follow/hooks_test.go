@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/hawser-kv/hawser/background"
@@ -28,6 +29,8 @@ const (
 // hooks run once each, in the follower's task, around its calls to the real source.
 type hooks struct {
 	pending sync.Map
+	// misread is a key whose value the source seems to have lost.
+	misread string
 }
 
 func (h *hooks) at(point string, f func(*background.Task) error) { h.pending.Store(point, f) }
@@ -91,4 +94,14 @@ func (s *hookedSource) Release(t *background.Task, token uint64) error {
 		return err
 	}
 	return s.Source.Release(t, token)
+}
+
+func (s *hookedSource) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	resp, err := s.Source.Range(t, r)
+	for _, kv := range resp.GetKvs() {
+		if string(kv.Key) == s.hooks.misread {
+			kv.Value = nil
+		}
+	}
+	return resp, err
 }

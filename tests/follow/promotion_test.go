@@ -2,6 +2,7 @@ package follow
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -175,5 +176,21 @@ func TestForcedPromotion(t *testing.T) {
 			r.awaitCopy(b.Client, a.Client)
 			a.promote()
 		})
+	}
+}
+
+func TestAPromotionComparesEveryKey(t *testing.T) {
+	r, h := newRig(t), &hooks{misread: "k/77"}
+	etcd, s := r.etcd(processes.Options{}), r.hawser(1, h)
+	var puts []clientv3.Op
+	for i := range 100 {
+		puts = append(puts, clientv3.OpPut(fmt.Sprint("k/", i), "value"))
+	}
+	r.must(etcd.Txn(r.ctx).Then(puts...).Commit())
+	s.follow(etcd.settings())
+	s.wantFailure(etcd.Client, `"k/77" has another value`)
+	r.must(etcd.Delete(r.ctx, "k/77"))
+	if p := s.promote(); p.ComparedKeys != 100 {
+		t.Errorf("compared %d of 99 keys and the probe", p.ComparedKeys)
 	}
 }

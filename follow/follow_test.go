@@ -1,0 +1,82 @@
+package follow
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+func TestLag(t *testing.T) {
+	const reported = 1_000_000
+	for name, c := range map[string]struct {
+		mode                            placementpb.FollowMode
+		lagRevisions, behindMs, afterMs int64
+		failure                         string
+		wantMs                          int64
+	}{
+		"caught up":     {modeFollowing, 0, 200, 4000, "", 0},
+		"behind":        {modeFollowing, 3, 200, 900, "", 200},
+		"silent source": {modeFollowing, 0, 3000, 900, "no answer", 3900},
+		"silent task":   {modeFollowing, 0, 200, 60_000, "", 60_200},
+		"stopped":       {modeStopped, 0, 200, 900, "", 1100},
+		"a slow clock":  {modeStopped, 0, 200, -900, "", 0},
+	} {
+		detail, err := proto.Marshal(&adminpb.FollowRecord{Report: &adminpb.FollowReport{
+			UnixMs: reported, CompleteUnixMs: reported - c.behindMs, SourceRevision: 5 + c.lagRevisions, LagRevisions: c.lagRevisions, Error: c.failure,
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := StatusOf(&placementpb.FollowState{Mode: c.mode, Detail: detail}, 5, time.UnixMilli(reported+c.afterMs))
+		if got.LagMs != c.wantMs || got.LagRevisions != c.lagRevisions || (got.Error != "") != strings.HasPrefix(name, "silent") {
+			t.Errorf("%s: got %v, want a lag of %d ms", name, got, c.wantMs)
+		}
+	}
+}
+
+func TestSamplesStayBoundedAndNeverUnderstateTheLag(t *testing.T) {
+	var p progress
+	const samples = 10 * maxSamples
+	for i := range int64(samples) {
+		p.sawSource(time.UnixMilli(i), i)
+	}
+	if len(p.pending) > maxSamples {
+		t.Errorf("%d samples", len(p.pending))
+	}
+	for _, applied := range []int64{10, samples / 2, samples - 1} {
+		r, _ := p.report(time.UnixMilli(samples), applied)
+		if r.CompleteUnixMs > applied || r.LagRevisions != samples-1-applied || r.LagRevisions == 0 && r.CompleteUnixMs != applied {
+			t.Errorf("at revision %d: %v", applied, r)
+		}
+	}
+}
+
+func TestEveryDifferenceIsFound(t *testing.T) {
+	keys := func() []*mvccpb.KeyValue {
+		return []*mvccpb.KeyValue{{Key: []byte("a")}, {Key: []byte("c"), Value: []byte("v"), CreateRevision: 2, ModRevision: 3, Version: 2, Lease: 7}}
+	}
+	if err := compareKeys(keys(), keys(), 3); err != nil {
+		t.Error(err)
+	}
+	others := [][]*mvccpb.KeyValue{nil, keys()[:1], keys()[1:]}
+	for _, change := range []func(*mvccpb.KeyValue){
+		func(kv *mvccpb.KeyValue) { kv.Key[0]-- }, func(kv *mvccpb.KeyValue) { kv.Value = nil }, func(kv *mvccpb.KeyValue) { kv.CreateRevision-- },
+		func(kv *mvccpb.KeyValue) { kv.ModRevision-- }, func(kv *mvccpb.KeyValue) { kv.Version-- }, func(kv *mvccpb.KeyValue) { kv.Lease-- },
+	} {
+		other := keys()
+		change(other[1])
+		others = append(others, other)
+	}
+	for _, other := range others {
+		if !errors.Is(compareKeys(keys(), other, 3), errDiffers) || !errors.Is(compareKeys(other, keys(), 3), errDiffers) {
+			t.Errorf("%v passes for %v", other, keys())
+		}
+	}
+}
