@@ -52,6 +52,9 @@ func (s *session) identify(t *background.Task) (err error) {
 	if err := s.identity.checkWritable(); err != nil {
 		return err
 	}
+	if _, err := s.noteFences(t); err != nil {
+		return err
+	}
 	_, err = s.sourceRevision(t)
 	return err
 }
@@ -181,7 +184,7 @@ func (s *session) checkOrder(events []*mvccpb.Event, from, last int64) (int64, e
 	for _, e := range events {
 		revision := e.Kv.ModRevision
 		if revision < last || revision > last+1 && !s.identity.Hawser {
-			// A compaction can cause this in old versions of etcd. The next session tells which it was.
+			// A compaction can cause this in old versions of etcd. The next session then loads again.
 			return 0, fmt.Errorf("the source's watch from revision %d sent revision %d after %d", from, revision, last)
 		}
 		last = revision

@@ -53,6 +53,34 @@ func (c *Config) sweep(t *background.Task, source Source, record *adminpb.Follow
 	return err
 }
 
+// noteFences tells the status of a fence that is not this follower's. The writes may have moved to
+// another cluster, so a copy of the source is no longer known to be current. It reports whether a
+// fence of a failed attempt may need a release.
+func (s *session) noteFences(t *background.Task) (needsSweep bool, err error) {
+	tokens, err := s.source.Fences(t)
+	if err != nil {
+		return false, fmt.Errorf("list the source's fences: %w", err)
+	}
+	record := RecordOf(s.Cluster.State())
+	var foreign error
+	for _, token := range tokens {
+		if attempt := token - record.FenceBase; attempt == 0 || attempt > record.Promotion.GetAttempt() {
+			foreign = s.foreignFence(token)
+		} else if attempt <= failedAttempts(record) {
+			needsSweep = true
+		}
+	}
+	s.progress.setError(jobFences, foreign)
+	return needsSweep || record.Promotion.GetFenceRemains(), nil
+}
+
+func (s *session) foreignFence(token uint64) error {
+	if s.identity.Hawser {
+		return fmt.Errorf("the source is fenced by an operator or another follower (token %d), so another cluster may have taken its place", token)
+	}
+	return fmt.Errorf("the source has a CORRUPT alarm (member ID %d): it is corrupt, or another follower has fenced it and may have taken its place", token)
+}
+
 // checkFences requires that the source has no fence but the given one, and has that if wanted. Of
 // two followers that promote at once, at least one thus fails.
 func (s *session) checkFences(t *background.Task, own uint64, wanted bool) error {
@@ -61,14 +89,10 @@ func (s *session) checkFences(t *background.Task, own uint64, wanted bool) error
 		return fmt.Errorf("list the source's fences: %w", err)
 	}
 	for _, token := range tokens {
-		switch {
-		case token == own:
-			wanted = false
-		case s.identity.Hawser:
-			return fmt.Errorf("the source is already fenced, by an operator or another follower (token %d)", token)
-		default:
-			return fmt.Errorf("the source has a CORRUPT alarm (member ID %d): it is corrupt, or another follower has fenced it", token)
+		if token != own {
+			return s.foreignFence(token)
 		}
+		wanted = false
 	}
 	if wanted {
 		return fmt.Errorf("somebody has lifted the source's fence (token %d)", own)

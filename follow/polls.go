@@ -65,9 +65,13 @@ func (s *session) startPolls(t *background.Task) {
 	})
 
 	compacted := s.first.Compacted
-	s.poll(t, jobUpkeep, func(t *background.Task) (_ time.Duration, err error) {
+	s.poll(t, jobUpkeep, func(t *background.Task) (time.Duration, error) {
 		// A request for a fence can arrive after its attempt has been given up and released.
-		if err := s.sweep(t, s.source, RecordOf(s.Cluster.State())); err != nil {
+		needsSweep, err := s.noteFences(t)
+		if needsSweep {
+			err = s.sweep(t, s.source, RecordOf(s.Cluster.State()))
+		}
+		if err != nil {
 			return 0, err
 		}
 		compacted, err = s.copyCompaction(t, compacted)

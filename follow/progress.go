@@ -25,6 +25,7 @@ type job int
 
 const (
 	jobChanges job = iota
+	jobFences
 	jobAuth
 	jobLeases
 	jobUpkeep
@@ -101,7 +102,9 @@ func (p *progress) report(now time.Time, applied int64) (_ *adminpb.FollowReport
 	defer p.mu.Unlock()
 	reached := 0
 	for ; reached < len(p.pending) && p.pending[reached].revision <= applied; reached++ {
-		p.completeUnixMs = max(p.completeUnixMs, p.pending[reached].unixMs)
+		if p.errors[jobFences] == "" {
+			p.completeUnixMs = max(p.completeUnixMs, p.pending[reached].unixMs)
+		}
 	}
 	p.pending = slices.Delete(p.pending, 0, reached)
 	return &adminpb.FollowReport{

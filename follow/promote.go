@@ -108,6 +108,9 @@ func (s *session) advance(t *background.Task, attempt *adminpb.FollowPromotion, 
 
 // compareWhileServing does the work that grows with the store, before any request is held.
 func (s *session) compareWhileServing(t *background.Task, token uint64) (keys int64, err error) {
+	if s.identity.Hawser && s.identity.Status == nil {
+		return 0, errors.New("the source runs a release of Hawser that cannot be fenced; upgrade it first")
+	}
 	if err := s.sweep(t, s.source, RecordOf(s.Cluster.State())); err != nil {
 		return 0, err
 	}

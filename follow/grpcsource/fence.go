@@ -23,8 +23,6 @@ func IsFenced(err error, sourceIsHawser bool) bool {
 	return errors.Is(err, rpctypes.ErrGRPCCorrupt)
 }
 
-var errOldHawser = errors.New("this release of Hawser cannot be fenced; upgrade the source")
-
 // Fence raises a CORRUPT alarm in etcd, with the token as its member ID.
 func (s *source) Fence(t *background.Task, token uint64) error {
 	if s.hawser {
@@ -85,7 +83,7 @@ func (s *source) hawserFences(ctx context.Context) ([]uint64, error) {
 	st, err := adminpb.NewFollowClient(s.conn).GetFollowStatus(ctx, &adminpb.GetFollowStatusRequest{})
 	switch {
 	case status.Code(err) == codes.Unimplemented:
-		return nil, errOldHawser
+		return nil, nil
 	case err != nil:
 		return nil, err
 	case st.Stale:

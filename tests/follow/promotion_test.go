@@ -194,3 +194,21 @@ func TestAPromotionComparesEveryKey(t *testing.T) {
 		t.Errorf("compared %d of 99 keys and the probe", p.ComparedKeys)
 	}
 }
+
+func TestAFollowerThatIsLeftBehindSaysSo(t *testing.T) {
+	r := newRig(t)
+	etcd, chosen, left := r.etcd(processes.Options{}), r.hawser(1, nil), r.hawser(1, nil)
+	chosen.follow(etcd.settings())
+	left.follow(etcd.settings())
+	chosen.promote()
+	left.awaitStatus("the other's fence", func(st *adminpb.FollowStatus) bool {
+		return strings.Contains(st.Error, "taken its place") && st.LagMs > 1500
+	})
+	st, err := left.admin.Promote(r.ctx, &adminpb.PromoteRequest{})
+	r.must(st, err)
+	if p := left.outcome(st.Promotion.Attempt); !strings.Contains(p.Error, "taken its place") {
+		t.Errorf("the second promotion is %v", p)
+	}
+	r.wantWritable(left.Client, false)
+	r.wantWritable(etcd.Client, false)
+}
