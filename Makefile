@@ -266,6 +266,13 @@ kube: build ## Kubernetes' own tests of its storage, on bin/hawser: one node, th
 kube-migration: build ## a kube-apiserver's data from etcd to three nodes and back (KUBE_APISERVER names the binary)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
+.PHONY: follow follow-old-etcd
+follow: ## all tests of following and promotion: also lost nodes, a cut link, and 100,000 leases 50 ms away
+	HAWSER_FOLLOW_LONG=1 go test -count=1 -v -timeout $(TEST_TIMEOUT) $(TESTFLAGS) ./tests/follow/...
+
+follow-old-etcd: ## the same with etcd 3.4 from conda-forge as the source (HAWSER_SOURCE_ETCD names another binary)
+	.ci/old-etcd -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
 .PHONY: kube-follow
 kube-follow: build ## two kube-apiservers move from three etcd members to three nodes, under steady writes
 	HAWSER_BINARY=$(CURDIR)/bin/hawser .ci/kube-migration -run '^TestKubernetesMovesWithoutDowntime$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
