@@ -132,7 +132,7 @@ func TestFollowCommandsReportEachOutcome(t *testing.T) {
 		{start + "--source-cacert=-----BEGIN-SECRET", nil, exitUsage, "not its content"},
 		{"promote", []any{comparing, comparing, rpctypes.ErrGRPCTimeout, promoted}, 0, "Promoted at revision 9, after comparing 6 keys. Requests were held for 31 ms."},
 		{"promote", []any{comparing, failed + "fence_remains: true}", failed + "}"}, exitPrecondition, `"key \x1b differs" This cluster accepts no writes`},
-		{"promote --retry-for 1ms", []any{comparing, failed + "fence_remains: true}", rpctypes.ErrGRPCTimeout}, exitPrecondition, `"etcdctl alarm disarm"`},
+		{"promote --retry-for 1ms", []any{comparing, failed + "fence_remains: true}", rpctypes.ErrGRPCTimeout}, exitPrecondition, `no other alarm than that of member 255.`},
 		{"promote -o json", []any{comparing, failed + "}"}, exitPrecondition, `"step": "failed"`},
 		{"promote", []any{comparing, following}, exitCancelled, "has replaced this promotion"},
 		{"promote --force", []any{"promotion {attempt: 1 step: STEP_DONE forced: true revision: 7 bumped_to: 107 source_revision: 10 complete_unix_ms: 1000}"}, 0,

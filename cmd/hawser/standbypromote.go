@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -76,7 +77,7 @@ func promotedText(st followStatusJSON) string {
 	p := st.Promotion
 	if !p.Forced {
 		return fmt.Sprintf("Promoted at revision %d, after comparing %s. Requests were held for %d ms.\n"+
-			"The source is fenced. Stop it, unless it is a Hawser that will follow this cluster.",
+			"The source is fenced. If it is etcd, stop it soon; a Hawser can follow this cluster.",
 			p.Revision, counted(uint64(p.ComparedKeys), "key"), p.PauseMs)
 	}
 	lines := []string{fmt.Sprintf("Promoted by force at revision %d. The revision is now %d, and watchers must list again.", p.Revision, p.BumpedTo)}
@@ -93,10 +94,13 @@ func promotedText(st followStatusJSON) string {
 
 // fenceAdvice says how to lift a fence that a failed promotion may have left.
 func fenceAdvice(st followStatusJSON) string {
-	command := "etcdctl alarm disarm"
+	const advice = "The source may still be fenced, so that neither cluster accepts writes. A follower that is not stopped " +
+		"releases it once it can reach it. To do that by hand, run %q against the source%s."
+	token := st.Promotion.FenceToken
 	if st.SourceKind == "hawser" {
-		command = "hawser follow fence --release " + st.Promotion.FenceToken
+		return fmt.Sprintf(advice, "hawser follow fence --release "+token, "")
 	}
-	return fmt.Sprintf("The source may still be fenced, so that neither cluster accepts writes. A running follower releases it once it "+
-		"can reach it. To do that by hand, run %q against the source.", command)
+	// A disarm lifts every alarm, also the fence of another follower. etcdctl lists IDs in decimal.
+	member, _ := strconv.ParseUint(token, 16, 64) // tokenText wrote it.
+	return fmt.Sprintf(advice, "etcdctl alarm disarm", fmt.Sprintf(`, but only if "etcdctl alarm list" shows no other alarm than that of member %d`, member))
 }

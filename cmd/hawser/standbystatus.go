@@ -109,13 +109,12 @@ func unixMsText(ms int64) *string {
 	return new(timeText(time.UnixMilli(ms)))
 }
 
-// sourceText names the source. A Hawser's version is that of etcd's API, so it is left out.
 func (st followStatusJSON) sourceText() string {
-	kind := "Hawser"
-	if st.SourceKind != "hawser" {
-		kind = strings.TrimSpace("etcd " + printable(st.SourceVersion))
+	kind := "etcd "
+	if st.SourceKind == "hawser" {
+		kind = "Hawser "
 	}
-	return fmt.Sprintf("%s cluster %x", kind, st.SourceClusterID)
+	return fmt.Sprintf("%s cluster %x", strings.TrimSpace(kind+printable(st.SourceVersion)), st.SourceClusterID)
 }
 
 func (st followStatusJSON) writesText() string {
@@ -178,7 +177,7 @@ func (p *promotionJSON) text() string {
 	case p.Step == "done":
 		return fmt.Sprintf("done%s, at revision %d, with a pause of %d ms", at, p.Revision, p.PauseMs)
 	}
-	return fmt.Sprintf("%s, %s compared", p.Step, counted(uint64(p.ComparedKeys), "key"))
+	return fmt.Sprintf("%s: %s compared", p.Step, counted(uint64(p.ComparedKeys), "key"))
 }
 
 func writeFollowStatus(w io.Writer, st followStatusJSON) error {
