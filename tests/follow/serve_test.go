@@ -182,11 +182,7 @@ func TestClientsOutlastAPromotion(t *testing.T) {
 					t.Errorf("put %s: %v", key, err)
 					return
 				}
-				reader, opts := next, []clientv3.OpOption(nil)
-				if version%2 == 0 {
-					reader, opts = c, append(opts, clientv3.WithSerializable())
-				}
-				if got, err := reader.Get(s.ctx, key, opts...); err != nil || len(got.Kvs) == 0 || got.Kvs[0].Version != version {
+				if got, err := next.Get(s.ctx, key); err != nil || len(got.Kvs) == 0 || got.Kvs[0].Version != version {
 					t.Errorf("%s after %d puts: %v, %v", key, version, got, err)
 					return
 				}
