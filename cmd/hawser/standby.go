@@ -36,7 +36,8 @@ func (a *app) followCommand() *cobra.Command {
 		Use:   "follow",
 		Short: "Follow etcd or another Hawser, and take over from it",
 		Long: `A follower keeps a copy of another cluster, its source, with the same revisions. Use it to move
-from etcd without downtime, or as a standby. --endpoints names the follower, and --source the source.`,
+from etcd without downtime, or as a standby. --endpoints names the follower, and --source the source.
+Changes may wait for the source, so their --command-timeout defaults to 30s.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	c.conn.addFlags(cmd)
@@ -107,7 +108,7 @@ BOTH clusters then accept writes.`,
 			r := &adminpb.FenceRequest{Release: cmd.Flags().Changed("release")}
 			if r.Release {
 				var err error
-				if r.Token, err = strconv.ParseUint(release, 16, 64); err != nil || r.Token == 0 {
+				if r.Token, err = strconv.ParseUint(release, 10, 64); err != nil || r.Token == 0 {
 					return failf(exitUsage, `--release: must be the token that "hawser follow status" shows`)
 				}
 			}

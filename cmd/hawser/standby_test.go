@@ -106,8 +106,8 @@ func TestFollowCommandsReportEachOutcome(t *testing.T) {
 		{"status", []any{following + `forward: true lag_revisions: 4 lag_ms: 1500 error: "\x1b]0;" stale: true`}, 0,
 			`Writes forwarded Revision 7 Lag 4 revisions, 1.5 s Error "\x1b]0;" This server has no quorum`},
 		{"status", []any{loading}, 0, "Load download: 25%, 1024 B of 4096 B"},
-		{"status", []any{"phase: FOLLOW_PHASE_FENCED fence_token: 255"}, 0, "with token ff"},
-		{"status", []any{following + "source_is_hawser: true " + failed + "fence_remains: true}"}, 0, `"hawser follow fence --release ff" against the source`},
+		{"status", []any{"phase: FOLLOW_PHASE_FENCED fence_token: 255"}, 0, "with token 255"},
+		{"status", []any{following + "source_is_hawser: true " + failed + "fence_remains: true}"}, 0, `"hawser follow fence --release 255" against the source`},
 		{"status -o json", []any{following + "lag_ms: 1500"}, 0, `"lag_revisions": 0, "lag_seconds": 1.5, "load": null`},
 		{"status -o json", []any{loading}, 0, `"lag_seconds": null, "load": { "stage": "download", "done_bytes": 1024, "total_bytes": 4096 }`},
 		{start, []any{loading}, 0, "Loading a snapshot of etcd"},
@@ -141,8 +141,8 @@ func TestFollowCommandsReportEachOutcome(t *testing.T) {
 		{"promote --force --bump-revision 0", nil, exitUsage, "above 0"},
 		{"stop", []any{"phase: FOLLOW_PHASE_STOPPED " + failed + "fence_remains: true}"}, 0, "Warning: The source may still be fenced"},
 		{"fence", []any{"phase: FOLLOW_PHASE_FENCED revision: 4"}, 0, "Fenced at revision 4."},
-		{"fence --release ff", []any{""}, 0, "not fenced"},
-		{"fence --release ff", []any{"phase: FOLLOW_PHASE_FENCED"}, exitPrecondition, "still fenced"},
+		{"fence --release 255", []any{""}, 0, "not fenced"},
+		{"fence --release 255", []any{"phase: FOLLOW_PHASE_FENCED"}, exitPrecondition, "still fenced"},
 		{"fence --release=", nil, exitUsage, "--release"},
 	} {
 		_, addr := serveStandby(t, tc.script...)
@@ -172,7 +172,7 @@ func TestFollowCommandsSendTheirFlags(t *testing.T) {
 		{start, "HAWSER_SOURCE_USER=v HAWSER_SOURCE_PASSWORD=r", `source {endpoints: "a:1" login: "v" password: "r"}`},
 		{"promote", "", ""},
 		{"promote --force", "", "force: true bump_revision: 1000000000"},
-		{"fence --release ff", "", "token: 255 release: true"},
+		{"fence --release 255", "", "token: 255 release: true"},
 	} {
 		s, addr := serveStandby(t, "phase: FOLLOW_PHASE_FOLLOWING promotion {step: STEP_DONE}")
 		args := strings.Fields("follow " + tc.line + " --dial-timeout 1m --endpoints " + addr)

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -100,7 +99,6 @@ func fenceAdvice(st followStatusJSON) string {
 	if st.SourceKind == "hawser" {
 		return fmt.Sprintf(advice, "hawser follow fence --release "+token, "")
 	}
-	// A disarm lifts every alarm, also the fence of another follower. etcdctl lists IDs in decimal.
-	member, _ := strconv.ParseUint(token, 16, 64) // tokenText wrote it.
-	return fmt.Sprintf(advice, "etcdctl alarm disarm", fmt.Sprintf(`, but only if "etcdctl alarm list" shows no other alarm than that of member %d`, member))
+	// A disarm lifts every alarm, also the fence of another follower.
+	return fmt.Sprintf(advice, "etcdctl alarm disarm", `, but only if "etcdctl alarm list" shows no other alarm than that of member `+token)
 }

@@ -95,11 +95,12 @@ func enumWord(value fmt.Stringer, prefix string) string {
 	return strings.ToLower(strings.TrimPrefix(value.String(), prefix))
 }
 
+// tokenText is decimal, as in the server's errors and in etcdctl's list of alarms.
 func tokenText(token uint64) string {
 	if token == 0 {
 		return ""
 	}
-	return strconv.FormatUint(token, 16)
+	return decimal(token)
 }
 
 func unixMsText(ms int64) *string {

@@ -47,7 +47,7 @@ function showSummary(status) {
 function followTile({ follow, problems }) {
   const phase = follow.phase.replace('FOLLOW_PHASE_', '');
   const figure = phase[0] + phase.slice(1).toLowerCase();
-  if (phase === 'FENCED') return tile('follow', 'Standby', figure, `at revision ${count(follow.revision)}`, 'bad');
+  if (phase === 'FENCED') return tile('follow', 'This cluster', figure, `at revision ${count(follow.revision)}`, 'bad');
   const { load } = follow;
   let note = `${plural(follow.lagRevisions, 'revision')}, ${(Number(follow.lagMs) / 1000).toFixed(1)} s behind`;
   if (phase === 'LOADING') note = 'starting';
