@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
@@ -17,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/churn"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -112,19 +115,19 @@ func TestRevisionsInFragmentsAreAtomic(t *testing.T) {
 func TestLargeDeleteTakesBoundedMemory(t *testing.T) {
 	t.Parallel()
 	run(t, func(f fixture) {
-		const keys, limit = 10_000, 256
+		const total, limit = 10_000, 256
 		key := func(i int) string { return fmt.Sprintf("%06d", i) }
 		n := f.single(testcluster.Options{Splits: []string{key(3000), key(7000)}, Tune: batchChanges(limit)})
 		w := f.takeOver(n, following)
 		var puts, revision []*mvccpb.Event
-		for i := range keys {
+		for i := range total {
 			puts = append(puts, putEvent(key(i), int64(i+2), int64(i+2), 1, int64(i%2)))
 		}
-		f.must(w.Apply(f.task, puts, keys+1))
+		f.must(w.Apply(f.task, puts, total+1))
 		// One key survives among the deleted ones, one is put and then deleted, and one the other way round.
-		const last = keys + 2
+		const last = total + 2
 		revision = append(revision, putEvent(key(8000), 8002, last, 2, 0))
-		for i := range keys {
+		for i := range total {
 			if i != 5000 {
 				revision = append(revision, deleteEvent(key(i), last))
 			}
@@ -135,7 +138,7 @@ func TestLargeDeleteTakesBoundedMemory(t *testing.T) {
 				f.Fatalf("the writer holds %d items", w.Held())
 			}
 		}
-		if got := f.count(n); got != keys {
+		if got := f.count(n); got != total {
 			f.Fatalf("%d keys before the revision is complete", got)
 		}
 		f.must(w.Apply(f.task, nil, last))
@@ -221,7 +224,10 @@ func TestWriterOutlivesTheSequencerAndANodeCatchesUp(t *testing.T) {
 	t.Parallel()
 	run(t, func(f fixture) {
 		source, h := f.source(300)
-		c := f.cluster(3, testcluster.Options{Splits: []string{"k20"}, Tune: func(c *node.CoreConfig) { c.KeepEntries, c.MaxLogBytes = 4, 1024 }})
+		logger, logged := observer.New(zap.InfoLevel)
+		c := f.cluster(3, testcluster.Options{
+			Splits: []string{"k20"}, Logger: zap.New(logger), Tune: func(c *node.CoreConfig) { c.KeepEntries, c.MaxLogBytes = 4, 1024 },
+		})
 		f.read(c.Nodes[0])
 		behind := c.Leader()
 		at := slices.Index(c.Nodes, behind)
@@ -234,7 +240,9 @@ func TestWriterOutlivesTheSequencerAndANodeCatchesUp(t *testing.T) {
 		<-killed
 		behind.Restart()
 		f.same(source, behind, w.Revision())
-		testcluster.Wait(f, func() string { return "the meta state" }, func() bool { return core(behind).Placement.FollowState() != nil })
+		testcluster.Wait(f, func() string { return "a snapshot of the meta group" }, func() bool {
+			return logged.FilterMessage("sent a snapshot").FilterField(zap.Uint64("group", keys.MetaGroupID)).Len() > 0
+		})
 		third.Kill() // the quorum now needs the node that was behind
 		f.apply(f.takeOver(behind, following), h, h.last(), 2)
 		f.same(source, behind, h.last())
