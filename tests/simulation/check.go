@@ -198,6 +198,9 @@ func (c *checker) sameReads(w *world) error {
 		if err != nil {
 			return fmt.Errorf("node %d at revision %d: %w", n.index, rev, err)
 		}
+		if err := w.following.sameAsSource(kvs, rev); err != nil {
+			return fmt.Errorf("node %d and the source at revision %d: %w", n.index, rev, err)
+		}
 		if at < 0 {
 			first, at = kvs, n.index
 			continue

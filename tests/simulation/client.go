@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/watch"
 	"github.com/hawser-kv/hawser/tests/history"
 )
@@ -33,6 +34,8 @@ type simClient struct {
 	// node that has the request, and its life then.
 	node *simNode
 	life int
+	// mode is that of the node's gate when the request began. Requests pass it in any mode.
+	mode standby.Mode
 	// leave gives the request up.
 	leave   func()
 	started int // step in which op began
@@ -47,7 +50,7 @@ func newClient(w *world, id int) *simClient {
 	c.requests = history.Requests{Rand: w.rng, Key: c.key, Span: c.span, Value: c.value, Known: map[string]int64{}, MaxLimit: 4}
 	if id == 0 {
 		c.watches = append(c.watches, &simWatch{c: c, truth: true, Watch: &history.Watch{
-			Name: "truth", Start: "\x00", End: "\x00", From: 2}, next: 2})
+			Name: "truth", Start: "\x00", End: "\x00", From: 2}, next: 2, over: w.opt.Follow})
 	}
 	return c
 }
@@ -56,6 +59,10 @@ func newClient(w *world, id int) *simClient {
 func (c *simClient) act() {
 	w := c.w
 	switch n := w.rng.IntN(100); {
+	case w.following != nil && !w.following.started:
+		if n == 0 {
+			c.split()
+		}
 	case n < 25:
 		c.take()
 	case n < 29:
@@ -102,7 +109,11 @@ func (c *simClient) span() (start, end []byte) {
 func (c *simClient) request() {
 	rng := c.w.rng
 	op := &history.Op{Client: c.id}
-	switch n := rng.IntN(100); {
+	n := rng.IntN(100)
+	if c.w.following.copying() && rng.IntN(3) > 0 {
+		n = 35 // a follower rejects writes
+	}
+	switch {
 	case n < 35:
 		op.Put = c.requests.Put()
 	case n < 60:
@@ -131,7 +142,7 @@ func (c *simClient) begin(op *history.Op) {
 		c.op = nil
 		return
 	}
-	c.node, c.life = n, n.life
+	c.node, c.life, c.mode = n, n.life, n.front().Standby.State().Mode
 	req := &mvcc.Request{Put: op.Put, DeleteRange: op.Delete, Txn: op.Txn, Range: op.Range}
 	if err := mvcc.CheckRequest(req, mvcc.Limits{MaxTxnOps: 128}); err != nil {
 		w.fail = fmt.Errorf("%v: %w", op, err)
@@ -142,16 +153,28 @@ func (c *simClient) begin(op *history.Op) {
 }
 
 func (c *simClient) answered(res *mvcc.Result, err error) {
+	if err == nil && !res.Changes() && (c.mode == standby.Loading || c.node.front().Standby.Complete() != nil) {
+		err = standby.ErrLoading
+	}
 	if err != nil {
 		c.w.stats.Writes.refused(err)
 		outcome := history.Unknown
-		for _, e := range []error{mvcc.ErrCompacted, mvcc.ErrFutureRev, mvcc.ErrKeyNotFound, mvcc.ErrLeaseNotFound, router.ErrNoSpace, router.ErrTooManyRequests} {
+		for _, e := range []error{mvcc.ErrCompacted, mvcc.ErrFutureRev, mvcc.ErrKeyNotFound, mvcc.ErrLeaseNotFound, router.ErrNoSpace, router.ErrTooManyRequests,
+			router.ErrReadOnly, standby.ErrLoading} {
 			if errors.Is(err, e) {
 				outcome = history.Refused
 			}
 		}
+		if errors.Is(err, router.ErrReadOnly) {
+			c.w.stats.Following[writeWhileFollowing]++
+		}
 		c.end(outcome, nil, err)
 		return
+	}
+	if res.Changes() {
+		c.w.following.followerWrote(c.op)
+	} else if c.w.following.copying() {
+		c.w.stats.Following[readWhileFollowing]++
 	}
 	var answer proto.Message
 	switch op := c.op; {
@@ -188,8 +211,8 @@ func (c *simClient) end(outcome history.Outcome, answer proto.Message, err error
 		w.stats.Refused++
 	default:
 		w.stats.Unknown++
-		if w.operator.removes(c.node) {
-			w.left++ // its server leaves the cluster
+		if w.operator.removes(c.node) || c.mode != standby.Primary {
+			w.left++ // its server leaves the cluster, or a gate would have held it during the promotion
 		}
 		// It may still be applied, at any time.
 		op.Return = 1 << 62
@@ -251,6 +274,8 @@ type simWatch struct {
 	// conn is the stream, nil while there is none; node has its other end.
 	conn *watch.Client
 	node *simNode
+	// served ends when that node must end the stream.
+	served context.Context
 	// promised is the highest progress of the connection.
 	promised int64
 	// asks: it waits for the revision up to which it asks for progress.
@@ -309,13 +334,16 @@ func (wt *simWatch) connect() {
 	if n == nil {
 		return
 	}
+	if wt.served = n.serving(); wt.served.Err() != nil {
+		return
+	}
 	wt.node = n
 	n.current(wt.open)
 }
 
 // open makes the watch on the node that was asked for the current revision.
 func (wt *simWatch) open(rev, compacted int64) {
-	if rev == 0 {
+	if rev == 0 || wt.served.Err() != nil {
 		wt.node = nil
 		return
 	}
@@ -365,6 +393,11 @@ func (c *simClient) take() {
 func (wt *simWatch) take() {
 	w := wt.c.w
 	if wt.conn == nil || wt.over {
+		return
+	}
+	if wt.served.Err() != nil {
+		wt.conn.Close()
+		wt.conn, wt.node, wt.asks = nil, nil, false
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -53,7 +53,8 @@ type clock struct {
 
 // after calls f when d has passed on this clock, unless stopped.
 func (c clock) after(d time.Duration, f func()) (stop func()) {
-	return c.line.after(d*1000/time.Duration(c.rate), f)
+	// A task that waits for the last nanosecond before its deadline must see time pass.
+	return c.line.after(max(d*1000/time.Duration(c.rate), min(d, time.Nanosecond)), f)
 }
 
 type timers []*timer

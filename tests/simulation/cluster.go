@@ -35,6 +35,7 @@ func (w *world) clusterStep() error {
 	case p < 611 && w.pursuing():
 	case p < 610:
 		w.transfer(n)
+	case p < 611 && w.following.copying() && w.rng.IntN(6) > 0: // each move restarts the follower task
 	case p < 611:
 		w.moveSequencer()
 	case p < 990 || !w.opt.Faults:

@@ -29,7 +29,7 @@ func (w *world) finish() error {
 	}
 	// A fail-over of the sequencer, or of a range's leader, may leave a gap.
 	w.run.Dense = w.stats.Crashes+w.stats.CommitCrashes+w.stats.CompactionCrashes+w.stats.InstallCrashes+
-		w.stats.Partitions+w.stats.Pauses+w.stats.Broken == 0 && !w.diskStalled
+		w.stats.Partitions+w.stats.Pauses+w.stats.Broken == 0 && !w.diskStalled && w.following == nil
 	idle := func() bool {
 		if w.stats.TurnedAway < w.stats.Wiped || !w.proxiesIdle() {
 			return false
@@ -117,6 +117,9 @@ func (w *world) finish() error {
 		return err
 	}
 	if err := w.backups.finish(last); err != nil {
+		return err
+	}
+	if err := w.following.finish(); err != nil {
 		return err
 	}
 	return w.checker.replicasEqual(w)

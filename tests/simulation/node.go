@@ -219,6 +219,7 @@ func (n *simNode) config() node.CoreConfig {
 	return node.CoreConfig{
 		CorruptCheckTime: w.diverger.rest(),
 		Backups:          w.backups.access(n),
+		Follow:           w.following.options(n),
 
 		Seed:   w.opt.Seed,
 		Logger: zap.New(reports{n, n.life}),

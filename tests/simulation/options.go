@@ -39,6 +39,8 @@ type Options struct {
 	Disasters int
 	// Backups turns scheduled backups on, and restores each of them.
 	Backups bool
+	// Follow has the cluster follow a simulated source. It needs a script that promotes it.
+	Follow bool
 	// Clients with one request in flight each.
 	Clients int
 	// Crowd is the number of further clients, which send their requests all at once. The nodes then

@@ -86,6 +86,12 @@ const (
 	SplitDuringIntent
 	// ManualSplitAsAutomatic: the planner may merge a boundary that a client has set.
 	ManualSplitAsAutomatic
+	// TornRevision: a follower takes the first part of a revision for all of it (R14).
+	TornRevision
+	// FenceAdmitsDeletes: a fenced source still deletes keys and expires leases, so there are two writers.
+	FenceAdmitsDeletes
+	// PromotedBeforeDrain: a promotion ends at the last revision that has arrived, not at the source's.
+	PromotedBeforeDrain
 	// RemovedEarly: a member's disk is wiped as soon as its removal has begun (R12).
 	RemovedEarly
 	// PromotedEarly: a learner counts as a voter as soon as its promotion has begun (R12).
@@ -145,6 +151,9 @@ func (p Plant) ofMerges() bool { return p >= OldReportCounted && p <= WideMergeC
 // ofMoves says that the bug needs moves.
 func (p Plant) ofMoves() bool { return p >= ErasedOnAbsence && p <= SplitDuringIntent }
 
+// ofFollowing says that the bug needs a source.
+func (p Plant) ofFollowing() bool { return p >= TornRevision && p <= PromotedBeforeDrain }
+
 // ofMembers says that the bug needs changes of members.
 func (p Plant) ofMembers() bool { return p >= RemovedEarly && p < plants }
 
@@ -160,6 +169,7 @@ func (p Plant) String() string {
 		"old merge report counted", "right replica erased early", "wide merge chunk",
 		"erased on absence", "replica id reused", "stale rows counted", "history read after erase", "split during an intent",
 		"manual split taken for an automatic one",
+		"torn revision", "two writers", "promotion before the drain",
 		"removal answered early", "promotion answered early", "replica change reported on the poll",
 		plants:              "none of them",
 		ConfirmedByOldRound: "confirmed by an old round", TermNotChecked: "term not checked", LeaderNotForgotten: "a leader that is gone not forgotten",

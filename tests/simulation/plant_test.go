@@ -39,6 +39,9 @@ var violations = map[Plant]string{
 	HistoryAfterErase:          `from \d+: got .* want|but .* was not sent`,
 	SplitDuringIntent:          `replica sets differ at one version`,
 	ManualSplitAsAutomatic:     `the manual boundary .* was merged away`,
+	TornRevision:               `and the source at revision|the answer is|from \d+: got .* want`,
+	FenceAdmitsDeletes:         `two writers`,
+	PromotedBeforeDrain:        `has lost an acknowledged write`,
 	RemovedEarly:               `a change of members does not end`,
 	PromotedEarly:              `a change of members does not end: ACTION_REMOVE`,
 	ReportedOnPoll:             `replica sets differ: the directory has|a change of members does not end`,
@@ -80,6 +83,9 @@ func TestCheckersFindPlantedBugs(t *testing.T) {
 			}
 			if p.ofMembers() {
 				options = memberOptions
+			}
+			if p.ofFollowing() {
+				n, options = plantSeeds, followOptions
 			}
 			if p.rare() {
 				if n = number(t, "HAWSER_SIM_SEEDS", 0); n == 0 {

@@ -216,7 +216,7 @@ func TestSeedReplaysExactly(t *testing.T) {
 	seed := number(t, "HAWSER_SIM_SEED", 3)
 	for _, opt := range []Options{
 		options(seed), loaded(options(seed + 2)), clusterOptions(seed + 5), loaded(clusterOptions(seed)),
-		memberOptions(seed), sizeOptions(seed), directedOptions(uint64(len(goals()))), backupOptions(seed),
+		memberOptions(seed), sizeOptions(seed), directedOptions(uint64(len(goals()))), backupOptions(seed), followOptions(seed),
 	} {
 		a, errA := Simulate(opt)
 		b, errB := Simulate(opt)

@@ -71,6 +71,7 @@ type Stats struct {
 	Divergence DivergenceStats
 	Disasters  DisasterStats
 	Backups    BackupStats
+	Following  followCounts
 	// Skewed clocks had another rate than the first node's.
 	Skewed int
 	// Blackouts of all nodes, and SlowDisks, which ended no sync for a while.
@@ -128,7 +129,7 @@ func (s Stats) String() string {
 			text += fmt.Sprintf(", %d with a crash", s.MoveCrashes[e])
 		}
 	}
-	if text += s.Writes.String(); s.LoadSplits > 0 {
+	if text += s.Writes.String() + s.Following.String(); s.LoadSplits > 0 {
 		text += fmt.Sprintf("; %d splits by load", s.LoadSplits)
 	}
 	if s.Leases > 0 {
@@ -191,6 +192,7 @@ func (s *Stats) add(o Stats) {
 	s.Divergence.add(o.Divergence)
 	s.Disasters.add(o.Disasters)
 	s.Backups.add(o.Backups)
+	s.Following.add(o.Following)
 	for step, n := range o.MergeCrashes {
 		s.MergeCrashes[step] += n
 	}

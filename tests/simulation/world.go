@@ -49,6 +49,8 @@ type world struct {
 	disasters *disasters
 	// backups is nil unless the options ask for them.
 	backups *backups
+	// following is nil unless the cluster follows a source.
+	following *following
 	// merger merges ranges, nil if nobody does.
 	merger *merger
 	// sizer has the planner split and merge ranges, nil if it does not.
@@ -99,6 +101,9 @@ func newWorld(opt Options) (*world, error) {
 	}
 	if opt.Backups {
 		w.backups = newBackups(w)
+	}
+	if opt.Follow {
+		w.following = newFollowing(w)
 	}
 	if opt.Moves > 0 {
 		w.mover = newMover(w)
@@ -168,6 +173,7 @@ func (w *world) tick() int64 {
 // step does one thing.
 func (w *world) step() error {
 	w.stats.Steps++
+	w.following.observe()
 	for _, n := range w.nodes {
 		if n.core != nil {
 			w.authority.saw(n.core.Auth.View())

@@ -1,0 +1,31 @@
+package simulation
+
+import "testing"
+
+const (
+	followSeeds          = 15
+	followSeedsUnderRace = 2
+)
+
+// followOptions have moves in half of the seeds, merges in most, and proxies in some.
+func followOptions(seed uint64) Options {
+	o := withProxies(clusterOptions)(seed)
+	o.Rare, o.Merges = 3*o.Rare, seed%3 > 0 // Loads and promotions need time between faults.
+	if seed%2 == 0 {
+		o = moveOptions(seed)
+	}
+	o.Splits, o.Rests = 10, o.Rests && seed%3 == 0
+	o.Follow, o.script, o.Steps = true, followAndPromote, 1500
+	o.MaxVersion, o.Wipes, o.Auth, o.Leases, o.Crowd = 0, false, false, true, 0
+	return o
+}
+
+// TestSimulatedFollowing has a cluster load, follow and replace a source, under all faults.
+func TestSimulatedFollowing(t *testing.T) {
+	total, whole := simulate(t, followOptions, followSeeds, followSeedsUnderRace)
+	for e := range followEvents {
+		if whole && total.Following[e] == 0 {
+			t.Errorf("no seed had a %s", e)
+		}
+	}
+}

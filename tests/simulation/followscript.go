@@ -1,0 +1,179 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	// followSteps is how long a cluster follows before its first promotion.
+	followSteps = 5000
+	// After faultyAttempts, promotions run without faults, and a few more must suffice.
+	faultyAttempts, maxAttempts = 6, 10
+	// forcedBump exceeds what the source can have written, and keeps the history small.
+	forcedBump = 5000
+)
+
+// followAndPromote is the script of an operator who starts to follow, may stop and resume, and
+// promotes the cluster. In a fifth of the seeds the source is lost first.
+func followAndPromote(w *world) error {
+	f := w.following
+	script := []func() error{f.start, f.loaded, f.pass}
+	if w.rng.IntN(3) == 0 {
+		script = append(script, f.stop, f.start)
+	}
+	if script = append(script, f.pass, f.promote); w.opt.Seed%5 == 0 && w.opt.Plant == NoPlant {
+		script[len(script)-1] = f.force
+	}
+	for _, step := range script {
+		if err := step(); err != nil {
+			return f.explain(err)
+		}
+	}
+	return nil
+}
+
+func (f *following) pass() error { return f.run(followSteps/2, func() bool { return false }) }
+
+// run takes some steps with the faults of the seed, or fewer if done holds.
+func (f *following) run(steps int, done func() bool) error {
+	for ; steps > 0 && f.w.fail == nil && !done(); steps-- {
+		if err := f.w.step(); err != nil {
+			return err
+		}
+	}
+	return f.w.fail
+}
+
+// command repeats a request through any server until it succeeds.
+func (f *following) command(what string, request func(*background.Task, *follow.Admin) (*adminpb.FollowStatus, error)) (status *adminpb.FollowStatus, _ error) {
+	w := f.w
+	var last error
+	asked := false
+	err := f.await(what, func() bool {
+		if asked || status != nil {
+			return status != nil
+		}
+		n := w.pickServer()
+		if n == nil || !n.up() {
+			return false
+		}
+		asked = true
+		admin := n.front().FollowAdmin
+		n.tasks.group.Go(func(t *background.Task) {
+			if status, last = request(t, admin); last != nil {
+				status = nil
+				w.time.after(w.upTo(operatorPause), func() { asked = false })
+			}
+		})
+		return false
+	})
+	if err != nil {
+		return nil, errors.Join(err, last)
+	}
+	return status, nil
+}
+
+func (f *following) status() *adminpb.FollowStatus {
+	return follow.StatusOf(f.state, f.revision, startTime.Add(f.w.time.now))
+}
+
+// await is a stage that ends by the follower's own work. Its faults last longer than those of others.
+func (f *following) await(what string, done func() bool) error {
+	if err := f.run(stageSteps, done); err != nil {
+		return err
+	}
+	if err := f.w.stage(what, done); err != nil {
+		return fmt.Errorf("%w\nthe source is at revision %d, compacted at %d, with the fences %v; the follower's status is %v",
+			err, f.source.revision, f.source.compacted, f.source.fences, f.status())
+	}
+	return nil
+}
+
+func (f *following) start() error {
+	_, err := f.command("start to follow", func(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) {
+		return a.Start(t, &adminpb.StartFollowingRequest{Source: &adminpb.FollowSource{Endpoints: []string{"source"}}})
+	})
+	return err
+}
+
+func (f *following) loaded() error {
+	return f.await("a complete copy", func() bool { return len(f.source.streams) > 0 && !f.loading() })
+}
+
+// caughtUp reports whether an attempt at a promotion has a chance.
+func (f *following) caughtUp() bool {
+	s := f.source
+	return f.promotion != nil || len(s.streams) > 0 && !s.unreachable() && f.revision >= max(s.compacted, s.revision-50)
+}
+
+func (f *following) stop() error {
+	if _, err := f.command("stop", func(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) { return a.Stop(t) }); err != nil {
+		return err
+	}
+	f.w.stats.Following[stoppedFollowing]++
+	end := f.w.time.now + f.w.upTo(maxOutage/2)
+	return f.w.stage("a pause", func() bool { return f.w.time.now >= end })
+}
+
+// promote makes attempts until one succeeds. After a failure it may try again at once, beside the
+// release and the late messages of that attempt.
+func (f *following) promote() error {
+	w := f.w
+	defer func(faults bool) { w.opt.Faults = faults }(w.opt.Faults)
+	f.source.patient = w.rng.IntN(4) > 0
+	for attempts := 1; ; attempts++ {
+		if attempts > faultyAttempts {
+			w.opt.Faults = false
+			w.healed()
+		}
+		if err := f.await("catching up", f.caughtUp); err != nil {
+			return err
+		}
+		begun, err := f.command("begin a promotion", func(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) {
+			return a.Promote(t, &adminpb.PromoteRequest{})
+		})
+		if err != nil {
+			return err
+		}
+		var p *adminpb.FollowPromotion
+		var seen *placementpb.FollowState
+		if err := f.await("the end of a promotion", func() bool {
+			if f.state != seen {
+				seen, p = f.state, follow.RecordOf(f.state).Promotion
+			}
+			return f.promotion != nil || p.GetAttempt() >= begun.Promotion.Attempt && p.Step == adminpb.FollowPromotion_STEP_FAILED
+		}); err != nil || f.promotion != nil {
+			return err
+		}
+		if w.stats.Following[failedPromotion]++; attempts == maxAttempts {
+			return fmt.Errorf("promotions fail without faults: %s", p.Error)
+		}
+		if w.rng.IntN(2) == 0 {
+			continue
+		}
+		// A repeated request may have begun another attempt.
+		if err := f.await("the release of the source", func() bool { return !f.source.fenced() || f.promotion != nil }); err != nil {
+			return err
+		}
+	}
+}
+
+// force loses the source at a moment when the copy is complete.
+func (f *following) force() error {
+	if err := f.loaded(); err != nil {
+		return err
+	}
+	f.source.gone = true
+	if _, err := f.command("promote by force", func(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) {
+		return a.Promote(t, &adminpb.PromoteRequest{Force: true, BumpRevision: forcedBump})
+	}); err != nil {
+		return err
+	}
+	return f.await("the forced promotion", func() bool { return f.promotion != nil })
+}
