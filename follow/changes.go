@@ -16,6 +16,10 @@ import (
 // noticed sooner, by the poll of the source's revision.
 const stallTimeout = time.Minute
 
+// batchInterval lets changes gather, because a batch costs as much CPU as dozens of its revisions. It
+// does not apply with forwarding, where every write waits for its batch.
+const batchInterval = 25 * time.Millisecond
+
 // copyChanges is the first task of a session. It starts the polls.
 func (s *session) copyChanges(t *background.Task) (err error) {
 	if err := s.identify(t); err != nil {
@@ -175,6 +179,9 @@ func (s *session) applyStream(t *background.Task, from int64, witnessed bool) er
 			s.lastKey.Store(&events[len(events)-1].Kv.Key)
 		}
 		s.awaiters.notify()
+		if !s.first.State.Forward {
+			s.pause(t, batchInterval-t.Now().Sub(heard))
+		}
 	}
 	return nil
 }
