@@ -67,7 +67,7 @@ func (c *followCounts) add(o followCounts) {
 }
 
 // following checks a world that follows a source. Until the promotion, the source's history takes the
-// place of the watch that gives the truth. followscript.go is its operator.
+// place of the watch that gives the truth. followscript_test.go is its operator.
 type following struct {
 	w      *world
 	source *source
