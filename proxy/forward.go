@@ -101,27 +101,31 @@ func (f forwarder) write(ctx context.Context, source *standby.Source, req *mvcc.
 	return &res, share, nil
 }
 
-// beforeRead returns when a request that only reads may run on the local cluster.
-func (f forwarder) beforeRead(ctx context.Context, admit gate, user string, req *mvcc.Request) error {
-	state := f.standby.State()
+// beforeRead returns when a request that only reads may run on the local cluster. afterRead needs its result.
+func (f forwarder) beforeRead(ctx context.Context, admit gate, user string, req *mvcc.Request) (standby.Mark, error) {
+	began, state := f.standby.Mark(), f.standby.State()
 	switch {
 	case state.Mode == standby.Primary:
-		return nil
+		return began, nil
 	case req.IsSerializable():
 		f.standby.Expect(ctx, req.Range.GetRevision())
-		return f.standby.Complete()
+		return began, f.standby.Complete()
 	case state.Source == nil && req.Range != nil && isHealthProbe(req.Range):
-		return f.standby.Ready(ctx)
+		return began, f.standby.Ready(ctx)
 	}
-	return f.standby.Linearize(ctx, func() (func(), error) { return admit.reserveKeys(ctx, user, req) })
+	return began, f.standby.Linearize(ctx, func() (func(), error) { return admit.reserveKeys(ctx, user, req) })
 }
 
-// afterRead returns an error if a load or a fence has overtaken a read.
-func (f forwarder) afterRead(ctx context.Context, req *mvcc.Request) error {
-	if f.standby.State().Mode == standby.Fenced && !req.IsSerializable() {
-		return f.standby.Current(ctx)
+// afterRead returns an error if a load or a fence has overtaken a read. The header is nil in a
+// stream's chunks but the last.
+func (f forwarder) afterRead(ctx context.Context, began standby.Mark, req *mvcc.Request, header *pb.ResponseHeader) error {
+	switch {
+	case !req.IsSerializable():
+		return f.standby.Current(ctx, began)
+	case header == nil:
+		return f.standby.Complete()
 	}
-	return f.standby.Complete()
+	return f.standby.CompleteAt(header.Revision)
 }
 
 // keepAlive renews a lease at the source. etcd's fence does not stop renewals, so a server that is

@@ -132,6 +132,26 @@ func TestWhatEachModeServes(t *testing.T) {
 	}
 }
 
+func TestAReplicaThatHasNotFinishedALoadServesNothing(t *testing.T) {
+	b, ctx := newBackend(t, router.Config{}), limited(t)
+	gate := forwardingGate(nil)
+	_, addr := startServer(t, b, func(c *Config) { c.Standby = gate })
+	kv := pb.NewKVClient(dial(t, addr))
+	get := &pb.RangeRequest{Key: []byte("a"), Serializable: true}
+	for loadedTo, want := range map[int64]error{1: nil, 2: standby.ErrLoading} { // the replica is at 1
+		gate.Set(standby.State{Mode: standby.Following, LoadedTo: loadedTo})
+		_, ofRange := kv.Range(ctx, get)
+		_, ofTxn := kv.Txn(ctx, &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: get}}}})
+		stream, ofStream := kv.RangeStream(ctx, get)
+		if ofStream == nil {
+			_, ofStream = stream.Recv()
+		}
+		if !errors.Is(ofRange, want) || !errors.Is(ofTxn, want) || !errors.Is(ofStream, want) {
+			t.Errorf("loaded to %d: got %v, %v and %v, want %v", loadedTo, ofRange, ofTxn, ofStream, want)
+		}
+	}
+}
+
 func TestForwardedCallsWaitForTheirRevision(t *testing.T) {
 	b, ctx := newBackend(t, router.Config{}), limited(t)
 	source, puts := startSource(t)

@@ -5,6 +5,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -24,8 +25,12 @@ func leaseCall[Req any, Resp response](ctx context.Context, s gatedLeases, metho
 			return err
 		}
 		resp = resp.ProtoReflect().Type().New().Interface().(Resp)
-		if err = s.forward.call(ctx, source, method, req, resp); err == nil {
-			gate.Written(ctx, resp.GetHeader().Revision)
+		if err = s.forward.call(ctx, source, method, req, resp); err != nil {
+			return err
+		}
+		gate.Written(ctx, resp.GetHeader().Revision)
+		if lane == admission.Read { // etcd answers behind its fence; see keepAlive
+			_, err = s.forward.router.Confirm(ctx, placementpb.Unchecked)
 		}
 		return err
 	}

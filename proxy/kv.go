@@ -66,7 +66,8 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 		}
 	}
 	req := &mvcc.Request{Range: r}
-	if err := s.forward.beforeRead(ctx, s.gate, c.User, req); err != nil {
+	began, err := s.forward.beforeRead(ctx, s.gate, c.User, req)
+	if err != nil {
 		return nil, toGRPC(err)
 	}
 	ctx, pass, err := s.gate.enterKeys(ctx, c.User, req)
@@ -76,7 +77,7 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 	res, share, err := s.run(ctx, c, req)
 	pass.leave(ctx, res)
 	if err == nil {
-		if err = s.forward.afterRead(ctx, req); err != nil {
+		if err = s.forward.afterRead(ctx, began, req, res.Range.Header); err != nil {
 			share.Release()
 		}
 	}
@@ -105,8 +106,9 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 				continue
 			}
 		}
+		var began standby.Mark
 		if err == nil {
-			err = s.forward.beforeRead(stream.Context(), s.gate, c.User, &mvcc.Request{Range: r})
+			began, err = s.forward.beforeRead(stream.Context(), s.gate, c.User, &mvcc.Request{Range: r})
 		}
 		if err != nil {
 			return toGRPC(err)
@@ -123,7 +125,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 			if !sent && r.Serializable && s.guard.outdated(&c) {
 				return router.ErrStalePermit
 			}
-			if err := s.forward.afterRead(ctx, &mvcc.Request{Range: r}); err != nil {
+			if err := s.forward.afterRead(ctx, began, &mvcc.Request{Range: r}, chunk.Header); err != nil {
 				return err
 			}
 			sent = true
@@ -252,11 +254,12 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 		}
 	}
 	if req.IsReadOnly() {
-		if err = s.forward.beforeRead(ctx, s.gate, c.User, req); err == nil {
+		var began standby.Mark
+		if began, err = s.forward.beforeRead(ctx, s.gate, c.User, req); err == nil {
 			res, share, err = s.attempt(ctx, c, req, nil)
 		}
 		if err == nil {
-			if err = s.forward.afterRead(ctx, req); err != nil {
+			if err = s.forward.afterRead(ctx, began, req, res.Txn.Header); err != nil {
 				share.Release()
 			}
 		}
@@ -264,16 +267,18 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 	}
 	reserve := func() (func(), error) { return s.gate.reserveKeys(ctx, c.User, req) }
 	err = s.forward.standby.Write(ctx, reserve, func(ctx context.Context, source *standby.Source) (err error) {
+		began := s.forward.standby.Mark()
 		if res, share, err = s.attempt(ctx, c, req, source); err != nil {
 			again := *req // the router may still hold the request as it was
 			req = &again
 		} else if source == nil && !res.Changes() { // it has only read
-			if err = s.forward.standby.Current(ctx); err != nil {
-				share.Release()
-			}
+			err = s.forward.standby.Current(ctx, began)
 		}
 		return toGRPC(err)
 	})
+	if err != nil && share != nil {
+		share.Release()
+	}
 	return res, share, toGRPC(err)
 }
 

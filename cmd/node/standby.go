@@ -37,11 +37,12 @@ func newStandbyGate(f *Frontend) standbyGate {
 // standbyTimeout is the servers' request timeout.
 func (f *Frontend) standbyTimeout() time.Duration { return 5*time.Second + 2*f.cfg.electionTimeout() }
 
-func (g standbyGate) fenced() bool { return g.State().Mode == standby.Fenced }
+// fenced is also true on a follower, which a node that has missed a fence takes for a primary.
+func (g standbyGate) fenced() bool { return g.State().Mode != standby.Primary }
 
 // set must come before the keyspace takes the cut that has the state, which may be nil.
 func (g standbyGate) set(state *placementpb.FollowState) {
-	next := standby.State{Mode: standbyModes[state.GetMode()], Epoch: max(state.GetLoadedTo(), state.GetBumpedTo())}
+	next := standby.State{Mode: standbyModes[state.GetMode()], Epoch: max(state.GetLoadedTo(), state.GetBumpedTo()), LoadedTo: state.GetLoadedTo()}
 	if state.GetIncompleteUntil() != 0 {
 		next.Mode = standby.Loading
 	}

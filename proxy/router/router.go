@@ -40,8 +40,8 @@ type Config struct {
 	// on. Version returns that version. With either nil, every request runs here.
 	Peers   Peers
 	Version func() placementpb.Version
-	// Fenced reports whether the cluster is fenced. Other nodes then read for themselves, which
-	// tells them of the fence. May be nil.
+	// Fenced reports whether the cluster is fenced or follows another. Other nodes then read for
+	// themselves, which tells them so. May be nil.
 	Fenced func() bool
 	// Go runs f apart from its caller, never inline, for the requests of other nodes. nil: on a goroutine.
 	Go func(f func())

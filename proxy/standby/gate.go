@@ -40,6 +40,8 @@ type State struct {
 	Source *Source
 	// Epoch changes when the history gets a gap: at a load, and at a revision bump.
 	Epoch int64
+	// LoadedTo is where the last load ended. Earlier revisions may hold placeholders.
+	LoadedTo int64
 }
 
 // Errors for clients. None of these requests had an effect. clientv3 repeats a read at its other
@@ -54,6 +56,7 @@ var (
 	ErrPromoting  = status.Error(codes.Unavailable, "hawser: the promotion of this cluster is taking too long; try again later")
 	ErrBehind     = status.Error(codes.Unavailable, "hawser: this follower is too far behind its source; see `hawser follow status`")
 	ErrGap        = status.Error(codes.Unavailable, "hawser: this cluster has skipped revisions; resume the watch")
+	ErrOvertaken  = status.Error(codes.Unavailable, "hawser: this cluster was fenced during the read; try again")
 	ErrAuthChange = status.Error(codes.FailedPrecondition, "hawser: this cluster is a follower; change users and roles at its source")
 )
 
@@ -123,6 +126,7 @@ func newLifetime(cause error) (l lifetime) {
 type period struct {
 	State
 	lasts lifetime
+	mark  Mark
 	// watches and followerWatches end with the streams of clients and of followers. They can
 	// span many periods.
 	watches, followerWatches lifetime
@@ -159,8 +163,12 @@ func (g *Gate) Set(s State) {
 		streams.end(cmp.Or(cause, ErrGap))
 		return newLifetime(cause)
 	}
+	mark := old.mark
+	if old.Mode == Primary && s.Mode != Primary {
+		mark++
+	}
 	g.current.Store(&period{
-		State: s, lasts: newLifetime(nil),
+		State: s, lasts: newLifetime(nil), mark: mark,
 		watches:         next(old.watches, s.Mode != Loading && s.Mode != Fenced),
 		followerWatches: next(old.followerWatches, s.Mode != Loading),
 	})
@@ -191,22 +199,6 @@ func (g *Gate) Watch(stream context.Context) context.Context {
 		_ = p.wait(stream, retryPause) // clients reconnect at once
 	}
 	return of(g.current.Load())
-}
-
-// Complete returns ErrLoading while no data may be served. Ask before and after reading.
-func (g *Gate) Complete() error {
-	if g.State().Mode == Loading {
-		return ErrLoading
-	}
-	return nil
-}
-
-// Current is Complete after a linearizable read, which a fence can have overtaken.
-func (g *Gate) Current(ctx context.Context) error {
-	if g.State().Mode == Fenced && !fromFollower(ctx) {
-		return ErrFenced
-	}
-	return g.Complete()
 }
 
 // Ready returns why clients should not be sent to this server, or nil. A promotion does not hold it.

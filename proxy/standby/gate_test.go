@@ -15,14 +15,14 @@ import (
 )
 
 // cluster is at revision 1. confirm may be nil.
-type cluster struct{ confirm func() }
+type cluster struct{ confirm func() error }
 
 func (cluster) LocalRevision() int64 { return 1 }
 func (cluster) Saw(int64)            {}
 
 func (c cluster) Confirm(context.Context) error {
 	if c.confirm != nil {
-		c.confirm()
+		return c.confirm()
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func TestALocalWriteUnderAnOutdatedState(t *testing.T) {
 
 func TestARejectionNeedsTheCurrentState(t *testing.T) {
 	var g *Gate
-	g = New(Config{Cluster: cluster{confirm: func() { g.Set(State{}) }}})
+	g = New(Config{Cluster: cluster{confirm: func() error { g.Set(State{}); return nil }}})
 	for _, outdated := range []Mode{Loading, Following, Stopped, Fenced} {
 		g.Set(State{Mode: outdated})
 		if err := g.Write(t.Context(), nil, func(context.Context, *Source) error { return nil }); err != nil {
@@ -176,13 +176,55 @@ func TestARejectionNeedsTheCurrentState(t *testing.T) {
 }
 
 func TestAFenceOvertakesARead(t *testing.T) {
-	g := New(Config{})
-	err := g.Read(t.Context(), nil, func(context.Context, *Source) error {
-		g.Set(State{Mode: Fenced})
+	for name, c := range map[string]struct {
+		modes []Mode
+		err   error
+	}{
+		"seen":                 {[]Mode{Fenced}, ErrFenced},
+		"missed":               {[]Mode{Following}, ErrOvertaken},
+		"and promoted again":   {[]Mode{Fenced, Following, Primary}, ErrOvertaken},
+		"and loading the rest": {[]Mode{Loading}, ErrLoading},
+	} {
+		g := New(Config{})
+		began := g.Mark()
+		err := g.Read(t.Context(), nil, func(context.Context, *Source) error {
+			for _, mode := range c.modes {
+				g.Set(State{Mode: mode})
+			}
+			return nil
+		})
+		if after := g.Current(t.Context(), began); !errors.Is(err, c.err) || !errors.Is(after, c.err) {
+			t.Errorf("%s: got %v and %v, want %v", name, err, after, c.err)
+		}
+	}
+}
+
+func TestAWriteAtAnAbandonedSourceIsNotAcknowledged(t *testing.T) {
+	var g *Gate
+	for name, confirm := range map[string]func() error{
+		"cut off":           func() error { return context.DeadlineExceeded },
+		"promoted by force": func() error { g.Set(State{Epoch: 1000}); return nil },
+	} {
+		g = New(Config{Cluster: cluster{confirm: confirm}})
+		g.Set(State{Mode: Following, Source: NewSource(SourceConfig{})})
+		attempts := 0
+		err := g.Write(t.Context(), nil, func(context.Context, *Source) error { attempts++; return nil })
+		if !errors.Is(err, rpctypes.ErrGRPCTimeout) || attempts != 1 {
+			t.Errorf("%s: %d attempts, error %v", name, attempts, err)
+		}
+	}
+}
+
+func TestAnAnswerOfTheSourceDoesNotOutlastAPromotion(t *testing.T) {
+	g, _ := forwarding()
+	answeredHere := false
+	err := g.Read(t.Context(), nil, func(_ context.Context, s *Source) error {
+		g.Set(State{})
+		answeredHere = s == nil
 		return nil
 	})
-	if after := g.Current(t.Context()); !errors.Is(err, ErrFenced) || !errors.Is(after, ErrFenced) {
-		t.Errorf("got %v and %v", err, after)
+	if err != nil || !answeredHere {
+		t.Errorf("answered here: %t, error %v", answeredHere, err)
 	}
 }
 

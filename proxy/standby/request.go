@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -74,16 +76,21 @@ func (g *Gate) do(ctx context.Context, k kind, reserve Reserve, attempt Attempt)
 		case p.Mode == Primary:
 			memory.release() // admission counts it
 			err = attempt(ctx, nil)
-			if k != write && g.State().Mode == Fenced && !fromFollower(ctx) {
-				return ErrFenced
+			if k != write {
+				if err := g.Current(ctx, p.mark); err != nil {
+					return err
+				}
 			}
 			if err == nil || !errors.Is(err, placementpb.ErrGRPCReadOnly) {
 				return err
 			}
 		case p.Source != nil && (p.Mode == Following || k == renewal):
 			err = p.forward(ctx, k, attempt)
-			if p.ended() && ctx.Err() == nil && (k == renewal || k == read && err != nil) {
+			if k != write && p.ended() && ctx.Err() == nil {
 				continue
+			}
+			if k == write && err == nil {
+				return g.confirmWrite(ctx, p)
 			}
 			if err == nil || p.Mode == Following && !p.Source.cfg.IsFenced(err) {
 				return err
@@ -115,6 +122,16 @@ func (g *Gate) do(ctx context.Context, k kind, reserve Reserve, attempt Attempt)
 			return err
 		}
 	}
+}
+
+// confirmWrite keeps a server that is cut off from its cluster from acknowledging writes at a source
+// that a forced promotion has left behind. The source has applied the write, so the error must not
+// invite a retry.
+func (g *Gate) confirmWrite(ctx context.Context, p *period) error {
+	if g.cfg.Cluster.Confirm(ctx) != nil || g.State().Epoch != p.Epoch {
+		return rpctypes.ErrGRPCTimeout
+	}
+	return nil
 }
 
 // since returns the time since its first call with this variable.

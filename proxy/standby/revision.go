@@ -9,7 +9,7 @@ import (
 const futureWait = time.Second
 
 // Linearize returns once a linearizable read of the local cluster is linearizable for the clients
-// of both clusters. Call Current after that read.
+// of both clusters. Take a Mark before it, and call Current after that read.
 func (g *Gate) Linearize(ctx context.Context, reserve Reserve) error {
 	return g.Read(ctx, reserve, func(ctx context.Context, source *Source) error {
 		if source == nil {
