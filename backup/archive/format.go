@@ -76,8 +76,8 @@ type Summary struct {
 	// LastChange replaces the witnesses of an encrypted file; see MatchesChange. It is empty if the
 	// backup has no change at Revision.
 	LastChange []byte `json:"last_change,omitempty"`
-	// Interval is how often the cluster that wrote the file adds one. It is 0 unless the backup is
-	// scheduled.
+	// Interval is how often the cluster that wrote the file adds one. A file made by hand repeats
+	// its predecessor's, so it is 0 only where no backup was scheduled.
 	Interval time.Duration `json:"interval_ns,omitempty"`
 }
 

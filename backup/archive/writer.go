@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
@@ -158,7 +159,7 @@ type Head struct {
 
 // Commit makes the file durable and gives it its name. The file follows parent, or starts a new
 // backup if parent is nil. The caller sets ClusterID, Revision, Compacted and Time of s. A new
-// backup may also name its Lineage.
+// backup may also name its Lineage and Interval.
 func (w *Writer) Commit(parent *Head, s Summary, state State) (_ *Head, err error) {
 	defer w.Discard()
 	var old State
@@ -175,14 +176,14 @@ func (w *Writer) Commit(parent *Head, s Summary, state State) (_ *Head, err erro
 			return nil, errors.New("an increment must have the recipients of its full backup")
 		}
 		p := parent.File
-		started = parent.Started
+		started, s.Interval = parent.Started, p.Interval
 		s.Backup, s.Sequence, s.Parent, s.Lineage, s.After, old = p.Backup, p.Sequence+1, p.digest, p.Lineage, p.Revision, parent.State
 		w.backup, w.sequence = s.Backup, s.Sequence
 		for _, witness := range p.Witnesses {
 			w.witnesses = w.witnesses.offer(witness)
 		}
 	}
-	s.Versions, s.Witnesses, s.Interval = w.versions, w.witnesses, w.dir.location.Interval
+	s.Versions, s.Witnesses, s.Interval = w.versions, w.witnesses, cmp.Or(w.dir.location.Interval, s.Interval)
 	stored := state
 	if recipients := w.dir.location.Recipients; !recipients.Empty() {
 		s.Recipients, s.Witnesses, s.LastChange = recipients.digest, nil, w.lastChange(parent, s.Revision)

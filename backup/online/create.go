@@ -241,7 +241,7 @@ func (j *job) addFull(ctx context.Context, reason Reason) error {
 	}
 	summary := full.summary()
 	if j.head != nil && reason != OtherCluster {
-		summary.Lineage = j.head.File.Lineage
+		summary.Lineage, summary.Interval = j.head.File.Lineage, j.head.File.Interval
 	}
 	if j.head, err = full.Commit(nil, summary, state); err != nil {
 		return err

@@ -7,6 +7,7 @@
 package schedule
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -83,6 +84,8 @@ type term struct {
 	began    time.Time
 	revision int64
 	file     string
+	// promised is the interval that the last file records, or 0. A waiting cluster relies on it.
+	promised time.Duration
 	// After a failure, pause is not 0 and the next backup begins at retry.
 	pause time.Duration
 	retry time.Time
@@ -177,7 +180,7 @@ func (m *term) due(policy placementpb.BackupPolicy, compacted int64) time.Time {
 	case compacted > m.revision:
 		return m.began.Add(min(policy.Interval, minPause))
 	}
-	return m.began.Add(policy.Interval)
+	return m.began.Add(min(policy.Interval, cmp.Or(m.promised, policy.Interval)))
 }
 
 // start runs an attempt. run returns what to do with its result.
@@ -206,7 +209,7 @@ func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) 
 				m.pruneErr = ""
 			}
 			if err == nil {
-				m.revision, m.file, m.pause, m.prunable = file.Revision, file.Name(), 0, true
+				m.revision, m.file, m.promised, m.pause, m.prunable = file.Revision, file.Name(), policy.Interval, 0, true
 				m.report.Revision, m.report.File, m.report.Error = m.revision, m.file, m.pruneErr
 				return
 			}

@@ -28,6 +28,7 @@ type emptyCluster struct {
 	id       uint64
 	progress Progress
 	follows  atomic.Bool
+	interval atomic.Int64
 	// cutOff keeps it from the bucket, and deaf makes its reports get lost.
 	cutOff, deaf atomic.Bool
 }
@@ -39,6 +40,7 @@ func startEmptyCluster(t *testing.T, id uint64, bucket *memstore.Bucket) *emptyC
 func startEmptyClusterEvery(t *testing.T, id uint64, bucket *memstore.Bucket, interval time.Duration) *emptyCluster {
 	c, g := &emptyCluster{id: id}, background.NewGroup(background.System{})
 	t.Cleanup(func() { g.Stop(); g.Wait() })
+	c.interval.Store(int64(interval))
 	store := bucket.Store(func(string, string) error {
 		if c.cutOff.Load() {
 			return archive.ErrUnavailable
@@ -48,7 +50,7 @@ func startEmptyClusterEvery(t *testing.T, id uint64, bucket *memstore.Bucket, in
 	Start(g, Config{
 		NodeID: 1, Progress: &c.progress, Leads: func() bool { return !c.follows.Load() }, Logger: zap.NewNop(),
 		Policy: func() placementpb.BackupPolicy {
-			return placementpb.BackupPolicy{URL: "s3://bucket", Interval: interval, FullInterval: time.Hour, Retention: 2 * time.Hour}
+			return placementpb.BackupPolicy{URL: "s3://bucket", Interval: time.Duration(c.interval.Load()), FullInterval: time.Hour, Retention: 2 * time.Hour}
 		},
 		Access: Access{Connect: func(_ *background.Task, use func(online.Cluster, archive.Opener) error) error {
 			return use(online.Cluster{Conn: c, Timeout: time.Minute}, func(context.Context, string) (archive.Store, error) { return store, nil })
@@ -235,6 +237,51 @@ func TestCopyLeavesTheLocationToALiveCluster(t *testing.T) {
 				original.cutOff.Store(true)
 				if pass((quietIntervals + 3) * interval); !copied() {
 					t.Error("the copy did not take the location over once the original was gone")
+				}
+			})
+		})
+	}
+}
+
+func TestCopyLeavesTheLocationToAClusterThatChangesItsRhythm(t *testing.T) {
+	byHand := func(add func(online.Cluster, *archive.Dir, *archive.Head) (*archive.Head, error)) func(*emptyCluster, *memstore.Bucket) error {
+		return func(c *emptyCluster, bucket *memstore.Bucket) error {
+			dir, err := archive.Location{Store: bucket.Store(nil)}.Lock()
+			if err != nil {
+				return err
+			}
+			defer dir.Close()
+			head, err := dir.Head()
+			if err == nil {
+				_, err = add(online.Cluster{Conn: c, Timeout: time.Minute}, dir, head)
+			}
+			return err
+		}
+	}
+	for name, change := range map[string]func(*emptyCluster, *memstore.Bucket) error{
+		"longer interval": func(c *emptyCluster, _ *memstore.Bucket) error {
+			c.interval.Store(int64(10 * interval))
+			return nil
+		},
+		"increment by hand": byHand(func(c online.Cluster, dir *archive.Dir, head *archive.Head) (*archive.Head, error) {
+			return c.AddIncrement(context.Background(), dir, head)
+		}),
+		"full backup by hand": byHand(func(c online.Cluster, dir *archive.Dir, head *archive.Head) (*archive.Head, error) {
+			return c.AddFull(context.Background(), dir, head, time.Minute)
+		}),
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				bucket := memstore.New(time.Now)
+				original := startEmptyCluster(t, 1, bucket)
+				pass(interval / 4)
+				if err := change(original, bucket); err != nil {
+					t.Fatal(err)
+				}
+				startEmptyClusterEvery(t, 2, bucket, interval/10)
+				pass(25 * interval)
+				if slices.ContainsFunc(catalogOf(t, bucket), func(b *archive.Backup) bool { return b.Last().ClusterID == 2 }) {
+					t.Errorf("the copy took the location over: %v", bucket.Names())
 				}
 			})
 		})

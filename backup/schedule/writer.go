@@ -141,7 +141,7 @@ func (u update) run(ctx context.Context, seen tail, own string) error {
 	switch {
 	case err != nil:
 		return err
-	case reason == online.OtherCluster && (u.other == nil || u.other.last != seen.last):
+	case reason == online.OtherCluster && (u.other == nil || u.other.last != seen.last || u.other.quiet < quietIntervals*parent.File.Interval):
 		u.other = &otherCluster{
 			clusterID: parent.File.ClusterID, quiet: quietIntervals * max(parent.File.Interval, u.policy.Interval), last: seen.last, since: u.now,
 		}
