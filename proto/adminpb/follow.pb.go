@@ -153,8 +153,11 @@ type FollowSource struct {
 	KeyPem             []byte   `protobuf:"bytes,4,opt,name=key_pem,json=keyPem,proto3" json:"key_pem,omitempty"`
 	InsecureSkipVerify bool     `protobuf:"varint,5,opt,name=insecure_skip_verify,json=insecureSkipVerify,proto3" json:"insecure_skip_verify,omitempty"`
 	// login is the name of a user with the role root.
-	Login         string `protobuf:"bytes,6,opt,name=login,proto3" json:"login,omitempty"`
-	Password      string `protobuf:"bytes,7,opt,name=password,proto3" json:"password,omitempty"`
+	Login    string `protobuf:"bytes,6,opt,name=login,proto3" json:"login,omitempty"`
+	Password string `protobuf:"bytes,7,opt,name=password,proto3" json:"password,omitempty"`
+	// cluster_id is the cluster that the endpoints should lead to. The server sets it, and ignores the
+	// value in a request.
+	ClusterId     uint64 `protobuf:"varint,8,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -236,6 +239,13 @@ func (x *FollowSource) GetPassword() string {
 		return x.Password
 	}
 	return ""
+}
+
+func (x *FollowSource) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
 }
 
 type StartFollowingRequest struct {
@@ -338,7 +348,8 @@ func (*GetFollowStatusRequest) Descriptor() ([]byte, []int) {
 
 type PromoteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// force promotes without the source. It also makes a stopped, halted or fenced cluster writable.
+	// force promotes without the source, once that has been silent for a few seconds. It also makes a
+	// stopped follower writable, or a cluster with an operator's fence.
 	Force bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
 	// bump_revision is added to the revision by a forced promotion. 0 means 1,000,000,000.
 	BumpRevision  int64 `protobuf:"varint,2,opt,name=bump_revision,json=bumpRevision,proto3" json:"bump_revision,omitempty"`
@@ -891,15 +902,17 @@ type FollowRecord struct {
 	SourceVersion   string        `protobuf:"bytes,4,opt,name=source_version,json=sourceVersion,proto3" json:"source_version,omitempty"`
 	// fence_base plus the number of an attempt is the token of its fence.
 	FenceBase uint64 `protobuf:"varint,5,opt,name=fence_base,json=fenceBase,proto3" json:"fence_base,omitempty"`
-	// loaded is false from the beginning of a load to its end.
+	// loaded is false from the beginning of a load, or from a halt, to the end of a load.
 	Loaded bool `protobuf:"varint,6,opt,name=loaded,proto3" json:"loaded,omitempty"`
 	// halted is the reason for FOLLOW_PHASE_HALTED.
 	Halted string `protobuf:"bytes,7,opt,name=halted,proto3" json:"halted,omitempty"`
 	// auth_revision and auth_enabled are the source's, in the snapshot whose users were copied.
-	AuthRevision  uint64           `protobuf:"varint,8,opt,name=auth_revision,json=authRevision,proto3" json:"auth_revision,omitempty"`
-	AuthEnabled   bool             `protobuf:"varint,9,opt,name=auth_enabled,json=authEnabled,proto3" json:"auth_enabled,omitempty"`
-	Promotion     *FollowPromotion `protobuf:"bytes,10,opt,name=promotion,proto3" json:"promotion,omitempty"`
-	Report        *FollowReport    `protobuf:"bytes,11,opt,name=report,proto3" json:"report,omitempty"`
+	AuthRevision uint64           `protobuf:"varint,8,opt,name=auth_revision,json=authRevision,proto3" json:"auth_revision,omitempty"`
+	AuthEnabled  bool             `protobuf:"varint,9,opt,name=auth_enabled,json=authEnabled,proto3" json:"auth_enabled,omitempty"`
+	Promotion    *FollowPromotion `protobuf:"bytes,10,opt,name=promotion,proto3" json:"promotion,omitempty"`
+	Report       *FollowReport    `protobuf:"bytes,11,opt,name=report,proto3" json:"report,omitempty"`
+	// ever_loaded is true once loaded has been.
+	EverLoaded    bool `protobuf:"varint,12,opt,name=ever_loaded,json=everLoaded,proto3" json:"ever_loaded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1011,6 +1024,13 @@ func (x *FollowRecord) GetReport() *FollowReport {
 	return nil
 }
 
+func (x *FollowRecord) GetEverLoaded() bool {
+	if x != nil {
+		return x.EverLoaded
+	}
+	return false
+}
+
 // FollowReport is the follower task's last report of its progress.
 type FollowReport struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1022,8 +1042,10 @@ type FollowReport struct {
 	CompleteUnixMs int64       `protobuf:"varint,5,opt,name=complete_unix_ms,json=completeUnixMs,proto3" json:"complete_unix_ms,omitempty"`
 	Load           *FollowLoad `protobuf:"bytes,6,opt,name=load,proto3" json:"load,omitempty"`
 	Error          string      `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// heard_unix_ms is the last time at which the source answered.
+	HeardUnixMs   int64 `protobuf:"varint,8,opt,name=heard_unix_ms,json=heardUnixMs,proto3" json:"heard_unix_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FollowReport) Reset() {
@@ -1105,11 +1127,18 @@ func (x *FollowReport) GetError() string {
 	return ""
 }
 
+func (x *FollowReport) GetHeardUnixMs() int64 {
+	if x != nil {
+		return x.HeardUnixMs
+	}
+	return 0
+}
+
 var File_proto_adminpb_follow_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/adminpb/follow.proto\x12\x0ehawser.adminpb\"\xea\x01\n" +
+	"\x1aproto/adminpb/follow.proto\x12\x0ehawser.adminpb\"\x89\x02\n" +
 	"\fFollowSource\x12\x1c\n" +
 	"\tendpoints\x18\x01 \x03(\tR\tendpoints\x12\x15\n" +
 	"\x06ca_pem\x18\x02 \x01(\fR\x05caPem\x12\x19\n" +
@@ -1117,7 +1146,9 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\akey_pem\x18\x04 \x01(\fB\x03\x80\x01\x01R\x06keyPem\x120\n" +
 	"\x14insecure_skip_verify\x18\x05 \x01(\bR\x12insecureSkipVerify\x12\x19\n" +
 	"\x05login\x18\x06 \x01(\tB\x03\x80\x01\x01R\x05login\x12\x1f\n" +
-	"\bpassword\x18\a \x01(\tB\x03\x80\x01\x01R\bpassword\"\x8a\x01\n" +
+	"\bpassword\x18\a \x01(\tB\x03\x80\x01\x01R\bpassword\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\b \x01(\x04R\tclusterId\"\x8a\x01\n" +
 	"\x15StartFollowingRequest\x124\n" +
 	"\x06source\x18\x01 \x01(\v2\x1c.hawser.adminpb.FollowSourceR\x06source\x12\x18\n" +
 	"\aforward\x18\x02 \x01(\bR\aforward\x12!\n" +
@@ -1180,7 +1211,7 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x0eSTEP_COMPARING\x10\x01\x12\x12\n" +
 	"\x0eSTEP_SWITCHING\x10\x02\x12\r\n" +
 	"\tSTEP_DONE\x10\x03\x12\x0f\n" +
-	"\vSTEP_FAILED\x10\x04\"\xcd\x03\n" +
+	"\vSTEP_FAILED\x10\x04\"\xee\x03\n" +
 	"\fFollowRecord\x124\n" +
 	"\x06source\x18\x01 \x01(\v2\x1c.hawser.adminpb.FollowSourceR\x06source\x12*\n" +
 	"\x11source_cluster_id\x18\x02 \x01(\x04R\x0fsourceClusterId\x12(\n" +
@@ -1194,7 +1225,9 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\fauth_enabled\x18\t \x01(\bR\vauthEnabled\x12=\n" +
 	"\tpromotion\x18\n" +
 	" \x01(\v2\x1f.hawser.adminpb.FollowPromotionR\tpromotion\x124\n" +
-	"\x06report\x18\v \x01(\v2\x1c.hawser.adminpb.FollowReportR\x06report\"\xfe\x01\n" +
+	"\x06report\x18\v \x01(\v2\x1c.hawser.adminpb.FollowReportR\x06report\x12\x1f\n" +
+	"\vever_loaded\x18\f \x01(\bR\n" +
+	"everLoaded\"\xa2\x02\n" +
 	"\fFollowReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x17\n" +
 	"\aunix_ms\x18\x02 \x01(\x03R\x06unixMs\x12'\n" +
@@ -1202,7 +1235,8 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\rlag_revisions\x18\x04 \x01(\x03R\flagRevisions\x12(\n" +
 	"\x10complete_unix_ms\x18\x05 \x01(\x03R\x0ecompleteUnixMs\x12.\n" +
 	"\x04load\x18\x06 \x01(\v2\x1a.hawser.adminpb.FollowLoadR\x04load\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error*\xc2\x01\n" +
+	"\x05error\x18\a \x01(\tR\x05error\x12\"\n" +
+	"\rheard_unix_ms\x18\b \x01(\x03R\vheardUnixMs*\xc2\x01\n" +
 	"\vFollowPhase\x12\x15\n" +
 	"\x11FOLLOW_PHASE_NONE\x10\x00\x12\x18\n" +
 	"\x14FOLLOW_PHASE_LOADING\x10\x01\x12\x1a\n" +
