@@ -69,6 +69,9 @@ func (l *leader) handleSequencer(m *placementpb.FromSequencer) {
 	}
 	if _, ok := m.Body.(*placementpb.FromSequencer_Wake); ok {
 		l.need()
+		if l.reg.phase == regInactive {
+			l.reg.phase = regNone // the range is active again, and a decided entry or a split may wait
+		}
 		return
 	}
 	// R3 a: what is of another registration is dropped, whenever it comes. The
