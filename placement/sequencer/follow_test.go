@@ -16,7 +16,7 @@ const (
 // followWorld is a mergeWorld at cluster version 3. Ranges 1 and 2 are open, and range 3 is inactive.
 type followWorld struct{ *mergeWorld }
 
-func newFollowWorld(t *testing.T) followWorld {
+func newFollowWorld(t testing.TB) followWorld {
 	w := followWorld{newMergeWorld(t)}
 	w.seq.HandOver() // back to revision 1
 	w.settle()
@@ -78,6 +78,7 @@ func (w followWorld) wantReason(what string, got interface {
 func TestUndecidedIngestIsInvisible(t *testing.T) {
 	w := newFollowWorld(t)
 	w.ask(w.changeTo(modeFollowing))
+	w.wantReason("an inactive range", w.ingest(1, 1, 3), "BUSY")
 	w.holding = true
 	if res := w.ingest(1, 1, 3); res != nil {
 		t.Fatalf("answered before the commit: %v", res)
@@ -96,6 +97,63 @@ func TestUndecidedIngestIsInvisible(t *testing.T) {
 	w.failOver()
 	if got := w.register(3); got.R0 != 2 || len(got.Decided) != 1 || w.state.Bound != 2 {
 		t.Fatalf("the range that was inactive gets %v; bound %d", got, w.state.Bound)
+	}
+}
+
+// A reader waits for min(R, m). If a failover leaves the range inactive, it never resolves more than
+// its stored m.
+func TestIngestWaitsForTheActivation(t *testing.T) {
+	for _, activator := range []string{"the ingest", "a registration"} {
+		t.Run(activator, func(t *testing.T) {
+			w := newFollowWorld(t)
+			w.ask(w.changeTo(modeFollowing))
+			w.ingest(1, 1)
+			awaited := func() int64 {
+				w.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Query{Query: &placementpb.Query{
+					Ranges: []*placementpb.RangeEpoch{{RangeId: 3, Epoch: 1}}, Permit: placementpb.Unchecked}}})
+				a := lastHeard(w.mergeWorld, (*placementpb.FromSequencer).GetQuery)
+				return min(a.Revision, a.Marks[0])
+			}
+			if w.holding = true; activator == "a registration" {
+				w.register(3)
+			}
+			first, second := w.ingest(2, 1, 3), w.ingest(2, 1, 3)
+			before := awaited()
+			if w.failOver(); before > awaited() {
+				t.Fatalf("a reader waits for revision %d of a range that stays inactive at %d", before, awaited())
+			}
+			w.wantReason("before the activation", first, "BUSY")
+			w.wantReason("while it is undecided", second, "BUSY")
+			w.wantReason("with the next sequencer", w.ingest(2, 1, 3), "BUSY")
+			if res := w.ingest(2, 1, 3); res == nil || res.Refused || awaited() != 3 {
+				t.Fatalf("after the activation: %v, and a reader waits for %d", res, awaited())
+			}
+		})
+	}
+}
+
+func TestRejectedWriteLeavesAClusterEmpty(t *testing.T) {
+	for _, reason := range []string{"LEASE_NOT_FOUND", "NO_SPACE"} {
+		t.Run(reason, func(t *testing.T) {
+			w := newFollowWorld(t)
+			w.seq.alarms.noSpace = reason == "NO_SPACE"
+			w.wantReason("the write", w.grant(1, 7, 8).Refusals[0], reason)
+			w.failOver()
+			if res := w.ask(w.changeTo(modeFollowing)); res.Refused || res.Revision != 1 {
+				t.Fatalf("following begins with %v", res)
+			}
+		})
+	}
+}
+
+func TestOneAcceptedWriteRaisesTheBound(t *testing.T) {
+	for _, rejected := range [][]uint32{{0, 0}, {1, 1}} {
+		w := newFollowWorld(t)
+		w.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Grant{Grant: &placementpb.GrantRequest{
+			RangeId: 1, Epoch: 1, Term: 1, Count: 2, Permit: placementpb.Unchecked, Leases: []int64{7, 8}, LeaseWrites: rejected}}})
+		if g := lastHeard(w.mergeWorld, (*placementpb.FromSequencer).GetGrant); g.First != 2 || len(g.Refusals) != 1 {
+			t.Fatalf("with unknown leases in the writes %v: %v", rejected, g)
+		}
 	}
 }
 

@@ -39,7 +39,8 @@ func (s *Sequencer) grant(n *node, raw *placementpb.ToSequencer, g *placementpb.
 		s.speech.refuseGrant(x, n, g, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT)
 		return
 	}
-	if !s.bound.covers(count) {
+	// A raise would move R at the next failover, and an unwritten cluster could no longer follow (R14).
+	if !s.bound.covers(count) && !s.rejectsAll(g) {
 		s.hold(n, raw)
 		s.proposals.raise(s.bound.exhausted(count))
 		return
@@ -68,4 +69,18 @@ func (s *Sequencer) grant(n *node, raw *placementpb.ToSequencer, g *placementpb.
 		round = s.speech.confirmation(n, m)
 	}
 	s.speech.say(&x.outbox, n, m, round)
+}
+
+// rejectsAll reports whether none of a request's writes would get a revision.
+func (s *Sequencer) rejectsAll(g *placementpb.GrantRequest) bool {
+	if s.alarms.noSpace {
+		return len(g.Frees) == 0
+	}
+	var write uint32 // all before it are rejected
+	for i, id := range g.Leases {
+		if _, reason := s.leasing.usable(id); reason != 0 && g.LeaseWrites[i] == write {
+			write++
+		}
+	}
+	return write == g.Count
 }

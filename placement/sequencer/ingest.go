@@ -35,6 +35,9 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 			reason = placementpb.RefusalReason_REFUSAL_REASON_INVALID
 		}
 	}
+	if reason == 0 && !f.activate(in.Participants) {
+		reason = placementpb.RefusalReason_REFUSAL_REASON_BUSY
+	}
 	if reason != 0 {
 		f.refuse(n, id, reason)
 		return
@@ -58,11 +61,6 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 		s.authentication.proposed, s.policy.proposed = users, meta.PolicyForUsers(s.policy.proposed, users)
 	}
 	f.takeLeases(in, cmd)
-	for _, p := range in.Participants {
-		if x := s.directory.get(p.RangeId); !x.active {
-			s.activate(x)
-		}
-	}
 	if len(in.Participants) > 0 {
 		cmd.Transaction = &placementpb.Transaction{Revision: in.Through, Participants: in.Participants}
 	}
@@ -70,6 +68,20 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 	for _, p := range in.Participants {
 		f.decide(s.directory.get(p.RangeId), cmd.Transaction.Decided(p), barrier)
 	}
+}
+
+// activate activates the inactive participants, and reports whether all activations are committed. A
+// query shows a raised m at once, and after a failover only an active range is sure to resolve it.
+func (f *following) activate(participants []*placementpb.Participant) (committed bool) {
+	committed = true
+	for _, p := range participants {
+		x := f.s.directory.get(p.RangeId)
+		if !x.active {
+			f.s.activate(x)
+		}
+		committed = committed && f.s.speech.settled(x.activation)
+	}
+	return committed
 }
 
 // decide gives a range its part of the ingest that was just proposed.

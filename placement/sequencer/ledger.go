@@ -22,6 +22,8 @@ type ledger struct {
 	desc      *rangepb.RangeDescriptor
 	committed *rangepb.RangeDescriptor
 	active    bool
+	// activation is the proposal that last made the range active.
+	activation uint64
 	// ends are those that the range had before splits and merges, in the order of these.
 	ends []meta.FormerEnd
 

@@ -11,7 +11,7 @@ import (
 
 // mergeWorld is a sequencer with the ranges 1 to 3 on the nodes 1 to 3. Node 1 leads.
 type mergeWorld struct {
-	t           *testing.T
+	t           testing.TB
 	seq         *Sequencer
 	state       *meta.State
 	term, index uint64
@@ -23,7 +23,7 @@ type mergeWorld struct {
 	heard []*placementpb.FromSequencer
 }
 
-func newMergeWorld(t *testing.T) *mergeWorld {
+func newMergeWorld(t testing.TB) *mergeWorld {
 	var replicas []*rangepb.Replica
 	for id := uint64(1); id <= 3; id++ {
 		replicas = append(replicas, &rangepb.Replica{NodeId: id, ReplicaId: id})

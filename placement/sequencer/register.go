@@ -99,13 +99,13 @@ func (s *Sequencer) activate(x *ledger) {
 		if a, ok := last.command.Command.(*placementpb.MetaCommand_Activate); ok {
 			a.Activate.RangeIds = append(a.Activate.RangeIds, x.id)
 			last.ledgers = append(last.ledgers, x)
-			x.outbox.barrier = s.proposals.newest
+			x.outbox.barrier, x.activation = s.proposals.newest, s.proposals.newest
 			return
 		}
 	}
 	s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Activate{
 		Activate: &placementpb.Activate{RangeIds: []uint64{x.id}}}}, proposal{ledgers: []*ledger{x}})
-	x.outbox.barrier = s.proposals.newest
+	x.outbox.barrier, x.activation = s.proposals.newest, s.proposals.newest
 }
 
 // report notes that a decided entry is committed in the range's log (R7).
