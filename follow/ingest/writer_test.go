@@ -354,12 +354,15 @@ func TestAuthIsReplaced(t *testing.T) {
 			n.Restart()
 		}
 
-		var ended []string
-		copied := auth.NewCopy()
-		f.must(copied.Cut(&placementpb.Cut{First: true, Auth: first}))
-		copied.Ended = func(user string, _ bool) { ended = append(ended, user) }
-		if err := copied.Cut(&placementpb.Cut{Auth: second}); err != nil || !slices.Equal(ended, []string{"u1", "u2"}) {
-			f.Fatalf("the tokens of %q end: %v", ended, err)
+		// A node may learn of the replacement in a new session, and two clusters may be at one auth revision.
+		for _, cut := range []*placementpb.Cut{{Auth: second}, {First: true, Auth: snapshot(10, "same", "new")}} {
+			var ended []string
+			copied := auth.NewCopy()
+			f.must(copied.Cut(&placementpb.Cut{First: true, Auth: first}))
+			copied.Ended = func(user string, _ bool) { ended = append(ended, user) }
+			if err := copied.Cut(cut); err != nil || !slices.Equal(ended, []string{"u1", "u2"}) {
+				f.Fatalf("with %v the tokens of %q end: %v", cut, ended, err)
+			}
 		}
 	})
 }

@@ -69,6 +69,8 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 		}
 		if s.revision != old.revision || s.enabled != old.enabled {
 			all = true // what happened to users meanwhile is not known
+		} else {
+			ended = replacedUsers(old.State, s) // a follower's source may be at the same revision
 		}
 	} else if cut.Auth != nil { // a follower has taken its source's
 		var err error
@@ -76,11 +78,7 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 			return fmt.Errorf("auth: replaced state: %w", err)
 		}
 		all = old.enabled && !s.enabled
-		old.Users(func(was *User) {
-			if u := s.User(was.Name); u == nil || u.NoPassword != was.NoPassword || !bytes.Equal(u.Password, was.Password) {
-				ended = append(ended, was.Name)
-			}
-		})
+		ended = replacedUsers(old.State, s)
 	}
 	for _, change := range cut.AuthChanges {
 		var err error
@@ -113,4 +111,14 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 		}
 	}
 	return nil
+}
+
+// replacedUsers returns the users of old that are gone in next, or have another password.
+func replacedUsers(old, next *State) (names []string) {
+	old.Users(func(was *User) {
+		if u := next.User(was.Name); u == nil || u.NoPassword != was.NoPassword || !bytes.Equal(u.Password, was.Password) {
+			names = append(names, was.Name)
+		}
+	})
+	return names
 }
