@@ -1,7 +1,7 @@
 package lease
 
 // Adopt adds a lease of another cluster, or changes its TTL. The TTL is taken as it is. The clock
-// must have stood still since Restart, so that no lease has expired.
+// must have stood still since Reset, so that no lease has expired.
 func (t *Table) Adopt(id, ttl int64) {
 	l := &Lease{id: id, ttl: ttl, index: -1}
 	if old := t.all[id]; old != nil {
@@ -11,17 +11,30 @@ func (t *Table) Adopt(id, ttl int64) {
 	t.insert(l, seconds(ttl))
 }
 
-// Restart gives every lease its whole TTL, as a new sequencer does if nothing was noted. That includes
-// those that have expired and are not revoked yet. No grant may be pending.
+// Reset gives every lease its whole TTL, and forgets what was noted. That includes those that have
+// expired and are not revoked yet. It is for a clock that stands still from now on.
+func (t *Table) Reset() {
+	t.reset()
+	t.setTimers()
+}
+
+// Restart is Reset for a clock that runs again. As with a new sequencer, leases that would expire
+// together are spread.
 func (t *Table) Restart() {
-	old := t.all
-	*t = *NewTable(t.cfg)
-	t.Reserve(len(old))
-	// In any order, which Restore allows.
-	for id, l := range old {
-		t.Restore(id, l.ttl, 0, l.pairs)
-	}
+	t.reset()
 	t.Restored()
+}
+
+// reset works in place, because writes pause for it at a promotion.
+func (t *Table) reset() {
+	t.timers.heap, t.expiring, t.notes = t.timers.heap[:0], newExpiring(), nil
+	clear(t.slow)
+	// In any order: the heap is ordered afterwards.
+	for _, l := range t.all {
+		l.state, l.noted, l.index = alive, false, int32(len(t.timers.heap))
+		l.deadline = t.now + seconds(l.ttl) + t.cfg.ExtensionMillis + t.late()
+		t.timers.heap = append(t.timers.heap, l)
+	}
 }
 
 // EachID visits the ids of all leases, in any order.

@@ -167,6 +167,10 @@ func (t *Table) Restored() {
 	if len(t.all) >= t.cfg.SpreadAbove {
 		t.spread()
 	}
+	t.setTimers()
+}
+
+func (t *Table) setTimers() {
 	for _, l := range t.timers.heap {
 		l.timer = t.lookAt(l)
 	}
@@ -184,7 +188,7 @@ func (t *Table) spread() {
 			window, inWindow = window+1000, 0
 		}
 		inWindow++
-		t.all[o.id].deadline = max(o.deadline, window)
+		o.lease.deadline = max(o.deadline, window)
 	}
 }
 
@@ -198,13 +202,16 @@ func (t *Table) insert(l *Lease, lives int64) {
 }
 
 // ordered is a lease in the order of expiry.
-type ordered struct{ deadline, id int64 }
+type ordered struct {
+	deadline, id int64
+	lease        *Lease
+}
 
 func (t *Table) byDeadline() []ordered {
 	all := make([]ordered, 0, len(t.all))
 	// In any order: sorted below.
 	for id, l := range t.all {
-		all = append(all, ordered{l.deadline, id})
+		all = append(all, ordered{l.deadline, id, l})
 	}
 	slices.SortFunc(all, func(a, b ordered) int {
 		if a.deadline != b.deadline {

@@ -1,7 +1,6 @@
 package meta
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -120,11 +119,17 @@ func (f *following) checkCommand(e *entry, c *placementpb.FollowCommand) error {
 // forgetCheckpoints gives all leases their whole TTL. No checkpoint is made while read-only.
 func (f *following) forgetCheckpoints(e *entry) {
 	all := f.state.leases.all
-	for _, id := range slices.Sorted(maps.Keys(all)) {
-		if l := all[id]; l.Remaining != 0 {
-			l.Remaining = 0
-			e.setLease(id, l)
+	var noted []int64
+	// In any order: sorted below.
+	for id, l := range all {
+		if l.Remaining != 0 {
+			noted = append(noted, id)
 		}
+	}
+	slices.Sort(noted)
+	for _, id := range noted {
+		all[id].Remaining = 0
+		e.setLease(id, all[id])
 	}
 }
 

@@ -253,7 +253,11 @@ func (f *following) applied(p *proposal) {
 // restartLeases gives all leases their whole TTL, and ends the revokes that have not committed.
 func (f *following) restartLeases() {
 	g := &f.s.leasing
-	g.table.Restart()
+	if f.committed.ReadOnly() {
+		g.table.Reset()
+	} else {
+		g.table.Restart()
+	}
 	clear(g.closed)
 	var waiting []int64
 	// In any order: sorted below.

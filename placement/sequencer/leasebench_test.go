@@ -2,6 +2,7 @@ package sequencer
 
 import (
 	"testing"
+	"time"
 
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -35,5 +36,32 @@ func BenchmarkLeadWithLeases(b *testing.B) {
 	for i := range b.N {
 		s := New(Config{})
 		s.Lead(uint64(i+2), st)
+	}
+}
+
+// BenchmarkFollowWithLeases times the steps of a promotion's pause that visit each of a million leases.
+// A source that is Hawser takes the first, and the follower the other two.
+func BenchmarkFollowWithLeases(b *testing.B) {
+	w := newFollowWorld(b)
+	w.ask(w.changeTo(modeFollowing))
+	in := &placementpb.Ingest{Writer: w.state.Follow().Writer}
+	for i := range int64(1_000_000) {
+		in.Leases = append(in.Leases, &placementpb.MetaLease{Lease: (i + 1) * 7919, Ttl: 60})
+	}
+	w.ask(&placementpb.FollowRequest{Ingest: in})
+	w.ask(w.changeTo(modeNone))
+	spent := map[string]time.Duration{}
+	step := func(name string, r *placementpb.FollowRequest) {
+		began := time.Now()
+		w.wantReason(name, w.ask(r), "UNSPECIFIED")
+		spent[name] += time.Since(began)
+	}
+	for b.Loop() {
+		step("fence", w.changeTo(modeFenced))
+		step("list", &placementpb.FollowRequest{ListLeases: true})
+		step("promote", w.changeTo(modeNone))
+	}
+	for name, d := range spent {
+		b.ReportMetric(float64(d.Milliseconds())/float64(b.N), name+"-ms")
 	}
 }
