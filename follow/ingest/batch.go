@@ -15,9 +15,6 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
-// maxEntryBytes is the size of the largest transaction that a client can commit.
-const maxEntryBytes = 1 << 30
-
 // batch turns versions into the effects of one entry.
 type batch struct {
 	w *Writer
@@ -26,6 +23,8 @@ type batch struct {
 	// effects are in the order of the history, and revisions has the revision of each.
 	effects   []mvcc.Effect
 	revisions []int64
+	// weight is what the last revision's effects of single keys count against the limit of a write.
+	weight int64
 	// heads has the keys that the effects name one by one, as the effects leave them.
 	heads map[string]head
 	// spans are the positions of the span deletions. A batch that has any has only one revision.
@@ -77,10 +76,26 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 			now = head{v.CreateRevision, v.Number, v.Lease}
 		}
 		b.heads[string(v.Key)] = now
+		if n := len(b.revisions); n > 0 && b.revisions[n-1] != v.Revision {
+			b.weight = 0
+		}
 		b.effects, b.revisions = append(b.effects, e), append(b.revisions, v.Revision)
+		if b.weight += mvcc.EffectsWeight(b.effects[len(b.effects)-1:]); b.weight > b.w.cluster.maxWeight {
+			return tooLargeError{v.Revision}
+		}
 	}
 	return nil
 }
+
+// tooLargeError matches mvcc.ErrTooLarge. It also matches ErrDiverged, because no retry can get past it.
+type tooLargeError struct{ revision int64 }
+
+func (e tooLargeError) Error() string {
+	return fmt.Sprintf("the source's revision %d has more than %d GiB of changes, the limit of one write; "+
+		"compact the source well above that revision, and run `hawser follow start` again", e.revision, mvcc.MaxEffectsBytes>>30)
+}
+
+func (tooLargeError) Unwrap() []error { return []error{mvcc.ErrTooLarge, ErrDiverged} }
 
 // follows reports whether a version can be the next one of a key. The key counts depend on it.
 func (b *batch) follows(v *mvcc.Version, old head) bool {
@@ -146,9 +161,6 @@ func headsOf(v mvcc.View, keys [][]byte) (heads []head, err error) {
 // commit makes the effects part of the history, which is then complete up to through.
 func (b *batch) commit(t *background.Task, through int64) error {
 	w := b.w
-	if mvcc.EffectsSize(b.effects) > maxEntryBytes {
-		return fmt.Errorf("revision %d: %w", through, mvcc.ErrTooLarge)
-	}
 	frees := mvcc.OnlyDelete(b.effects)
 	if !frees && w.cluster.cfg.LowSpace() {
 		return router.ErrNoSpace

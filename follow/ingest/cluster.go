@@ -67,6 +67,8 @@ type Config struct {
 type Cluster struct {
 	cfg   Config
 	state atomic.Pointer[placementpb.FollowState]
+	// maxWeight is mvcc.MaxEffectsBytes, except in tests.
+	maxWeight int64
 
 	mu      sync.Mutex
 	signals []*background.Signal
@@ -81,7 +83,7 @@ type Status struct {
 // New returns a Cluster whose state is nil until a cut brings one.
 func New(cfg Config) *Cluster {
 	cfg.BatchChanges = cmp.Or(cfg.BatchChanges, batchChanges)
-	return &Cluster{cfg: cfg}
+	return &Cluster{cfg: cfg, maxWeight: mvcc.MaxEffectsBytes}
 }
 
 // Cut takes the next cut of the node's subscription.

@@ -16,7 +16,7 @@ const maxSpans = 32
 
 // largeRevision collects one revision that comes in parts, or has more changes than a batch. A source
 // reports the delete of a span key by key. Such runs become span deletions again, so their memory does
-// not grow with the number of keys.
+// not grow with the number of keys. Scattered deletes take an effect each, up to the limit of a write.
 type largeRevision struct {
 	*batch
 	// last is the place of the newest version.

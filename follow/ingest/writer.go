@@ -44,7 +44,9 @@ func (w *Writer) Revision() int64 { return w.revision.Load() }
 // which later calls continue. Apply keeps the events' bytes.
 //
 // It returns when the revisions are committed in the meta log. A call costs about the same for one event
-// as for thousands. ErrDiverged means that an event does not follow the version of its key here.
+// as for thousands. ErrDiverged means that an event does not follow the version of its key here, or
+// that a revision exceeds mvcc.MaxEffectsBytes. That error also matches mvcc.ErrTooLarge, and comes as
+// soon as the revision's first parts exceed the limit.
 func (w *Writer) Apply(t *background.Task, events []*mvccpb.Event, through int64) error {
 	versions := make([]mvcc.Version, len(events))
 	for i, e := range events {
@@ -77,6 +79,9 @@ func (w *Writer) apply(t *background.Task, versions []mvcc.Version, through int6
 			versions = versions[1:]
 		}
 		w.failed = w.advance(t, versions, through, sparse)
+	}
+	if w.failed != nil {
+		w.open = nil
 	}
 	return w.failed
 }

@@ -4,11 +4,14 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
@@ -156,6 +159,91 @@ func TestLargeDeleteTakesBoundedMemory(t *testing.T) {
 	})
 }
 
+func TestScatteredDeletesEndAtTheLimitOfAWrite(t *testing.T) {
+	run(t, func(f fixture) {
+		const total, fits = 2000, 300
+		key := func(i int) string { return fmt.Sprintf("%04d", i) }
+		n := f.single(testcluster.Options{Tune: batchChanges(64)})
+		core(n).Follow.LimitWeight(fits * mvcc.EffectsWeight([]mvcc.Effect{{Key: []byte(key(0))}}))
+		w := f.takeOver(n, following)
+		var puts []*mvccpb.Event
+		for i := range total {
+			puts = append(puts, putEvent(key(i), int64(i+2), int64(i+2), 1, 0))
+		}
+		f.must(w.Apply(f.task, puts, total+1))
+		deletes := func(from, count, step int) (all []*mvccpb.Event) {
+			for i := range count {
+				all = append(all, deleteEvent(key(from+i*step), w.Revision()+1))
+			}
+			return all
+		}
+
+		var err error
+		for _, e := range deletes(0, fits+64, 2) {
+			err = w.Apply(f.task, events(e), total+1)
+		}
+		f.is("before the revision is complete", err, mvcc.ErrTooLarge)
+		f.is("before the revision is complete", err, ingest.ErrDiverged)
+		w = f.takeOver(n, following)
+		f.is("one key too many", w.Apply(f.task, deletes(0, fits+1, 2), total+2), mvcc.ErrTooLarge)
+		w = f.takeOver(n, following)
+		f.must(w.Apply(f.task, deletes(0, fits, 2), total+2))
+		f.must(w.Apply(f.task, deletes(total/2, total/2, 1), total+3)) // adjacent keys do not count
+		if got := f.count(n); got != total/2-fits {
+			f.Fatalf("%d keys are left", got)
+		}
+	})
+}
+
+func TestALoadGetsPastATooLargeRevision(t *testing.T) {
+	t.Parallel()
+	run(t, func(f fixture) {
+		source, n := f.single(testcluster.Options{}), testcluster.StartCluster(t, 1, testcluster.Options{
+			Configure: func(c *config.Config) { c.InitialClusterToken = "follower" }}).Nodes[0]
+		core(n).Follow.LimitWeight(4500 * mvcc.EffectsWeight([]mvcc.Effect{{Key: []byte("2/0000")}}))
+		kv, admin := source.Client(), adminpb.NewFollowClient(n.Client().ActiveConnection())
+		var status *adminpb.FollowStatus
+		await := func(phase adminpb.FollowPhase, revision int64) {
+			f.Helper()
+			testcluster.Wait(f, func() string { return fmt.Sprint(phase, " at ", revision, "; the status is ", status) }, func() bool {
+				status, _ = admin.GetFollowStatus(f.ctx, &adminpb.GetFollowStatusRequest{})
+				return status.GetPhase() == phase && status.Revision == revision
+			})
+		}
+		start := func(revision int64) {
+			f.Helper()
+			_, err := admin.StartFollowing(f.ctx, &adminpb.StartFollowingRequest{Source: &adminpb.FollowSource{Endpoints: []string{source.Inside().ClientAddr()}}})
+			f.must(err)
+			await(adminpb.FollowPhase_FOLLOW_PHASE_FOLLOWING, revision)
+		}
+		// puts writes 100 keys in each revision. With 2 leases, every other key has lease 1.
+		puts := func(revisions, leases int) (last int64) {
+			for r := range revisions {
+				var ops []clientv3.Op
+				for i := range 100 {
+					ops = append(ops, clientv3.OpPut(fmt.Sprintf("%d/%02d%02d", leases, r, i), "", clientv3.WithLease(clientv3.LeaseID(i%leases))))
+				}
+				res, err := kv.Txn(f.ctx).Then(ops...).Commit()
+				f.must(err)
+				last = res.Header.Revision
+			}
+			return last
+		}
+		f.must(f.grant(source, 1, 1000))
+		before := puts(100, 2)
+		start(before)
+		f.must(f.revoke(source, 1))
+		if await(adminpb.FollowPhase_FOLLOW_PHASE_HALTED, before); !strings.Contains(status.String(), "compact the source") {
+			f.Fatalf("the status is %v", status)
+		}
+		last := puts(10, 1)
+		_, err := kv.Compact(f.ctx, last, clientv3.WithCompactPhysical())
+		f.must(err)
+		start(last)
+		f.same(source, n, last)
+	})
+}
+
 // countingSession counts the requests to the sequencer that it accepts.
 type countingSession struct {
 	*client.Client
@@ -201,6 +289,7 @@ func TestIngestDuringSplitsMovesAndMerges(t *testing.T) {
 		ended := make(chan error, 1)
 		go func() { ended <- driver.Run(ctx) }()
 		f.apply(w, h, h.last(), 2)
+		var later history
 		// Ingests go on until each kind of change has happened beside them.
 		for created := h.last() + 1; len(ended) == 0; {
 			if done := driver.Counts(); min(done.Splits, done.Moves, done.Merges) > 0 {
@@ -211,11 +300,21 @@ func TestIngestDuringSplitsMovesAndMerges(t *testing.T) {
 				puts = append(puts, putEvent(fmt.Sprintf("k%02d+", i), created, w.Revision()+1, w.Revision()+2-created, 0))
 			}
 			f.must(w.Apply(f.task, puts, w.Revision()+1))
+			later = append(later, puts)
 		}
 		stop()
 		f.must(<-ended)
+		f.change(c.Nodes[0], none)
 		for _, n := range c.Nodes {
 			f.same(source, n, h.last())
+		}
+		// No revision is torn or lost, wherever a change of the ranges met it.
+		want, got := slices.Concat(append(h, later...)...), slices.Concat(f.historyOf(c.Nodes[0])...)
+		if !slices.EqualFunc(got, want, func(a, b *mvccpb.Event) bool { return proto.Equal(a, b) }) {
+			f.Fatalf("a watcher gets %d events that differ from the %d applied", len(got), len(want))
+		}
+		for revision := int64(1); revision <= h.last(); revision += 7 {
+			f.same(source, c.Nodes[revision%4], revision)
 		}
 	})
 }
