@@ -172,7 +172,7 @@ func (c *simClient) answered(res *mvcc.Result, err error) {
 		return
 	}
 	if res.Changes() {
-		c.w.following.followerWrote(c.op)
+		c.w.following.followerWrote(c.op, max(res.Put.GetHeader().GetRevision(), res.DeleteRange.GetHeader().GetRevision(), res.Txn.GetHeader().GetRevision()))
 	} else if c.w.following.copying() {
 		c.w.stats.Following[readWhileFollowing]++
 	}

@@ -37,6 +37,7 @@ const (
 	plainPromotion
 	forcedPromotion
 	keptLease
+	ownFence
 	followEvents
 )
 
@@ -45,6 +46,7 @@ func (e followEvent) String() string {
 		"reload", "interrupted load", "revision in parts", "lost or late message of the source", "read while following",
 		"write rejected while following", "split while following", "merge while following", "move while following", "stop and resume",
 		"failover during a promotion", "failed promotion", "released fence", "promotion", "forced promotion", "lease kept by a promotion",
+		"fence of the promoted cluster",
 	}[e]
 }
 
@@ -78,6 +80,10 @@ type following struct {
 	revision int64
 	// promotion is nil until one has succeeded.
 	promotion *adminpb.FollowPromotion
+	// lastWrite is the highest revision that the cluster has acknowledged.
+	lastWrite int64
+	// doomed has the source get lost during a promotion.
+	doomed bool
 	// snapshots counts those that the source has sent, and leases are the IDs that the follower has
 	// listed since the last.
 	snapshots int
@@ -91,7 +97,20 @@ func newFollowing(w *world) *following {
 	w.following = f
 	f.source = newSource(w)
 	w.time.after(0, f.listLeases)
+	w.time.after(0, f.pace)
 	return f
+}
+
+// pace keeps the steps of time short while there is one member. It sends no messages, so each of
+// its rounds and fsyncs would otherwise last until the next tick, and the source would outrun it.
+func (f *following) pace() {
+	pause := time.Second
+	if len(f.w.remaining()) == 1 {
+		pause = 4 * time.Millisecond
+	}
+	if f.copying() {
+		f.w.time.after(pause, f.pace)
+	}
 }
 
 // options returns no dialer in a world that does not follow.
@@ -110,6 +129,14 @@ func (f *following) options(n *simNode) follow.Options {
 		// With the first, deletes of a few keys become span deletions.
 		BatchChanges: []int{12, 64, 0}[f.w.opt.Seed/3%3],
 	}
+}
+
+// compactorBatch is how many versions a step of a compaction removes. A source writes far more than clients do.
+func (w *world) compactorBatch() int {
+	if w.following != nil {
+		return 100
+	}
+	return 7
 }
 
 // copying reports whether the source still decides the history.
@@ -238,8 +265,11 @@ func (f *following) sourceWrote() {
 	}
 }
 
-func (f *following) followerWrote(op *history.Op) {
-	if f != nil && !f.source.fenced() && !f.source.gone {
+func (f *following) followerWrote(op *history.Op, revision int64) {
+	if f == nil {
+		return
+	}
+	if f.lastWrite = max(f.lastWrite, revision); !f.source.fenced() && !f.source.gone {
 		f.w.failed(fmt.Errorf("two writers: the source has no fence, and the follower has accepted %v", op))
 	}
 }
@@ -323,7 +353,10 @@ func (f *following) revokeCopied() {
 // with its step after another has taken over.
 func (f *following) calling(n *simNode) {
 	w := f.w
-	if !w.opt.Faults || n.proxy != nil || f.state.GetMode() != placementpb.FollowMode_FOLLOW_MODE_PROMOTING || w.rng.IntN(promotionFaultOdds) > 0 {
+	if n.proxy != nil || f.state.GetMode() != placementpb.FollowMode_FOLLOW_MODE_PROMOTING || w.rng.IntN(promotionFaultOdds) > 0 {
+		return
+	}
+	if f.source.gone = f.doomed; f.doomed || !w.opt.Faults {
 		return
 	}
 	switch w.rng.IntN(5) {

@@ -7,11 +7,17 @@ const (
 	followSeedsUnderRace = 2
 )
 
-// followOptions have moves in half of the seeds, merges in most, and proxies in some.
+// followOptions have moves in half of the seeds, merges in most, and in some proxies, automatic
+// splits or changes of members.
 func followOptions(seed uint64) Options {
 	o := withProxies(clusterOptions)(seed)
 	o.Rare, o.Merges = 3*o.Rare, seed%3 > 0 // Loads and promotions need time between faults.
-	if seed%2 == 0 {
+	switch {
+	case seed%8 == 6:
+		o = sizeOptions(seed)
+	case seed%8 == 7:
+		o = memberOptions(seed)
+	case seed%2 == 0:
 		o = moveOptions(seed)
 	}
 	o.Splits, o.Rests = 10, o.Rests && seed%3 == 0

@@ -13,22 +13,31 @@ import (
 const (
 	// followSteps is how long a cluster follows before its first promotion.
 	followSteps = 5000
+	// fenceSteps pass before and during a fence of the promoted cluster.
+	fenceSteps = 1000
 	// After faultyAttempts, promotions run without faults, and a few more must suffice.
-	faultyAttempts, maxAttempts = 6, 10
+	faultyAttempts, maxAttempts = 4, 8
 	// forcedBump exceeds what the source can have written, and keeps the history small.
 	forcedBump = 5000
 )
 
 // followAndPromote is the script of an operator who starts to follow, may stop and resume, and
-// promotes the cluster. In a fifth of the seeds the source is lost first.
+// promotes the cluster. In a fifth of the seeds the source is lost, before the promotion or within it.
+// The promoted cluster may then be fenced and released, as by a follower of its own.
 func followAndPromote(w *world) error {
 	f := w.following
 	script := []func() error{f.start, f.loaded, f.pass}
 	if w.rng.IntN(3) == 0 {
 		script = append(script, f.stop, f.start)
 	}
-	if script = append(script, f.pass, f.promote); w.opt.Seed%5 == 0 && w.opt.Plant == NoPlant {
-		script[len(script)-1] = f.force
+	f.doomed = w.opt.Seed%5 == 0 && w.opt.Plant == NoPlant
+	if f.doomed && w.rng.IntN(2) == 0 {
+		script = append(script, f.pass, f.loaded, f.force)
+	} else {
+		script = append(script, f.pass, f.promote)
+	}
+	if w.rng.IntN(2) == 0 {
+		script = append(script, f.fenceAndRelease)
 	}
 	for _, step := range script {
 		if err := step(); err != nil {
@@ -38,11 +47,11 @@ func followAndPromote(w *world) error {
 	return nil
 }
 
-func (f *following) pass() error { return f.run(followSteps/2, func() bool { return false }) }
+func (f *following) pass() error { return f.run(followSteps/2, nil) }
 
-// run takes some steps with the faults of the seed, or fewer if done holds.
+// run takes some steps with the faults of the seed, or fewer if done holds. done may be nil.
 func (f *following) run(steps int, done func() bool) error {
-	for ; steps > 0 && f.w.fail == nil && !done(); steps-- {
+	for ; steps > 0 && f.w.fail == nil && (done == nil || !done()); steps-- {
 		if err := f.w.step(); err != nil {
 			return err
 		}
@@ -147,9 +156,12 @@ func (f *following) promote() error {
 			if f.state != seen {
 				seen, p = f.state, follow.RecordOf(f.state).Promotion
 			}
-			return f.promotion != nil || p.GetAttempt() >= begun.Promotion.Attempt && p.Step == adminpb.FollowPromotion_STEP_FAILED
+			return f.promotion != nil || f.source.gone || p.GetAttempt() >= begun.Promotion.Attempt && p.Step == adminpb.FollowPromotion_STEP_FAILED
 		}); err != nil || f.promotion != nil {
 			return err
+		}
+		if f.source.gone {
+			return f.force()
 		}
 		if w.stats.Following[failedPromotion]++; attempts == maxAttempts {
 			return fmt.Errorf("promotions fail without faults: %s", p.Error)
@@ -164,11 +176,8 @@ func (f *following) promote() error {
 	}
 }
 
-// force loses the source at a moment when the copy is complete.
+// force loses the source. The copy must be complete.
 func (f *following) force() error {
-	if err := f.loaded(); err != nil {
-		return err
-	}
 	f.source.gone = true
 	if _, err := f.command("promote by force", func(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) {
 		return a.Promote(t, &adminpb.PromoteRequest{Force: true, BumpRevision: forcedBump})
@@ -176,4 +185,33 @@ func (f *following) force() error {
 		return err
 	}
 	return f.await("the forced promotion", func() bool { return f.promotion != nil })
+}
+
+// fenceAndRelease fences the cluster while its clients write. The revision must then be final.
+func (f *following) fenceAndRelease() error {
+	fence := func(release bool) (*adminpb.FollowStatus, error) {
+		return f.command("a fence", func(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) {
+			return a.Fence(t, &adminpb.FenceRequest{Token: foreignFence, Release: release})
+		})
+	}
+	if err := f.run(fenceSteps, nil); err != nil {
+		return err
+	}
+	fenced, err := fence(false)
+	if err != nil {
+		return err
+	}
+	if err := f.run(fenceSteps, nil); err != nil {
+		return err
+	}
+	later, err := f.command("the status", func(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) { return a.Status(t) })
+	if err != nil {
+		return err
+	}
+	if later.Revision != fenced.Revision || f.lastWrite > fenced.Revision {
+		return fmt.Errorf("two writers: fenced at revision %d, the cluster has reached %d and acknowledged %d", fenced.Revision, later.Revision, f.lastWrite)
+	}
+	f.w.stats.Following[ownFence]++
+	_, err = fence(true)
+	return err
 }

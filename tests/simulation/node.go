@@ -280,7 +280,7 @@ func (n *simNode) config() node.CoreConfig {
 		MaxVersion:     w.opt.MaxVersion,
 		Boundaries:     w.opt.Boundaries,
 		Connect:        n.connect,
-		Compactor:      compactor.Config{BatchLimit: 7},
+		Compactor:      compactor.Config{BatchLimit: w.compactorBatch()},
 		Materialiser:   materialiser.Config{StepKeys: 1, Pause: 50 * time.Millisecond},
 		AutoCompaction: w.compactionPolicy(),
 	}

@@ -21,7 +21,7 @@ const (
 	// firstSourceLease is above the IDs that the world's clients use.
 	firstSourceLease = 1 << 40
 	// sourcePause is the longest time between two of the source's actions.
-	sourcePause = 150 * time.Millisecond
+	sourcePause = 250 * time.Millisecond
 	maxOutage   = 4 * time.Second
 	// foreignFence is the token of another follower, whose promotion fails.
 	foreignFence = 7
@@ -197,7 +197,7 @@ func (s *source) commit(changes []mvcc.Version) {
 func (s *source) compact() {
 	keep := 200 + s.w.rng.Int64N(100)
 	if s.w.opt.Faults && !s.patient || s.w.time.now == 0 {
-		keep = s.w.rng.Int64N(1 + s.w.rng.Int64N(100))
+		keep = s.w.rng.Int64N(1 + s.w.rng.Int64N(80))
 	}
 	if revision := s.revision - keep; revision > max(s.compacted, 0) {
 		s.compacted = revision
