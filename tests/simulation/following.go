@@ -35,6 +35,7 @@ const (
 	failedPromotion
 	releasedFence
 	plainPromotion
+	promotionUnderFaults
 	forcedPromotion
 	keptLease
 	ownFence
@@ -45,8 +46,8 @@ func (e followEvent) String() string {
 	return [...]string{
 		"reload", "interrupted load", "revision in parts", "lost or late message of the source", "read while following",
 		"write rejected while following", "split while following", "merge while following", "move while following", "stop and resume",
-		"failover during a promotion", "failed promotion", "released fence", "promotion", "forced promotion", "lease kept by a promotion",
-		"fence of the promoted cluster",
+		"failover during a promotion", "failed promotion", "released fence", "promotion", "promotion under faults", "forced promotion",
+		"lease kept by a promotion", "fence of the promoted cluster",
 	}[e]
 }
 
@@ -82,7 +83,7 @@ type following struct {
 	promotion *adminpb.FollowPromotion
 	// lastWrite is the highest revision that the cluster has acknowledged.
 	lastWrite int64
-	// doomed has the source get lost during a promotion.
+	// doomed means that the source gets lost, before a promotion or during one.
 	doomed bool
 	// snapshots counts those that the source has sent, and leases are the IDs that the follower has
 	// listed since the last.
@@ -90,6 +91,8 @@ type following struct {
 	leases    []int64
 	// ranges are those that any node has known.
 	ranges map[uint64]bool
+	// merges and moves are the world's counts at the last step.
+	merges, moves int
 }
 
 func newFollowing(w *world) *following {
@@ -148,6 +151,11 @@ func (f *following) observe() {
 		return
 	}
 	w := f.w
+	if f.state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_FOLLOWING {
+		w.stats.Following[mergeWhileFollowing] += w.stats.Merges - f.merges
+		w.stats.Following[moveWhileFollowing] += w.stats.Moves[learnerPromoted] - f.moves
+	}
+	f.merges, f.moves = w.stats.Merges, w.stats.Moves[learnerPromoted]
 	for _, n := range w.nodes {
 		if n.down || n.core.Router.Directory() == nil {
 			continue
@@ -196,8 +204,6 @@ func (f *following) promoted(p *adminpb.FollowPromotion) {
 		return
 	}
 	f.promotion = p
-	w.stats.Following[mergeWhileFollowing] = w.stats.Merges
-	w.stats.Following[moveWhileFollowing] = w.stats.Moves[learnerPromoted]
 	f.copyTruth(p.Revision)
 	truth := w.clients[0].watches[0]
 	truth.From = max(p.Revision, f.state.BumpedTo) + 1
@@ -210,7 +216,9 @@ func (f *following) promoted(p *adminpb.FollowPromotion) {
 		f.revokeCopied()
 		return
 	}
-	w.stats.Following[plainPromotion]++
+	if w.stats.Following[plainPromotion]++; w.opt.Faults {
+		w.stats.Following[promotionUnderFaults]++
+	}
 	if lost := s.history[s.from(p.Revision+1):]; len(lost) > 0 {
 		w.failed(fmt.Errorf("the promotion at revision %d has lost an acknowledged write: %v", p.Revision, eventOf(lost[0])))
 	}
@@ -350,30 +358,59 @@ func (f *following) revokeCopied() {
 }
 
 // calling may bring a fault while a node calls the source during a promotion. A paused node goes on
-// with its step after another has taken over.
+// with its step after another has taken over. A directed run gets an outage behind the fence, then a crash.
 func (f *following) calling(n *simNode) {
+	const crash, pause, depose, outage = 0, 1, 2, 3
 	w := f.w
-	if n.proxy != nil || f.state.GetMode() != placementpb.FollowMode_FOLLOW_MODE_PROMOTING || w.rng.IntN(promotionFaultOdds) > 0 {
+	if n.proxy != nil || f.state.GetMode() != placementpb.FollowMode_FOLLOW_MODE_PROMOTING || !w.opt.Faults && !f.doomed {
 		return
 	}
-	if f.source.gone = f.doomed; f.doomed || !w.opt.Faults {
+	odds, fault := promotionFaultOdds, w.rng.IntN(5)
+	switch {
+	case f.doomed && f.directed() && f.source.fenced():
+		odds = 1
+	case f.doomed:
+		odds = 4
+	case f.lacks(releasedFence):
+		if odds, fault = 2, outage; !f.source.fenced() {
+			return
+		}
+	case f.lacks(failoverInPromotion):
+		odds, fault = 2, crash
+	case f.directed():
 		return
 	}
-	switch w.rng.IntN(5) {
-	case 0:
+	if w.rng.IntN(odds) > 0 {
+		return
+	}
+	switch {
+	case f.doomed:
+		f.source.gone = true
+	case fault == crash:
 		n.crashAtStep(2, new(int))
-	case 1:
+	case fault == pause:
 		w.stats.Pauses++
 		n.pausedUntil = w.time.now + w.upTo(maxPause)
-	case 2:
+	case fault == depose:
 		w.time.after(0, w.moveSequencer)
 	default:
 		f.source.outageEnds = w.time.now + w.upTo(sourceTimeout)
 	}
 }
 
+// directedSeed holds for a third of the seeds, among them the first. Their runs aim at the rare
+// events, so that a few have them all. The others leave them to chance.
+func directedSeed(seed uint64) bool { return seed/8%3 == 0 }
+
+func (f *following) directed() bool { return directedSeed(f.w.opt.Seed) }
+
+// lacks reports whether a directed run still has to bring an event about.
+func (f *following) lacks(e followEvent) bool {
+	return f.directed() && f.w.opt.Plant == NoPlant && f.w.stats.Following[e] == 0
+}
+
 // promotionFaultOdds: one of so many calls of a promotion brings a fault. It makes about eight.
-const promotionFaultOdds = 7
+const promotionFaultOdds = 12
 
 // serving returns a context that ends when a node must stop serving what it has read, as its gate says.
 func (n *simNode) serving() context.Context {

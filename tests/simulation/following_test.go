@@ -3,7 +3,7 @@ package simulation
 import "testing"
 
 const (
-	followSeeds          = 15
+	followSeeds          = 6
 	followSeedsUnderRace = 2
 )
 
@@ -11,17 +11,25 @@ const (
 // splits or changes of members.
 func followOptions(seed uint64) Options {
 	o := withProxies(clusterOptions)(seed)
-	o.Rare, o.Merges = 3*o.Rare, seed%3 > 0 // Loads and promotions need time between faults.
+	o.Merges = seed%3 > 0
 	switch {
 	case seed%8 == 6:
 		o = sizeOptions(seed)
-	case seed%8 == 7:
+	case seed%8 == 3:
 		o = memberOptions(seed)
 	case seed%2 == 0:
 		o = moveOptions(seed)
 	}
-	o.Splits, o.Rests = 10, o.Rests && seed%3 == 0
-	o.Follow, o.script, o.Steps = true, followAndPromote, 1500
+	if o.Moves == 0 {
+		o.Rare *= 3 // Loads need time between faults, as moves do.
+	}
+	if directedSeed(seed) { // These are small, because every test run has them.
+		if o.Nodes = min(o.Nodes, 3); o.Moves > 0 {
+			o.Nodes = 4
+		}
+	}
+	o.Splits, o.Rests = 4, o.Rests && seed%3 == 0
+	o.Follow, o.script, o.Steps = true, followAndPromote, 1000
 	o.MaxVersion, o.Wipes, o.Auth, o.Leases, o.Crowd = 0, false, false, true, 0
 	return o
 }

@@ -12,9 +12,9 @@ import (
 
 const (
 	// followSteps is how long a cluster follows before its first promotion.
-	followSteps = 5000
+	followSteps = 4000
 	// fenceSteps pass before and during a fence of the promoted cluster.
-	fenceSteps = 1000
+	fenceSteps = 600
 	// After faultyAttempts, promotions run without faults, and a few more must suffice.
 	faultyAttempts, maxAttempts = 4, 8
 	// forcedBump exceeds what the source can have written, and keeps the history small.
@@ -27,16 +27,19 @@ const (
 func followAndPromote(w *world) error {
 	f := w.following
 	script := []func() error{f.start, f.loaded, f.pass}
-	if w.rng.IntN(3) == 0 {
+	if w.opt.Seed%3 == 1 {
 		script = append(script, f.stop, f.start)
 	}
+	if w.mover != nil {
+		script = append(script, f.seeMove)
+	}
 	f.doomed = w.opt.Seed%5 == 0 && w.opt.Plant == NoPlant
-	if f.doomed && w.rng.IntN(2) == 0 {
+	if f.doomed && w.opt.Seed%3 == 1 {
 		script = append(script, f.pass, f.loaded, f.force)
 	} else {
 		script = append(script, f.pass, f.promote)
 	}
-	if w.rng.IntN(2) == 0 {
+	if w.opt.Seed%4 < 2 {
 		script = append(script, f.fenceAndRelease)
 	}
 	for _, step := range script {
@@ -47,7 +50,16 @@ func followAndPromote(w *world) error {
 	return nil
 }
 
-func (f *following) pass() error { return f.run(followSteps/2, nil) }
+// pass lets the cluster follow for a while. The clients may have used up their splits during the load.
+func (f *following) pass() error {
+	f.w.opt.Splits = f.w.stats.Splits + 4
+	return f.run(followSteps/2, nil)
+}
+
+// seeMove gives a directed run more time for a move.
+func (f *following) seeMove() error {
+	return f.run(followSteps, func() bool { return !f.lacks(moveWhileFollowing) })
+}
 
 // run takes some steps with the faults of the seed, or fewer if done holds. done may be nil.
 func (f *following) run(steps int, done func() bool) error {
@@ -127,18 +139,26 @@ func (f *following) stop() error {
 	}
 	f.w.stats.Following[stoppedFollowing]++
 	end := f.w.time.now + f.w.upTo(maxOutage/2)
-	return f.w.stage("a pause", func() bool { return f.w.time.now >= end })
+	err := f.w.stage("a pause", func() bool { return f.w.time.now >= end })
+	if s := f.source; f.lacks(reload) && !s.fenced() {
+		s.write(1)
+		s.write(1)
+		s.compacted = s.revision
+	}
+	return err
 }
 
 // promote makes attempts until one succeeds. After a failure it may try again at once, beside the
 // release and the late messages of that attempt.
 func (f *following) promote() error {
 	w := f.w
-	defer func(faults bool) { w.opt.Faults = faults }(w.opt.Faults)
+	faults := w.opt.Faults
+	defer func() { w.opt.Faults = faults }()
 	f.source.patient = w.rng.IntN(4) > 0
 	for attempts := 1; ; attempts++ {
-		if attempts > faultyAttempts {
-			w.opt.Faults = false
+		// Under faults, few attempts get as far as the fence. So most have none until they hold requests.
+		faulty := faults && attempts <= faultyAttempts
+		if w.opt.Faults = faulty && !f.directed() && w.rng.IntN(2) == 0; !w.opt.Faults {
 			w.healed()
 		}
 		if err := f.await("catching up", f.caughtUp); err != nil {
@@ -152,12 +172,17 @@ func (f *following) promote() error {
 		}
 		var p *adminpb.FollowPromotion
 		var seen *placementpb.FollowState
-		if err := f.await("the end of a promotion", func() bool {
+		ended := func() bool {
 			if f.state != seen {
 				seen, p = f.state, follow.RecordOf(f.state).Promotion
 			}
 			return f.promotion != nil || f.source.gone || p.GetAttempt() >= begun.Promotion.Attempt && p.Step == adminpb.FollowPromotion_STEP_FAILED
-		}); err != nil || f.promotion != nil {
+		}
+		if err := f.await("the hold", func() bool { return ended() || p.GetStep() == adminpb.FollowPromotion_STEP_SWITCHING }); err != nil {
+			return err
+		}
+		w.opt.Faults = faulty
+		if err := f.await("the end of a promotion", ended); err != nil || f.promotion != nil {
 			return err
 		}
 		if f.source.gone {

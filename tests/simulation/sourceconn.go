@@ -23,7 +23,7 @@ const (
 	sourceDelay = 30 * time.Millisecond
 	sourceLate  = 3 * sourceTimeout
 	// One of lossOdds messages is lost or late. Those about fences are hit more often.
-	lossOdds, fenceLossOdds = 100, 4
+	lossOdds, fenceLossOdds = 100, 8
 )
 
 var (
