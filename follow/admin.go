@@ -74,7 +74,16 @@ func (a *Admin) Start(t *background.Task, r *adminpb.StartFollowingRequest) (*ad
 	if proto.Size(r.Source) > maxSourceBytes {
 		return nil, invalid("the source's endpoints, certificates and login exceed %d KiB", maxSourceBytes>>10)
 	}
-	source, id, err := a.cfg.connect(t, r.Source)
+	before, err := a.cfg.Cluster.Read(t)
+	if err != nil {
+		return nil, err
+	}
+	settings := proto.CloneOf(cmp.Or(r.Source, new(adminpb.FollowSource)))
+	settings.ClusterId = 0
+	if mode := before.State.GetMode(); mode != modeNone && mode != modeFenced && before.Revision != emptyRevision {
+		settings.ClusterId = RecordOf(before.State).SourceClusterId
+	}
+	source, id, err := a.cfg.connect(t, settings)
 	if errors.Is(err, ErrInvalid) || err != nil && t.Stopped() {
 		return nil, err
 	} else if err != nil {
@@ -87,10 +96,7 @@ func (a *Admin) Start(t *background.Task, r *adminpb.StartFollowingRequest) (*ad
 	if err := id.checkWritable(); err != nil {
 		return nil, refuse("%v", err)
 	}
-	before, err := a.cfg.Cluster.Read(t)
-	if err != nil {
-		return nil, err
-	}
+	settings.ClusterId = id.ClusterID
 	revision, err := source.Revision(t)
 	if err != nil {
 		return nil, refuse("read the source's revision: %v", err)
@@ -106,11 +112,12 @@ func (a *Admin) Start(t *background.Task, r *adminpb.StartFollowingRequest) (*ad
 		if d.record.Loaded && d.state.IncompleteUntil == 0 {
 			d.state.Mode = modeFollowing
 		}
-		d.record.Source, d.record.Halted = r.Source, ""
+		d.record.Source, d.record.Halted = settings, ""
 		d.record.SourceClusterId, d.record.SourceIsHawser, d.record.SourceVersion = id.ClusterID, id.Hawser, storable(id.Version)
 		now := t.Now().UnixMilli()
 		d.record.Report = &adminpb.FollowReport{
 			UnixMs: now, SourceRevision: revision, LagRevisions: max(revision-d.revision, 0), CompleteUnixMs: cmp.Or(d.record.Report.CompleteUnixMs, now),
+			HeardUnixMs: now,
 		}
 		return nil
 	})
@@ -148,7 +155,7 @@ func (a *Admin) admit(t *background.Task, d *draft, id Identity, r *adminpb.Star
 	// far from 0, which is an operator's fence.
 	hash := fnv.New64a()
 	fmt.Fprint(hash, a.cfg.ClusterID, a.cfg.NodeID, d.state.Version, t.Now().UnixNano())
-	d.record = &adminpb.FollowRecord{FenceBase: hash.Sum64()>>2 | 1<<62, Loaded: loaded, Report: new(adminpb.FollowReport)}
+	d.record = &adminpb.FollowRecord{FenceBase: hash.Sum64()>>2 | 1<<62, Loaded: loaded, EverLoaded: loaded, Report: new(adminpb.FollowReport)}
 	return nil
 }
 
@@ -195,70 +202,18 @@ func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest) (*adminpb
 	})
 }
 
-func (a *Admin) force(t *background.Task, bump int64) (*adminpb.FollowStatus, error) {
-	if err := a.checkSourceIsGone(t); err != nil {
-		return nil, err
-	}
-	// Stopping first makes the revision final, so the promotion can record it.
-	if _, err := a.update(t, func(d *draft) error {
-		switch {
-		case d.state.IncompleteUntil != 0:
-			return errIncomplete
-		case !active(d.state.Mode):
-			return errUnchanged
-		}
-		d.failPromotion("a forced promotion has replaced it", t.Now())
-		d.leave(modeStopped)
-		return nil
-	}); err != nil {
-		return nil, err
-	}
-	return a.update(t, func(d *draft) error {
-		last, report := d.record.Promotion, d.record.Report
-		switch {
-		case d.state.Mode == modeNone && last.GetStep() == stepDone:
-			return errUnchanged
-		case d.state.Mode == modeNone:
-			return errNotFollower
-		case active(d.state.Mode):
-			return refuse("somebody has started following again")
-		}
-		p := &adminpb.FollowPromotion{Attempt: last.GetAttempt() + 1, Step: stepDone, Forced: true, Revision: d.revision, EndedUnixMs: t.Now().UnixMilli()}
-		if d.state.Mode == modeStopped {
-			p.SourceClusterId, p.SourceRevision = d.record.SourceClusterId, max(report.SourceRevision, d.revision)
-			if d.record.Loaded {
-				p.CompleteUnixMs = report.CompleteUnixMs
-			}
-		}
-		d.bump = bump + max(p.SourceRevision-d.revision, 0)
-		d.record.Promotion, d.record.Halted = p, ""
-		d.leave(modeNone)
-		a.cfg.Logger.Warn("promoting this cluster by force; later writes at the source are lost", zap.Int64("revision", d.revision))
-		return nil
-	})
-}
-
-// checkSourceIsGone keeps a mistaken --force from making two writers.
-func (a *Admin) checkSourceIsGone(t *background.Task) error {
-	current, err := a.cfg.Cluster.Read(t)
-	if err != nil || !active(current.State.GetMode()) {
-		return err
-	}
-	record := RecordOf(current.State)
-	source, id, err := a.cfg.connect(t, record.Source)
-	if err == nil {
-		source.Close()
-	}
-	if err == nil && id.ClusterID == record.SourceClusterId || errors.Is(err, ErrDenied) {
-		return refuse("the source still answers, so both clusters would accept writes; promote without --force, or run `hawser follow stop` first")
-	}
-	return nil
-}
-
 // Stop ends following, and leaves a read-only copy.
 func (a *Admin) Stop(t *background.Task) (*adminpb.FollowStatus, error) {
-	if record := RecordOf(a.cfg.Cluster.State()); record.Promotion.GetFenceRemains() {
-		_ = a.cfg.releaseFailed(t, record) // The status shows a fence that remains.
+	current, err := a.cfg.Cluster.Read(t)
+	if err != nil {
+		return nil, err
+	}
+	// The stop erases the credentials, so this is the last chance to release a fence, also a late one.
+	record := RecordOf(current.State)
+	if mode := current.State.GetMode(); mode == modePromoting {
+		return nil, errPromoting
+	} else if failedAttempts(record) > 0 && (active(mode) || record.Halted != "" || mode == modeStopped && record.Promotion.FenceRemains) {
+		_ = a.cfg.releaseFailed(t, record) // The status shows a fence that is known to remain.
 	}
 	return a.update(t, func(d *draft) error {
 		switch d.state.Mode {

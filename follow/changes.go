@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
 )
 
@@ -20,12 +21,28 @@ const stallTimeout = time.Minute
 // does not apply with forwarding, where every write waits for its batch.
 const batchInterval = 25 * time.Millisecond
 
+// No source commits more revisions per second than these rates. clockSlack allows for the clocks of two
+// of the follower's nodes.
+const (
+	maxEtcdRate, maxHawserRate = 100_000, 1_000_000
+	clockSlack                 = time.Minute
+)
+
+// stageWaiting is the pause before a repeated load.
+const stageWaiting load.Stage = "waiting"
+
 // copyChanges is the first task of a session. It starts the polls.
 func (s *session) copyChanges(t *background.Task) (err error) {
 	if err := s.identify(t); err != nil {
 		return err
 	}
 	s.spawn(t, s.pollRevision)
+	s.spawn(t, s.pollFences)
+	if !underWay(s.record.Promotion) {
+		if err := s.rest(t, &s.backoffs.apply); err != nil {
+			return err
+		}
+	}
 	witnessed, err := s.prepare(t)
 	if err != nil {
 		return err
@@ -47,7 +64,11 @@ func (s *session) copyChanges(t *background.Task) (err error) {
 
 // identify checks that the source is the cluster that was copied.
 func (s *session) identify(t *background.Task) (err error) {
-	if s.identity, err = s.source.Identify(t); err != nil {
+	s.identity, err = s.source.Identify(t)
+	if err == nil || errors.Is(err, ErrDenied) {
+		s.progress.heard(t.Now())
+	}
+	if err != nil {
 		return err
 	}
 	if s.identity.ClusterID != s.record.SourceClusterId {
@@ -56,7 +77,7 @@ func (s *session) identify(t *background.Task) (err error) {
 	if err := s.identity.checkWritable(); err != nil {
 		return err
 	}
-	if _, err := s.noteFences(t); err != nil {
+	if err := s.tendFences(t); err != nil {
 		return err
 	}
 	_, err = s.sourceRevision(t)
@@ -73,6 +94,7 @@ func (s *session) sourceRevision(t *background.Task) (int64, error) {
 	if revision < applied {
 		return 0, restored(revision, applied)
 	}
+	s.progress.heard(t.Now())
 	s.progress.sawSource(asked, revision)
 	return revision, nil
 }
@@ -81,8 +103,7 @@ func (s *session) sourceRevision(t *background.Task) (int64, error) {
 // stream's first revision needs no check.
 func (s *session) prepare(t *background.Task) (witnessed bool, err error) {
 	if s.first.State.Mode == modeLoading {
-		s.progress.setError(jobChanges, nil)
-		return true, s.load(t)
+		return true, s.load(t, nil)
 	}
 	applied := s.writer.Revision()
 	compacted, err := s.source.Compacted(t, applied-1)
@@ -92,22 +113,47 @@ func (s *session) prepare(t *background.Task) (witnessed bool, err error) {
 	if compacted <= applied {
 		return compacted == applied, s.checkSample(t, applied)
 	}
+	if s.wasBumped(compacted, t.Now()) {
+		return false, halt("the source has jumped from revision %d to %d, further than writes can have taken it, so it was restored or replaced", applied, compacted)
+	}
 	err = fmt.Errorf("the source is compacted at revision %d and this copy is at %d, so it must load a snapshot again", compacted, applied)
 	if underWay(s.record.Promotion) {
 		return false, err
 	}
 	s.Logger.Warn("the source has compacted past this follower; loading a snapshot again", zap.Int64("compacted", compacted), zap.Int64("revision", applied))
 	s.progress.setError(jobChanges, err)
-	return true, s.load(t)
+	return true, s.load(t, err)
+}
+
+// wasBumped recognizes a restore that has raised the revision and marked it compacted. A load would take
+// the keys that the restore lost for deleted ones.
+func (s *session) wasBumped(compacted int64, now time.Time) bool {
+	applied, rate := s.writer.Revision(), int64(maxEtcdRate)
+	if s.identity.Hawser {
+		rate = maxHawserRate
+	}
+	if s.identity.Status.GetPromotion().GetBumpedTo() > applied {
+		return false // A forced promotion continues the source's own history.
+	}
+	elapsed := max(now.Sub(time.UnixMilli(s.record.Report.CompleteUnixMs)), 0) + clockSlack
+	return (compacted-applied)/rate > int64(elapsed/time.Second)
 }
 
 // load brings the copy to a snapshot of the source. A complete copy serves until that has arrived.
-func (s *session) load(t *background.Task) error {
-	s.loading.Store(true)
+// The status shows the reason, which may be nil.
+func (s *session) load(t *background.Task, reason error) error {
+	s.progress.setLoad(load.Progress{Stage: stageWaiting})
+	if err := s.rest(t, &s.backoffs.load); err != nil {
+		return err
+	}
+	s.progress.setError(jobChanges, reason)
 	opts := s.Load
 	opts.Progress = s.progress.setLoad
 	s.progress.setLoad(load.Progress{Stage: load.Downloading})
+	began := t.Now()
 	snapshot, err := s.source.Snapshot(t, opts)
+	download := t.Now().Sub(began)
+	defer func() { s.backoffs.load.worked(began, t.Now(), download) }()
 	if err != nil {
 		return fmt.Errorf("fetch a snapshot: %w", err)
 	}
@@ -130,14 +176,13 @@ func (s *session) load(t *background.Task) error {
 	s.progress.setLoad(load.Progress{})
 	s.progress.setError(jobChanges, nil)
 	if err := s.update(t, func(d *draft) error {
-		d.state.Mode, d.record.Loaded = modeFollowing, true
+		d.state.Mode, d.record.Loaded, d.record.EverLoaded = modeFollowing, true, true
 		d.setAuth(snapshot.Auth)
 		s.fillReport(t, d)
 		return nil
 	}); err != nil {
 		return err
 	}
-	s.loading.Store(false)
 	s.Logger.Info("loaded the source's snapshot", zap.Int64("revision", snapshot.Revision), zap.Int64("bytes", snapshot.Bytes))
 	return nil
 }
@@ -172,7 +217,12 @@ func (s *session) applyStream(t *background.Task, from int64, witnessed bool) er
 		if last, err = s.checkOrder(events, from, last); err != nil {
 			return err
 		}
+		s.leaseChecks.note(events)
 		if err := s.writer.Apply(t, events, max(changes.Through, applied)); err != nil {
+			// A full disk lasts, and each session has the source count its keys and scan its history.
+			if !errors.Is(err, ingest.ErrDeposed) {
+				s.backoffs.apply.worked(t.Now(), t.Now(), 0)
+			}
 			return fmt.Errorf("apply the source's changes: %w", err)
 		}
 		if len(events) > 0 {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -102,6 +103,18 @@ func compareKeys(ours, theirs []*mvccpb.KeyValue, revision int64) error {
 // checkSample compares the number of keys and the first few. A restored source can have the same
 // cluster ID, and can have passed the copy's revision again.
 func (s *session) checkSample(t *background.Task, revision int64) error {
+	// A count takes time that grows with the store. While requests are held, it adds little to the
+	// comparison of all keys, if that is recent.
+	if p := s.record.Promotion; p.GetStep() != stepSwitching || t.Now().Sub(time.UnixMilli(p.HeldUnixMs)) > catchUpTimeout {
+		if err := s.checkCount(t, revision); err != nil {
+			return err
+		}
+	}
+	_, err := s.comparePage(t, firstKey, sampleKeys, revision)
+	return otherHistory(err)
+}
+
+func (s *session) checkCount(t *background.Task, revision int64) error {
 	count := &pb.RangeRequest{Key: firstKey, RangeEnd: firstKey, CountOnly: true, Revision: revision}
 	ours, err := s.Range(t, count)
 	if err != nil {
@@ -114,8 +127,7 @@ func (s *session) checkSample(t *background.Task, revision int64) error {
 	if ours.Count != theirs.Count {
 		return halt("at revision %d, the source has %d keys and this copy %d, so the source was restored or replaced", revision, theirs.Count, ours.Count)
 	}
-	_, err = s.comparePage(t, firstKey, sampleKeys, revision)
-	return otherHistory(err)
+	return nil
 }
 
 // checkEvent compares the last event of an applied revision with the copy.

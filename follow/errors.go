@@ -41,7 +41,9 @@ func refuse(format string, args ...any) error {
 
 func halt(format string, args ...any) error { return kindError{errHalt, fmt.Sprintf(format, args...)} }
 
-func halts(err error) bool { return errors.Is(err, errHalt) || errors.Is(err, ingest.ErrDiverged) }
+func halts(err error) bool {
+	return errors.Is(err, errHalt) || errors.Is(err, errDiffers) || errors.Is(err, ingest.ErrDiverged)
+}
 
 func restored(sourceRevision, revision int64) error {
 	return halt("the source is at revision %d and this copy at %d, so the source was restored or replaced", sourceRevision, revision)

@@ -1,6 +1,7 @@
 package follow
 
 import (
+	"errors"
 	"fmt"
 
 	"go.uber.org/zap"
@@ -11,11 +12,14 @@ import (
 
 // releaseFailed is sweep on a connection of its own.
 func (c *Config) releaseFailed(t *background.Task, record *adminpb.FollowRecord) error {
-	source, _, err := c.connect(t, record.Source)
+	source, id, err := c.connect(t, record.Source)
 	if err != nil {
 		return err
 	}
 	defer source.Close()
+	if id.ClusterID != record.SourceClusterId {
+		return fmt.Errorf("cluster %x answered in place of %x", id.ClusterID, record.SourceClusterId)
+	}
 	return c.sweep(t, source, record)
 }
 
@@ -27,7 +31,7 @@ func (c *Config) sweep(t *background.Task, source Source, record *adminpb.Follow
 		return nil
 	}
 	tokens, err := source.Fences(t)
-	if err != nil {
+	if err != nil && !errors.Is(err, ErrSourceFollows) { // A follower has no fence.
 		return fmt.Errorf("list the source's fences: %w", err)
 	}
 	for _, token := range tokens {
@@ -53,16 +57,17 @@ func (c *Config) sweep(t *background.Task, source Source, record *adminpb.Follow
 	return err
 }
 
-// noteFences tells the status of a fence that is not this follower's. The writes may have moved to
-// another cluster, so a copy of the source is no longer known to be current. It reports whether a
-// fence of a failed attempt may need a release.
-func (s *session) noteFences(t *background.Task) (needsSweep bool, err error) {
+// tendFences tells the status of a fence that is not this follower's. The writes may have moved to
+// another cluster, so a copy of the source is no longer known to be current. It also releases the
+// fences of failed attempts, because a request for one can arrive after its attempt has been given up.
+func (s *session) tendFences(t *background.Task) error {
 	tokens, err := s.source.Fences(t)
 	if err != nil {
-		return false, fmt.Errorf("list the source's fences: %w", err)
+		return fmt.Errorf("list the source's fences: %w", err)
 	}
 	record := RecordOf(s.Cluster.State())
 	var foreign error
+	needsSweep := record.Promotion.GetFenceRemains()
 	for _, token := range tokens {
 		if attempt := token - record.FenceBase; attempt == 0 || attempt > record.Promotion.GetAttempt() {
 			foreign = s.foreignFence(token)
@@ -71,7 +76,24 @@ func (s *session) noteFences(t *background.Task) (needsSweep bool, err error) {
 		}
 	}
 	s.progress.setError(jobFences, foreign)
-	return needsSweep || record.Promotion.GetFenceRemains(), nil
+	if !needsSweep {
+		return nil
+	}
+	return s.sweep(t, s.source, record)
+}
+
+// pollFences also runs during a load. It never backs off, because the source may be waiting.
+func (s *session) pollFences(t *background.Task) error {
+	for s.pause(t, statePoll) {
+		err := s.tendFences(t)
+		if errors.Is(err, ErrSourceFollows) {
+			return err
+		}
+		if !s.ended() {
+			s.progress.setError(jobRelease, err)
+		}
+	}
+	return nil
 }
 
 func (s *session) foreignFence(token uint64) error {

@@ -58,6 +58,51 @@ func TestSamplesStayBoundedAndNeverUnderstateTheLag(t *testing.T) {
 	}
 }
 
+func TestBackoff(t *testing.T) {
+	for cost, want := range map[time.Duration][]int{0: {1, 2, 4, 8, 16, 30, 30}, time.Minute: {60, 120, 240, 480, 480}} {
+		var b backoff
+		now := time.Unix(1e9, 0)
+		work := func() int {
+			began := now.Add(b.left(now))
+			now = began.Add(10 * cost) // A load takes longer than its download.
+			b.worked(began, now, cost)
+			return int(b.left(now) / time.Second)
+		}
+		for i, seconds := range want {
+			if got := work(); got != seconds {
+				t.Errorf("at a cost of %v, pause %d is %d s, want %d", cost, i, got, seconds)
+			}
+		}
+		if left := b.left(now.Add(-24 * time.Hour)); left != b.pause {
+			t.Errorf("the pause is %v after the clock was set back", left)
+		}
+		if now = b.due.Add(2 * calmPeriod); work() != want[0] {
+			t.Errorf("at a cost of %v, the pause is %v after a calm period", cost, b.pause)
+		}
+	}
+}
+
+func TestEveryLeaseGetsItsTurn(t *testing.T) {
+	var c leaseChecks
+	listed, checks := make([]int64, 3*leasesPerTurn-1), map[int64]int{}
+	for i := range listed {
+		listed[i] = int64(3*i - 100)
+	}
+	for range 6 {
+		selected := c.nextTurn(listed)
+		for _, id := range listed {
+			if selected(id) {
+				checks[id]++
+			}
+		}
+	}
+	for _, id := range listed {
+		if checks[id] != 2 {
+			t.Fatalf("lease %d was checked %d times in two rounds", id, checks[id])
+		}
+	}
+}
+
 func TestEveryDifferenceIsFound(t *testing.T) {
 	keys := func() []*mvccpb.KeyValue {
 		return []*mvccpb.KeyValue{{Key: []byte("a")}, {Key: []byte("c"), Value: []byte("v"), CreateRevision: 2, ModRevision: 3, Version: 2, Lease: 7}}

@@ -2,15 +2,87 @@ package follow
 
 import (
 	"fmt"
+	"maps"
 	"slices"
+	"sync"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 )
 
+const (
+	// leasesPerTurn is how many TTLs a poll reads again without a reason.
+	leasesPerTurn = 64
+	// maxNamedLeases bounds the memory and the reads for leases that puts name.
+	maxNamedLeases = 4096
+)
+
+// leaseChecks chooses the known leases whose TTL is read again. No list shows that an ID was revoked and
+// granted again, with another TTL. Such a lease gets its keys from new puts, so those that puts name
+// come first. The others are read in turn.
+type leaseChecks struct {
+	mu    sync.Mutex
+	named map[int64]bool
+	// turn is a position in the source's list. It belongs to the task that has the session's leasesTurn.
+	turn int
+}
+
+func (c *leaseChecks) note(events []*mvccpb.Event) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, e := range events {
+		c.add(e.Kv.Lease)
+	}
+}
+
+func (c *leaseChecks) putBack(named map[int64]bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(named)) {
+		c.add(id)
+	}
+}
+
+func (c *leaseChecks) add(id int64) {
+	if id == 0 || len(c.named) == maxNamedLeases {
+		return
+	}
+	if c.named == nil {
+		c.named = map[int64]bool{}
+	}
+	c.named[id] = true
+}
+
+// take returns the leases that puts have named since the last call.
+func (c *leaseChecks) take() (named map[int64]bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	named, c.named = c.named, nil
+	return named
+}
+
+// nextTurn selects the next few IDs of an ascending list.
+func (c *leaseChecks) nextTurn(listed []int64) (selected func(id int64) bool) {
+	if c.turn >= len(listed) {
+		c.turn = 0
+	}
+	ids := listed[c.turn:min(c.turn+leasesPerTurn, len(listed))]
+	c.turn += len(ids)
+	return func(id int64) bool { return len(ids) > 0 && ids[0] <= id && id <= ids[len(ids)-1] }
+}
+
 // copyLeases makes the leases those of the source, and returns their number. The caller has the
-// turn. With all, it also asks for known TTLs, which change if an ID is revoked and granted again.
-func (s *session) copyLeases(t *background.Task, all bool) (int, error) {
+// turn. It reads some known TTLs again, or all of them.
+func (s *session) copyLeases(t *background.Task, all bool) (_ int, err error) {
+	// A lease that a put has named was granted before the list is read.
+	named := s.leaseChecks.take()
+	defer func() {
+		if err != nil {
+			s.leaseChecks.putBack(named)
+		}
+	}()
 	local, asOf, err := s.writer.Leases(t)
 	if err != nil {
 		return 0, fmt.Errorf("list this cluster's leases: %w", err)
@@ -19,7 +91,8 @@ func (s *session) copyLeases(t *background.Task, all bool) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	ended, err := s.addLeases(t, local, listed, all)
+	inTurn := s.leaseChecks.nextTurn(listed)
+	ended, err := s.addLeases(t, local, listed, func(id int64) bool { return all || named[id] || inTurn(id) })
 	if err != nil || len(ended) == 0 {
 		return len(listed), err
 	}
@@ -45,7 +118,7 @@ func (s *session) listLeases(t *background.Task) ([]int64, error) {
 }
 
 // addLeases copies the listed leases that need it, and returns the local ones that are not listed.
-func (s *session) addLeases(t *background.Task, local []ingest.Lease, listed []int64, all bool) (ended []int64, err error) {
+func (s *session) addLeases(t *background.Task, local []ingest.Lease, listed []int64, again func(id int64) bool) (ended []int64, err error) {
 	known := make(map[int64]int64, len(local))
 	var unknown []int64
 	for _, l := range local {
@@ -55,7 +128,7 @@ func (s *session) addLeases(t *background.Task, local []ingest.Lease, listed []i
 		}
 	}
 	for _, id := range listed {
-		if ttl, ok := known[id]; all || !ok || ttl == ingest.UnknownTTL {
+		if ttl, ok := known[id]; !ok || ttl == ingest.UnknownTTL || again(id) {
 			unknown = append(unknown, id)
 		}
 	}
@@ -79,7 +152,8 @@ func (s *session) copyFinalLeases(t *background.Task, list func() ([]int64, erro
 	if err != nil {
 		return err
 	}
-	ended, err := s.addLeases(t, local, listed, false)
+	named := s.leaseChecks.take()
+	ended, err := s.addLeases(t, local, listed, func(id int64) bool { return named[id] })
 	if err != nil {
 		return err
 	}

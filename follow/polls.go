@@ -27,7 +27,7 @@ func (s *session) pollRevision(t *background.Task) error {
 	for s.pause(t, revisionPoll) {
 		live, applied := s.live.Load(), s.writer.Revision()
 		revision, err := s.sourceRevision(t)
-		if halts(err) || err != nil && live && s.writer.Revision() == applied {
+		if halts(err) || err != nil && (live && s.writer.Revision() == applied || s.resting.Load()) {
 			return err
 		}
 		if revision > s.writer.Revision() {
@@ -49,41 +49,40 @@ func (s *session) startPolls(t *background.Task) {
 		return time.Duration(leases) * time.Second / leasesPerSecond, err
 	})
 
+	var lastErr error
 	due := t.Now()
 	if s.record.AuthRevision != 0 || s.first.State.Mode == modeLoading {
 		due = due.Add(blindAuthPoll)
 	}
 	s.poll(t, jobAuth, func(t *background.Task) (time.Duration, error) {
 		began := t.Now()
+		if s.backoffs.auth.left(began) > 0 {
+			return 0, lastErr
+		}
 		fetched, err := s.copyAuth(t, !began.Before(due))
-		if !fetched {
+		if lastErr = err; !fetched {
 			return 0, err
 		}
 		took := t.Now().Sub(began)
 		due = t.Now().Add(max(blindAuthPoll, blindAuthRest*took))
-		return took, err
+		s.backoffs.auth.worked(began, t.Now(), took)
+		return 0, err
 	})
 
 	compacted := s.first.Compacted
 	s.poll(t, jobUpkeep, func(t *background.Task) (time.Duration, error) {
-		// A request for a fence can arrive after its attempt has been given up and released.
-		needsSweep, err := s.noteFences(t)
-		if needsSweep {
-			err = s.sweep(t, s.source, RecordOf(s.Cluster.State()))
-		}
-		if err != nil {
-			return 0, err
-		}
+		var err error
 		compacted, err = s.copyCompaction(t, compacted)
 		return 0, err
 	})
 }
 
 // poll repeats a step, which returns how much longer than usual to pause. Its errors show in the
-// status, and do not interrupt the stream of changes.
+// status, double the pause, and do not interrupt the stream of changes.
 func (s *session) poll(t *background.Task, j job, step func(*background.Task) (time.Duration, error)) {
 	s.spawn(t, func(t *background.Task) error {
 		var failing background.Episode
+		var pause time.Duration
 		for {
 			extra, err := step(t)
 			if halts(err) || errors.Is(err, ingest.ErrDeposed) || s.ended() || t.Stopped() {
@@ -92,7 +91,10 @@ func (s *session) poll(t *background.Task, j job, step func(*background.Task) (t
 			if failing.Begins(err) {
 				s.Logger.Warn("cannot copy the source's leases, users or compactions; retrying", zap.Error(err))
 			}
-			if s.progress.setError(j, err); !s.pause(t, statePoll+extra) {
+			if pause = min(max(2*pause, statePoll), maxBackoff); err == nil {
+				pause = statePoll
+			}
+			if s.progress.setError(j, err); !s.pause(t, pause+extra) {
 				return nil
 			}
 		}

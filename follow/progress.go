@@ -26,6 +26,7 @@ type job int
 const (
 	jobChanges job = iota
 	jobFences
+	jobRelease
 	jobAuth
 	jobLeases
 	jobUpkeep
@@ -44,6 +45,7 @@ type progress struct {
 	pending        []sample
 	sourceRevision int64
 	completeUnixMs int64
+	heardUnixMs    int64
 	load           *adminpb.FollowLoad
 	errors         [jobs]string
 	comparedKeys   int64
@@ -52,6 +54,14 @@ type progress struct {
 // resume continues from the last report of an earlier session.
 func (p *progress) resume(last *adminpb.FollowReport) {
 	p.sourceRevision, p.completeUnixMs, p.errors[jobChanges] = last.SourceRevision, last.CompleteUnixMs, last.Error
+	p.heardUnixMs = last.HeardUnixMs
+}
+
+// heard notes that the source has answered.
+func (p *progress) heard(now time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.heardUnixMs = now.UnixMilli()
 }
 
 func (p *progress) sawSource(asked time.Time, revision int64) {
@@ -109,7 +119,7 @@ func (p *progress) report(now time.Time, applied int64) (_ *adminpb.FollowReport
 	p.pending = slices.Delete(p.pending, 0, reached)
 	return &adminpb.FollowReport{
 		UnixMs: now.UnixMilli(), SourceRevision: max(p.sourceRevision, applied), LagRevisions: max(p.sourceRevision-applied, 0),
-		CompleteUnixMs: p.completeUnixMs, Load: p.load, Error: cmp.Or(p.errors[:]...),
+		CompleteUnixMs: p.completeUnixMs, Load: p.load, Error: cmp.Or(p.errors[:]...), HeardUnixMs: p.heardUnixMs,
 	}, p.comparedKeys
 }
 

@@ -28,10 +28,13 @@ type session struct {
 	stream   Stream
 
 	progress progress
-	// loading is set during a load, and stays set if that fails. live is set once changes are applied.
-	loading, live atomic.Bool
+	backoffs *backoffs
+	// resting is set while the first task backs off. live is set once changes are applied.
+	resting, live atomic.Bool
 	// lastKey is that of the last applied event.
 	lastKey atomic.Pointer[[]byte]
+	// leaseChecks has the leases whose TTL is read again.
+	leaseChecks leaseChecks
 	// leasesTurn and authTurn keep a poll and a promotion from copying at the same time.
 	leasesTurn, authTurn atomic.Bool
 
@@ -43,8 +46,8 @@ type session struct {
 	sleepers, awaiters waiters
 }
 
-func newSession(cfg *Config, writer *ingest.Writer, first ingest.Status, wake *background.Signal) *session {
-	s := &session{Config: cfg, writer: writer, first: first, record: RecordOf(first.State), wake: wake}
+func newSession(cfg *Config, writer *ingest.Writer, first ingest.Status, wake *background.Signal, b *backoffs) *session {
+	s := &session{Config: cfg, writer: writer, first: first, record: RecordOf(first.State), wake: wake, backoffs: b}
 	s.progress.resume(s.record.Report)
 	return s
 }
@@ -98,6 +101,8 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 		d.failPromotion(cause.Error(), t.Now())
 		if halts(cause) {
 			d.state.Mode, d.state.Writer, d.record.Halted = modeStopped, 0, haltReason(cause)
+			// Samples could miss the difference, so following can resume only with a load.
+			d.record.Loaded = false
 		}
 		return nil
 	})
@@ -108,7 +113,8 @@ func haltReason(cause error) string {
 	if errors.Is(cause, load.ErrLostWrites) {
 		return storable(cause.Error())
 	}
-	return storable(cause.Error()) + "; this copy is kept: promote it with --force, or follow the source from an empty cluster"
+	return storable(cause.Error()) + "; this copy is kept: follow the source from an empty cluster, " +
+		"or accept the copy with `hawser follow stop` and promote it with --force"
 }
 
 // update edits the replicated state unless another writer has taken over.

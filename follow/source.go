@@ -18,10 +18,14 @@ import (
 // ErrDenied means that the source rejected the follower's login or permissions.
 var ErrDenied = errors.New("the source needs a user with the role root")
 
+// ErrSourceFollows means that the source no longer decides its own history.
+var ErrSourceFollows = errors.New("the source is itself a follower")
+
 // Source is a connection to the cluster that is followed. Several tasks may call it at once. Every
 // call fails in bounded time if the source is silent, and at once after Close.
 type Source interface {
-	// Identify is the first call. Later ones fail if another cluster answers. ErrDenied.
+	// Identify is the first call. It returns another cluster than the settings name only if all
+	// endpoints lead to others. Later calls fail if the cluster changes. ErrDenied.
 	Identify(t *background.Task) (Identity, error)
 	// Revision returns the current revision, linearizably.
 	Revision(t *background.Task) (int64, error)
@@ -47,7 +51,7 @@ type Source interface {
 	Fence(t *background.Task, token uint64) error
 	// Release lifts the fence that has this token, if there is one.
 	Release(t *background.Task, token uint64) error
-	// Fences returns the tokens of all fences, linearizably.
+	// Fences returns the tokens of all fences, linearizably. ErrSourceFollows.
 	Fences(t *background.Task) ([]uint64, error)
 
 	Close()

@@ -13,8 +13,8 @@ import (
 const (
 	// leaderPoll is how often a member of a follower checks whether it leads.
 	leaderPoll = 100 * time.Millisecond
-	// The pause between sessions doubles while they fail. A failed load has cost the source a snapshot.
-	firstRetryPause, maxRetryPause, maxLoadPause = 50 * time.Millisecond, time.Second, 30 * time.Second
+	// The pause between sessions doubles while they fail. Longer pauses are within a session.
+	firstRetryPause, maxRetryPause = 50 * time.Millisecond, time.Second
 )
 
 // Start starts the follower task of a member. It works while its node is the sequencer's, and only
@@ -31,9 +31,10 @@ func Start(g *background.Group, cfg Config) {
 // follower runs one session after another.
 type follower struct {
 	Config
-	changed background.Signal
-	failing background.Episode
-	pause   time.Duration
+	changed  background.Signal
+	failing  background.Episode
+	pause    time.Duration
+	backoffs backoffs
 }
 
 func (f *follower) run(t *background.Task) {
@@ -53,22 +54,25 @@ func (f *follower) run(t *background.Task) {
 			if mustRelease {
 				_ = f.releaseFailed(t, record) // The session reports a source that cannot be reached.
 			}
-			f.backOff(t, f.runSession(t))
+			f.runSession(t)
+			f.backOff(t)
 		}
 	}
 }
 
-// runSession returns the longest pause that may follow.
-func (f *follower) runSession(t *background.Task) (maxPause time.Duration) {
+func (f *follower) runSession(t *background.Task) {
 	current, err := f.Cluster.Read(t)
 	if err != nil || !active(current.State.GetMode()) {
-		return maxRetryPause
+		return
+	}
+	if current.State.Writer == 0 { // An operator has started following.
+		f.backoffs = backoffs{}
 	}
 	writer, current, err := f.Cluster.TakeOver(t, current.State)
 	if err != nil {
-		return maxRetryPause
+		return
 	}
-	s := newSession(&f.Config, writer, current, &f.changed)
+	s := newSession(&f.Config, writer, current, &f.changed, &f.backoffs)
 	began := t.Now()
 	err = s.run(t)
 	if s.live.Load() && t.Now().Sub(began) > maxRetryPause {
@@ -77,7 +81,7 @@ func (f *follower) runSession(t *background.Task) (maxPause time.Duration) {
 	}
 	if err == nil || errors.Is(err, ingest.ErrDeposed) || t.Stopped() {
 		f.pause = 0
-		return maxRetryPause
+		return
 	}
 	if halts(err) {
 		f.Logger.Error("stopped following: the source's history differs from this copy", zap.Error(err))
@@ -87,15 +91,11 @@ func (f *follower) runSession(t *background.Task) (maxPause time.Duration) {
 	if s.conclude(t, err) {
 		f.pause = 0 // The source is waiting for its release.
 	}
-	if s.loading.Load() {
-		return maxLoadPause
-	}
-	return maxRetryPause
 }
 
 // backOff ends early when an operator has changed the settings, which deposes the writer.
-func (f *follower) backOff(t *background.Task, maxPause time.Duration) {
-	f.pause = min(max(2*f.pause, firstRetryPause), maxPause)
+func (f *follower) backOff(t *background.Task) {
+	f.pause = min(max(2*f.pause, firstRetryPause), maxRetryPause)
 	left := t.Countdown(f.pause)
 	t.Sleep(firstRetryPause)
 	for left() > 0 {

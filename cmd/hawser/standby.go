@@ -100,7 +100,8 @@ func (c *standbyCommands) fenceCommand() *cobra.Command {
 		Short: "Take this cluster out of service, after another was promoted by force",
 		Long: `Make the cluster at --endpoints reject writes, watches and linearizable reads. Use it on a former
 source that returns after "hawser follow promote --force". "hawser follow start" can then make it a
-follower, and "hawser follow promote --force" makes it writable again.
+follower, and "hawser follow promote --force" makes it writable again. This fence replaces that of a
+promotion, which --force does not lift.
 
 --release lifts the fence of a promotion instead. If that promotion has succeeded or still can,
 BOTH clusters then accept writes.`,

@@ -2,6 +2,7 @@
 package grpcsource
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -20,6 +21,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -32,6 +34,7 @@ const (
 
 // Dial returns a connection that uses all endpoints in turn. It connects on first use and does not
 // log in. It presents the client certificate, so a request without a token may run as that user.
+// If the settings name a cluster, it leaves out the endpoints that lead to another.
 func Dial(s *adminpb.FollowSource, opts ...grpc.DialOption) (*grpc.ClientConn, error) {
 	addresses, secure, err := parseEndpoints(s)
 	if err != nil {
@@ -44,6 +47,9 @@ func Dial(s *adminpb.FollowSource, opts ...grpc.DialOption) (*grpc.ClientConn, e
 			return nil, err
 		}
 		transport = credentials.NewTLS(cfg)
+	}
+	if s.ClusterId != 0 {
+		transport = clusterCheck{transport, s, secure}
 	}
 	endpoints := manual.NewBuilderWithScheme("source")
 	endpoints.InitialState(resolver.State{Addresses: addresses})
@@ -68,6 +74,43 @@ func DialAsFollower(s *adminpb.FollowSource, opts ...grpc.DialOption) (*grpc.Cli
 	}
 	l := &login{name: s.GetLogin(), password: s.GetPassword(), turn: make(chan struct{}, 1)}
 	return Dial(s, append([]grpc.DialOption{grpc.WithChainUnaryInterceptor(l.unary), grpc.WithChainStreamInterceptor(l.stream)}, opts...)...)
+}
+
+// clusterCheck asks an endpoint for its cluster before each connection to it is used. The answer to a
+// forwarded write would tell too late.
+type clusterCheck struct {
+	credentials.TransportCredentials
+	settings *adminpb.FollowSource
+	secure   bool
+}
+
+func (c clusterCheck) Clone() credentials.TransportCredentials {
+	c.TransportCredentials = c.TransportCredentials.Clone()
+	return c
+}
+
+// ClientHandshake gets the endpoint's address as the authority.
+func (c clusterCheck) ClientHandshake(ctx context.Context, address string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	one := proto.CloneOf(c.settings)
+	endpoint := url.URL{Scheme: "http", Host: address}
+	if c.secure {
+		endpoint.Scheme = "https"
+	}
+	one.Endpoints, one.ClusterId = []string{endpoint.String()}, 0
+	conn, err := DialAsFollower(one)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer conn.Close()
+	m := &member{endpoint: address, conn: conn}
+	header, err := m.current(asFollower(ctx))
+	if err == nil && header.GetClusterId() != c.settings.ClusterId {
+		err = wrongCluster(header.GetClusterId(), c.settings.ClusterId)
+	}
+	if err != nil {
+		return nil, nil, m.explain(err)
+	}
+	return c.TransportCredentials.ClientHandshake(ctx, address, raw)
 }
 
 // parseEndpoints does not quote a bad endpoint, which may hold a password.

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -90,6 +91,8 @@ func (s *source) hawserFences(ctx context.Context) ([]uint64, error) {
 		return nil, errors.New("the member has no quorum")
 	case st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_FENCED:
 		return []uint64{st.FenceToken}, nil
+	case st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_NONE:
+		return nil, follow.ErrSourceFollows
 	}
 	return nil, nil
 }

@@ -138,6 +138,24 @@ func TestWhatCompletesARevision(t *testing.T) {
 	}
 }
 
+func TestASnapshotThatStallsFails(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	parts := 0
+	recv := unlessIdle(func() (int, error) {
+		if parts++; parts > 1 {
+			<-ctx.Done()
+		}
+		return parts, ctx.Err()
+	}, cancel, time.Minute, time.Millisecond)
+	if _, err := recv(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := recv(); err == nil || !strings.Contains(err.Error(), "nothing for 1ms") {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestWhatEndsAStream(t *testing.T) {
 	from := func(cluster uint64) *pb.WatchResponse {
 		return &pb.WatchResponse{Header: &pb.ResponseHeader{ClusterId: cluster}}

@@ -30,6 +30,8 @@ const (
 	callTimeout     = 5 * time.Second
 	// bulkTimeout is for calls whose cost grows with the store.
 	bulkTimeout = time.Minute
+	// snapshotStartTimeout is long because Hawser writes the whole snapshot before it sends any.
+	snapshotStartTimeout = time.Hour
 )
 
 // source implements follow.Source. Its calls block their goroutine, so they need the system's runtime.
@@ -39,6 +41,8 @@ type source struct {
 	members []*member
 	*member
 	hawser bool
+	// expected is the cluster to look for, or 0 for any.
+	expected uint64
 }
 
 // member is the connection to one endpoint.
@@ -53,10 +57,10 @@ func Open(settings *adminpb.FollowSource) (follow.Source, error) {
 	if _, _, err := parseEndpoints(settings); err != nil {
 		return nil, err
 	}
-	s := new(source)
+	s := &source{expected: settings.ClusterId}
 	for _, endpoint := range settings.Endpoints {
 		one, m := proto.CloneOf(settings), &member{endpoint: endpoint}
-		one.Endpoints = []string{endpoint}
+		one.Endpoints, one.ClusterId = []string{endpoint}, 0 // Identify checks the cluster.
 		var err error
 		if m.conn, err = DialAsFollower(one, grpc.WithChainUnaryInterceptor(m.intercept)); err != nil {
 			s.Close()
@@ -125,7 +129,7 @@ func (m *member) explain(err error) error {
 	}
 }
 
-// Identify asks all endpoints at once, and keeps the first that answers.
+// Identify asks all endpoints at once, and keeps the first that answers for the expected cluster.
 func (s *source) Identify(t *background.Task) (follow.Identity, error) {
 	type answer struct {
 		member *member
@@ -139,27 +143,42 @@ func (s *source) Identify(t *background.Task) (follow.Identity, error) {
 			answers <- answer{m, id, err}
 		}()
 	}
+	keep := func(a answer) (follow.Identity, error) {
+		s.member, s.hawser = a.member, a.id.Hawser
+		for _, m := range s.members {
+			if m != a.member {
+				_ = m.conn.Close()
+			}
+		}
+		return a.id, nil
+	}
 	var denied error
 	var failures []string
+	var strangers []answer
 	for range s.members {
 		a := <-answers
 		if a.err == nil {
-			s.member, s.hawser = a.member, a.id.Hawser
-			for _, m := range s.members {
-				if m != a.member {
-					_ = m.conn.Close()
-				}
+			if s.expected == 0 || a.id.ClusterID == s.expected {
+				return keep(a)
 			}
-			return a.id, nil
+			strangers, a.err = append(strangers, a), a.member.explain(wrongCluster(a.id.ClusterID, s.expected))
 		}
 		if failures = append(failures, a.err.Error()); errors.Is(a.err, follow.ErrDenied) {
 			denied = a.err
 		}
 	}
+	// While an endpoint is silent, the expected cluster may still exist.
+	if len(strangers) == len(s.members) {
+		return keep(strangers[0])
+	}
 	if denied != nil {
 		return follow.Identity{}, denied
 	}
 	return follow.Identity{}, fmt.Errorf("cannot reach the source: %s", strings.Join(failures, "; "))
+}
+
+func wrongCluster(id, expected uint64) error {
+	return fmt.Errorf("it belongs to cluster %x, not %x", id, expected)
 }
 
 // identify succeeds only for root, and only on a member that has a quorum.
@@ -224,8 +243,7 @@ func (s *source) Auth(t *background.Task) (follow.AuthStatus, error) {
 	})
 }
 
-// Snapshot has no timeout, because a source may take long to begin. Keep-alives end it if the
-// connection dies.
+// Snapshot may take any time, as long as its parts keep arriving.
 func (s *source) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error) {
 	// The member then has everything that was committed before this call.
 	if _, err := s.Revision(t); err != nil {
@@ -237,7 +255,7 @@ func (s *source) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot
 	if err != nil {
 		return nil, s.explain(err)
 	}
-	snapshot, err := load.Receive(ctx, stream.Recv, opts)
+	snapshot, err := load.Receive(ctx, unlessIdle(stream.Recv, cancel, snapshotStartTimeout, bulkTimeout), opts)
 	if err != nil {
 		return nil, s.explain(err)
 	}
@@ -246,6 +264,21 @@ func (s *source) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot
 		return nil, errors.Join(err, snapshot.Close())
 	}
 	return snapshot, nil
+}
+
+// unlessIdle cancels a stream whose first or next message does not come in time. Keep-alives notice only
+// a dead connection, and not a source whose disk hangs.
+func unlessIdle[T any](recv func() (T, error), cancel func(), first, next time.Duration) func() (T, error) {
+	timeout := first
+	return func() (T, error) {
+		timer := time.AfterFunc(timeout, cancel)
+		message, err := recv()
+		if !timer.Stop() {
+			err = fmt.Errorf("it has sent nothing for %v", timeout)
+		}
+		timeout = next
+		return message, err
+	}
 }
 
 func (s *source) AuthSnapshot(t *background.Task, opts load.Options) (load.Auth, error) {

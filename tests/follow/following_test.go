@@ -205,6 +205,9 @@ func TestARestoredSourceHaltsTheFollower(t *testing.T) {
 			})
 			_, err = s.admin.Promote(r.ctx, &adminpb.PromoteRequest{})
 			r.wantError(err, codes.FailedPrecondition, "--force")
+			r.wantError(s.force(), codes.FailedPrecondition, "hawser follow stop")
+			s.stop()
+			r.must(nil, s.force())
 		})
 	}
 }

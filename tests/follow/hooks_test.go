@@ -1,14 +1,18 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
 )
@@ -18,12 +22,16 @@ func asFollower(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, "1")
 }
 
-// The points of a promotion at which a test can act.
+// The points at which a test can act.
 const (
-	beforeFence   = "before the fence"
-	afterFence    = "after the fence"
-	afterDrain    = "after the drain"
-	beforeRelease = "before the release"
+	beforeIdentify     = "before the source is identified"
+	beforeSnapshot     = "before the snapshot of a load"
+	beforeAuthSnapshot = "before a snapshot for the users"
+	beforeCount        = "before all keys are counted"
+	beforeFence        = "before the fence"
+	afterFence         = "after the fence"
+	afterDrain         = "after the drain"
+	beforeRelease      = "before the release"
 )
 
 // hooks run once each, in the follower's task, around its calls to the real source.
@@ -31,6 +39,10 @@ type hooks struct {
 	pending sync.Map
 	// misread is a key whose value the source seems to have lost.
 	misread string
+	// elsewhere, unless nil, is where all endpoints lead.
+	elsewhere atomic.Pointer[adminpb.FollowSource]
+	// blind hides the source's fences.
+	blind atomic.Bool
 }
 
 func (h *hooks) at(point string, f func(*background.Task) error) { h.pending.Store(point, f) }
@@ -40,6 +52,22 @@ func (h *hooks) run(t *background.Task, point string) error {
 		return f.(func(*background.Task) error)(t)
 	}
 	return nil
+}
+
+// always is at for every time. It returns the times at which the point was reached.
+func (h *hooks) always(point string, f func(*background.Task) error) <-chan time.Time {
+	reached := make(chan time.Time, 1000)
+	var again func(*background.Task) error
+	again = func(t *background.Task) error {
+		h.at(point, again)
+		select {
+		case reached <- t.Now():
+		default:
+		}
+		return f(t)
+	}
+	h.at(point, again)
+	return reached
 }
 
 // freeze stops the task at a point until its node ends, and closes the channel there.
@@ -57,7 +85,7 @@ type dialer = func(*adminpb.FollowSource) (follow.Source, error)
 
 func (h *hooks) around(dial dialer) dialer {
 	return func(settings *adminpb.FollowSource) (follow.Source, error) {
-		source, err := dial(settings)
+		source, err := dial(cmp.Or(h.elsewhere.Load(), settings))
 		return &hookedSource{Source: source, hooks: h}, err
 	}
 }
@@ -67,6 +95,27 @@ type hookedSource struct {
 	hooks *hooks
 	// fencers are the tasks that have raised a fence.
 	fencers sync.Map
+}
+
+func (s *hookedSource) Identify(t *background.Task) (follow.Identity, error) {
+	if err := s.hooks.run(t, beforeIdentify); err != nil {
+		return follow.Identity{}, err
+	}
+	return s.Source.Identify(t)
+}
+
+func (s *hookedSource) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error) {
+	if err := s.hooks.run(t, beforeSnapshot); err != nil {
+		return nil, err
+	}
+	return s.Source.Snapshot(t, opts)
+}
+
+func (s *hookedSource) AuthSnapshot(t *background.Task, opts load.Options) (load.Auth, error) {
+	if err := s.hooks.run(t, beforeAuthSnapshot); err != nil {
+		return load.Auth{}, err
+	}
+	return s.Source.AuthSnapshot(t, opts)
 }
 
 func (s *hookedSource) Fence(t *background.Task, token uint64) error {
@@ -86,6 +135,9 @@ func (s *hookedSource) Fences(t *background.Task) ([]uint64, error) {
 			return nil, err
 		}
 	}
+	if s.hooks.blind.Load() {
+		return nil, nil
+	}
 	return s.Source.Fences(t)
 }
 
@@ -97,6 +149,11 @@ func (s *hookedSource) Release(t *background.Task, token uint64) error {
 }
 
 func (s *hookedSource) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
+	if r.CountOnly {
+		if err := s.hooks.run(t, beforeCount); err != nil {
+			return nil, err
+		}
+	}
 	resp, err := s.Source.Range(t, r)
 	for _, kv := range resp.GetKvs() {
 		if string(kv.Key) == s.hooks.misread {

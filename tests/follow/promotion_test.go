@@ -22,6 +22,20 @@ var errInjected = errors.New("injected failure")
 
 func fail(*background.Task) error { return errInjected }
 
+func pass(*background.Task) error { return nil }
+
+func (s *site) force() error {
+	_, err := s.admin.Promote(s.ctx, &adminpb.PromoteRequest{Force: true})
+	return err
+}
+
+func (s *site) stop() *adminpb.FollowStatus {
+	s.Helper()
+	st, err := s.admin.StopFollowing(s.ctx, &adminpb.StopFollowingRequest{})
+	s.must(st, err)
+	return st
+}
+
 func (s *site) wantFailure(source *clientv3.Client, reason string) {
 	s.Helper()
 	if p := s.outcome(s.beginPromotion()); p.Step != adminpb.FollowPromotion_STEP_FAILED || !strings.Contains(p.Error, reason) {
@@ -88,6 +102,9 @@ func TestTheLeaderDiesDuringAPromotion(t *testing.T) {
 			leader, reached := s.leader(), h.freeze(point)
 			attempt := s.beginPromotion()
 			deadline.Receive(t, reached)
+			if point != beforeRelease { // Requests are held, so nothing may take time that grows with the store.
+				h.always(beforeCount, fail)
+			}
 			leader.Kill()
 
 			p := s.outcome(attempt)
@@ -188,8 +205,19 @@ func TestAPromotionComparesEveryKey(t *testing.T) {
 	}
 	r.must(etcd.Txn(r.ctx).Then(puts...).Commit())
 	s.follow(etcd.settings())
-	s.wantFailure(etcd.Client, `"k/77" has another value`)
+	const difference = `"k/77" has another value`
+	s.wantFailure(nil, difference)
+	r.wantWritable(etcd.Client, true)
+	if st := s.awaitPhase(phaseHalted); !strings.Contains(st.Error, difference) {
+		t.Errorf("the status is %v", st)
+	}
+	r.wantError(s.force(), codes.FailedPrecondition, difference)
+
+	// A sample would miss the difference, so the follower resumes with a load, which compares every key.
 	r.must(etcd.Delete(r.ctx, "k/77"))
+	loads := h.always(beforeSnapshot, pass)
+	s.follow(etcd.settings())
+	deadline.Receive(t, loads)
 	if p := s.promote(); p.ComparedKeys != 100 {
 		t.Errorf("compared %d of 99 keys and the probe", p.ComparedKeys)
 	}

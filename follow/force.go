@@ -1,0 +1,113 @@
+package follow
+
+import (
+	"errors"
+	"time"
+
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const (
+	// A source counts as gone once the follower task has not heard from it for goneAfter, which is longer
+	// than an election there. A forced promotion waits up to goneTimeout for that.
+	goneAfter   = 3 * time.Second
+	goneTimeout = 10 * time.Second
+)
+
+var errSourceAnswers = refuse("the source still answers, so both clusters would accept writes; promote without --force, or run `hawser follow stop` first")
+
+func (a *Admin) force(t *background.Task, bump int64) (*adminpb.FollowStatus, error) {
+	// Stopping first makes the revision final, so the promotion can record it.
+	if err := a.stopIfSourceIsGone(t); err != nil {
+		return nil, err
+	}
+	return a.update(t, func(d *draft) error {
+		last, report := d.record.Promotion, d.record.Report
+		switch {
+		case d.state.Mode == modeNone && last.GetStep() == stepDone:
+			return errUnchanged
+		case d.state.Mode == modeNone:
+			return errNotFollower
+		case active(d.state.Mode):
+			return refuse("somebody has started following again")
+		}
+		if err := checkForcible(d.state, d.record); err != nil {
+			return err
+		}
+		p := &adminpb.FollowPromotion{Attempt: last.GetAttempt() + 1, Step: stepDone, Forced: true, Revision: d.revision, EndedUnixMs: t.Now().UnixMilli()}
+		if d.state.Mode == modeStopped {
+			p.SourceClusterId, p.SourceRevision = d.record.SourceClusterId, max(report.SourceRevision, d.revision)
+			p.CompleteUnixMs = report.CompleteUnixMs
+		}
+		d.bump = bump + max(p.SourceRevision-d.revision, 0)
+		d.record.Promotion = p
+		d.leave(modeNone)
+		a.cfg.Logger.Warn("promoting this cluster by force; later writes at the source are lost", zap.Int64("revision", d.revision))
+		return nil
+	})
+}
+
+// checkForcible rejects a copy that is incomplete or suspect, and a cluster that has a successor.
+func checkForcible(state *placementpb.FollowState, record *adminpb.FollowRecord) error {
+	switch mode := state.GetMode(); {
+	case mode == modeFenced && state.FenceToken != 0:
+		return refuse("a follower has fenced this cluster to take its place, so both would accept writes; " +
+			"if that cluster is gone for good, run `hawser follow fence` here first")
+	case mode == modeNone, mode == modeFenced:
+		return nil
+	case state.IncompleteUntil != 0, !record.EverLoaded:
+		return errIncomplete
+	case record.Halted != "":
+		return refuse("following has halted: %s", record.Halted)
+	}
+	return nil
+}
+
+// stopIfSourceIsGone keeps a mistaken --force from making two writers. Either this node or that of the
+// follower task may be the only one that is cut off, so both must find the source silent.
+func (a *Admin) stopIfSourceIsGone(t *background.Task) error {
+	began := t.Now()
+	current, err := a.cfg.Cluster.Read(t)
+	if err != nil || !active(current.State.GetMode()) {
+		return err
+	}
+	record := RecordOf(current.State)
+	if err := checkForcible(current.State, record); err != nil {
+		return err
+	}
+	source, id, err := a.cfg.connect(t, record.Source)
+	if err == nil {
+		source.Close()
+	}
+	if err == nil && id.ClusterID == record.SourceClusterId || errors.Is(err, ErrDenied) {
+		return errSourceAnswers
+	}
+	tooEarly := refuse("the follower task has not yet reported that the source is silent; try again in a few seconds, or run `hawser follow stop` first")
+	for left := t.Countdown(goneTimeout); ; {
+		_, err := a.update(t, func(d *draft) error {
+			if !active(d.state.Mode) {
+				return errUnchanged
+			}
+			if err := checkForcible(d.state, d.record); err != nil {
+				return err
+			}
+			// Only the choice between two refusals compares the clocks of two nodes.
+			if r := d.record.Report; r.UnixMs-r.HeardUnixMs < goneAfter.Milliseconds() {
+				if r.HeardUnixMs > began.Add(reportInterval).UnixMilli() {
+					return errSourceAnswers
+				}
+				return tooEarly
+			}
+			d.failPromotion("a forced promotion has replaced it", t.Now())
+			d.leave(modeStopped)
+			return nil
+		})
+		if !errors.Is(err, tooEarly) || left() <= 0 || !t.Sleep(revisionPoll) {
+			return err
+		}
+	}
+}
