@@ -124,7 +124,7 @@ Repeat the command, with all its flags, to change them or --forward, or to resum
 	flags.add(cmd)
 	cmd.Flags().BoolVar(&r.Forward, "forward", false, "send clients' writes to the source, and serve linearizable reads")
 	cmd.Flags().BoolVar(&r.ReplaceAuth, "replace-auth", false, "accept that the source's users and roles replace existing ones")
-	cmd.Flags().BoolVar(&wait, "wait", false, "return when the copy is loaded and has caught up")
+	cmd.Flags().BoolVar(&wait, "wait", false, "return when the copy is loaded and has caught up, or has kept failing for --retry-for")
 	c.addRetryFlag(cmd)
 	return cmd
 }
@@ -135,7 +135,21 @@ Repeat the command, with all its flags, to change them or --forward, or to resum
 func (s *standbySession) awaitCatchUp(ctx context.Context, source *adminpb.FollowSource) error {
 	const what = "following, which replaces the users,"
 	target := s.status.SourceRevision
+	var failing time.Time
+	var lasting error
 	done := func(st *adminpb.FollowStatus) bool {
+		// A load that is repeated hides the error for a while, and one under way may cure it.
+		retrying := st.Error != "" && (st.Load == nil || st.Load.Stage == "waiting") &&
+			(st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_FOLLOWING || st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_LOADING)
+		switch {
+		case retrying && failing.IsZero():
+			failing = time.Now()
+		case retrying && time.Since(failing) > s.retryFor:
+			lasting = failf(exitPrecondition, `following keeps failing: %s; it is retried without this command; check with "hawser follow status"`, printable(st.Error))
+			return true
+		case st.Error == "" && st.Phase == adminpb.FollowPhase_FOLLOW_PHASE_FOLLOWING:
+			failing = time.Time{}
+		}
 		if st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_FOLLOWING {
 			return st.Phase != adminpb.FollowPhase_FOLLOW_PHASE_LOADING
 		}
@@ -146,9 +160,9 @@ func (s *standbySession) awaitCatchUp(ctx context.Context, source *adminpb.Follo
 	if errors.As(err, &exit) && exit.code == exitFailed && source.Login != "" && !strings.Contains(source.Login, ":") {
 		s.servers.disconnect()
 		s.servers.conn.user, s.servers.conn.password = source.Login, source.Password
-		return s.await(ctx, what, done)
+		err = s.await(ctx, what, done)
 	}
-	return err
+	return cmp.Or(err, lasting)
 }
 
 func startedText(st followStatusJSON) (string, error) {
