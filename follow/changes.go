@@ -135,6 +135,9 @@ func (s *session) wasBumped(compacted int64, now time.Time) bool {
 	if s.identity.Status.GetPromotion().GetBumpedTo() > applied {
 		return false // A forced promotion continues the source's own history.
 	}
+	if p := s.identity.promotedFrom(s.ClusterID); p != nil && applied <= p.Revision {
+		return false // On the way back, the copy is older than its record.
+	}
 	elapsed := max(now.Sub(time.UnixMilli(s.record.Report.CompleteUnixMs)), 0) + clockSlack
 	return (compacted-applied)/rate > int64(elapsed/time.Second)
 }
