@@ -44,8 +44,8 @@ func TestSimulatedMoves(t *testing.T) {
 }
 
 // newCalmWithSpare returns a calm world of four nodes with three replicas per range.
-func newCalmWithSpare(t *testing.T, plant Plant) *calm {
-	c, err := newCalmOf(Options{Seed: 1, Nodes: 4, Replicas: 3, Moves: 1, Plant: plant})
+func newCalmWithSpare(t *testing.T, seed uint64, plant Plant) *calm {
+	c, err := newCalmOf(Options{Seed: seed, Nodes: 4, Replicas: 3, Moves: 1, Plant: plant})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.close()) })
 	c.mover.left = 0
@@ -73,7 +73,7 @@ func (c *calm) moveLeader(t *testing.T, during func()) *simNode {
 // The second move goes to the node that has erased the range. Clients of all nodes see no error,
 // and none waits for long.
 func TestMovesAreNotFelt(t *testing.T) {
-	c := newCalmWithSpare(t, NoPlant)
+	c := newCalmWithSpare(t, 1, NoPlant)
 	for _, n := range c.nodes {
 		c.probe(n, fmt.Sprint("k", n.index))
 	}
@@ -87,8 +87,8 @@ func TestMovesAreNotFelt(t *testing.T) {
 
 // Compactions overtake a snapshot, so its replica applies revisions that are compacted already.
 func TestCompactionsDuringAMove(t *testing.T) {
-	for _, plant := range []Plant{NoPlant, ForgottenByFeed} {
-		c := newCalmWithSpare(t, plant)
+	garbage := func(seed uint64, plant Plant) int64 {
+		c := newCalmWithSpare(t, seed, plant)
 		first := c.nodes[0]
 		c.probe(first, "a")
 		c.probe(first, "b")
@@ -107,8 +107,18 @@ func TestCompactionsDuringAMove(t *testing.T) {
 			compact()
 		})
 		must(t, c.until("the compaction", 3*time.Second, func() bool { compact(); return !to.core.Compactor.Waiting() }))
-		if left, err := to.core.MVCC.Garbage(); err != nil || (left > 0) != (plant == ForgottenByFeed) {
-			t.Errorf("%s: %d versions are left by the compaction: %v", plant, left, err)
+		left, err := to.core.MVCC.Garbage()
+		must(t, err)
+		return left
+	}
+	// The planted bug shows whether a seed has the timing that the test is about.
+	for seed := uint64(1); seed <= plantSeeds; seed++ {
+		if left := garbage(seed, NoPlant); left > 0 {
+			t.Fatalf("seed %d: %d versions are left by the compaction", seed, left)
+		}
+		if garbage(seed, ForgottenByFeed) > 0 {
+			return
 		}
 	}
+	t.Errorf("%s: no version is left in %d seeds", ForgottenByFeed, plantSeeds)
 }

@@ -36,7 +36,7 @@ func (c *calm) deleteWidely(n *simNode, stop *bool) {
 
 // Large deletes arrive faster than they are materialized, so the range always has pending ones.
 func TestMoveDuringWideDeletes(t *testing.T) {
-	c := newCalmWithSpare(t, NoPlant)
+	c := newCalmWithSpare(t, 1, NoPlant)
 	stop := false
 	c.deleteWidely(c.nodes[0], &stop)
 	must(t, c.pass(200*time.Millisecond))
