@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -64,7 +65,7 @@ func (a *Admin) update(t *background.Task, edit func(*draft) error) (*adminpb.Fo
 var (
 	errNotEmpty = refuse("this cluster is not empty: only a cluster that has no leases and was never written to can follow. " +
 		"If the source was promoted in its place, run `hawser follow fence` here first")
-	errIncomplete  = refuse("this copy is incomplete, because its load has not finished")
+	errIncomplete  = refuse("this copy is incomplete, because its load has not finished; a load that has its snapshot needs no source, so wait for that one")
 	errNotFollower = refuse("this cluster is not a follower")
 	errPromoting   = refuse("a promotion is under way; see `hawser follow status`")
 )
@@ -130,7 +131,7 @@ func (a *Admin) Start(t *background.Task, r *adminpb.StartFollowingRequest) (*ad
 // admit checks that this cluster's history is a prefix of the source's, as far as their states tell.
 // It gives the draft a new record if the source is new.
 func (a *Admin) admit(t *background.Task, d *draft, id Identity, r *adminpb.StartFollowingRequest) error {
-	mode, loaded := d.state.Mode, false
+	mode, loaded, report := d.state.Mode, false, new(adminpb.FollowReport)
 	blank := d.revision == emptyRevision && d.state.IncompleteUntil == 0
 	switch promotion := id.promotedFrom(a.cfg.ClusterID); {
 	case underWay(d.record.Promotion):
@@ -139,7 +140,7 @@ func (a *Admin) admit(t *background.Task, d *draft, id Identity, r *adminpb.Star
 		if err := a.checkNoLostWrites(t, promotion.Revision, d.revision); err != nil {
 			return err
 		}
-		loaded = true
+		loaded, report.CompleteUnixMs = true, cmp.Or(promotion.CompleteUnixMs, promotion.HeldUnixMs)
 	case mode == modeFenced && !blank:
 		return refuse("this cluster is not empty, and the source was not promoted in its place")
 	case mode == modeNone && !blank:
@@ -155,7 +156,7 @@ func (a *Admin) admit(t *background.Task, d *draft, id Identity, r *adminpb.Star
 	// far from 0, which is an operator's fence.
 	hash := fnv.New64a()
 	fmt.Fprint(hash, a.cfg.ClusterID, a.cfg.NodeID, d.state.Version, t.Now().UnixNano())
-	d.record = &adminpb.FollowRecord{FenceBase: hash.Sum64()>>2 | 1<<62, Loaded: loaded, EverLoaded: loaded, Report: new(adminpb.FollowReport)}
+	d.record = &adminpb.FollowRecord{FenceBase: hash.Sum64()>>2 | 1<<62, Loaded: loaded, EverLoaded: loaded, Report: report}
 	return nil
 }
 
@@ -222,11 +223,21 @@ func (a *Admin) Stop(t *background.Task) (*adminpb.FollowStatus, error) {
 		case modePromoting:
 			return errPromoting
 		}
+		if midReload(d.state, d.record) {
+			return refuse("a load is changing this copy, which a stop would leave unusable; the load needs no source, so wait for its end")
+		}
 		d.failPromotion("following was stopped", t.Now())
-		d.record.Halted = ""
+		d.record.Halted, d.record.Suspect = "", false
 		d.leave(modeStopped)
 		return nil
 	})
+}
+
+// midReload reports whether only the snapshot that the follower task holds can make a formerly complete
+// copy complete again.
+func midReload(state *placementpb.FollowState, record *adminpb.FollowRecord) bool {
+	stage := load.Stage(record.Report.GetLoad().GetStage())
+	return record.EverLoaded && state.IncompleteUntil != 0 && stage != "" && stage != stageWaiting && stage != load.Downloading
 }
 
 // Fence makes this cluster read-only, or releases a follower's fence.

@@ -158,6 +158,7 @@ func (s *session) load(t *background.Task, reason error) error {
 	download := t.Now().Sub(began)
 	defer func() { s.backoffs.load.worked(began, t.Now(), download) }()
 	if err != nil {
+		download = min(download, maxBackoff) // The source may have hung rather than worked.
 		return fmt.Errorf("fetch a snapshot: %w", err)
 	}
 	defer snapshot.Close() // Only scratch space is at stake.
@@ -179,7 +180,7 @@ func (s *session) load(t *background.Task, reason error) error {
 	s.progress.setLoad(load.Progress{})
 	s.progress.setError(jobChanges, nil)
 	if err := s.update(t, func(d *draft) error {
-		d.state.Mode, d.record.Loaded, d.record.EverLoaded = modeFollowing, true, true
+		d.state.Mode, d.record.Loaded, d.record.EverLoaded, d.record.Suspect = modeFollowing, true, true, false
 		d.setAuth(snapshot.Auth)
 		s.fillReport(t, d)
 		return nil
@@ -199,6 +200,9 @@ func (s *session) applyStream(t *background.Task, from int64, witnessed bool) er
 			return fmt.Errorf("watch the source: %w", err)
 		}
 		applied, events := s.writer.Revision(), changes.Events
+		if len(events) > 0 || changes.Through > applied {
+			s.progress.heard(t.Now()) // An overloaded source can commit while its reads time out.
+		}
 		if len(events) > 0 || changes.Through > applied || !s.progress.behind(applied) {
 			heard = t.Now()
 		} else if t.Now().Sub(heard) > stallTimeout {

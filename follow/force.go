@@ -63,6 +63,8 @@ func checkForcible(state *placementpb.FollowState, record *adminpb.FollowRecord)
 		return errIncomplete
 	case record.Halted != "":
 		return refuse("following has halted: %s", record.Halted)
+	case record.Suspect:
+		return refuse("following had halted, and no load has checked this copy since; to accept it, run `hawser follow stop` first")
 	}
 	return nil
 }

@@ -64,6 +64,9 @@ func (s *session) startPolls(t *background.Task) {
 			return 0, err
 		}
 		took := t.Now().Sub(began)
+		if err != nil {
+			took = min(took, maxBackoff) // The source may have hung rather than worked.
+		}
 		due = t.Now().Add(max(blindAuthPoll, blindAuthRest*took))
 		s.backoffs.auth.worked(began, t.Now(), took)
 		return 0, err

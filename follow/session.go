@@ -102,7 +102,7 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 		if halts(cause) {
 			d.state.Mode, d.state.Writer, d.record.Halted = modeStopped, 0, haltReason(cause)
 			// Samples could miss the difference, so following can resume only with a load.
-			d.record.Loaded = false
+			d.record.Loaded, d.record.Suspect = false, true
 		}
 		return nil
 	})
@@ -110,7 +110,7 @@ func (s *session) conclude(t *background.Task, cause error) (fenceRemains bool) 
 }
 
 func haltReason(cause error) string {
-	if errors.Is(cause, load.ErrLostWrites) {
+	if errors.Is(cause, load.ErrLostWrites) || errors.Is(cause, ingest.ErrTooLarge) { // They name their own way out.
 		return storable(cause.Error())
 	}
 	return storable(cause.Error()) + "; this copy is kept: follow the source from an empty cluster, " +

@@ -84,7 +84,7 @@ func (f *follower) runSession(t *background.Task) {
 		return
 	}
 	if halts(err) {
-		f.Logger.Error("stopped following: the source's history differs from this copy", zap.Error(err))
+		f.Logger.Error("stopped following: this copy cannot continue the source's history", zap.Error(err))
 	} else if f.failing.Begins(err) {
 		f.Logger.Warn("cannot follow the source; retrying", zap.Error(err))
 	}

@@ -162,7 +162,7 @@ func (s *scheduler) follow(policy placementpb.BackupPolicy, now time.Time) {
 	s.term = &term{
 		writer:   &writer{url: policy.URL, recipients: policy.Recipients, access: s.cfg.Access, log: s.cfg.Logger},
 		report:   &placementpb.BackupReport{Url: policy.URL, UnixMs: now.UnixMilli()},
-		revision: state.GetRevision(), file: state.GetFile(),
+		revision: state.GetRevision(), file: state.GetFile(), promised: time.Duration(state.GetIntervalMs()) * time.Millisecond,
 	}
 	// A new writer keeps its predecessor's rhythm, unless that one's clock was ahead.
 	if last := time.UnixMilli(state.GetSuccessUnixMs()); old == nil && state.GetError() == "" && !last.After(now) {
@@ -210,7 +210,7 @@ func (s *scheduler) backUp(t *background.Task, policy placementpb.BackupPolicy) 
 			}
 			if err == nil {
 				m.revision, m.file, m.promised, m.pause, m.prunable = file.Revision, file.Name(), policy.Interval, 0, true
-				m.report.Revision, m.report.File, m.report.Error = m.revision, m.file, m.pruneErr
+				m.report.Revision, m.report.File, m.report.IntervalMs, m.report.Error = m.revision, m.file, m.promised.Milliseconds(), m.pruneErr
 				return
 			}
 			m.report.Error = errorText(err)

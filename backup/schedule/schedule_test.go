@@ -263,6 +263,13 @@ func TestCopyLeavesTheLocationToAClusterThatChangesItsRhythm(t *testing.T) {
 			c.interval.Store(int64(10 * interval))
 			return nil
 		},
+		"longer interval and a new writer": func(c *emptyCluster, _ *memstore.Bucket) error {
+			c.follows.Store(true)
+			pass(2 * poll)
+			c.interval.Store(int64(10 * interval))
+			c.follows.Store(false)
+			return nil
+		},
 		"increment by hand": byHand(func(c online.Cluster, dir *archive.Dir, head *archive.Head) (*archive.Head, error) {
 			return c.AddIncrement(context.Background(), dir, head)
 		}),

@@ -10,17 +10,21 @@ import (
 	"math"
 	"net"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -50,6 +54,7 @@ func Dial(s *adminpb.FollowSource, opts ...grpc.DialOption) (*grpc.ClientConn, e
 	}
 	if s.ClusterId != 0 {
 		transport = clusterCheck{transport, s, secure}
+		opts = append(slices.Clip(opts), grpc.WithChainUnaryInterceptor(fromCluster(s.ClusterId)))
 	}
 	endpoints := manual.NewBuilderWithScheme("source")
 	endpoints.InitialState(resolver.State{Addresses: addresses})
@@ -111,6 +116,20 @@ func (c clusterCheck) ClientHandshake(ctx context.Context, address string, raw n
 		return nil, nil, m.explain(err)
 	}
 	return c.TransportCredentials.ClientHandshake(ctx, address, raw)
+}
+
+// fromCluster rejects the responses of another cluster. A load balancer can lead to one although
+// clusterCheck has passed.
+func fromCluster(id uint64) grpc.UnaryClientInterceptor {
+	return func(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+		if err := invoke(ctx, method, req, resp, conn, opts...); err != nil {
+			return err
+		}
+		if r, ok := resp.(interface{ GetHeader() *pb.ResponseHeader }); ok && r.GetHeader() != nil && r.GetHeader().ClusterId != id {
+			return status.Errorf(codes.FailedPrecondition, "hawser: an endpoint of the source has led to cluster %x instead of %x", r.GetHeader().ClusterId, id)
+		}
+		return nil
+	}
 }
 
 // parseEndpoints does not quote a bad endpoint, which may hold a password.

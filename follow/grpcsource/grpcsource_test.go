@@ -12,6 +12,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
@@ -40,6 +41,18 @@ func TestBadSettingsAreRejectedWithoutQuotingThem(t *testing.T) {
 	addresses, secure, err := parseEndpoints(&adminpb.FollowSource{Endpoints: []string{"[::1]:1", "https://localhost:2/"}, InsecureSkipVerify: true})
 	if err != nil || !secure || addresses[0].Addr != "[::1]:1" || addresses[1].Addr != "localhost:2" {
 		t.Errorf("got %v, %v, %v", addresses, secure, err)
+	}
+}
+
+func TestAResponseOfAnotherClusterIsRejected(t *testing.T) {
+	for cluster, rejected := range map[uint64]bool{7: false, 8: true} {
+		err := fromCluster(7)(t.Context(), "", nil, new(pb.PutResponse), nil, func(_ context.Context, _ string, _, resp any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
+			resp.(*pb.PutResponse).Header = &pb.ResponseHeader{ClusterId: cluster}
+			return nil
+		})
+		if (err != nil) != rejected {
+			t.Errorf("cluster %d: %v", cluster, err)
+		}
 	}
 }
 

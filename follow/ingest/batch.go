@@ -87,6 +87,9 @@ func (b *batch) stage(t *background.Task, versions []mvcc.Version) error {
 	return nil
 }
 
+// ErrTooLarge matches the error of a revision that exceeds the limit of a write.
+var ErrTooLarge = mvcc.ErrTooLarge
+
 // tooLargeError matches mvcc.ErrTooLarge. It also matches ErrDiverged, because no retry can get past it.
 type tooLargeError struct{ revision int64 }
 

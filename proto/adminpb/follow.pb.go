@@ -9,11 +9,12 @@
 package adminpb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -912,7 +913,9 @@ type FollowRecord struct {
 	Promotion    *FollowPromotion `protobuf:"bytes,10,opt,name=promotion,proto3" json:"promotion,omitempty"`
 	Report       *FollowReport    `protobuf:"bytes,11,opt,name=report,proto3" json:"report,omitempty"`
 	// ever_loaded is true once loaded has been.
-	EverLoaded    bool `protobuf:"varint,12,opt,name=ever_loaded,json=everLoaded,proto3" json:"ever_loaded,omitempty"`
+	EverLoaded bool `protobuf:"varint,12,opt,name=ever_loaded,json=everLoaded,proto3" json:"ever_loaded,omitempty"`
+	// suspect is true from a halt until a load has finished, or a stop has accepted the copy.
+	Suspect       bool `protobuf:"varint,13,opt,name=suspect,proto3" json:"suspect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1027,6 +1030,13 @@ func (x *FollowRecord) GetReport() *FollowReport {
 func (x *FollowRecord) GetEverLoaded() bool {
 	if x != nil {
 		return x.EverLoaded
+	}
+	return false
+}
+
+func (x *FollowRecord) GetSuspect() bool {
+	if x != nil {
+		return x.Suspect
 	}
 	return false
 }
@@ -1211,7 +1221,7 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x0eSTEP_COMPARING\x10\x01\x12\x12\n" +
 	"\x0eSTEP_SWITCHING\x10\x02\x12\r\n" +
 	"\tSTEP_DONE\x10\x03\x12\x0f\n" +
-	"\vSTEP_FAILED\x10\x04\"\xee\x03\n" +
+	"\vSTEP_FAILED\x10\x04\"\x88\x04\n" +
 	"\fFollowRecord\x124\n" +
 	"\x06source\x18\x01 \x01(\v2\x1c.hawser.adminpb.FollowSourceR\x06source\x12*\n" +
 	"\x11source_cluster_id\x18\x02 \x01(\x04R\x0fsourceClusterId\x12(\n" +
@@ -1227,7 +1237,8 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	" \x01(\v2\x1f.hawser.adminpb.FollowPromotionR\tpromotion\x124\n" +
 	"\x06report\x18\v \x01(\v2\x1c.hawser.adminpb.FollowReportR\x06report\x12\x1f\n" +
 	"\vever_loaded\x18\f \x01(\bR\n" +
-	"everLoaded\"\xa2\x02\n" +
+	"everLoaded\x12\x18\n" +
+	"\asuspect\x18\r \x01(\bR\asuspect\"\xa2\x02\n" +
 	"\fFollowReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x17\n" +
 	"\aunix_ms\x18\x02 \x01(\x03R\x06unixMs\x12'\n" +

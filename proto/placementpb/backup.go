@@ -128,7 +128,7 @@ func (s *BackupState) After(r *BackupReport, nodeID uint64) *BackupState {
 		next = proto.CloneOf(s)
 	}
 	if r.Revision > 0 {
-		next.SuccessUnixMs, next.Revision, next.File = r.UnixMs, r.Revision, boundedText(r.File)
+		next.SuccessUnixMs, next.Revision, next.File, next.IntervalMs = r.UnixMs, r.Revision, boundedText(r.File), r.IntervalMs
 	}
 	if r.Revision > 0 || r.Error != "" {
 		next.Error, next.NodeId = boundedText(r.Error), nodeID

@@ -9,11 +9,12 @@
 package placementpb
 
 import (
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -32,9 +33,11 @@ type BackupReport struct {
 	// unix_ms is when the attempt began.
 	UnixMs int64 `protobuf:"varint,2,opt,name=unix_ms,json=unixMs,proto3" json:"unix_ms,omitempty"`
 	// revision and file are the end of the backup after a success.
-	Revision      int64  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
-	File          string `protobuf:"bytes,4,opt,name=file,proto3" json:"file,omitempty"`
-	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	Revision int64  `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	File     string `protobuf:"bytes,4,opt,name=file,proto3" json:"file,omitempty"`
+	Error    string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`
+	// interval_ms is the interval that the file records.
+	IntervalMs    int64 `protobuf:"varint,6,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -104,6 +107,13 @@ func (x *BackupReport) GetError() string {
 	return ""
 }
 
+func (x *BackupReport) GetIntervalMs() int64 {
+	if x != nil {
+		return x.IntervalMs
+	}
+	return 0
+}
+
 // BackupState is the replicated result of the reports about one location. Times are by the
 // reporting node's clock.
 type BackupState struct {
@@ -118,7 +128,9 @@ type BackupState struct {
 	// error is that of the last report, if it has one.
 	Error string `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`
 	// node_id made the last report.
-	NodeId        uint64 `protobuf:"varint,7,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	NodeId uint64 `protobuf:"varint,7,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// interval_ms is that of the last success.
+	IntervalMs    int64 `protobuf:"varint,8,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -202,17 +214,26 @@ func (x *BackupState) GetNodeId() uint64 {
 	return 0
 }
 
+func (x *BackupState) GetIntervalMs() int64 {
+	if x != nil {
+		return x.IntervalMs
+	}
+	return 0
+}
+
 var File_proto_placementpb_backup_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/placementpb/backup.proto\x12\x12hawser.placementpb\"\x7f\n" +
+	"\x1eproto/placementpb/backup.proto\x12\x12hawser.placementpb\"\xa0\x01\n" +
 	"\fBackupReport\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x17\n" +
 	"\aunix_ms\x18\x02 \x01(\x03R\x06unixMs\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x03R\brevision\x12\x12\n" +
 	"\x04file\x18\x04 \x01(\tR\x04file\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\xca\x01\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12\x1f\n" +
+	"\vinterval_ms\x18\x06 \x01(\x03R\n" +
+	"intervalMs\"\xeb\x01\n" +
 	"\vBackupState\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\"\n" +
 	"\rsince_unix_ms\x18\x02 \x01(\x03R\vsinceUnixMs\x12&\n" +
@@ -220,7 +241,9 @@ const file_proto_placementpb_backup_proto_rawDesc = "" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\x12\x12\n" +
 	"\x04file\x18\x05 \x01(\tR\x04file\x12\x14\n" +
 	"\x05error\x18\x06 \x01(\tR\x05error\x12\x17\n" +
-	"\anode_id\x18\a \x01(\x04R\x06nodeIdB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
+	"\anode_id\x18\a \x01(\x04R\x06nodeId\x12\x1f\n" +
+	"\vinterval_ms\x18\b \x01(\x03R\n" +
+	"intervalMsB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
 var (
 	file_proto_placementpb_backup_proto_rawDescOnce sync.Once

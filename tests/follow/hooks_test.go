@@ -25,6 +25,7 @@ func asFollower(ctx context.Context) context.Context {
 // The points at which a test can act.
 const (
 	beforeIdentify     = "before the source is identified"
+	beforeRevision     = "before the revision is read"
 	beforeSnapshot     = "before the snapshot of a load"
 	beforeAuthSnapshot = "before a snapshot for the users"
 	beforeCount        = "before all keys are counted"
@@ -102,6 +103,13 @@ func (s *hookedSource) Identify(t *background.Task) (follow.Identity, error) {
 		return follow.Identity{}, err
 	}
 	return s.Source.Identify(t)
+}
+
+func (s *hookedSource) Revision(t *background.Task) (int64, error) {
+	if err := s.hooks.run(t, beforeRevision); err != nil {
+		return 0, err
+	}
+	return s.Source.Revision(t)
 }
 
 func (s *hookedSource) Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error) {

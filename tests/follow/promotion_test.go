@@ -215,6 +215,9 @@ func TestAPromotionComparesEveryKey(t *testing.T) {
 
 	// A sample would miss the difference, so the follower resumes with a load, which compares every key.
 	r.must(etcd.Delete(r.ctx, "k/77"))
+	h.always(beforeSnapshot, fail)
+	r.must(nil, s.start(etcd.settings()))
+	r.wantError(s.force(), codes.FailedPrecondition, "no load has checked")
 	loads := h.always(beforeSnapshot, pass)
 	s.follow(etcd.settings())
 	deadline.Receive(t, loads)

@@ -35,6 +35,8 @@ func TestForceIsRefusedWhileTheTaskHearsTheSource(t *testing.T) {
 	r.keepWriting(a.Client).awaitFollowed(b)
 	h.always(beforeIdentify, fail) // Only the task's connection works.
 	r.wantError(b.force(), codes.FailedPrecondition, "still answers")
+	deadline.Receive(t, h.freeze(beforeRevision)) // Only its watch works.
+	r.wantError(b.force(), codes.FailedPrecondition, "still answers")
 	r.wantWritable(b.Client, false)
 }
 
@@ -55,6 +57,23 @@ func TestForceNeedsAFinishedLoad(t *testing.T) {
 	b.awaitPhase(adminpb.FollowPhase_FOLLOW_PHASE_LOADING)
 	b.stop()
 	r.wantError(b.force(), codes.FailedPrecondition, "load has not finished")
+}
+
+func TestTheWayBackIsBehindSinceThePromotion(t *testing.T) {
+	r, h := newRig(t), new(hooks)
+	a, b := r.hawser(1, h), r.hawser(1, nil)
+	b.follow(a.settings())
+	promotion := b.promote()
+	h.at(beforeRevision, func(*background.Task) error { // It passes for the command, but not for the task.
+		h.always(beforeRevision, fail)
+		return nil
+	})
+	r.must(nil, a.start(b.settings()))
+	a.stop()
+	r.must(nil, a.force())
+	if got := a.awaitPhase(phaseNone).Promotion.CompleteUnixMs; got != promotion.HeldUnixMs {
+		t.Errorf("writes may be lost after %d, and the promotion was at %d", got, promotion.HeldUnixMs)
+	}
 }
 
 func TestForceDoesNotLiftTheFenceOfAPromotion(t *testing.T) {
