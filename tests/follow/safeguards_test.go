@@ -35,7 +35,10 @@ func TestForceIsRefusedWhileTheTaskHearsTheSource(t *testing.T) {
 	r.keepWriting(a.Client).awaitFollowed(b)
 	h.always(beforeIdentify, fail) // Only the task's connection works.
 	r.wantError(b.force(), codes.FailedPrecondition, "still answers")
-	deadline.Receive(t, h.freeze(beforeRevision)) // Only its watch works.
+	deadline.Receive(t, h.always(beforeRevision, func(t *background.Task) error { // Only its watch works.
+		t.Sleep(background.Forever)
+		return context.Canceled
+	}))
 	r.wantError(b.force(), codes.FailedPrecondition, "still answers")
 	r.wantWritable(b.Client, false)
 }
