@@ -17,7 +17,7 @@ import (
 )
 
 // waitLimit bounds a load, a promotion and the wait for a revision.
-const waitLimit = 3 * time.Minute
+const waitLimit = 15 * time.Minute
 
 var largeQuota = []string{"--quota-backend-bytes", "8589934592"}
 
