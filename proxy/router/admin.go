@@ -20,6 +20,8 @@ type ask[T refusable] struct {
 	done    func(T, error)
 	attempt int
 	ended   atomic.Bool
+	// idempotent has the request repeated also when its answer is lost.
+	idempotent bool
 }
 
 type refusable interface {
@@ -52,6 +54,10 @@ func (o *ask[T]) start() {
 			}
 		}
 		if err != nil && !errors.As(err, new(*rangepb.Error)) { // a range's comes before S is asked
+			if o.idempotent {
+				o.r.retryLater(seen, o.attempt, o.start)
+				return
+			}
 			err = fmt.Errorf("%w (%w)", ErrUnknownFate, err)
 		}
 		if o.ended.CompareAndSwap(false, true) {
@@ -111,7 +117,7 @@ func (r *Router) StartCompact(permit uint64, rev int64, done func(*placementpb.C
 // *placementpb.AuthError.
 func (r *Router) ChangeAuth(ctx context.Context, user string, change *placementpb.AuthChange) (*placementpb.AuthResult, error) {
 	res, err := waitForSequencer(ctx, r, change != nil, func(_ Exec, done func(*placementpb.AuthResult, error)) func() {
-		o := &ask[*placementpb.AuthResult]{r: r, done: done,
+		o := &ask[*placementpb.AuthResult]{r: r, done: done, idempotent: change == nil,
 			send: func(_ int, f func(*placementpb.AuthResult, error)) func() {
 				return r.cfg.Sequencer.ChangeAuth(user, change, f)
 			}}

@@ -98,7 +98,7 @@ func (l Leasing) List(ctx context.Context) ([]int64, error) {
 		return nil, ErrNoLeases
 	}
 	res, err := waitForSequencer(ctx, l.r, false, func(_ Exec, done func(*placementpb.LeaseListed, error)) func() {
-		o := &ask[*placementpb.LeaseListed]{r: l.r, done: done,
+		o := &ask[*placementpb.LeaseListed]{r: l.r, done: done, idempotent: true,
 			send: func(_ int, f func(*placementpb.LeaseListed, error)) func() { return l.r.cfg.Leases.ListLeases(f) }}
 		o.start()
 		return o.cancel
@@ -112,7 +112,8 @@ func (l Leasing) ask(ctx context.Context, isWrite bool, send func(func(*placemen
 		return nil, ErrNoLeases
 	}
 	a, err := waitForSequencer(ctx, l.r, isWrite, func(_ Exec, done func(*placementpb.LeaseAnswer, error)) func() {
-		o := &ask[*placementpb.LeaseAnswer]{r: l.r, done: done, send: func(_ int, f func(*placementpb.LeaseAnswer, error)) func() { return send(f) }}
+		o := &ask[*placementpb.LeaseAnswer]{r: l.r, done: done, idempotent: !isWrite,
+			send: func(_ int, f func(*placementpb.LeaseAnswer, error)) func() { return send(f) }}
 		o.start()
 		return o.cancel
 	})
