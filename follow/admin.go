@@ -190,6 +190,8 @@ func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest) (*adminpb
 			return errUnchanged
 		case mode == modeNone:
 			return errNotFollower
+		case d.record.Halted != "":
+			return refuse("following has halted: %s", d.record.Halted)
 		case !active(mode):
 			return refuse("this cluster is not following its source; run `hawser follow start`, or promote it with --force")
 		case mode == modeLoading || d.record.Report.Load != nil:

@@ -16,7 +16,7 @@ import (
 )
 
 // ErrDenied means that the source rejected the follower's login or permissions.
-var ErrDenied = errors.New("the source needs a user with the role root")
+var ErrDenied = errors.New("the source denies access; --source-user needs the right password and the role root")
 
 // ErrSourceFollows means that the source no longer decides its own history.
 var ErrSourceFollows = errors.New("the source is itself a follower")

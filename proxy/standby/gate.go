@@ -51,7 +51,7 @@ var (
 	ErrStandby = status.Error(codes.FailedPrecondition,
 		"hawser: this cluster is a read-only follower; it serves only serializable reads and watches")
 	ErrStopped = status.Error(codes.FailedPrecondition,
-		"hawser: this cluster is a read-only follower that has stopped following; see `hawser follow status`")
+		"hawser: this cluster is a read-only follower that has stopped or halted; see `hawser follow status`")
 	ErrFenced     = status.Error(codes.Unavailable, "hawser: this cluster is fenced; use the cluster that was promoted in its place")
 	ErrPromoting  = status.Error(codes.Unavailable, "hawser: the promotion of this cluster is taking too long; try again later")
 	ErrBehind     = status.Error(codes.Unavailable, "hawser: this follower is too far behind its source; see `hawser follow status`")

@@ -18,6 +18,12 @@ import (
 // gatewayHeader makes etcd and Hawser ignore the name in the connection's certificate.
 const gatewayHeader = "grpcgateway-accept"
 
+// A call whose token the source rejects is repeated after each of a few growing pauses.
+const firstTokenPause, lastTokenPause = 5 * time.Millisecond, 80 * time.Millisecond
+
+// unreachable keeps a client from taking the source's connection errors for those of its own endpoint.
+const unreachable = "hawser: this follower cannot reach its source: "
+
 // SourceConfig configures a Source. The caller closes the connections.
 type SourceConfig struct {
 	// Callers sends no token of its own. Follower is logged in as the follower's user, and is
@@ -50,7 +56,7 @@ func NewSource(cfg SourceConfig) *Source {
 // ownFailure keeps a client from taking the failure of the follower's query, such as a rejected
 // login, for that of its own request.
 func (s *Source) ownFailure(err error) error {
-	if err == nil || s.cfg.IsFenced(err) {
+	if err == nil || s.cfg.IsFenced(err) || strings.HasPrefix(status.Convert(err).Message(), unreachable) {
 		return err
 	}
 	return status.Error(codes.Unavailable, "hawser: this follower cannot query its source: "+status.Convert(err).Message())
@@ -76,7 +82,7 @@ func (s *Source) As(token string) Session {
 	return Session{conn: s.cfg.Callers, metadata: md, timeout: s.cfg.Timeout}
 }
 
-// Call makes a unary call, once.
+// Call makes a unary call, which takes effect at most once.
 func (s Session) Call(ctx context.Context, method string, req, resp any, opts ...grpc.CallOption) error {
 	return s.within(ctx, func(ctx context.Context) error {
 		return s.conn.Invoke(ctx, method, req, resp, opts...)
@@ -108,8 +114,20 @@ func (s Session) within(ctx context.Context, call func(context.Context) error) e
 	limited, cancel := context.WithTimeout(metadata.NewOutgoingContext(ctx, s.metadata), s.timeout)
 	defer cancel()
 	err := call(limited)
-	if status.Code(err) == codes.DeadlineExceeded && ctx.Err() == nil {
+	// The call has had no effect, and the member may not have applied the login yet.
+	for pause := firstTokenPause; errors.Is(err, rpctypes.ErrGRPCInvalidAuthToken) && pause <= lastTokenPause; pause *= 4 {
+		select {
+		case <-time.After(pause):
+			err = call(limited)
+		case <-limited.Done():
+			return err
+		}
+	}
+	switch answer := status.Convert(err); {
+	case answer.Code() == codes.DeadlineExceeded && ctx.Err() == nil:
 		return rpctypes.ErrGRPCTimeout
+	case answer.Code() == codes.Unavailable && !strings.HasPrefix(answer.Message(), "etcdserver: ") && !strings.HasPrefix(answer.Message(), "hawser: "):
+		return status.Error(codes.Unavailable, unreachable+answer.Message())
 	}
 	return err
 }

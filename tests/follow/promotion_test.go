@@ -212,6 +212,8 @@ func TestAPromotionComparesEveryKey(t *testing.T) {
 		t.Errorf("the status is %v", st)
 	}
 	r.wantError(s.force(), codes.FailedPrecondition, difference)
+	_, err := s.admin.Promote(r.ctx, &adminpb.PromoteRequest{})
+	r.wantError(err, codes.FailedPrecondition, difference)
 
 	// A sample would miss the difference, so the follower resumes with a load, which compares every key.
 	r.must(etcd.Delete(r.ctx, "k/77"))

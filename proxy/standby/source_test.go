@@ -1,0 +1,49 @@
+package standby
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// scripted answers calls with its errors in turn, and then succeeds.
+type scripted struct {
+	grpc.ClientConnInterface
+	errs []error
+}
+
+func (s *scripted) Invoke(context.Context, string, any, any, ...grpc.CallOption) (err error) {
+	if len(s.errs) > 0 {
+		err, s.errs = s.errs[0], s.errs[1:]
+	}
+	return err
+}
+
+func TestWhatAClientLearnsOfTheSourcesErrors(t *testing.T) {
+	token := []error{rpctypes.ErrGRPCInvalidAuthToken}
+	for name, c := range map[string]struct {
+		errs []error
+		want error
+	}{
+		"a login that arrives late": {slices.Repeat(token, 2), nil},
+		"an invalid token":          {slices.Repeat(token, 10), token[0]},
+		"etcd's error":              {[]error{rpctypes.ErrGRPCNoLeader}, rpctypes.ErrGRPCNoLeader},
+		"a fence":                   {[]error{ErrFenced}, ErrFenced},
+		"no connection":             {[]error{status.Error(codes.Unavailable, "refused")}, status.Error(codes.Unavailable, unreachable+"refused")},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			source := NewSource(SourceConfig{Callers: &scripted{errs: c.errs}, Timeout: time.Second})
+			if err := source.As("token").Call(t.Context(), "", nil, nil); !errors.Is(err, c.want) {
+				t.Errorf("%s: got %v, want %v", name, err, c.want)
+			}
+		})
+	}
+}
