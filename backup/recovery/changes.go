@@ -31,6 +31,23 @@ func (c *changes) add(revision int64, encoded []byte) error {
 	return err
 }
 
+// spanOf returns the smallest span that covers the effects. It shares no memory with them.
+func spanOf(effects ...mvcc.Effect) (span rangepb.Span) {
+	for i, e := range effects {
+		end := e.End
+		if !e.IsSpan() {
+			end = append(slices.Clip(e.Key), 0)
+		}
+		if i == 0 || bytes.Compare(e.Key, span.Start) < 0 {
+			span.Start = e.Key
+		}
+		if i == 0 || !span.Covers(rangepb.Span{Start: e.Key, End: end}) {
+			span.End = end
+		}
+	}
+	return rangepb.Span{Start: bytes.Clone(span.Start), End: bytes.Clone(span.End)}
+}
+
 // sort puts the points in the engine's order.
 func (c *changes) sort() {
 	slices.SortFunc(c.points, func(a, b mvcc.Version) int { return compareVersions(&a, &b) })

@@ -145,11 +145,7 @@ func hasApplied(source *heldReplica, effect mvcc.Effect, revision int64) (found 
 	if !source.on.partialIndex {
 		return hasRevision(source.on.DB, revision)
 	}
-	span := rangepb.Span{Start: effect.Key, End: effect.End}
-	if !effect.IsSpan() {
-		span.End = append(slices.Clone(effect.Key), 0)
-	}
-	err = eachStored(context.Background(), &piece{Span: span, source: source}, func(v *mvcc.Version) error {
+	err = eachStored(context.Background(), &piece{Span: spanOf(effect), source: source}, func(v *mvcc.Version) error {
 		found = found || v.Revision == revision
 		return nil
 	})
@@ -168,11 +164,16 @@ func hasRevision(db pebble.Reader, revision int64) (bool, error) {
 
 // readTransactions collects the decided effects.
 func (e *evidence) readTransactions() error {
-	unreported := make(map[[2]uint64]bool)
+	// Steps are recorded, not entries: a split or a merge shares its revision with the change before it.
+	type rangeStep struct {
+		rangeID  uint64
+		revision int64
+	}
+	unreported := make(map[rangeStep]bool)
 	for _, r := range e.meta.state.Ranges() {
 		for _, d := range r.Decided {
-			unreported[[2]uint64{d.RangeId, uint64(d.Revision)}] = true
 			for _, step := range stepsOf(d) {
+				unreported[rangeStep{d.RangeId, step.Revision}] = true
 				if err := e.decided.add(step.Revision, step.Effects); err != nil {
 					return err
 				}
@@ -187,7 +188,7 @@ func (e *evidence) readTransactions() error {
 			for _, step := range stepsOf(d) {
 				e.whole, e.newest = append(e.whole, step.Revision), max(e.newest, step.Revision)
 				lastKnown = max(lastKnown, step.Revision)
-				if unreported[[2]uint64{d.RangeId, uint64(d.Revision)}] {
+				if unreported[rangeStep{d.RangeId, step.Revision}] {
 					continue
 				}
 				if err := e.addReported(step); err != nil {

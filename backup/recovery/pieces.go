@@ -88,22 +88,31 @@ func (all pieces) heldBy(s *survivor) map[*piece]bool {
 	return held
 }
 
-// usableWrites returns the revisions of the single-range writes that a survivor can supply. A write
-// after a merge with data that the survivor lacks may be to a piece for which it is no source.
+// usableWrites returns the revisions of a survivor's single-range writes that the sources of their
+// keys have. Across a split or a merge, the log that has a write need not belong to that source.
 func (all pieces) usableWrites(s *survivor) (revisions []int64) {
-	held := all.heldBy(s)
 	for _, r := range s.replicas {
 		if r.unreadable {
 			continue
 		}
-		writes := r.writes
-		for _, st := range r.stages {
-			if slices.ContainsFunc(all.of(st.desc), func(p *piece) bool { return !held[p] }) {
-				writes = writes[:st.earlierWrites]
-				break
+		for _, w := range r.writes {
+			if all.haveResolved(w.span, w.revision) {
+				revisions = append(revisions, w.revision)
 			}
 		}
-		revisions = append(revisions, writes...)
 	}
 	return revisions
+}
+
+// haveResolved reports whether every piece that overlaps span has resolved a revision or is lost.
+func (all pieces) haveResolved(span rangepb.Span, revision int64) bool {
+	for _, p := range all[all.index(span.Start):] {
+		if !p.Overlaps(span) {
+			break
+		}
+		if p.source != nil && p.resolved < revision {
+			return false
+		}
+	}
+	return true
 }

@@ -53,7 +53,7 @@ type heldReplica struct {
 	// tail has the effects of the unapplied entries.
 	tail changes
 	// writes and txns are the revisions in the retained log, applied or not.
-	writes   []int64
+	writes   []loggedWrite
 	txns     []loggedTxn
 	lastTerm uint64
 	// reconfigures is true if the tail changes the span or the replicas, and changesReplicas in
@@ -67,8 +67,12 @@ type heldReplica struct {
 type stage struct {
 	desc     *rangepb.RangeDescriptor
 	resolved int64
-	// earlierWrites is how many of the replica's writes precede the split or merge that began it.
-	earlierWrites int
+}
+
+// loggedWrite is a single-range write, with a span that covers its keys.
+type loggedWrite struct {
+	revision int64
+	span     rangepb.Span
 }
 
 // loggedTxn is a range's part of a multi-range transaction.
@@ -157,7 +161,11 @@ func (r *heldReplica) take(c *replica.LoggedCommand, applied bool) error {
 	switch {
 	case c.Effects == nil:
 	case c.MetaIndex == 0:
-		r.writes = append(r.writes, c.Revision)
+		effects, err := mvcc.DecodeEffects(c.Effects)
+		if err != nil {
+			return err
+		}
+		r.writes = append(r.writes, loggedWrite{c.Revision, spanOf(effects...)})
 	default:
 		r.txns = append(r.txns, loggedTxn{c.Revision, c.MetaIndex})
 	}
@@ -166,7 +174,7 @@ func (r *heldReplica) take(c *replica.LoggedCommand, applied bool) error {
 	}
 	now.resolved = c.Revision
 	if c.Becomes != nil {
-		r.stages, r.reconfigures = append(r.stages, stage{c.Becomes, c.Revision, len(r.writes)}), true
+		r.stages, r.reconfigures = append(r.stages, stage{c.Becomes, c.Revision}), true
 	}
 	if c.Effects == nil {
 		return nil
