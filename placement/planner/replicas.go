@@ -90,6 +90,11 @@ func newLayout(members []Member, maxVoters, maxCopies int) Layout {
 // Voters returns how many voters a group should have.
 func (l Layout) Voters() int { return l.voters }
 
+// lacksVoters reports whether a group has fewer voters than it should.
+func (l Layout) lacksVoters(g *Group) bool { return len(g.Desc.Voters()) < l.voters }
+
+func (m *Member) promoting() bool { return m.Role == placementpb.MemberRole_MEMBER_ROLE_PROMOTING }
+
 // member returns a member, or nil.
 func (l Layout) member(nodeID uint64) *Member {
 	if i, ok := l.index[nodeID]; ok {
@@ -150,7 +155,9 @@ func (l Layout) Unsettled(g Group, visit func(member int)) {
 		case m.Role.Leaving():
 			unsettled = r != nil
 		case r == nil:
-			unsettled = c.copies < l.copies || m.Role.Votes() && c.candidates < l.voters
+			// The end of a promotion tells operators that a lost member has been made up for, so it
+			// also waits for a vote that another member is to get.
+			unsettled = c.copies < l.copies || m.Role.Votes() && c.candidates < l.voters || m.promoting() && l.lacksVoters(&g)
 		case r.Learner && (r == incoming || c.isOutgoing(r)):
 		case r.Learner:
 			unsettled = !slices.Contains(g.CaughtUp, m.NodeID) || m.Role.Votes() && c.voters < l.voters

@@ -70,6 +70,8 @@ func (l Layout) loserOfMove(g *Group) *rangepb.Replica {
 func (l Layout) discards(g *Group, h holder) bool {
 	corrupt := slices.Contains(g.Corrupt, h.ReplicaId)
 	switch {
+	case h.Learner && h.member.Down && h.member.Role.Votes() && l.lacksVoters(g) && l.newHolder(g, (*Member).promoting) != nil:
+		return true // or the promotion would wait for the end of another member's outage
 	case h.Learner:
 		return corrupt || h.member.Lost && h.member.Role.Votes() && l.Destination(g, h.NodeId) != nil
 	case !corrupt:
