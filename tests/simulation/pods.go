@@ -28,6 +28,8 @@ type pods struct {
 	reckless bool
 	// losses is how many more disks may be lost or members removed.
 	losses int
+	// leaving is the member whose removal was asked for last. It may not know yet.
+	leaving *simNode
 	// replaced counts the pods that became members for a second time.
 	replaced int
 	// phantoms answer for silent pods, under the planted bug.
@@ -164,9 +166,9 @@ func (p *pod) refused(err error) {
 
 func (p *pod) isolated() bool { return p.set.w.opt.Faults && p.isolatedUntil > p.set.w.time.now }
 
-// isVoter reports whether the pod's own node knows that it is a registered voter.
+// isVoter reports whether the pod's own node knows that it is a registered voter, and it is to stay one.
 func (p *pod) isVoter() bool {
-	if p.node == nil || p.node.down {
+	if p.node == nil || p.node.down || p.node == p.set.leaving {
 		return false
 	}
 	m := p.node.core.Members.List().Get(p.node.id())
@@ -216,9 +218,7 @@ func (s *pods) fault(p *pod) {
 	case 4:
 		if last := s.all[len(s.all)-1]; len(s.all) > seedPods && s.mayLose(last) && last.node.up() {
 			s.losses--
-			last.node.core.Client.Member(&placementpb.MemberRequest{
-				Action: placementpb.MemberRequest_ACTION_REMOVE, NodeId: last.node.id(), Strict: true, Permit: placementpb.Unchecked,
-			}, func(*placementpb.MemberResult, error) {})
+			s.remove(last.node)
 		}
 	default:
 		if w.rng.IntN(2) == 0 {
@@ -231,6 +231,15 @@ func (s *pods) fault(p *pod) {
 			}
 		}
 	}
+}
+
+// remove asks until a member is removed. A request that was given up could take effect at any time,
+// even during the final checks.
+func (s *pods) remove(n *simNode) {
+	s.leaving = n
+	(&operator{w: s.w}).ask(placementpb.MemberRequest_ACTION_REMOVE, n.id(), func(r *placementpb.MemberResult) bool {
+		return r.Reason == placementpb.RefusalReason_REFUSAL_REASON_REMOVED_NODE
+	})
 }
 
 func (p *pod) isolate() {
