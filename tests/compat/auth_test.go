@@ -41,11 +41,16 @@ type authPair struct {
 	outcomes map[string]int
 	// jwt: tokens cannot be voided, so old ones are asked with.
 	jwt bool
+	// grants bounds the number of permissions of each role.
+	grants map[string]int
 }
+
+// maxOrderedPermissions is how many permissions of a role etcd keeps in a defined order (docs/differences.md).
+const maxOrderedPermissions = 12
 
 func newAuthPair(t *testing.T, seed uint64, ranges int, flags ...string) *authPair {
 	t.Helper()
-	p := &authPair{t: t, outcomes: map[string]int{}, rng: rand.New(rand.NewPCG(seed, 5)), jwt: len(flags) > 0}
+	p := &authPair{t: t, outcomes: map[string]int{}, grants: map[string]int{}, rng: rand.New(rand.NewPCG(seed, 5)), jwt: len(flags) > 0}
 	etcd := etcdServer{etcdtools.StartEtcd(t, append(flags, cheapHash)...)}
 	hawser := Hawser{Flags: flags}.Start(t)
 	var keys [][]byte
@@ -272,7 +277,11 @@ func (p *authPair) change(who string) {
 	case 7, 8:
 		p.ask(who, "Auth/RoleAdd", &pb.AuthRoleAddRequest{Name: role}, &pb.AuthRoleAddResponse{})
 	case 9:
+		before := p.outcomes["answered"]
 		p.ask(who, "Auth/RoleDelete", &pb.AuthRoleDeleteRequest{Role: role}, &pb.AuthRoleDeleteResponse{})
+		if p.outcomes["answered"] > before {
+			delete(p.grants, role)
+		}
 	case 10, 11, 12, 13:
 		perm := &authpb.Permission{PermType: authpb.Permission_Type(p.rng.IntN(3))}
 		perm.Key, perm.RangeEnd = p.span()
@@ -286,7 +295,11 @@ func (p *authPair) change(who string) {
 		case 3:
 			perm.Key, perm.RangeEnd = []byte("b"), []byte(p.pick("a", "b"))
 		}
-		p.ask(who, "Auth/RoleGrantPermission", &pb.AuthRoleGrantPermissionRequest{Name: role, Perm: perm}, &pb.AuthRoleGrantPermissionResponse{})
+		if p.grants[role] < maxOrderedPermissions {
+			before := p.outcomes["answered"]
+			p.ask(who, "Auth/RoleGrantPermission", &pb.AuthRoleGrantPermissionRequest{Name: role, Perm: perm}, &pb.AuthRoleGrantPermissionResponse{})
+			p.grants[role] += p.outcomes["answered"] - before
+		}
 	case 14:
 		key, end := p.span()
 		p.ask(who, "Auth/RoleRevokePermission", &pb.AuthRoleRevokePermissionRequest{Role: role, Key: key, RangeEnd: end}, &pb.AuthRoleRevokePermissionResponse{})
