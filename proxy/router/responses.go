@@ -207,6 +207,11 @@ func (r *Responses) Try(ctx context.Context, s *Share, fn func() error) error {
 // message (Attached).
 func (r *Responses) Attach(message any, s *Share) {
 	if s.Large() {
+		// The encoded buffers have a cleanup that holds the share. If that led back to them, through the
+		// call's context and its connection, they would never be collected.
+		r.mu.Lock()
+		s.pacer = nil
+		r.mu.Unlock()
 		r.attached.Store(message, s)
 		r.nAttached.Add(1)
 	}

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"weak"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -249,4 +251,25 @@ func TestReleasedSharesForgetTheirStream(t *testing.T) {
 	if keeps() {
 		t.Error("the share takes a stream when it was released")
 	}
+}
+
+// callPacer stands for a pacer that has its call's context, and through it the connection.
+type callPacer struct {
+	mvcc.Pacer
+	_ [64]byte
+}
+
+func TestAnAttachedShareDoesNotKeepItsCall(t *testing.T) {
+	r := NewResponses(MinResponseBytes)
+	share, pacer := r.NewShare(), new(callPacer)
+	call := weak.Make(pacer)
+	share.pacer = pacer
+	if err := share.HoldEncoded(MinResponseBytes / 2); err != nil {
+		t.Fatal(err)
+	}
+	r.Attach("response", share)
+	if runtime.GC(); call.Value() != nil {
+		t.Error("the share keeps its pacer")
+	}
+	share.Release()
 }
