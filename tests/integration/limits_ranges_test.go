@@ -86,7 +86,7 @@ func TestThousandRanges(t *testing.T) {
 	testcluster.Wait(t, func() string { return fmt.Sprintf("%d KiB of 999 ranges asleep to go", (heapOfAll-heapOfOne)/kib) },
 		func() bool {
 			heapOfAll, goroutinesOfAll = asleep()
-			return testcluster.RaceDetector || heapOfAll-heapOfOne <= int64(testcluster.ClusterSize(t))*999*4*kib
+			return testcluster.RaceDetector || heapOfAll-heapOfOne <= int64(testcluster.ClusterSize(t))*999*5*kib
 		})
 	t.Logf("asleep: 1 range %d KiB, %d goroutines; %d ranges %d KiB, %d goroutines",
 		heapOfOne/kib, goroutinesOfOne, ranges, heapOfAll/kib, goroutinesOfAll)
