@@ -38,6 +38,8 @@ type simClient struct {
 	leave   func()
 	started int // step in which op began
 	began   time.Duration
+	// floor is what sequencers had stated when op began.
+	floor int64
 	// requests has the last mod revision seen of each key.
 	requests history.Requests
 	watches  []*simWatch
@@ -135,7 +137,7 @@ func (c *simClient) request() {
 func (c *simClient) begin(op *history.Op) {
 	w := c.w
 	op.Call = w.tick()
-	c.op, c.started, c.began = op, w.stats.Steps, w.time.now
+	c.op, c.started, c.began, c.floor = op, w.stats.Steps, w.time.now, w.auditor.floor()
 	n := c.server
 	if n == nil {
 		n = w.pickServer()
@@ -194,7 +196,9 @@ func (c *simClient) answered(res *mvcc.Result, err error) {
 		}
 	}
 	// The server may share memory between answers.
+	op := c.op
 	c.end(history.OK, c.corruptAnswer(proto.Clone(answer)), nil)
+	c.w.failedIf(checkFloor(op, res.Changes(), c.floor))
 }
 
 // end records the request in flight.

@@ -102,7 +102,7 @@ func (c Case) Options() (Options, error) {
 	d := drawing{c, features}
 	o := Options{
 		Seed: c.Seed, Variant: c.Variant, Steps: drawnSteps, Answers: drawnAnswers, Patience: 2000, Drift: 50,
-		Shards: oneOf(c, "workers", 1, 4), Registers: !d.has(singleNode),
+		Shards: oneOf(c, "workers", 1, 4), Registers: !d.has(singleNode), BoundStep: oneOf[int64](c, "bound step", 0, 0, 1, 1000),
 	}
 	d.workload(&o)
 	d.storage(&o)

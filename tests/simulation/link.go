@@ -74,6 +74,7 @@ func (n *simNode) receive(from int, msg any) {
 		}
 		return
 	}
+	n.w.auditor.received(n.peers, from)
 	for _, m := range msg.(*frame).messages {
 		if n.down {
 			return

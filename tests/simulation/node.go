@@ -241,7 +241,7 @@ func (n *simNode) config() node.CoreConfig {
 				o.MemTableSize = 4 << 20
 			},
 		},
-		Sequencer:     sequencer.Config{MinRangeMaxBytes: smallRangeBytes, SeparateLeaseTicks: true, Leases: node.LeaseConfig(10 * tickInterval)},
+		Sequencer:     sequencer.Config{MinBoundStep: w.opt.BoundStep, MinRangeMaxBytes: smallRangeBytes, SeparateLeaseTicks: true, Leases: node.LeaseConfig(10 * tickInterval)},
 		PlanningDelay: w.planningDelay,
 		Store: store.Config{
 			ManualSync: true, Shards: w.opt.Shards, MetaShard: true, TickInterval: tickInterval,
@@ -308,6 +308,9 @@ func (n *simNode) afterIn(life int, d time.Duration, f func()) (stop func()) {
 func (n *simNode) tickLater() {
 	n.after(tickInterval, func() {
 		n.core.Store.Tick()
+		if n.peers != nil {
+			n.peers.audit.ticks++
+		}
 		n.w.failedIf(n.w.mover.ticked(n))
 		n.w.failedIf(n.relieve())
 		n.w.failedIf(n.checkReadiness())
@@ -430,7 +433,14 @@ func (n *simNode) round() error {
 
 // runRound has a worker do a round, whose Raft messages then leave.
 func (n *simNode) runRound(shard int) (bool, error) {
+	outermost := len(n.committing) == 0
+	if outermost {
+		n.w.auditor.verify(n)
+	}
 	worked, err := n.core.Store.RunRound(shard)
+	if outermost && err == nil {
+		n.w.auditor.verify(n)
+	}
 	if err == nil && len(n.mistakes.owed) > 0 {
 		err = n.answerEarly()
 	}

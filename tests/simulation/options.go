@@ -121,6 +121,8 @@ type Options struct {
 	MaxVersion placementpb.Version
 	// Upgrade raises it to the newest during the run.
 	Upgrade bool
+	// BoundStep is the least by which the sequencer raises its bound; 0: the default.
+	BoundStep int64
 	// Plant is a bug to be found by the checkers.
 	Plant Plant
 }

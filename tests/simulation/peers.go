@@ -24,6 +24,7 @@ type peers struct {
 	calls    map[int]*remoteCall
 	lastCall int
 	seen     sessionSightings
+	audit    auditTrail
 }
 
 // remoteCall is a question to another node.
@@ -34,7 +35,7 @@ type remoteCall struct {
 }
 
 func newPeers(n *simNode) *peers {
-	return &peers{n: n, life: n.life, sequencer: -1, detach: map[int]func(){}, calls: map[int]*remoteCall{}}
+	return &peers{n: n, life: n.life, sequencer: -1, detach: map[int]func(){}, calls: map[int]*remoteCall{}, audit: newAuditTrail()}
 }
 
 // alive says that the life of the node goes on.
@@ -44,6 +45,7 @@ func (p *peers) alive() bool { return p.n.life == p.life && !p.n.down }
 func (p *peers) begin() {
 	p.detach[p.n.index] = p.n.core.Placement.Attach(p.n.core.NodeID, func(m *placementpb.FromSequencer) {
 		p.n.w.sightings.sent(m)
+		p.n.w.auditor.sent(p, p.n.id(), m)
 		p.hear(p.n.index, m)
 	})
 }
@@ -73,6 +75,7 @@ func (p *peers) attach(peer int) {
 	p.detach[peer] = n.core.Placement.Attach(other.id(), func(m *placementpb.FromSequencer) {
 		m = proto.CloneOf(m)
 		n.w.sightings.sent(m)
+		n.w.auditor.sent(p, other.id(), m)
 		s, grants := n.w.stream(n.index, peer), 0
 		if m.GetGrant() != nil && s.up {
 			grants = 1
@@ -119,6 +122,7 @@ func (p *peers) hear(from int, m *placementpb.FromSequencer) {
 	}
 	p.countConfirmation(m)
 	p.n.w.sightings.heard(p, m)
+	p.n.w.auditor.heard(p, m)
 	p.n.front().Client.Deliver(p.corruptConfirmation(p.n.corruptHeard(m)))
 }
 
@@ -128,6 +132,7 @@ func (p *peers) Receive(m *placementpb.ToSequencer) {
 	m = w.ignoreDisarm(w.merger.said(p.n, m))
 	w.sizer.said(p.n, m)
 	w.sightings.said(p, m)
+	w.auditor.said(p, m)
 	switch {
 	case !p.alive() || p.sequencer < 0 || !p.corruptAsked(&m):
 	case p.sequencer == from:

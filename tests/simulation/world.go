@@ -27,6 +27,8 @@ type world struct {
 	checker checker
 	// promises are those of the Raft groups.
 	promises promises
+	// auditor is nil in a world with a planted bug.
+	auditor *auditor
 	// moment numbers what happens, for the recorded history.
 	moment int64
 	// playing is set until the random phase ends. Work that the harness repeats stops then.
@@ -85,6 +87,7 @@ func newWorld(opt Options) (*world, error) {
 	w := &world{opt: opt, rng: rand.New(rand.NewPCG(opt.Seed, 0x68617773+opt.Variant)), promises: newPromises(), leases: newLeases(), authority: newAuthority()}
 	w.pursuit.goal, w.playing = opt.Goal, opt.Steps > 0
 	w.sightings = sightings{w: w, leaders: map[uint64]groupLeader{}}
+	w.auditor = newAuditor(w)
 	w.run.Leases = map[int64]bool{}
 	w.net = newNetwork(opt.Network, w.rng, &w.time, func(from, to int, msg any) { w.nodes[to].receive(from, msg) })
 	nodes := max(1, opt.Nodes)
@@ -179,21 +182,13 @@ func (w *world) pick() *simNode {
 }
 
 // sequencer is the node whose sequencer serves, nil if none does. Of several it is the newest.
-// It fails the run if one has passed its bound.
 func (w *world) sequencer() (newest *simNode) {
 	var epoch uint64
 	for _, n := range w.nodes {
 		if n.down {
 			continue
 		}
-		s := n.core.Placement.Stats()
-		if s.Phase != "serving" {
-			continue
-		}
-		if s.Revision > s.Bound {
-			w.failed(fmt.Errorf("the sequencer of node %d is at revision %d, above its committed bound %d (R2)", n.index, s.Revision, s.Bound))
-		}
-		if s.Epoch > epoch {
+		if s := n.core.Placement.Stats(); s.Phase == "serving" && s.Epoch > epoch {
 			newest, epoch = n, s.Epoch
 		}
 	}

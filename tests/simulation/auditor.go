@@ -1,0 +1,322 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/raftlog"
+	"github.com/hawser-kv/hawser/tests/history"
+)
+
+// maxSilentTicks is for how long a fast range may have a silent voter. The leader notices it after one
+// election timeout.
+const maxSilentTicks = 3 * electionTicks
+
+// auditor checks the messages between servers and sequencers against the revision protocol. Most
+// violations reach a client only if a particular fault follows within milliseconds, so the history
+// alone seldom shows them.
+type auditor struct {
+	w *world
+	// moment orders what the auditor sees.
+	moment int64
+	// stated is the highest R that any sequencer has sent.
+	stated int64
+	// questions are the grant requests and queries without an answer.
+	questions map[questionID]question
+	// registrations has the first answer to each registration.
+	registrations map[registrationID]registration
+	// reported is the highest revision that a node has reported for a merge, by node and range.
+	reported map[[2]uint64]int64
+	// paired has the leases whose first grant is checked.
+	paired map[int64]bool
+}
+
+// questionID has the range, term and sequence number of a grant request, or only the id of a query.
+type questionID struct{ node, session, rangeID, term, number uint64 }
+
+type question struct {
+	*placementpb.ToSequencer
+	moment int64
+	// silentVoter is a voter of the range that its leader had long not heard, or nil.
+	silentVoter *simNode
+}
+
+type registrationID struct{ rangeID, term, session uint64 }
+
+type registration struct {
+	leader *peers
+	r0     int64
+}
+
+// auditTrail is what the auditor knows of one life of a node.
+type auditTrail struct {
+	// ticks counts the node's ticks, and heardAt has that count at the last frame of each other node.
+	ticks   int
+	heardAt map[int]int
+	// lastFrame is the moment of the last frame from any node.
+	lastFrame int64
+	// published has the newest epoch of each range in its sequencer's cuts.
+	published map[uint64]publication
+	// examined has the ranges and terms whose unconfirmed grants are checked already. Range 0 stands for queries.
+	examined map[[2]uint64]bool
+	// claims must hold in the committed meta state. They wait for the end of the round that applies it.
+	claims []func(*meta.State) error
+}
+
+type publication struct {
+	epoch  uint64
+	moment int64
+}
+
+func newAuditTrail() auditTrail {
+	return auditTrail{heardAt: map[int]int{}, published: map[uint64]publication{}, examined: map[[2]uint64]bool{}}
+}
+
+// newAuditor returns nil for a world with a planted bug, which the other checkers must find.
+func newAuditor(w *world) *auditor {
+	if w.opt.Plant != NoPlant {
+		return nil
+	}
+	return &auditor{
+		w: w, questions: map[questionID]question{}, registrations: map[registrationID]registration{},
+		reported: map[[2]uint64]int64{}, paired: map[int64]bool{},
+	}
+}
+
+// said takes a message that a server sends to the sequencer.
+func (a *auditor) said(p *peers, m *placementpb.ToSequencer) {
+	if a == nil {
+		return
+	}
+	id, q := questionID{node: p.n.id(), session: m.Session}, question{ToSequencer: m, moment: a.now()}
+	switch body := m.Body.(type) {
+	case *placementpb.ToSequencer_Grant:
+		id.rangeID, id.term, id.number = body.Grant.RangeId, body.Grant.Term, body.Grant.Seq
+		q.silentVoter = silentVoter(p, id.rangeID)
+		a.questions[id] = q
+	case *placementpb.ToSequencer_Query:
+		id.number = body.Query.Id
+		a.questions[id] = q
+	case *placementpb.ToSequencer_MergeReport:
+		at := [2]uint64{p.n.id(), body.MergeReport.RangeId}
+		a.reported[at] = max(a.reported[at], body.MergeReport.Resolved)
+	case *placementpb.ToSequencer_TxnCommit:
+		a.checkLatches(body.TxnCommit)
+	}
+}
+
+func silentVoter(p *peers, rangeID uint64) *simNode {
+	for _, n := range p.n.w.nodes {
+		if n != p.n && p.audit.ticks-p.audit.heardAt[n.index] > maxSilentTicks {
+			if d := p.n.core.Ranges.Readers.Descriptor(rangeID); d != nil && d.HasVoterOn(n.id()) {
+				return n
+			}
+		}
+	}
+	return nil
+}
+
+// heard takes a message that a server gets from a sequencer.
+func (a *auditor) heard(p *peers, m *placementpb.FromSequencer) {
+	r := m.GetRegistered()
+	if a == nil || r == nil || r.Refused || r.Inactive {
+		return
+	}
+	if id := (registrationID{r.RangeId, r.Term, m.Session}); a.registrations[id].leader == nil {
+		a.registrations[id] = registration{p, r.R0}
+	}
+}
+
+func (a *auditor) checkLatches(commit *placementpb.TxnCommit) {
+	for _, p := range commit.Participants {
+		r := a.registrations[registrationID{p.RangeId, p.Term, p.Session}]
+		if r.leader == nil || !r.leader.alive() {
+			continue
+		}
+		if resolved, ok := r.leader.n.core.Ranges.Readers.Resolved(p.RangeId); ok && resolved < r.r0 {
+			a.w.failed(fmt.Errorf("range %d gave a latch at revision %d, before it resolved the %d of its registration (R3)", p.RangeId, resolved, r.r0))
+		}
+	}
+}
+
+// sent takes a message that the sequencer of a node sends to a server.
+func (a *auditor) sent(s *peers, to uint64, m *placementpb.FromSequencer) {
+	if a == nil || !s.alive() {
+		return
+	}
+	switch body := m.Body.(type) {
+	case *placementpb.FromSequencer_Cut:
+		a.stated = max(a.stated, body.Cut.Revision)
+		for _, d := range body.Cut.Descriptors {
+			if d.Epoch > s.audit.published[d.RangeId].epoch {
+				s.audit.published[d.RangeId] = publication{d.Epoch, a.now()}
+			}
+		}
+	case *placementpb.FromSequencer_Query:
+		if q, ok := a.answer(questionID{node: to, session: m.Session, number: body.Query.Id}); ok && !body.Query.Refused {
+			a.stated = max(a.stated, body.Query.Revision)
+			a.checkQuery(s, q, m)
+		}
+	case *placementpb.FromSequencer_Grant:
+		g := body.Grant
+		if q, ok := a.answer(questionID{to, m.Session, g.RangeId, g.Term, g.Seq}); ok && g.First > 0 {
+			a.checkGrant(s, q, m)
+		}
+	case *placementpb.FromSequencer_Registered:
+		a.checkRegistered(s, body.Registered)
+	case *placementpb.FromSequencer_Decided:
+		a.checkDecided(body.Decided)
+	}
+}
+
+func (a *auditor) answer(id questionID) (question, bool) {
+	q, ok := a.questions[id]
+	delete(a.questions, id)
+	return q, ok
+}
+
+// confirmed reports whether an answer may have had a round, or leaves the confirmation to its receiver.
+func confirmed(s *peers, q question, m *placementpb.FromSequencer) bool {
+	return m.CheckTerm || m.Probe != 0 || s.audit.lastFrame > q.moment
+}
+
+// claim has check called with the committed meta state.
+func (t *auditTrail) claim(check func(*meta.State) error) { t.claims = append(t.claims, check) }
+
+// claimUnconfirmed is claim for an answer without confirmation. Below three voters, the configuration
+// in which it was sent may have had a sole one.
+func claimUnconfirmed(s *peers, check func(*meta.State) error) {
+	s.audit.claim(func(state *meta.State) error {
+		log, err := raftlog.LoadBlank(s.n.core.DB, keys.MetaGroupID)
+		if err != nil {
+			return err
+		}
+		if _, conf, err := log.InitialState(); err != nil || len(conf.Voters) < 3 {
+			return err
+		}
+		return check(state)
+	})
+}
+
+func (a *auditor) checkQuery(s *peers, q question, m *placementpb.FromSequencer) {
+	for _, r := range q.GetQuery().Ranges {
+		if now := s.audit.published[r.RangeId]; now.epoch > r.Epoch && now.moment <= q.moment {
+			a.w.failed(fmt.Errorf("a query of range %d at epoch %d is answered after epoch %d was published (R5)", r.RangeId, r.Epoch, now.epoch))
+		}
+	}
+	if at := [2]uint64{0, m.Epoch}; !confirmed(s, q, m) && !s.audit.examined[at] {
+		s.audit.examined[at] = true
+		claimUnconfirmed(s, func(*meta.State) error { return errors.New("a query is answered without confirmation (R1)") })
+	}
+}
+
+func (a *auditor) checkGrant(s *peers, q question, m *placementpb.FromSequencer) {
+	g := m.GetGrant()
+	if stats := s.n.core.Placement.Stats(); stats.Revision > stats.Bound {
+		a.w.failed(fmt.Errorf("a sequencer is at revision %d, above its committed bound %d (R2)", stats.Revision, stats.Bound))
+	}
+	for _, id := range q.GetGrant().Leases {
+		if len(g.Refusals) == 0 && !a.paired[id] {
+			a.paired[id] = true
+			s.audit.claim(func(state *meta.State) error {
+				if l := state.Lease(id); l != nil && len(l.Pairs) == 0 {
+					return fmt.Errorf("a put of lease %d has a grant before its pair is committed (R8)", id)
+				}
+				return nil
+			})
+		}
+	}
+	at := [2]uint64{g.RangeId, g.Term}
+	if confirmed(s, q, m) {
+		delete(s.audit.examined, at)
+	} else if !s.audit.examined[at] || q.silentVoter != nil {
+		s.audit.examined[at] = true
+		claimUnconfirmed(s, func(state *meta.State) error { return checkFast(state, g, q.silentVoter) })
+	}
+}
+
+// checkFast checks a grant without confirmation.
+func checkFast(state *meta.State, g *placementpb.Grant, silentVoter *simNode) error {
+	if !slices.ContainsFunc(state.FastRanges().GetRanges(), func(m *placementpb.RangeTerm) bool { return m.RangeId == g.RangeId && m.Term == g.Term }) {
+		return fmt.Errorf("range %d has an unconfirmed grant without a committed mark (R13)", g.RangeId)
+	}
+	if silentVoter != nil {
+		return fmt.Errorf("range %d has an unconfirmed grant, although its voter on node %d is silent (R13)", g.RangeId, silentVoter.index)
+	}
+	return nil
+}
+
+func (a *auditor) checkRegistered(s *peers, r *placementpb.Registered) {
+	if r.Refused || r.Inactive {
+		return
+	}
+	s.audit.claim(func(state *meta.State) error {
+		if x := state.Range(r.RangeId); x != nil && !x.Active {
+			return fmt.Errorf("range %d is opened before its activation is committed (R10)", r.RangeId)
+		}
+		return nil
+	})
+	for _, d := range r.Decided {
+		a.checkDecided(d)
+	}
+}
+
+func (a *auditor) checkDecided(d *placementpb.Decided) {
+	if d.MetaIndex == 0 {
+		a.w.failed(fmt.Errorf("range %d gets the entry of revision %d before it is committed (I6)", d.RangeId, d.Revision))
+	}
+	merge := d.GetMerge()
+	for _, r := range merge.GetRight().GetReplicas() {
+		if reported := a.reported[[2]uint64{r.NodeId, merge.Right.RangeId}]; reported < merge.RightMark {
+			a.w.failed(fmt.Errorf("range %d is merged at revision %d, but a replica has reported only %d (R11)", merge.Right.RangeId, merge.RightMark, reported))
+		}
+	}
+}
+
+// verify checks the claims of a node's sequencer. The node must not be in a round.
+func (a *auditor) verify(n *simNode) {
+	if a == nil || n.peers == nil || len(n.peers.audit.claims) == 0 || n.crashed {
+		return
+	}
+	claims := n.peers.audit.claims
+	n.peers.audit.claims = nil
+	state, err := meta.Load(n.core.DB)
+	for i := 0; i < len(claims) && err == nil; i++ {
+		err = claims[i](state)
+	}
+	a.w.failedIf(err)
+}
+
+// received notes a frame of Raft messages.
+func (a *auditor) received(p *peers, from int) {
+	p.audit.heardAt[from], p.audit.lastFrame = p.audit.ticks, a.now()
+}
+
+// now returns a number that grows with each call.
+func (a *auditor) now() int64 {
+	if a == nil {
+		return 0
+	}
+	a.moment++
+	return a.moment
+}
+
+// floor returns the lowest revision at which a request that begins now may be answered.
+func (a *auditor) floor() int64 {
+	if a == nil {
+		return 0
+	}
+	return a.stated
+}
+
+// checkFloor checks the answer to a request against what sequencers had stated when it began (I3, I4).
+func checkFloor(op *history.Op, changes bool, floor int64) error {
+	if revision := revisionOf(op); changes && revision <= floor || op.Range != nil && !op.Range.Serializable && revision < floor {
+		return fmt.Errorf("a request has revision %d, although a sequencer had stated %d before it began (I4): %v", revision, floor, op)
+	}
+	return nil
+}
