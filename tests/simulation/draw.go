@@ -182,6 +182,8 @@ func (d drawing) cluster(o *Options) {
 	switch o.Nodes = oneOf(d.Case, "nodes", 3, 3, 3, 5); {
 	case d.has(lateFounder):
 		o.Nodes = 3
+	case d.has(lostRanges):
+		o.Nodes, o.Replicas = 5, 3
 	case d.has(spareNodes):
 		o.Nodes, o.Replicas = oneOf(d.Case, "nodes with spares", 4, 5, 5, 5), 3
 	case d.has(memberChanges):
@@ -191,6 +193,9 @@ func (d drawing) cluster(o *Options) {
 		o.Pods, o.Nodes, o.Replicas, o.Twin = o.Nodes, 0, max(o.Replicas, oneOf(d.Case, "replicas", 3, 5)), d.has(twins)
 	} else if d.has(splits) && !d.has(followSource) {
 		ranges := oneOf(d.Case, "first ranges", 1, 2, 3, 6)
+		if d.has(lostRanges) {
+			ranges = max(ranges, 3)
+		}
 		for i := 1; i < ranges; i++ {
 			o.Boundaries = append(o.Boundaries, keyAt(i*o.Keys/ranges))
 		}
@@ -209,6 +214,9 @@ func (d drawing) operations(o *Options) {
 	o.LateFounder, o.Upgrade = d.has(lateFounder), d.has(upgrade)
 	if d.has(moves) {
 		o.Moves = 30
+	}
+	if d.has(lostRanges) { // The outage needs a mover, and answers many requests itself.
+		o.Moves, o.Answers = max(o.Moves, 1), drawnAnswers/2
 	}
 	if d.has(memberChanges) {
 		o.MemberChanges, o.KeepRemoved = 8, oneOf(d.Case, "removed members run on", false, false, true)

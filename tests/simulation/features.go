@@ -46,6 +46,7 @@ const (
 	slowSnapshots  Feature = "slow-snapshots"
 	lastingOutage  Feature = "outage"
 	longOutage     Feature = "long-outage"
+	lostRanges     Feature = "lost-ranges"
 
 	crashes       Feature = "crashes"
 	blackouts     Feature = "blackouts"
@@ -77,13 +78,14 @@ type featureRule struct {
 // quorum's data, or from two operators working against each other.
 var featureRules = []featureRule{
 	{feature: singleNode, percent: 6, local: true},
-	{feature: joins, percent: 8},
-	{feature: twins, percent: 3, needs: []Feature{joins}},
+	{feature: joins, percent: 6},
+	{feature: twins, percent: 5, needs: []Feature{joins}},
 	{feature: followSource, percent: 10, needs: []Feature{leaseUse}, excludes: []Feature{joins, authUse, crowd, ballast, recoveries, divergence}},
 	{feature: lateFounder, percent: 3, needs: []Feature{lastingOutage}, excludes: []Feature{
 		joins, followSource, moves, memberChanges, recoveries, oldVersion, spareNodes, longOutage,
 	}},
 	{feature: divergence, percent: 5, needs: []Feature{moves}, excludes: []Feature{authUse, recoveries, backupSchedule, memberChanges, autoSplits}},
+	{feature: lostRanges, percent: 25, needs: []Feature{lastingOutage, spareNodes, splits}, excludes: []Feature{joins, followSource, lateFounder, wipes}},
 	{feature: autoSplits, percent: 12, needs: []Feature{moves}, excludes: []Feature{ballast}},
 	{feature: moves, percent: 30, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
 	{feature: memberChanges, percent: 20, excludes: []Feature{joins}},
@@ -113,7 +115,7 @@ var featureRules = []featureRule{
 	{feature: idleNodes, percent: 12, local: true},
 	{feature: slowPlanning, percent: 10},
 	{feature: slowSnapshots, percent: 50},
-	{feature: lastingOutage, percent: 45},
+	{feature: lastingOutage, percent: 40},
 
 	{feature: crashes, percent: 70, fault: true, local: true},
 	{feature: blackouts, percent: 40, fault: true},

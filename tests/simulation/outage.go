@@ -56,7 +56,7 @@ func (w *world) runOutage() error {
 	w.opt.NoTransfers = true // each move of the sequencer gives leases their whole TTL again
 	w.healed()
 	o := &outage{w: w}
-	for _, phase := range []func() error{o.recover, o.prepare, o.begin, o.probe, o.endure, o.operate, o.promote, o.end, o.stallBusyRange} {
+	for _, phase := range []func() error{o.recover, o.spread, o.prepare, o.begin, o.probe, o.endure, o.operate, o.promote, o.end, o.stallBusyRange} {
 		if err := phase(); err != nil {
 			return fmt.Errorf("outage without the nodes %v: %w", indexes(o.lost), err)
 		}
@@ -74,6 +74,21 @@ func indexes(nodes []*simNode) (all []int) {
 // recover waits until the earlier faults are over.
 func (o *outage) recover() error {
 	return o.w.stepUntil("the end of the earlier faults", time.Minute, o.w.whole)
+}
+
+// spread moves one replica if all ranges are on the same nodes, so that a minority can take the quorum of some.
+func (o *outage) spread() error {
+	w, all := o.w, o.directory()
+	if w.mover == nil || len(all) < 2 {
+		return nil
+	}
+	for _, d := range all {
+		if slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool { return all[0].ReplicaOn(r.NodeId) == nil }) {
+			return nil
+		}
+	}
+	w.mover.move(false)
+	return errors.Join(w.mover.finish(), w.awaitReplicaSets(), o.recover())
 }
 
 // whole reports whether no fault has effects any more, but for nodes that are held down.
@@ -99,12 +114,12 @@ func (o *outage) prepare() error {
 			return err
 		}
 	}
-	if err := o.recover(); err != nil || spare <= 0 || o.absent == nil && w.rng.IntN(6) == 0 {
+	if err := o.recover(); err != nil || spare <= 0 || o.absent == nil && w.rng.IntN(4) == 0 {
 		return err
 	}
 	nodes = slices.DeleteFunc(nodes, func(n *simNode) bool { return n == o.absent })
 	// The best minority takes the quorum of some ranges, and leaves that of others.
-	for range 4 {
+	for range 10 {
 		w.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
 		if i := slices.Index(nodes, w.sequencer()); i >= 0 && w.rng.IntN(3) > 0 {
 			nodes[0], nodes[i] = nodes[i], nodes[0]
@@ -205,7 +220,7 @@ func (o *outage) divideKeys() (kept, lost [][]byte) {
 // The other clients rest, because their deletes would take these keys away.
 func (o *outage) attachHerd(kept, lost [][]byte) error {
 	w := o.w
-	if !w.opt.Leases || w.rng.IntN(3) > 0 || o.absent != nil && w.mover != nil && w.mover.target < 3 { // a range may have no quorum yet
+	if !w.opt.Leases || w.rng.IntN(2) > 0 || o.absent != nil && w.mover != nil && w.mover.target < 3 { // a range may have no quorum yet
 		return nil
 	}
 	w.restsUntil = w.time.now + 30*time.Second
