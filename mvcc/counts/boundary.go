@@ -88,7 +88,6 @@ func (x *Index) tryBoundary(key []byte) (made bool, toSplit *run) {
 		left.boundary = r.boundary
 		left.inherit(r)
 		right.takeOver(r)
-		right.lateSeq, right.lateFrom = r.lateSeq, r.lateFrom
 	default:
 		return false, r
 	}

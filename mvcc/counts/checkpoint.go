@@ -28,6 +28,7 @@ import (
 // The first one of each run puts a late row into the batch that applies it. One
 // row is enough for a run, because its revisions grow and the batches that change
 // it are committed in order: if a later one survived a crash, so did the first.
+// A run that was merged from several stored ones writes a row for each of them.
 // So a replay has to look at the events at or above the floor, and, for a run
 // with a late row, at those from its revision on.
 //
@@ -303,7 +304,7 @@ func (x *Index) loadNotes(engine pebble.Reader) (replayFrom int64, err error) {
 		// The run of the note may be a part of the stored one.
 		_, r := x.mu.dir.run(start)
 		if r.lateFrom == 0 || rev < r.lateFrom {
-			r.lateFrom, r.lateSeq = rev, x.checkpoint.seq
+			r.lateFrom = rev
 		}
 		replayFrom = min(replayFrom, rev)
 		return nil
@@ -316,6 +317,12 @@ func (x *Index) loadNotes(engine pebble.Reader) (replayFrom int64, err error) {
 			return fmt.Errorf("%w: boundary %q", ErrCorrupt, key)
 		}
 		x.mu.unmade = append(x.mu.unmade, slices.Clone(key))
+		// One half of a split was stored with a revision that the other half reached only later.
+		// The row cannot say which changes it has, so Recover counts the keys.
+		if _, r := x.mu.dir.run(key); r.lateFrom != 0 && r.lateFrom <= r.asOf && !bytes.Equal(r.start, key) {
+			_, end, _ := x.mu.dir.locate(r)
+			x.mu.invalid.begin(span{r.start, end})
+		}
 		return nil
 	})
 	if err != nil {

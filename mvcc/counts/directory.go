@@ -57,6 +57,19 @@ func (d *directory) locate(r *run) (at location, end []byte, ok bool) {
 	return at, d.runEnd(at), true
 }
 
+// storedStarts returns a key of each stored run that r overlaps, in ascending order.
+func (d *directory) storedStarts(r *run) [][]byte {
+	_, end, _ := d.locate(r)
+	starts := [][]byte{r.start}
+	for start := range d.dead {
+		if start > string(r.start) && (end == nil || start < string(end)) {
+			starts = append(starts, []byte(start))
+		}
+	}
+	slices.SortFunc(starts, bytes.Compare)
+	return starts
+}
+
 // pageEnd returns where the last run of a page ends, nil for the end of the
 // keyspace.
 func (d *directory) pageEnd(pi int) []byte {

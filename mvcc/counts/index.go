@@ -149,15 +149,12 @@ func (x *Index) Apply(b *pebble.Batch, rev int64, changes []Change) error {
 			panic(fmt.Sprintf("counts: change of %d at revision %d", c.Delta, rev))
 		}
 		for {
-			done, lateRun := x.applyOne(c, rev, b == nil)
+			done, lateRuns := x.applyOne(c, rev, b == nil)
 			if !done {
 				x.startRun(c.Key)
 				continue
 			}
-			if lateRun == nil {
-				break
-			}
-			if err := x.notes.add(b, lateKey(rev, lateRun)); err != nil {
+			if err := x.notes.addLate(b, rev, lateRuns); err != nil {
 				return err
 			}
 			break
@@ -166,9 +163,9 @@ func (x *Index) Apply(b *pebble.Batch, rev int64, changes []Change) error {
 	return nil
 }
 
-// applyOne applies a change unless a new run should begin with its key first. It
-// returns the start of the run if the change is its first late one.
-func (x *Index) applyOne(c Change, rev int64, replay bool) (done bool, lateRun []byte) {
+// applyOne applies a change unless a new run should begin with its key first. If the
+// change is the run's first late one, it returns the stored runs that need a note.
+func (x *Index) applyOne(c Change, rev int64, replay bool) (done bool, lateRuns [][]byte) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if x.mu.invalid.has(c.Key) {
@@ -189,7 +186,7 @@ func (x *Index) applyOne(c Change, rev int64, replay bool) (done bool, lateRun [
 	}
 	if late && !replay && r.lateSeq != x.checkpoint.seq {
 		r.lateSeq = x.checkpoint.seq
-		lateRun = append([]byte{}, r.start...)
+		lateRuns = x.mu.dir.storedStarts(r)
 	}
 	r.apply(c.Key, rev, int64(c.Delta))
 	r.steps.apply(c.Key, rev, int64(c.Delta), 4*x.stepKeys())
@@ -202,7 +199,7 @@ func (x *Index) applyOne(c Change, rev int64, replay bool) (done bool, lateRun [
 		r.split = &pendingSplit{after: rev, anchor: keySum(c.Key)}
 		x.splits.push(r)
 	}
-	return true, lateRun
+	return true, lateRuns
 }
 
 // startRun lets a run begin at key, if the run that holds it is full and has no

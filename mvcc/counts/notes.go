@@ -24,6 +24,16 @@ func (n *notes) add(b *pebble.Batch, key []byte) error {
 	return b.Set(key, noteRow, nil)
 }
 
+// addLate writes a late row for the stored runs that hold the given keys.
+func (n *notes) addLate(b *pebble.Batch, rev int64, starts [][]byte) error {
+	for _, start := range starts {
+		if err := n.add(b, lateKey(rev, start)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // found is told of a row that is in the engine already.
 func (n *notes) found(key []byte) {
 	n.mu.Lock()

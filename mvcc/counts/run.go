@@ -106,10 +106,10 @@ func (r *run) knows(rev int64, late, replay bool) bool {
 
 // inherit completes the run r, made of a part of what o knows. A part has seen
 // only its own changes: if a range boundary lies between two parts of o, the
-// revisions of one say nothing of the other.
+// revisions of one say nothing of the other, so each notes its own late changes.
 func (r *run) inherit(o *run) {
 	r.ignoreUpTo = min(r.asOf, o.ignoreUpTo)
-	r.lateSeq, r.lateFrom, r.below = o.lateSeq, o.lateFrom, o.below
+	r.lateFrom, r.below = o.lateFrom, o.below
 }
 
 // takeOver adds to r all that o has: a neighbour in the same range, so what one

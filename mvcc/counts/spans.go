@@ -39,12 +39,7 @@ func (x *Index) applySpans(b *pebble.Batch, rev int64, changes []Change) error {
 		if !done {
 			continue // runs were split meanwhile
 		}
-		for _, start := range lateRuns {
-			if err := x.notes.add(b, lateKey(rev, start)); err != nil {
-				return err
-			}
-		}
-		return nil
+		return x.notes.addLate(b, rev, lateRuns)
 	}
 }
 
@@ -118,7 +113,7 @@ func (x *Index) endSpans(changes []Change, rev int64, replay bool, edges []dying
 		}
 		if late && !replay && r.lateSeq != x.checkpoint.seq {
 			r.lateSeq = x.checkpoint.seq
-			lateRuns = append(lateRuns, slices.Clone(r.start))
+			lateRuns = append(lateRuns, x.mu.dir.storedStarts(r)...)
 		}
 		r.end(rev, e.dies)
 		r.below = !replay && rev <= x.mu.forgotten
