@@ -16,6 +16,7 @@ type piece struct {
 	// change up to resolved.
 	source   *heldReplica
 	rangeID  uint64
+	epoch    uint64
 	resolved int64
 	// proven are intervals without changes. likely are such intervals that a lagging survivor may
 	// have got wrong.
@@ -68,7 +69,7 @@ func (all pieces) choose(s *survivor) {
 		for _, st := range r.stages {
 			for _, p := range all.of(st.desc) {
 				if held[p] && (p.source == nil || p.prefers(r, st)) {
-					p.source, p.rangeID, p.resolved = r, st.desc.RangeId, st.resolved
+					p.source, p.rangeID, p.epoch, p.resolved = r, st.desc.RangeId, st.desc.Epoch, st.resolved
 				}
 			}
 		}
@@ -77,13 +78,14 @@ func (all pieces) choose(s *survivor) {
 
 // prefers reports whether a stage of a replica is a better source than the piece has. Within a range the
 // later term wins, as in Raft: a deposed leader that registers with a new sequencer resolves further than
-// its successor, and lacks the successor's writes.
+// its successor, and lacks the successor's writes. Terms of different ranges say nothing, but the range
+// with the later epoch took the keys over with all their changes (R11).
 func (p *piece) prefers(r *heldReplica, st stage) bool {
-	term, resolved := cmp.Compare(r.lastTerm, p.source.lastTerm), cmp.Compare(st.resolved, p.resolved)
+	later := cmp.Compare(st.desc.Epoch, p.epoch)
 	if st.desc.RangeId == p.rangeID {
-		return cmp.Or(term, resolved) > 0
+		later = cmp.Compare(r.lastTerm, p.source.lastTerm)
 	}
-	return cmp.Or(resolved, term) > 0
+	return cmp.Or(later, cmp.Compare(st.resolved, p.resolved)) > 0
 }
 
 // certain returns the revision up to which the source's own log shows the piece to be complete.

@@ -146,3 +146,55 @@ func TestMajorityKeepsWritesBesideAChangeOfReplicas(t *testing.T) {
 		}
 	}
 }
+
+// The new sequencer also gives a deposed leader the decided entries, which it appends before its Resolve.
+func TestDeposedLeadersDecidedEntriesHideNoWrite(t *testing.T) {
+	const common, decided, resolve = 10, 12, 50
+	put := mvcc.AppendEffects(nil, []mvcc.Effect{{Key: []byte("a"), Version: 1}})
+	txn, write := replica.LoggedCommand{Revision: decided, Effects: put, MetaIndex: 1}, replica.LoggedCommand{Revision: resolve, Effects: put}
+	split := replica.LoggedCommand{Revision: decided, Becomes: &rangepb.RangeDescriptor{End: []byte("f")}}
+	for name, c := range map[string]struct {
+		tail []replica.LoggedCommand
+		want int64
+	}{
+		"a transaction":                      {[]replica.LoggedCommand{txn}, common},
+		"a split":                            {[]replica.LoggedCommand{split}, common},
+		"a transaction, Resolve and a write": {[]replica.LoggedCommand{txn, {Revision: decided}, write}, common},
+		"a transaction and a write":          {[]replica.LoggedCommand{txn, write}, resolve},
+	} {
+		d, survivors := threeVoters(t, common)
+		split.Becomes.RangeId, split.Becomes.Epoch = d.RangeId, d.Epoch+1
+		survivors[0].replicas[1].stages[0].resolved = resolve
+		for _, command := range c.tail {
+			command.Epoch = d.Epoch
+			check(t, survivors[0].replicas[0].take(&command, false))
+		}
+		e, err := gather(survivors[:1], t.Errorf)
+		check(t, err)
+		if _, proven, err := e.prefix(); proven != c.want || err != nil {
+			t.Errorf("a log that ends with %s proves revision %d, want %d (%v)", name, proven, c.want, err)
+		}
+	}
+}
+
+// A deposed leader has appended a split without the writes before it. The right half has them, in an
+// earlier term of its own.
+func TestRightHalfIsPreferredToADeposedLeadersCopy(t *testing.T) {
+	const common, split = 10, 12
+	for deposedAt := range 2 {
+		d, survivors := threeVoters(t, common)
+		left := &rangepb.RangeDescriptor{RangeId: d.RangeId, Epoch: d.Epoch + 1, End: []byte("f"), Replicas: d.Replicas}
+		right := &rangepb.RangeDescriptor{RangeId: 9, Epoch: d.Epoch + 1, Start: left.End, End: d.End, Replicas: d.Replicas}
+		deposed, current := survivors[deposedAt].replicas[0], survivors[1-deposedAt]
+		deposed.lastTerm = 7
+		check(t, deposed.take(&replica.LoggedCommand{Epoch: d.Epoch, Revision: split, Becomes: left}, false))
+		current.replicas[0] = &heldReplica{on: current, applied: left, stages: []stage{{left, split}}, lastTerm: 8}
+		current.replicas = append(current.replicas, &heldReplica{on: current, applied: right, stages: []stage{{right, split}}, lastTerm: 1})
+
+		e, err := gather(survivors[:2], t.Errorf)
+		check(t, err)
+		if from := e.pieces.at(right.Start).source.on; from != current {
+			t.Errorf("the right half comes from the deposed leader on node %d", from.NodeID)
+		}
+	}
+}

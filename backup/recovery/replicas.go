@@ -56,9 +56,11 @@ type heldReplica struct {
 	writes   []loggedWrite
 	txns     []loggedTxn
 	lastTerm uint64
-	// doubtfulFrom is the revision after those that precede the last term's first unapplied Resolve, or 0.
-	// Unless that Resolve commits, a later leader may have written below it (R3).
-	doubtfulFrom int64
+	// doubtfulFrom is the revision after those that precede an unapplied registration in the last term, or 0.
+	// A registration appends decided entries and then a Resolve. Unless that commits, a later leader may
+	// have written below them (R3). doubtsResolve is true once the Resolve was seen.
+	doubtfulFrom  int64
+	doubtsResolve bool
 	// reconfigures is true if the tail changes the span or the replicas, and changesReplicas in
 	// the second case.
 	reconfigures, changesReplicas bool
@@ -143,7 +145,7 @@ func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
 	var term uint64
 	err = eachEntry(log, func(e *raftpb.Entry, applied bool) error {
 		if e.GetTerm() != term { // a later leader has accepted the log so far
-			term, r.doubtfulFrom = e.GetTerm(), 0
+			term, r.doubtfulFrom, r.doubtsResolve = e.GetTerm(), 0, false
 		}
 		if e.GetType() != raftpb.EntryNormal {
 			r.reconfigures, r.changesReplicas = r.reconfigures || !applied, r.changesReplicas || !applied
@@ -179,9 +181,7 @@ func (r *heldReplica) take(c *replica.LoggedCommand, applied bool) error {
 	if applied {
 		return nil
 	}
-	if c.Effects == nil && c.Becomes == nil && r.doubtfulFrom == 0 {
-		r.doubtfulFrom = now.resolved + 1
-	}
+	r.doubt(c, now.resolved)
 	now.resolved = c.Revision
 	if c.Becomes != nil {
 		r.stages, r.reconfigures = append(r.stages, stage{c.Becomes, c.Revision}), true
@@ -190,6 +190,17 @@ func (r *heldReplica) take(c *replica.LoggedCommand, applied bool) error {
 		return nil
 	}
 	return r.tail.add(c.Revision, c.Effects)
+}
+
+// doubt updates doubtfulFrom for an unapplied command that follows the given revision.
+func (r *heldReplica) doubt(c *replica.LoggedCommand, resolved int64) {
+	switch {
+	case r.doubtsResolve:
+	case c.Effects != nil && c.MetaIndex == 0:
+		r.doubtfulFrom = 0 // A registration has no write before its Resolve.
+	default:
+		r.doubtfulFrom, r.doubtsResolve = cmp.Or(r.doubtfulFrom, resolved+1), c.Effects == nil && c.Becomes == nil
+	}
 }
 
 // isVoterOf reports whether this replica is one of the voters of d.
