@@ -1,6 +1,8 @@
 package sequencer
 
 import (
+	"slices"
+
 	"github.com/hawser-kv/hawser/placement/control"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -28,7 +30,9 @@ func (s *Sequencer) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) Me
 	}
 	s.speech.voters = metaVotersOf(s.membership.committedList(), progress)
 	changesVotes := step.Change != nil && step.Change.Kind != rangepb.ReplicaChange_KIND_ADD_LEARNER
-	s.fast.suspended = busy || changesVotes || s.membership.committedHeader.GetSettings().GetFastRangesOff()
+	// A range's leader reports its followers only with writes, but a voter of an idle range may die too.
+	silent := slices.ContainsFunc(progress, func(p *rangepb.ReplicaProgress) bool { return p.Down && !p.Learner })
+	s.fast.suspended = silent || busy || changesVotes || s.membership.committedHeader.GetSettings().GetFastRangesOff()
 	s.fast.review(&s.directory)
 	if changesVotes && !s.fast.none() {
 		return MetaStep{} // fast ranges must have the meta group's voters (R13)

@@ -23,7 +23,7 @@ type fastRanges struct {
 	marks map[uint64]fastMark
 	// inherited: the proposed state still has the marks of an earlier sequencer.
 	inherited bool
-	// suspended: nothing is marked, because the meta group's voters are about to change or the
+	// suspended: nothing is marked, because a voter of the meta group is silent, the voters are about to change or the
 	// operator has turned fast ranges off.
 	suspended bool
 	// barrier is the newest proposal of marks.

@@ -149,6 +149,9 @@ func TestFastRangeIsConfirmedAgain(t *testing.T) {
 				Corrupt: []*placementpb.ReplicaRef{{RangeId: 1, ReplicaId: 1}}}}})
 			c.reconcile()
 		},
+		"a silent voter, without a write": func(c *fastCluster) {
+			c.seq.Reconcile([]*rangepb.ReplicaProgress{{ReplicaId: 1, Leader: true}, {ReplicaId: 2}, {ReplicaId: 3, Down: true}}, false)
+		},
 		"a change of the meta group": func(c *fastCluster) {
 			c.seq.Reconcile([]*rangepb.ReplicaProgress{{ReplicaId: 1, Leader: true}, {ReplicaId: 2}, {ReplicaId: 3}}, true)
 		},

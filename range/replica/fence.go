@@ -29,7 +29,8 @@ type followerLag struct {
 }
 
 // followersBehind reports whether a fence might have to wait for a replica to catch up. Followers
-// fall behind only through writes, so it is enough to say so with grant requests and reports.
+// fall behind only through writes, so it is enough to say so with grant requests and reports. The
+// sequencer notices a silent node itself.
 func (l *leader) followersBehind() bool {
 	if l.tick >= l.lag.nextLook {
 		l.lag = followerLag{behind: l.group.FollowersBehind(), nextLook: l.tick + 1}

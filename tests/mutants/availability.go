@@ -9,6 +9,7 @@ var availabilityMutants = []mutant{
 			{"range/raftgroup/lag.go", "func (g *Group) FollowersBehind() (behind bool) {", "func (g *Group) FollowersBehind() (behind bool) { near := 0"},
 			{"range/raftgroup/lag.go", "behind = behind || needsSnapshot ||", "behind = needsSnapshot ||"},
 			{"range/raftgroup/lag.go", "\t})\n\treturn behind", "if !behind { near++ } }); return g.state == raft.StateLeader && near <= len(g.voters)/2"},
+			{"placement/sequencer/control.go", "return p.Down && !p.Learner", "return false"},
 			{"range/replica/election.go", "e.pollsSeen, e.reachedAt = polls, tick", "e.pollsSeen = polls"},
 			{"range/replica/election.go", "if e.group.AwaitsSnapshot() {", "if false {"},
 			{"range/replica/fence.go", "r.leader.need()", "r.leader.need(); r.leader.election.reachedAt = r.leader.tick"},
@@ -17,7 +18,10 @@ var availabilityMutants = []mutant{
 	{
 		name: "absent-follower-is-near", rule: "promise 1", required: true,
 		change: "A range is fast although a voter is silent or has none of it, if few entries are missing.",
-		edits:  []edit{{"range/raftgroup/lag.go", "needsSnapshot || !g.Sleep.Hears(id) || p.Match == 0 ||", "p.State == tracker.StateSnapshot ||"}},
+		edits: []edit{
+			{"range/raftgroup/lag.go", "needsSnapshot || !g.Sleep.Hears(id) || p.Match == 0 ||", "p.State == tracker.StateSnapshot ||"},
+			{"placement/sequencer/control.go", "return p.Down && !p.Learner", "return false"},
+		},
 	},
 	{
 		name: "fast-ranges-off-ignored", rule: "promise 1",
