@@ -66,6 +66,14 @@ func (r readiness) Replica(d *rangepb.RangeDescriptor) (epoch uint64, resolved i
 	return epoch, resolved
 }
 
+func (r readiness) Span(rangeID uint64) (rangepb.Span, bool) {
+	d := r.c.Ranges.Readers.Known(rangeID)
+	if d == nil {
+		return rangepb.Span{}, false
+	}
+	return d.Span(), true
+}
+
 func (r readiness) Corrupt(rangeID uint64) bool { return r.c.Ranges.Damaged.Has(rangeID) }
 
 func (r readiness) MetaIndexes() (committed, applied uint64) {

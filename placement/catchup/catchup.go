@@ -44,7 +44,7 @@ type Tracker struct {
 		reached Position
 		// index and applied are the highest that Indexes has returned.
 		index, applied uint64
-		// excused is the argument of Excuse, and skipped has the goals that rounds have left out for it.
+		// excused are the ranges that Excuse has set aside, ascending, and skipped has the goals that rounds have left out for it.
 		excused []uint64
 		skipped map[uint64]rangeGoal
 	}
@@ -54,6 +54,8 @@ type Tracker struct {
 type Node interface {
 	// Replica returns the epoch and the resolved revision of a local replica, zeros if it has no data.
 	Replica(d *rangepb.RangeDescriptor) (epoch uint64, resolved int64)
+	// Span returns the keys of a local replica, if there is one.
+	Span(rangeID uint64) (rangepb.Span, bool)
 	Corrupt(rangeID uint64) bool
 	// MetaIndexes returns the highest index of the meta group that is known to be committed, and
 	// the applied one.

@@ -15,6 +15,7 @@ type laggard struct {
 	list                       *placementpb.NodeList
 	resolved                   map[uint64]int64
 	epochs                     map[uint64]uint64
+	spans                      map[uint64]rangepb.Span
 	metaCommitted, metaApplied uint64
 	voters                     []uint64
 	damaged                    uint64
@@ -34,6 +35,10 @@ func newLaggard(t *testing.T, joined bool) *laggard {
 func (l *laggard) Replica(d *rangepb.RangeDescriptor) (uint64, int64) {
 	l.reads++
 	return l.epochs[d.RangeId], l.resolved[d.RangeId]
+}
+func (l *laggard) Span(id uint64) (rangepb.Span, bool) {
+	span, ok := l.spans[id]
+	return span, ok
 }
 func (l *laggard) Corrupt(id uint64) bool         { return id == l.damaged }
 func (l *laggard) MetaIndexes() (uint64, uint64)  { return l.metaCommitted, l.metaApplied }
@@ -223,6 +228,24 @@ func TestRangeWithoutAQuorumIsExcused(t *testing.T) {
 	if l.Waiting() || len(l.Stalled()) != 0 {
 		t.Errorf("waiting %t, stalled in %v", l.Waiting(), l.Stalled())
 	}
+}
+
+// The node has missed a split, and can get the right half only after the left one.
+func TestRangeBehindAMissedSplitIsExcusedWithItsLeftHalf(t *testing.T) {
+	l := newLaggard(t, false)
+	left, right, other := rangeOn(1, 1, 2, 3), rangeOn(2, 1, 2, 3), rangeOn(3, 1, 2, 3)
+	left.End, right.Start, right.End, other.Start = []byte("f"), []byte("f"), []byte("m"), []byte("m")
+	l.spans = map[uint64]rangepb.Span{1: {End: right.End}, 3: other.Span()}
+	l.subscribe(100, left, right, other)
+	l.pass(50)
+	l.Excuse([]uint64{1})
+	l.want("behind in another range", true, 3)
+	l.resolved[3] = 100
+	l.want("behind only in the two halves", false)
+
+	l.spans[1] = left.Span()
+	l.Excuse([]uint64{1})
+	l.want("after the split", true, 2)
 }
 
 func TestNewMemberDoesNotWaitForAVoteInALostRange(t *testing.T) {

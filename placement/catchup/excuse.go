@@ -13,6 +13,7 @@ import (
 func (u *Tracker) Excuse(ranges []uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	ranges = u.withMissedSplits(ranges)
 	u.mu.excused = ranges
 	for _, id := range slices.Sorted(maps.Keys(u.mu.skipped)) {
 		if g := u.mu.skipped[id]; u.reachedLocked(g) {
@@ -25,6 +26,27 @@ func (u *Tracker) Excuse(ranges []uint64) {
 			u.mu.round.pending, u.mu.caughtUp = append(u.mu.round.pending, g), false
 		}
 	}
+}
+
+// withMissedSplits adds the ranges whose keys are still in the local replica of one of the given
+// ranges. This node cannot get them before that replica has advanced (R11).
+func (u *Tracker) withMissedSplits(lost []uint64) []uint64 {
+	all := slices.Clone(lost)
+	for _, id := range lost {
+		held, ok := u.local.Span(id)
+		if d := u.descriptor(id); !ok || d == nil || d.Span().Covers(held) {
+			continue
+		}
+		u.cuts.Lock()
+		for other, g := range u.cuts.ranges {
+			if g.desc.Span().Overlaps(held) {
+				all = append(all, other)
+			}
+		}
+		u.cuts.Unlock()
+	}
+	slices.Sort(all)
+	return slices.Compact(all)
 }
 
 // skipLocked sets a goal aside if its range is excused, and reports whether it is.
