@@ -104,8 +104,7 @@ type Host struct {
 	log *zap.Logger
 	// logBudget is shared by the logs of all replicas.
 	logBudget *replica.LogBudget
-	// hashAwaited is the newest revision whose hash was asked for while a deletion at
-	// or below it was pending.
+	// hashAwaited is the result of HashAwaited.
 	hashAwaited atomic.Int64
 	splits      splitLog
 	roster      *roster
@@ -178,6 +177,9 @@ func (h *Host) Open(cfg store.Config) (err error) {
 	return err
 }
 
-// HashAwaited returns the newest revision whose hash was asked for while a deletion at
-// or below it was pending; 0 if none was.
+// HashAwaited returns the newest revision up to which a hash or a snapshot has waited for pending
+// deletions, or 0.
 func (h *Host) HashAwaited() int64 { return h.hashAwaited.Load() }
+
+// awaitDeletions raises HashAwaited. A caller that loses a race retries anyway.
+func (h *Host) awaitDeletions(rev int64) { h.hashAwaited.Store(max(rev, h.hashAwaited.Load())) }

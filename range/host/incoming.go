@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/raftgroup"
 	"github.com/hawser-kv/hawser/range/snapshot"
@@ -101,7 +102,27 @@ func (i *IncomingSnapshot) Take(chunk []byte) error {
 		}
 	}
 	i.checked = h.Epoch != 0
-	return snapshot.CheckTombstones(i.s.h.cfg.DB, h)
+	if err := snapshot.CheckTombstones(i.s.h.cfg.DB, h); err != nil {
+		return err
+	}
+	// The installation would fail for a pending deletion, but only after the whole transfer.
+	if i.s.hurryDeletions(h.Group, h.Span) {
+		return snapshot.ErrPending
+	}
+	return nil
+}
+
+// hurryDeletions has the pending deletions in a span and in a group's replica written out at full
+// speed, and reports whether there are any.
+func (s *Snapshots) hurryDeletions(group uint64, span rangepb.Span) bool {
+	pending := s.h.cfg.MVCC.PendingIn(span.Start, span.End)
+	if d := s.h.Readers.Known(group); d != nil {
+		pending = append(pending, s.h.cfg.MVCC.PendingIn(d.Start, d.End)...)
+	}
+	for _, p := range pending {
+		s.h.awaitDeletions(p.Revision)
+	}
+	return len(pending) > 0
 }
 
 // supersede ends a transfer of the range by an earlier leader. Raft would discard that snapshot, and

@@ -93,6 +93,9 @@ var errStale = errors.New("host: the range itself takes a snapshot")
 func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error) {
 	if o.source == nil {
 		if o.source, err = snapshot.NewSource(o.s.h.cfg.DB, o.Group, o.m); err != nil {
+			if d := o.s.h.Readers.Known(o.Group); d != nil && errors.Is(err, snapshot.ErrPending) {
+				o.s.hurryDeletions(o.Group, d.Span())
+			}
 			return nil, false, err
 		}
 		o.source.ChunkBytes = o.ChunkBytes

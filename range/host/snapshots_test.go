@@ -350,6 +350,24 @@ func TestSnapshotThatNobodyTakesEnds(t *testing.T) {
 
 // A snapshot for keys that another replica still has is refused: the split that gives them
 // away is not applied here.
+// The installation would fail, and the whole transfer would be repeated.
+func TestSnapshotIsRefusedAtOnceWhileADeletionIsPending(t *testing.T) {
+	d := descriptor(1, "", "")
+	r := newReceiver(t, d)
+	must(t, r.await(r.receive(stream(t, d, "n"))))
+	b := r.engine.DB.NewBatch()
+	must(t, r.cfg.MVCC.Apply(b, 6, []mvcc.Effect{{Key: []byte("n"), End: []byte("o"), Count: 1, Tombstone: true}}))
+	must(t, b.Commit(pebble.Sync))
+	for _, offered := range []*rangepb.RangeDescriptor{d, descriptor(1, "", "m")} {
+		if err := r.offer(offered); !errors.Is(err, snapshot.ErrPending) || r.HashAwaited() != 6 {
+			t.Errorf("the first chunk of %v: %v; revision %d is awaited", offered.Span(), err, r.HashAwaited())
+		}
+	}
+	_, err := r.cfg.MVCC.MaterialiseStep(10)
+	must(t, err)
+	must(t, r.offer(d))
+}
+
 func TestSnapshotForKeysOfAnotherReplicaIsRefused(t *testing.T) {
 	r := newReceiver(t, descriptor(1, "", ""))
 	in, err := r.Snapshots.Take()

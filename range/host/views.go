@@ -76,7 +76,7 @@ func (h *Host) HashEntries(rev, compacted int64, piece rangepb.Piece, window mvc
 // begins at key.
 func (h *Host) hashError(rev int64, key []byte, pieces []rangepb.Piece, err error) error {
 	if errors.Is(err, mvcc.ErrPending) {
-		h.hashAwaited.Store(max(rev, h.hashAwaited.Load())) // a lost race asks again
+		h.awaitDeletions(rev)
 	}
 	return h.viewError(pieces, guard{h, pieces}.check(key, err))
 }
