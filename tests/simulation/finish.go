@@ -3,6 +3,7 @@ package simulation
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/hawser-kv/hawser/tests/history"
 )
@@ -136,9 +137,10 @@ func (w *world) finish() error {
 }
 
 // finish waits until the node has all revisions up to last and has removed what the compaction left, and
-// looks whether it has. The compactor's steps are tiny here, so it has more time while the garbage shrinks.
+// looks whether it has. The steps of the materialiser and of the compactor are tiny here, so they have
+// more time while what is left to them shrinks.
 func (n *simNode) finish(last, compacted int64) error {
-	for before := int64(math.MaxInt64); ; {
+	for before := []int64{math.MaxInt64, 0}; ; {
 		err := n.w.quiesce(func() bool {
 			c := n.core // a planned stop may still restart the node
 			return !n.down && c.Frontier.Complete(nil, nil) >= last && c.MVCC.Pending() == 0 &&
@@ -150,9 +152,9 @@ func (n *simNode) finish(last, compacted int64) error {
 		left := before
 		if !n.down && n.w.fail == nil {
 			garbage, _ := n.core.MVCC.Garbage() // 0 after an error
-			left = int64(garbage)
+			left = []int64{n.core.MVCC.Pending(), int64(garbage)}
 		}
-		if left == 0 || left >= before {
+		if slices.Max(left) == 0 || slices.Compare(left, before) >= 0 {
 			return fmt.Errorf("the compaction does not end: %w", err)
 		}
 		before = left
