@@ -68,6 +68,7 @@ func gather(survivors []*survivor, warn func(string, ...any)) (e *evidence, err 
 	if err := errors.Join(e.readFloors(), e.readTransactions()); err != nil {
 		return nil, err
 	}
+	e.doubtDeposedSources()
 	e.readMarks()
 	e.countQuorums()
 	return e, nil
@@ -214,6 +215,22 @@ func (e *evidence) readTransactions() error {
 		}
 	}
 	return nil
+}
+
+// doubtDeposedSources finds logs that may end within a registration, before its Resolve. The decided
+// entries there prove nothing if a later leader has given a latch.
+func (e *evidence) doubtDeposedSources() {
+	latchTerms := make(map[uint64]uint64)
+	for _, t := range e.meta.txns {
+		for _, p := range t.Participants {
+			latchTerms[p.RangeId] = max(latchTerms[p.RangeId], p.Term)
+		}
+	}
+	for _, p := range e.pieces {
+		if r := p.source; r != nil && r.doubtfulFrom == 0 && r.lastTerm < latchTerms[p.rangeID] {
+			r.doubtfulFrom = r.decidedFrom
+		}
+	}
 }
 
 // addReported adds effects that their range has committed. A source that lacks them lags.

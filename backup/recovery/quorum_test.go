@@ -149,28 +149,34 @@ func TestMajorityKeepsWritesBesideAChangeOfReplicas(t *testing.T) {
 
 // The new sequencer also gives a deposed leader the decided entries, which it appends before its Resolve.
 func TestDeposedLeadersDecidedEntriesHideNoWrite(t *testing.T) {
-	const common, decided, resolve = 10, 12, 50
+	const common, decided, resolve, term = 10, 12, 50, 2
 	put := mvcc.AppendEffects(nil, []mvcc.Effect{{Key: []byte("a"), Version: 1}})
 	txn, write := replica.LoggedCommand{Revision: decided, Effects: put, MetaIndex: 1}, replica.LoggedCommand{Revision: resolve, Effects: put}
 	split := replica.LoggedCommand{Revision: decided, Becomes: &rangepb.RangeDescriptor{End: []byte("f")}}
 	for name, c := range map[string]struct {
-		tail []replica.LoggedCommand
-		want int64
+		tail      []replica.LoggedCommand
+		latchTerm uint64
+		want      int64
 	}{
-		"a transaction":                      {[]replica.LoggedCommand{txn}, common},
-		"a split":                            {[]replica.LoggedCommand{split}, common},
-		"a transaction, Resolve and a write": {[]replica.LoggedCommand{txn, {Revision: decided}, write}, common},
-		"a transaction and a write":          {[]replica.LoggedCommand{txn, write}, resolve},
+		"a transaction of its term":          {[]replica.LoggedCommand{txn}, term, decided},
+		"a transaction of a later term":      {[]replica.LoggedCommand{txn}, term + 1, common},
+		"a split and Resolve":                {[]replica.LoggedCommand{split, {Revision: decided}}, term, common},
+		"a transaction, Resolve and a write": {[]replica.LoggedCommand{txn, {Revision: decided}, write}, term, common},
+		"a transaction and a write":          {[]replica.LoggedCommand{txn, write}, term + 1, resolve},
 	} {
 		d, survivors := threeVoters(t, common)
 		split.Becomes.RangeId, split.Becomes.Epoch = d.RangeId, d.Epoch+1
 		survivors[0].replicas[1].stages[0].resolved = resolve
+		r := survivors[0].replicas[0]
+		r.lastTerm = term
 		for _, command := range c.tail {
-			command.Epoch = d.Epoch
-			check(t, survivors[0].replicas[0].take(&command, false))
+			command.Epoch = r.stages[len(r.stages)-1].desc.Epoch
+			check(t, r.take(&command, false))
 		}
 		e, err := gather(survivors[:1], t.Errorf)
 		check(t, err)
+		e.meta.txns = []*placementpb.Transaction{{Participants: []*placementpb.Participant{{RangeId: d.RangeId, Term: c.latchTerm}}}}
+		e.doubtDeposedSources()
 		if _, proven, err := e.prefix(); proven != c.want || err != nil {
 			t.Errorf("a log that ends with %s proves revision %d, want %d (%v)", name, proven, c.want, err)
 		}

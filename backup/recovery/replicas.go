@@ -58,9 +58,10 @@ type heldReplica struct {
 	lastTerm uint64
 	// doubtfulFrom is the revision after those that precede an unapplied registration in the last term, or 0.
 	// A registration appends decided entries and then a Resolve. Unless that commits, a later leader may
-	// have written below them (R3). doubtsResolve is true once the Resolve was seen.
-	doubtfulFrom  int64
-	doubtsResolve bool
+	// have written below them (R3).
+	doubtfulFrom int64
+	// decidedFrom is the same for the unapplied decided entries at the end of the log.
+	decidedFrom int64
 	// reconfigures is true if the tail changes the span or the replicas, and changesReplicas in
 	// the second case.
 	reconfigures, changesReplicas bool
@@ -145,7 +146,7 @@ func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
 	var term uint64
 	err = eachEntry(log, func(e *raftpb.Entry, applied bool) error {
 		if e.GetTerm() != term { // a later leader has accepted the log so far
-			term, r.doubtfulFrom, r.doubtsResolve = e.GetTerm(), 0, false
+			term, r.doubtfulFrom, r.decidedFrom = e.GetTerm(), 0, 0
 		}
 		if e.GetType() != raftpb.EntryNormal {
 			r.reconfigures, r.changesReplicas = r.reconfigures || !applied, r.changesReplicas || !applied
@@ -192,14 +193,15 @@ func (r *heldReplica) take(c *replica.LoggedCommand, applied bool) error {
 	return r.tail.add(c.Revision, c.Effects)
 }
 
-// doubt updates doubtfulFrom for an unapplied command that follows the given revision.
+// doubt updates doubtfulFrom and decidedFrom for an unapplied command that follows the given revision.
 func (r *heldReplica) doubt(c *replica.LoggedCommand, resolved int64) {
 	switch {
-	case r.doubtsResolve:
+	case c.Effects == nil && c.Becomes == nil:
+		r.doubtfulFrom = cmp.Or(r.doubtfulFrom, r.decidedFrom, resolved+1)
 	case c.Effects != nil && c.MetaIndex == 0:
-		r.doubtfulFrom = 0 // A registration has no write before its Resolve.
+		r.decidedFrom = 0 // A registration has no write before its Resolve.
 	default:
-		r.doubtfulFrom, r.doubtsResolve = cmp.Or(r.doubtfulFrom, resolved+1), c.Effects == nil && c.Becomes == nil
+		r.decidedFrom = cmp.Or(r.decidedFrom, resolved+1)
 	}
 }
 
