@@ -50,21 +50,42 @@ func (m *mover) erasing(n *simNode, work func() error) (erased bool, err error) 
 	return erased, n.forgetByFeed()
 }
 
-// checkCounts compares a node's key counts with a scan.
+// checkCounts compares a node's key counts with a scan. After a crash, the counts of a replica may have
+// changes that its log has yet to apply again, so they need only be exact at its resolved revision.
 func (n *simNode) checkCounts() error {
-	kvs, err := stateAt(n.core.MVCC, math.MaxInt64)
-	if err != nil {
+	count, scanned, err := n.countAndScan(rangepb.Span{}, math.MaxInt64)
+	if err != nil || count == scanned {
 		return err
 	}
-	v, err := n.core.MVCC.View(math.MaxInt64)
+	spans, readers := n.core.Ranges.Readers.Spans(), n.core.Ranges.Readers
+	for _, id := range slices.Sorted(maps.Keys(spans)) {
+		resolved, ok := readers.Resolved(id)
+		if c, s, err := n.countAndScan(spans[id], resolved); !ok || err != nil || c != s {
+			continue
+		}
+		c, s, err := n.countAndScan(spans[id], math.MaxInt64)
+		if err != nil {
+			return err
+		}
+		count += s - c
+	}
+	if count != scanned {
+		return fmt.Errorf("node %d counts %d keys, and a scan finds %d", n.index, count, scanned)
+	}
+	return nil
+}
+
+func (n *simNode) countAndScan(span rangepb.Span, revision int64) (count, scanned int64, err error) {
+	kvs, err := spanAt(n.core.MVCC, span, revision)
 	if err != nil {
-		return err
+		return 0, 0, err
 	}
-	count, err := v.Count(nil, nil)
-	if err = errors.Join(err, v.Close()); err == nil && count != int64(len(kvs)) {
-		err = fmt.Errorf("node %d counts %d keys, and a scan finds %d", n.index, count, len(kvs))
+	v, err := n.core.MVCC.View(revision)
+	if err != nil {
+		return 0, 0, err
 	}
-	return err
+	count, err = v.Count(span.Start, span.End)
+	return count, int64(len(kvs)), errors.Join(err, v.Close())
 }
 
 // checkGarbage checks that a node which has finished its compactions has left nothing of them.
