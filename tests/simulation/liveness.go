@@ -204,6 +204,9 @@ func (l *liveness) checkLeases() error {
 		if lease.granted < l.since {
 			spans = []rangepb.Span{{}}
 		}
+		if w.net.slow != nil && len(spans) > 0 { // its end is a transaction (R8): see checkRequest
+			continue
+		}
 		expires := max(lease.renewed, w.sightings.epochBegan) + leaseTTL*time.Second*11/10
 		if w.time.now <= l.deadline(expires, spans...) {
 			if w.time.now > expires+promisedWithin {
