@@ -61,6 +61,7 @@ func (d *directory) locate(r *run) (at location, end []byte, ok bool) {
 func (d *directory) storedStarts(r *run) [][]byte {
 	_, end, _ := d.locate(r)
 	starts := [][]byte{r.start}
+	// In any order: they are sorted below.
 	for start := range d.dead {
 		if start > string(r.start) && (end == nil || start < string(end)) {
 			starts = append(starts, []byte(start))

@@ -38,6 +38,7 @@ func (u *Tracker) withMissedSplits(lost []uint64) []uint64 {
 			continue
 		}
 		u.cuts.Lock()
+		// In any order: they are sorted below.
 		for other, g := range u.cuts.ranges {
 			if g.desc.Span().Overlaps(held) {
 				all = append(all, other)
