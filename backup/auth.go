@@ -16,11 +16,18 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
+// exportAuth converts the state to etcd's. A tenant's user has the tenant's role and no other, because
+// its own have no effect.
 func exportAuth(s *auth.State) etcdfile.Auth {
 	out := etcdfile.Auth{Enabled: s.Enabled(), Revision: s.Revision()}
+	tenants := exportTenants(s)
 	s.Users(func(u *auth.User) {
+		roles := s.RolesOf(u)
+		if role := tenants[u.Tenant]; role != nil {
+			roles = []string{string(role.Name)}
+		}
 		out.Users = append(out.Users, &authpb.User{
-			Name: []byte(u.Name), Password: u.Password, Roles: s.RolesOf(u),
+			Name: []byte(u.Name), Password: u.Password, Roles: roles,
 			Options: &authpb.UserAddOptions{NoPassword: u.NoPassword},
 		})
 	})
@@ -33,6 +40,10 @@ func exportAuth(s *auth.State) etcdfile.Auth {
 		}
 		out.Roles = append(out.Roles, role)
 	})
+	for _, t := range s.Tenants().All() {
+		out.Roles = append(out.Roles, tenants[t.Id])
+	}
+	slices.SortFunc(out.Roles, func(a, b *authpb.Role) int { return bytes.Compare(a.Name, b.Name) })
 	return out
 }
 
@@ -52,7 +63,15 @@ func ImportAuth(in *etcdfile.Auth) (_ *auth.State, warnings []string, err error)
 	var dropped, renamed examples
 	// roles is indexed by the names that etcd had.
 	roles := map[string]*placementpb.AuthHeldRole{rootRole: {Name: rootRole}}
+	// tenants has the id of the tenant that a role stands for. Without authentication it is only a role.
+	tenants, lastTenant := map[string]uint64{}, uint64(0)
 	for i, name := range validNames(in.Roles, &renamed) {
+		if t, err := tenantOfRole(in.Roles[i]); err != nil {
+			return nil, nil, err
+		} else if t != nil && in.Enabled {
+			all.Tenants, tenants[name], lastTenant = append(all.Tenants, t), t.Id, max(lastTenant, t.Id)
+			continue
+		}
 		r, id := in.Roles[i], nextID()
 		roles[string(r.Name)] = &placementpb.AuthHeldRole{Name: name, Id: id}
 		all.Roles = append(all.Roles, &placementpb.AuthRole{Id: id, Name: name})
@@ -73,13 +92,15 @@ func ImportAuth(in *etcdfile.Auth) (_ *auth.State, warnings []string, err error)
 		for _, name := range u.Roles {
 			if role := roles[name]; role != nil {
 				user.Roles = append(user.Roles, role)
+			} else if id := tenants[name]; id != 0 && !slices.Contains(u.Roles, rootRole) {
+				user.Tenant = id
 			}
 		}
 		slices.SortFunc(user.Roles, func(a, b *placementpb.AuthHeldRole) int { return strings.Compare(a.Name, b.Name) })
 		user.Roles = slices.Compact(user.Roles)
 		all.Users = append(all.Users, user)
 	}
-	all.Header = &placementpb.AuthHeader{Enabled: in.Enabled, Revision: max(in.Revision, last), RootId: roles[rootRole].Id}
+	all.Header = &placementpb.AuthHeader{Enabled: in.Enabled, Revision: max(in.Revision, last), RootId: roles[rootRole].Id, LastTenant: lastTenant}
 	state, err := auth.FromSnapshot(all)
 	if err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", etcdfile.ErrDamaged, err)

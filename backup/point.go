@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
@@ -52,6 +54,10 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, prefix []byte
 	}
 	if r.Meta.Auth, r.Meta.Configuration, err = decode(state.Auth); err != nil {
 		return err
+	}
+	var later []string
+	if r.Meta.Auth, later = r.Meta.Auth.WithoutTenantsAfter(p.Revision); len(later) > 0 {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("Tenants that were created after revision %d were left out: %s", p.Revision, strings.Join(later, ", ")))
 	}
 	return r.sortPoint(ctx, p, prefix, state.Leases)
 }

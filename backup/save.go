@@ -23,6 +23,8 @@ type Source struct {
 	// after the versions were pinned.
 	Leases map[int64]int64
 	Auth   *auth.State
+	// Translate, unless nil, changes a version or leaves it out. It may add to Leases.
+	Translate func(*mvcc.Version) (keep bool, err error)
 }
 
 const (
@@ -75,6 +77,11 @@ func sortByRevision(source *Source, sorter *scratch.Sorter, pace *pacer) error {
 	return source.Versions.Each(func(key, row []byte) error {
 		if err := cmp.Or(v.DecodeRow(key, row), pace.step(len(key)+max(len(row), len(v.Value)))); err != nil {
 			return err
+		}
+		if source.Translate != nil {
+			if keep, err := source.Translate(&v); err != nil || !keep {
+				return err
+			}
 		}
 		if newest := string(v.Key) != string(lastKey); newest {
 			lastKey = append(lastKey[:0], v.Key...)

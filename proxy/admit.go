@@ -107,7 +107,7 @@ func (g gate) reserveKeys(ctx context.Context, user string, req *mvcc.Request) (
 func (g gate) reserveCall(ctx context.Context, guard *Guard, lane admission.Lane) func() (release func(), err error) {
 	return func() (func(), error) {
 		c, _ := guard.who(ctx) // the handler reports a bad token
-		return g.Reserve(admission.ForLease(clientOf(ctx, c.User), lane))
+		return g.Reserve(admission.ForLease(clientOf(ctx, c.principal()), lane))
 	}
 }
 
@@ -149,7 +149,7 @@ func (p pass) leave(ctx context.Context, res *mvcc.Result) {
 // enterLease admits a call of the Lease service. The caller defers what it returns.
 func (g gate) enterLease(ctx context.Context, guard *Guard, lane admission.Lane) (leave func(err *error), _ error) {
 	c, _ := guard.who(ctx) // the handler reports a bad token
-	t, err := g.enter(ctx, admission.ForLease(clientOf(ctx, c.User), lane))
+	t, err := g.enter(ctx, admission.ForLease(clientOf(ctx, c.principal()), lane))
 	if err != nil {
 		return nil, toGRPC(err)
 	}

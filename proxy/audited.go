@@ -28,13 +28,13 @@ func (g *Guard) auditCaller(ctx context.Context) audit.Caller {
 	for _, key := range [...]string{rpctypes.TokenFieldNameGRPC, rpctypes.TokenFieldNameSwagger} {
 		if values := metadata.ValueFromIncomingContext(ctx, key); len(values) > 0 {
 			if id, ok := g.identify(ctx, strings.TrimPrefix(values[0], "Bearer "), view.Revision()); ok {
-				c.User = id.User
+				c.User, c.Tenant = id.User, spaceOf(view, id.User).Tenant().GetName()
 			}
 			return c
 		}
 	}
 	if name, ok := commonName(ctx); ok && g.certNames {
-		c.User = name
+		c.User, c.Tenant = name, spaceOf(view, name).Tenant().GetName()
 	}
 	return c
 }

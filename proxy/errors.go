@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
@@ -75,6 +76,7 @@ var errorTable = []struct{ ours, etcd error }{
 	{router.ErrStopped, rpctypes.ErrGRPCStopped},
 
 	{auth.ErrTooManyWaiting, errTooManyRequests},
+	{tenant.ErrBehind, errTenantBehind},
 
 	{watch.ErrDamaged, rpctypes.ErrGRPCCorrupt},
 	{watch.ErrStalled, rpctypes.ErrGRPCNoLeader},
@@ -104,6 +106,13 @@ var authErrors = map[placementpb.AuthRefusal]error{
 	placementpb.AuthRefusal_AUTH_REFUSAL_NO_PASSWORD:            status.Error(codes.Unknown, "auth: authentication failed, password was given for no password user"),
 }
 
+// tenantCodes are the codes of the refusals that concern tenants, which bring their own text.
+var tenantCodes = map[placementpb.AuthRefusal]codes.Code{
+	placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_INVALID:   codes.InvalidArgument,
+	placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_NOT_FOUND: codes.NotFound,
+	placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT:  codes.FailedPrecondition,
+}
+
 // toGRPC returns the error that a client of etcd would see. What is a gRPC
 // status already, or the end of the client's context (etcd/E2), passes; what
 // the table does not know is Unknown with its text (etcd/E4).
@@ -131,6 +140,9 @@ func etcdError(err error) error {
 	if errors.As(err, &refused) {
 		if etcd := authErrors[refused.Refusal]; etcd != nil {
 			return etcd
+		}
+		if code, ok := tenantCodes[refused.Refusal]; ok {
+			return status.Error(code, refused.Error())
 		}
 	}
 	var large *router.ResponseTooLargeError

@@ -24,10 +24,17 @@ const (
 
 // Pin pins all versions that are not compacted, at the current revision. local is not called for a
 // keyspace without replicas.
-func (k *Keyspace) Pin(ctx context.Context, local remote.LocalPin) (at router.Point, pinned mvcc.PinnedVersions, _ error) {
+func (k *Keyspace) Pin(ctx context.Context, local remote.LocalPin) (router.Point, mvcc.PinnedVersions, error) {
+	return k.PinSpan(ctx, local, []byte{}, nil, func() int64 { return -1 })
+}
+
+// PinSpan is Pin for [start, end), where a nil end is that of the keyspace. It leaves out the history
+// below the floor, which it reads once it has the revision.
+func (k *Keyspace) PinSpan(ctx context.Context, local remote.LocalPin, start, end []byte, floor func() int64) (at router.Point, pinned mvcc.PinnedVersions, _ error) {
 	for attempt := 1; ; attempt++ {
 		resolved := false
-		err := k.Router.OpenKeyspace(ctx, func(p router.Point, pieces []rangepb.Piece) (err error) {
+		err := k.Router.OpenSpan(ctx, start, end, func(p router.Point, pieces []rangepb.Piece) (err error) {
+			p.Compacted = max(p.Compacted, min(floor(), p.Revision))
 			resolved, at = true, p
 			if err := k.checkLoaded(p); err != nil {
 				return err

@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
+	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
 // Auth is this node's state of authentication. Safe for concurrent use.
@@ -77,6 +78,8 @@ func (g *Guard) knowsByCertificate() bool { return g.certNames && g.auth.View().
 type caller struct {
 	view AuthView
 	auth.Identity
+	// space is the keys and leases of the user's tenant in that state.
+	space tenant.Space
 }
 
 // Refusals that the guard makes itself.
@@ -99,7 +102,7 @@ func (g *Guard) who(ctx context.Context) (caller, error) {
 	}
 	if len(values) == 0 {
 		if name, ok := commonName(ctx); ok && g.certNames {
-			c.User, c.Revision = name, c.view.Revision()
+			c.User, c.Revision, c.space = name, c.view.Revision(), spaceOf(c.view, name)
 		}
 		return c, nil
 	}
@@ -108,7 +111,7 @@ func (g *Guard) who(ctx context.Context) (caller, error) {
 		g.denied.Add(1)
 		return c, errInvalidToken
 	}
-	c.Identity = id
+	c.Identity, c.space = id, spaceOf(c.view, id.User)
 	return c, nil
 }
 
@@ -238,10 +241,14 @@ func (c *caller) mayAll(keys [][]byte, write bool) error {
 // mayLease says whether the caller may read, or write, all keys of a lease: who may not
 // end it may not use it either (etcd/L5, etcd/L8). It asks for them again, as the caller
 // is, when authentication changes meanwhile. A lease that does not live is nobody's.
+// The id is a stored one. A tenant's lease is for its users alone, whatever its keys (R15).
 func (g *Guard) mayLease(ctx context.Context, leases router.Leasing, c *caller, id int64, write bool) error {
 	for {
 		if !c.view.Enabled() || c.view.Admin(c.User) == nil {
 			return nil
+		}
+		if owner, err := c.leaseOwner(id); owner != nil || err != nil {
+			return g.count(err)
 		}
 		l, err := leases.Get(ctx, c.view.Permit(), id, true)
 		switch {
@@ -267,7 +274,10 @@ func (c *caller) mayWrite(key, rangeEnd []byte) error {
 }
 
 func (c *caller) mayPut(r *pb.PutRequest) error {
-	if err := c.mayWrite(r.Key, nil); err != nil || !r.PrevKv {
+	if err := c.mayWrite(r.Key, nil); err != nil {
+		return err
+	}
+	if err := c.mayAttach(r); err != nil || !r.PrevKv {
 		return err
 	}
 	return c.mayRead(r.Key, nil)

@@ -67,7 +67,7 @@ func (s *kvServer) Range(ctx context.Context, r *pb.RangeRequest) (resp *pb.Rang
 		}
 	}
 	req := &mvcc.Request{Range: r}
-	began, err := s.forward.beforeRead(ctx, s.gate, c.User, req)
+	began, err := s.forward.beforeRead(ctx, s.gate, c.principal(), req)
 	if err != nil {
 		return nil, toGRPC(err)
 	}
@@ -103,6 +103,10 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 	}
 	for {
 		c, err := s.guard.who(stream.Context())
+		r := r
+		if err == nil {
+			r, err = s.storedStream(&c, r)
+		}
 		if err == nil {
 			if err = s.guard.allow(&c, &mvcc.Request{Range: r}, true); err != nil && !r.Serializable && s.outdated(stream.Context(), &c) {
 				continue
@@ -110,7 +114,7 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 		}
 		var began standby.Mark
 		if err == nil {
-			began, err = s.forward.beforeRead(stream.Context(), s.gate, c.User, &mvcc.Request{Range: r})
+			began, err = s.forward.beforeRead(stream.Context(), s.gate, c.principal(), &mvcc.Request{Range: r})
 		}
 		if err != nil {
 			return toGRPC(err)
@@ -125,6 +129,9 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 			}
 			sent = true
 			sampling{s.sampler, stream.Context(), c.User}.read(r, chunk)
+			if err := c.space.Range(chunk); err != nil {
+				return err
+			}
 			if chunk.Header != nil {
 				s.hdr.fillWithoutRevision(chunk.Header)
 			}
@@ -139,13 +146,16 @@ func (s *kvServer) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServe
 // streamAdmitted runs a RangeStream after admission.
 func (s *kvServer) streamAdmitted(ctx context.Context, c *caller, r *pb.RangeRequest, send func(*pb.RangeResponse) error) error {
 	return s.router.Gated(ctx, false, func(ctx context.Context) error {
-		ctx, pass, err := s.gate.enterKeys(ctx, c.User, &mvcc.Request{Range: r})
+		ctx, pass, err := s.gate.enterKeys(ctx, c.principal(), &mvcc.Request{Range: r})
 		if err != nil {
 			return err
 		}
 		defer pass.leave(ctx, nil)
 		if pass.scanner != nil {
 			pass.scanner.KeepsLittle = true
+		}
+		if _, err := s.aboveFloors(ctx, c, &mvcc.Request{Range: r}); err != nil {
+			return err
 		}
 		return s.router.RangeStream(ctx, c.view.Permit(), r, s.maxRequestBytes, send)
 	})
@@ -158,10 +168,14 @@ func (s *kvServer) outdated(ctx context.Context, c *caller) bool {
 	return s.guard.again(ctx, c, err)
 }
 
-// run runs a request of a caller, which has passed mvcc.CheckRequest, if he may.
-func (s *kvServer) run(ctx context.Context, c caller, req *mvcc.Request) (*mvcc.Result, *router.Share, error) {
+// run runs a stored request, which has passed mvcc.CheckRequest, if the caller may. tenant is the id
+// of the one for which it was translated.
+func (s *kvServer) run(ctx context.Context, c caller, tenant uint64, req *mvcc.Request) (*mvcc.Result, *router.Share, error) {
 	reads := req.IsReadOnly()
 	for {
+		if c.space.ID() != tenant {
+			return nil, nil, errTenantChanged
+		}
 		if err := s.guard.allow(&c, req, reads); err != nil {
 			if req.IsSerializable() || !s.outdated(ctx, &c) {
 				return nil, nil, err
@@ -173,7 +187,7 @@ func (s *kvServer) run(ctx context.Context, c caller, req *mvcc.Request) (*mvcc.
 		}
 		if view := c.view; view.Enabled() {
 			for _, id := range router.NamedLeases(req) {
-				if err := s.guard.mayLease(ctx, s.router.Leasing(), &c, id, true); err != nil {
+				if err := s.guard.mayLease(ctx, s.router.Leasing(), &c, id, true); err != nil && c.space.ID() == tenant {
 					return nil, nil, err
 				}
 			}
@@ -182,7 +196,12 @@ func (s *kvServer) run(ctx context.Context, c caller, req *mvcc.Request) (*mvcc.
 			}
 		}
 		req.Permit = c.view.Permit()
-		res, share, err := s.router.DoShared(ctx, req)
+		var res *mvcc.Result
+		var share *router.Share
+		floored, err := s.aboveFloors(ctx, &c, req)
+		if err == nil {
+			res, share, err = s.router.DoShared(ctx, floored)
+		}
 		if err == nil && reads && s.guard.outdated(&c) && req.IsSerializable() {
 			share.Release()
 			err = router.ErrStalePermit
@@ -264,7 +283,7 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 	}
 	if req.IsReadOnly() {
 		var began standby.Mark
-		if began, err = s.forward.beforeRead(ctx, s.gate, c.User, req); err == nil {
+		if began, err = s.forward.beforeRead(ctx, s.gate, c.principal(), req); err == nil {
 			res, share, err = s.admitted(ctx, c, req, nil)
 		}
 		if err == nil {
@@ -274,7 +293,7 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 		}
 		return res, share, toGRPC(err)
 	}
-	reserve := func() (func(), error) { return s.gate.reserveKeys(ctx, c.User, req) }
+	reserve := func() (func(), error) { return s.gate.reserveKeys(ctx, c.principal(), req) }
 	err = s.forward.standby.Write(ctx, reserve, func(ctx context.Context, source *standby.Source) (err error) {
 		began := s.forward.standby.Mark()
 		if res, share, err = s.admitted(ctx, c, req, source); err != nil {
@@ -294,11 +313,18 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 // admitted runs a request. While it waits for an unavailable range, it is outside admission and the quotas.
 func (s *kvServer) admitted(ctx context.Context, c caller, req *mvcc.Request, source *standby.Source) (res *mvcc.Result, share *router.Share, err error) {
 	err = s.router.Gated(ctx, !req.IsReadOnly(), func(ctx context.Context) (err error) {
-		if res, share, err = s.attempt(ctx, c, req, source); err != nil {
-			again := *req // the router may still hold the request as it was
-			req = &again
+		for {
+			if res, share, err = s.attempt(ctx, c, req, source); err != nil {
+				again := *req // the router may still hold the request as it was
+				req = &again
+			}
+			if !errors.Is(err, errTenantChanged) {
+				return err
+			}
+			if c, err = s.guard.who(ctx); err != nil {
+				return err
+			}
 		}
-		return err
 	})
 	if isFailedProposal(err) && !req.IsReadOnly() {
 		s.metrics.proposalsFailed.Inc()
@@ -307,8 +333,10 @@ func (s *kvServer) admitted(ctx context.Context, c caller, req *mvcc.Request, so
 }
 
 // attempt passes a request through the quotas and runs it: at the source, or if that is nil, here
-// after admission.
-func (s *kvServer) attempt(ctx context.Context, c caller, req *mvcc.Request, source *standby.Source) (res *mvcc.Result, share *router.Share, _ error) {
+// after admission. It translates for the caller's tenant, unless the source does.
+func (s *kvServer) attempt(ctx context.Context, c caller, asked *mvcc.Request, source *standby.Source) (res *mvcc.Result, share *router.Share, _ error) {
+	space := c.space
+	req := space.Request(asked)
 	leaveQuotas, err := s.enterQuotas(ctx, &c, req, source == nil)
 	if err != nil {
 		return nil, nil, err
@@ -319,7 +347,7 @@ func (s *kvServer) attempt(ctx context.Context, c caller, req *mvcc.Request, sou
 	}
 	if source == nil {
 		var pass pass
-		if ctx, pass, err = s.gate.enterKeys(ctx, c.User, req); err != nil {
+		if ctx, pass, err = s.gate.enterKeys(ctx, c.principal(), req); err != nil {
 			return nil, nil, err
 		}
 		defer func() { pass.leave(ctx, res) }()
@@ -331,14 +359,18 @@ func (s *kvServer) attempt(ctx context.Context, c caller, req *mvcc.Request, sou
 		defer s.warnings.alarms.Written(bytes)
 	}
 	if source != nil {
-		res, share, err = s.forward.write(ctx, source, req)
+		res, share, err = s.forward.write(ctx, source, asked)
 		ambiguous = err != nil
 		sampling{s.sampler, ctx, c.User}.request(req, res)
 		return res, share, err
 	}
-	res, share, err = s.run(ctx, c, req)
+	res, share, err = s.run(ctx, c, space.ID(), req)
 	if err != nil {
 		ambiguous = isFailedProposal(err) || ctx.Err() != nil
+		return nil, nil, err
+	}
+	if err := space.Result(res); err != nil {
+		share.Release()
 		return nil, nil, err
 	}
 	return res, share, nil
@@ -387,17 +419,16 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (resp *
 	return resp, nil
 }
 
+// compact compacts the caller's tenant or, for root, the keys outside all tenants. With tenants, it
+// cannot wait for the removal, which follows the lowest floor (R15).
 func (s *kvServer) compact(ctx context.Context, r *pb.CompactionRequest) (resp *pb.CompactionResponse, err error) {
-	c, err := s.guard.admin(ctx)
-	if err != nil {
-		return nil, toGRPC(err)
-	}
-	rev, err := s.router.Compact(ctx, c.view.Permit(), r.Revision)
-	for s.guard.again(ctx, &c, err) {
-		if c, err = s.guard.admin(ctx); err != nil {
+	var c caller
+	var rev int64
+	for again := true; again; again = s.guard.again(ctx, &c, err) {
+		if c, err = s.guard.adminOrTenant(ctx); err != nil {
 			return nil, toGRPC(err)
 		}
-		rev, err = s.router.Compact(ctx, c.view.Permit(), r.Revision)
+		rev, err = s.router.CompactTenant(ctx, c.view.Permit(), c.space.ID(), r.Revision)
 	}
 	if err != nil {
 		if isFailedProposal(err) {
@@ -405,7 +436,7 @@ func (s *kvServer) compact(ctx context.Context, r *pb.CompactionRequest) (resp *
 		}
 		return nil, toGRPC(err)
 	}
-	if r.Physical {
+	if r.Physical && tenantsOf(c.view) == nil {
 		if err := s.storage.WaitCompacted(ctx, r.Revision); err != nil {
 			return nil, toGRPC(err)
 		}

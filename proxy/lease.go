@@ -3,7 +3,6 @@ package proxy
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proxy/tenant"
 	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
 
@@ -52,20 +52,23 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	case r.TTL > maxLeaseTTL:
 		return nil, toGRPC(errLeaseTTLTooLarge)
 	}
-	c, err := s.guard.authenticated(ctx)
-	if err != nil {
-		return nil, toGRPC(err)
-	}
-	id, chosen := r.ID, r.ID == 0
 	for {
-		for chosen && id == 0 {
-			id = rand.Int64()
+		c, err := s.guard.authenticated(ctx)
+		if err != nil {
+			return nil, toGRPC(err)
 		}
-		ttl, revision, err := s.leases.GrantAt(ctx, c.User, id, r.TTL)
-		switch {
-		case chosen && errors.Is(err, router.ErrLeaseExists):
-			id = 0
+		id, chosen := r.ID, r.ID == 0
+		if chosen {
+			id = c.newLeaseID()
+		} else if c.space.ID() != 0 && !tenant.IsLeaseID(id) {
+			return nil, errTenantLeaseID
+		}
+		ttl, revision, err := s.leases.GrantAt(ctx, c.User, c.space.StoredLease(id), r.TTL)
+		switch foreign := errors.Is(err, router.ErrForeignLease); {
+		case chosen && errors.Is(err, router.ErrLeaseExists), foreign && s.guard.auth.View() != c.view:
 			continue
+		case foreign:
+			return nil, toGRPC(s.guard.count(errPermissionDenied))
 		case errors.Is(err, router.ErrTooManyLeases):
 			s.limiter.CountRejection(userlimit.Leases)
 			return nil, toGRPC(err)
@@ -109,11 +112,16 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 			if err != nil {
 				return err
 			}
+			id := c.space.StoredLease(r.ID)
+			owner, err := c.leaseOwner(id)
+			if err != nil {
+				return s.guard.count(err)
+			}
 			var check func(keys [][]byte) error // without one, another node can run the revoke
-			if c.view.Enabled() && c.view.Admin(c.User) != nil {
+			if owner == nil && c.view.Enabled() && c.view.Admin(c.User) != nil {
 				check = func(keys [][]byte) error { return s.guard.count(c.mayAll(keys, true)) }
 			}
-			if revision, err = s.leases.RevokeAt(ctx, c.view.Permit(), r.ID, check); !s.guard.again(ctx, &c, err) {
+			if revision, err = s.leases.RevokeAt(ctx, c.view.Permit(), id, check); !s.guard.again(ctx, &c, err) {
 				return err
 			}
 		}
@@ -136,12 +144,17 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 			if err != nil {
 				return err
 			}
-			if l, err = s.leases.Get(ctx, c.view.Permit(), r.ID, r.Keys); err == nil {
+			id := c.space.StoredLease(r.ID)
+			if _, err := c.leaseOwner(id); err != nil {
+				return s.guard.count(err)
+			}
+			if l, err = s.leases.Get(ctx, c.view.Permit(), id, r.Keys); err == nil {
 				err = s.guard.count(c.mayAll(l.Keys, false))
 			}
-			if s.guard.again(ctx, &c, err) {
+			if s.guard.again(ctx, &c, err) || s.guard.moved(&c) {
 				continue
 			}
+			l.Keys = c.space.Keys(l.Keys)
 			if errors.Is(err, mvcc.ErrLeaseNotFound) {
 				l, err = router.Lease{Remaining: -1}, nil
 			}
@@ -156,29 +169,23 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 	return resp, nil
 }
 
-// mayList says whether the caller may have a list of these leases: root, or who may read
-// the keys of all.
-func (s *leaseServer) mayList(ctx context.Context, ids []int64) error {
+// listFor returns the leases as the caller sees them, without those of other tenants. A caller who is
+// not root must be allowed to read the keys of all the rest.
+func (s *leaseServer) listFor(ctx context.Context, stored []int64) ([]int64, error) {
 	c, err := s.guard.authenticated(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	for _, id := range ids {
+	ids, space := c.visibleLeases(stored), c.space
+	for i, id := range ids {
 		if err := s.guard.mayLease(ctx, s.leases, &c, id, false); err != nil {
-			return err
+			return nil, err
+		}
+		if space.ID() != 0 { // ids is a copy then
+			ids[i] = space.Lease(id)
 		}
 	}
-	return nil
-}
-
-// mayKeepAlive says whether the caller may renew a lease: root, or who may write all
-// its keys.
-func (s *leaseServer) mayKeepAlive(ctx context.Context, id int64) error {
-	c, err := s.guard.authenticated(ctx)
-	if err != nil {
-		return err
-	}
-	return s.guard.mayLease(ctx, s.leases, &c, id, true)
+	return ids, nil
 }
 
 // LeaseLeases lists all leases (etcd/L7).
@@ -194,7 +201,8 @@ func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest)
 		if err != nil {
 			return err
 		}
-		return s.mayList(ctx, ids)
+		ids, err = s.listFor(ctx, ids)
+		return err
 	})
 	if err != nil {
 		return nil, toGRPC(err)
@@ -243,17 +251,26 @@ func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAl
 	})
 }
 
+// renew renews a lease for root, for a user of its tenant, or for who may write all its keys.
 func (s *leaseServer) renew(ctx context.Context, id int64) (_ *pb.LeaseKeepAliveResponse, err error) {
 	// The header is of before the renewal: a client that sees the lease revoked at
 	// a revision does not see it kept alive at a later one.
 	resp := &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{}, ID: id}
 	s.hdr.fill(resp.Header)
-	if err := s.mayKeepAlive(ctx, id); err != nil {
+	c, err := s.guard.authenticated(ctx)
+	if err != nil {
 		return nil, err
 	}
-	resp.TTL, err = s.leases.KeepAlive(ctx, id)
+	stored := c.space.StoredLease(id)
+	if err := s.guard.mayLease(ctx, s.leases, &c, stored, true); err != nil {
+		return nil, err
+	}
+	resp.TTL, err = s.leases.KeepAlive(ctx, stored)
 	if err != nil && !errors.Is(err, mvcc.ErrLeaseNotFound) {
 		return nil, err
+	}
+	if s.guard.moved(&c) {
+		return nil, errLeftTenant
 	}
 	return resp, nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -35,11 +36,16 @@ type maintenanceServer struct {
 	logger         *zap.Logger
 	clusterVersion VersionGate
 	admission      *admission.Controller
+	gate           gate
+	// inspector and policy may be nil.
+	inspector *inspect.Inspector
+	policy    Policy
 }
 
-// Status describes this member (etcd/MA2). It needs no quorum.
+// Status describes this member (etcd/MA2), with a tenant's own sizes for its users. It needs no quorum.
 func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	if _, err := s.guard.authenticated(ctx); err != nil {
+	c, err := s.guard.authenticated(ctx)
+	if err != nil {
 		return nil, toGRPC(err)
 	}
 	size, inUse := s.storage.Size()
@@ -54,6 +60,11 @@ func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*p
 		RaftTerm:       s.meta.Term(),
 		IsLearner:      s.isLearner(),
 		DowngradeInfo:  &pb.DowngradeInfo{Enabled: false},
+	}
+	if t := c.space.Tenant(); t != nil {
+		if err := s.describeTenant(ctx, t, resp); err != nil {
+			return nil, err
+		}
 	}
 	s.hdr.fill(resp.Header)
 	s.fillIndexes(ctx, resp)
@@ -130,11 +141,23 @@ func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequ
 
 func observeSince(o prometheus.Observer, start time.Time) { o.Observe(time.Since(start).Seconds()) }
 
+// Snapshot sends root the whole cluster, and a tenant's user that tenant.
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
-	if _, err := s.guard.admin(stream.Context()); err != nil {
+	c, err := s.guard.adminOrTenant(stream.Context())
+	if err == nil && c.space.ID() != 0 { // a server that is cut off may not know that the user has left
+		if _, err = s.router.Confirm(stream.Context(), c.view.Permit()); s.guard.again(stream.Context(), &c, err) {
+			return s.Snapshot(nil, stream)
+		}
+	}
+	if err != nil {
 		return toGRPC(err)
 	}
 	storage, ok := s.storage.(Snapshotter)
+	if id := c.space.ID(); id != 0 {
+		var tenants TenantSnapshotter
+		tenants, ok = s.storage.(TenantSnapshotter)
+		storage = tenantSnapshots{tenants, id}
+	}
 	if !ok {
 		return errSnapshot
 	}

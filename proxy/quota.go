@@ -38,7 +38,7 @@ func (s *kvServer) enterQuotas(ctx context.Context, c *caller, req *mvcc.Request
 			if err := s.router.CheckAvailable(req); err != nil && local {
 				return nil, err
 			}
-			user := c.User
+			user := c.principal()
 			return s.policy.Admit(ctx, req, func() (func(), error) {
 				return s.gate.Reserve(admission.ForKeys(clientOf(ctx, user), req))
 			})
@@ -46,8 +46,11 @@ func (s *kvServer) enterQuotas(ctx context.Context, c *caller, req *mvcc.Request
 		if !s.outdated(ctx, c) {
 			return nil, err
 		}
+		tenant := c.space.ID()
 		if *c, err = s.guard.who(ctx); err != nil {
 			return nil, err
+		} else if c.space.ID() != tenant {
+			return nil, errTenantChanged
 		}
 	}
 }

@@ -128,7 +128,7 @@ func NewServer(cfg Config) (_ *Server, err error) {
 		s.observers.serverOption(),
 		grpc.UnaryInterceptor(s.observers.unary(around.unaryInterceptor)),
 		grpc.StreamInterceptor(s.observers.stream(around.streamInterceptor)),
-		grpc.ChainUnaryInterceptor(rates.unary), grpc.ChainStreamInterceptor(rates.stream),
+		grpc.ChainUnaryInterceptor(cfg.Guard.confineUnary(rates.unary)), grpc.ChainStreamInterceptor(cfg.Guard.confineStream(rates.stream)),
 		grpc.MaxRecvMsgSize(cfg.MaxRequestBytes + grpcOverheadBytes),
 		grpc.MaxSendMsgSize(maxSendBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
@@ -187,6 +187,7 @@ func (s *Server) register() (*etcdServices, error) {
 	s.admin = s.newAdmin()
 	adminpb.RegisterAdminServer(s.grpc, s.admin)
 	adminpb.RegisterQuotasServer(s.grpc, s.admin)
+	adminpb.RegisterTenantsServer(s.grpc, s.admin)
 	adminpb.RegisterFollowServer(s.grpc, s.admin)
 	adminpb.RegisterPreflightServer(s.grpc, s.admin)
 	s.health = health.NewServer()
@@ -202,7 +203,7 @@ func (s *Server) register() (*etcdServices, error) {
 		auth:    &authServer{hdr: hdr, router: c.Router, guard: c.Guard, passwords: c.Passwords, logger: c.Logger, timeout: c.RequestTimeout, standby: c.Standby, gate: admit},
 		cluster: &clusterServer{hdr: hdr, guard: c.Guard, members: c.Members, metrics: s.metrics, requestTimeout: c.RequestTimeout},
 		maintenance: &maintenanceServer{
-			fallback: c.Fallback, admission: c.Admission, readiness: c.Readiness,
+			fallback: c.Fallback, admission: c.Admission, readiness: c.Readiness, gate: admit, inspector: c.Inspector, policy: c.Policy,
 			hdr: hdr, router: c.Router, guard: c.Guard, meta: c.Meta, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
 			quotaBytes: c.QuotaBytes, requestTimeout: c.RequestTimeout, logger: c.Logger, clusterVersion: c.ClusterVersion, isLearner: c.Members.IsLearner,
 		},

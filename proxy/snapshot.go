@@ -28,6 +28,22 @@ type Snapshotter interface {
 	SaveSnapshot(ctx context.Context, pause func()) (SnapshotFile, error)
 }
 
+// TenantSnapshotter is a Storage that serves the Snapshot stream to the users of tenants.
+type TenantSnapshotter interface {
+	// SaveTenantSnapshot is SaveSnapshot for the keys and leases of one tenant, as it sees them.
+	SaveTenantSnapshot(ctx context.Context, tenant uint64, pause func()) (SnapshotFile, error)
+}
+
+// tenantSnapshots is the Snapshotter of one tenant.
+type tenantSnapshots struct {
+	storage TenantSnapshotter
+	tenant  uint64
+}
+
+func (s tenantSnapshots) SaveSnapshot(ctx context.Context, pause func()) (SnapshotFile, error) {
+	return s.storage.SaveTenantSnapshot(ctx, s.tenant, pause)
+}
+
 // serveSnapshot builds a snapshot and sends it, followed by its SHA-256 (etcd/MA5).
 func serveSnapshot(storage Snapshotter, stream pb.Maintenance_SnapshotServer, pace *bulkPacer, logger *zap.Logger) error {
 	start := time.Now()

@@ -94,22 +94,30 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 		client.RequireLeader()
 	}
 
+	bound := &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard}
 	go func() {
 		// A client that has nothing more to ask is still sent its events.
-		if err := s.receive(ctx, stream, client); !errors.Is(err, io.EOF) {
+		if err := s.receive(ctx, bound, client); !errors.Is(err, io.EOF) {
 			cancel(err)
 		}
 	}()
 	go func() {
-		select {
-		case <-s.cfg.Stopping:
-			cancel(rpctypes.ErrGRPCStopped)
-		case <-served.Done():
-			cancel(context.Cause(served))
-		case <-ctx.Done():
+		for ctx.Err() == nil {
+			changed, err := bound.check()
+			if err != nil {
+				cancel(err)
+			}
+			select {
+			case <-s.cfg.Stopping:
+				cancel(rpctypes.ErrGRPCStopped)
+			case <-served.Done():
+				cancel(context.Cause(served))
+			case <-changed:
+			case <-ctx.Done():
+			}
 		}
 	}()
-	err := s.send(ctx, served, stream, client)
+	err := s.send(ctx, served, bound, client)
 	switch cause := context.Cause(ctx); {
 	case stream.Context().Err() != nil:
 		if errors.Is(stream.Context().Err(), context.Canceled) {
@@ -123,7 +131,7 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 }
 
 // receive takes the client's requests until the stream ends.
-func (s *watchServer) receive(ctx context.Context, stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse], client *watch.Client) error {
+func (s *watchServer) receive(ctx context.Context, stream *boundStream, client *watch.Client) error {
 	for {
 		req, err := stream.Recv()
 		if err != nil {
@@ -132,7 +140,7 @@ func (s *watchServer) receive(ctx context.Context, stream grpc.BidiStreamingServ
 		if !known(req) {
 			continue // an unknown or empty request is ignored (etcd/W1)
 		}
-		revision, compacted, user, denied, err := s.admit(ctx, req.GetCreateRequest())
+		revision, compacted, c, denied, err := s.admit(ctx, req.GetCreateRequest())
 		if err != nil {
 			return err
 		}
@@ -143,7 +151,13 @@ func (s *watchServer) receive(ctx context.Context, stream grpc.BidiStreamingServ
 			create := watch.CreateRequest{
 				Start: r.Key, End: r.RangeEnd, StartRevision: r.StartRevision, WatchID: r.WatchId,
 				PrevKV: r.PrevKv, Fragment: r.Fragment, Progress: r.ProgressNotify,
-				Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(ctx, s.cfg.Limiter, user, s.refusals),
+				Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(ctx, s.cfg.Limiter, c.User, s.refusals),
+			}
+			if denied == "" {
+				if err := stream.bind(c); err != nil {
+					return err
+				}
+				s.cfg.Guard.confineWatcher(ctx, &c, &create)
 			}
 			for _, f := range r.Filters {
 				switch f {
@@ -165,20 +179,16 @@ func (s *watchServer) receive(ctx context.Context, stream grpc.BidiStreamingServ
 // admit asks for the current revision, and says why the client may not watch what it
 // asks for; create is nil if it asks for something else. Permission is checked once, at
 // the creation (etcd/W6, etcd/W20).
-func (s *watchServer) admit(ctx context.Context, create *pb.WatchCreateRequest) (revision, compacted int64, user, denied string, err error) {
+func (s *watchServer) admit(ctx context.Context, create *pb.WatchCreateRequest) (revision, compacted int64, _ caller, denied string, err error) {
 	if create == nil {
 		revision, compacted, err = s.cfg.Current(ctx, placementpb.Unchecked)
-		return revision, compacted, "", "", err
+		return revision, compacted, caller{}, "", err
 	}
 	g := s.cfg.Guard
-	key := create.Key
-	if len(key) == 0 {
-		key = []byte{0} // as etcd names the smallest key
-	}
 	for {
 		c, refused := g.who(ctx)
 		if refused == nil {
-			refused = g.count(c.mayRead(key, create.RangeEnd))
+			refused = g.count(c.mayRead(c.space.WatchInterval(create.Key, create.RangeEnd)))
 		}
 		denied = ""
 		if refused != nil {
@@ -186,7 +196,7 @@ func (s *watchServer) admit(ctx context.Context, create *pb.WatchCreateRequest) 
 		}
 		revision, compacted, err = s.cfg.Current(ctx, c.view.Permit())
 		if !g.again(ctx, &c, err) {
-			return revision, compacted, c.User, denied, err
+			return revision, compacted, c, denied, err
 		}
 	}
 }

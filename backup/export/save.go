@@ -60,6 +60,17 @@ func NewSaver(cfg Config) *Saver { return &Saver{cfg: cfg, busy: make(chan struc
 // Save builds a snapshot of the cluster's current state. If there is no quorum and allowLocal is
 // set, it saves what a recovery from this node alone would keep. It calls pause between steps.
 func (s *Saver) Save(ctx context.Context, allowLocal bool, pause func()) (*etcdfile.Writer, error) {
+	return s.save(ctx, pause, func(ctx context.Context) (*backup.Source, error) {
+		source, err := s.openCurrent(ctx)
+		if errors.Is(err, errNoQuorum) && allowLocal {
+			return s.openLocal(ctx)
+		}
+		return source, err
+	})
+}
+
+// save waits for its turn and builds a snapshot of what open returns, again if a node that sent data fails.
+func (s *Saver) save(ctx context.Context, pause func(), open func(context.Context) (*backup.Source, error)) (*etcdfile.Writer, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	select {
@@ -69,10 +80,7 @@ func (s *Saver) Save(ctx context.Context, allowLocal bool, pause func()) (*etcdf
 		return nil, ctx.Err()
 	}
 	for attempt := 1; ; attempt++ {
-		source, err := s.openCurrent(ctx)
-		if errors.Is(err, errNoQuorum) && allowLocal {
-			source, err = s.openLocal(ctx)
-		}
+		source, err := open(ctx)
 		if err != nil {
 			return nil, err
 		}

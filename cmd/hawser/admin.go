@@ -81,6 +81,7 @@ func (c *connection) credentials(endpoint string) (credentials.TransportCredenti
 type admin struct {
 	adminpb.AdminClient
 	adminpb.QuotasClient
+	adminpb.TenantsClient
 	conn     *grpc.ClientConn
 	endpoint string
 	timeout  time.Duration
@@ -119,7 +120,7 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 		if err != nil {
 			return nil, failf(exitUsage, "--endpoints: %s: %w", endpoint, err)
 		}
-		a := &admin{AdminClient: adminpb.NewAdminClient(conn), QuotasClient: adminpb.NewQuotasClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout}
+		a := &admin{AdminClient: adminpb.NewAdminClient(conn), QuotasClient: adminpb.NewQuotasClient(conn), TenantsClient: adminpb.NewTenantsClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout}
 		probe, cancel := context.WithTimeout(ctx, c.dialTimeout)
 		// The connection's state cannot tell whether a call reached a server: it may change after the reply.
 		var reached peer.Peer

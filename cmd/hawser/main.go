@@ -119,7 +119,7 @@ here has no effect and logs a warning.`,
 		}
 		return a.serve(cmd.Context(), source)
 	}
-	for _, cmd := range []*cobra.Command{a.versionCommand(), a.rangeCommand(), a.nodeCommand(), a.jobCommand(), a.clusterCommand(), a.rebalanceCommand(), a.usageCommand(), a.topCommand(), a.quotaCommand(), a.limitCommand(), a.debugCommand(), a.snapshotCommand(), a.recoverCommand(), a.backupCommand(), a.followCommand(), a.upgradeCommand(), a.statefulSetCommand()} {
+	for _, cmd := range []*cobra.Command{a.versionCommand(), a.rangeCommand(), a.nodeCommand(), a.jobCommand(), a.clusterCommand(), a.rebalanceCommand(), a.usageCommand(), a.topCommand(), a.quotaCommand(), a.limitCommand(), a.tenantCommand(), a.debugCommand(), a.snapshotCommand(), a.recoverCommand(), a.backupCommand(), a.followCommand(), a.upgradeCommand(), a.statefulSetCommand()} {
 		refuseSecondValues(cmd)
 		root.AddCommand(cmd)
 	}

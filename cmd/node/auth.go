@@ -7,8 +7,11 @@ import (
 	proxyauth "github.com/hawser-kv/hawser/proxy/auth"
 )
 
-// authCopy is the node's state of authentication as the proxy asks it.
-type authCopy struct{ c *auth.Copy }
+// authCopy is the node's state of authentication as the proxy asks it, with the floors of the tenants.
+type authCopy struct {
+	c *auth.Copy
+	proxy.Floors
+}
 
 // View returns the newest state.
 func (a authCopy) View() proxy.AuthView { return authView{a.c.View()} }
@@ -18,6 +21,8 @@ func (a authCopy) Changed(v proxy.AuthView) <-chan struct{} { return a.c.Changed
 
 // authView is one state; two are equal if they are the same.
 type authView struct{ *auth.View }
+
+var _ proxy.TenantView = authView{}
 
 // Password returns the hash of a user's password.
 func (v authView) Password(user string) (hash []byte, none, ok bool) {
@@ -74,5 +79,5 @@ func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 		c.Version.SignTokens(signed.UseSecret)
 	}
 	c.Auth.Ended = tokens.End
-	return proxy.NewGuard(authCopy{c.Auth}, tokens, certNames)
+	return proxy.NewGuard(authCopy{c.Auth, &c.Floors}, tokens, certNames)
 }

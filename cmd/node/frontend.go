@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/contact"
 	"github.com/hawser-kv/hawser/placement/membership"
+	"github.com/hawser-kv/hawser/placement/retention"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -42,6 +43,8 @@ type Frontend struct {
 	Members *members
 	// Policy is the quotas and limits.
 	Policy *policy
+	// Floors are the compacted revisions of the tenants.
+	Floors retention.Copy
 	// BackupProgress is its copy of the progress of scheduled backups.
 	BackupProgress schedule.Progress
 	// Standby decides what a follower or a fenced cluster does with requests.
@@ -184,6 +187,7 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	f.Version.WarnOfWeakTokens(f.Auth.View().Enabled())
 	f.Alarms.Cut(cut)
 	f.Policy.Cut(cut)
+	f.Floors.Cut(cut)
 	f.Members.Set(cut.Nodes)
 	f.BackupProgress.Cut(cut)
 	f.Follow.Cut(cut)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy"
 )
 
 // proxiesServer answers what standalone proxies ask of this member.
@@ -40,12 +41,18 @@ func (s proxiesServer) Snapshot(r *placementpb.ProxySnapshotRequest, stream grpc
 	if r.ClusterId != s.core.ClusterID {
 		return status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x; if the cluster was restored or forced anew, restart the proxy", s.core.ClusterID, r.ClusterId)
 	}
-	file, err := s.core.saver.Save(stream.Context(), r.AllowLocal, runtime.Gosched)
+	var file proxy.SnapshotFile
+	var err error
+	if r.Tenant != 0 {
+		file, err = s.core.SaveTenantSnapshot(stream.Context(), r.Tenant, runtime.Gosched)
+	} else {
+		file, err = s.core.saver.Save(stream.Context(), r.AllowLocal, runtime.Gosched)
+	}
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	err = stream.Send(&placementpb.ProxySnapshotChunk{Size: file.Size()})
+	err = stream.Send(&placementpb.ProxySnapshotChunk{Size: file.Size(), Tenant: r.Tenant})
 	for sent := int64(0); err == nil && sent < file.Size(); sent += proxySnapshotChunkBytes {
 		data := make([]byte, min(proxySnapshotChunkBytes, file.Size()-sent))
 		if _, err = file.ReadAt(data, sent); err == nil {

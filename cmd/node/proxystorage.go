@@ -51,9 +51,10 @@ func (noReplicas) Loaded() []uint64                               { return nil }
 type proxyStorage struct{ p *Proxy }
 
 var (
-	_ proxy.Snapshotter      = proxyStorage{}
-	_ proxy.BackupStorage    = proxyStorage{}
-	_ proxy.CompactionHasher = proxyStorage{}
+	_ proxy.Snapshotter       = proxyStorage{}
+	_ proxy.TenantSnapshotter = proxyStorage{}
+	_ proxy.BackupStorage     = proxyStorage{}
+	_ proxy.CompactionHasher  = proxyStorage{}
 )
 
 func (s proxyStorage) Size() (total, inUse int64) {
@@ -80,8 +81,13 @@ func (s proxyStorage) CompactionHash(ctx context.Context, rev, compacted int64) 
 	return checkClientOf(f).CompactionHash(ctx, f.Members.Known(), rev, compacted), nil
 }
 
-// SaveSnapshot has a member build the snapshot. The sequencer's node is asked last.
-func (s proxyStorage) SaveSnapshot(ctx context.Context, _ func()) (_ proxy.SnapshotFile, err error) {
+// SaveSnapshot has a member build the snapshot.
+func (s proxyStorage) SaveSnapshot(ctx context.Context, pause func()) (proxy.SnapshotFile, error) {
+	return s.SaveTenantSnapshot(ctx, 0, pause)
+}
+
+// SaveTenantSnapshot is SaveSnapshot for a tenant, or with 0 for the cluster. The sequencer's node is asked last.
+func (s proxyStorage) SaveTenantSnapshot(ctx context.Context, tenant uint64, _ func()) (_ proxy.SnapshotFile, err error) {
 	c := s.p.front
 	var nodes []uint64
 	for _, m := range c.Members.Known() {
@@ -94,7 +100,7 @@ func (s proxyStorage) SaveSnapshot(ctx context.Context, _ func()) (_ proxy.Snaps
 	// A member that is cut off must not answer from its own data while another has a quorum.
 	for _, allowLocal := range slices.Compact([]bool{false, acceptsLocalSnapshot(ctx)}) {
 		for _, node := range nodes {
-			file, failed := s.snapshotOn(ctx, node, allowLocal)
+			file, failed := s.snapshotOn(ctx, node, tenant, allowLocal)
 			if failed == nil {
 				return file, nil
 			}
@@ -112,16 +118,19 @@ func (s proxyStorage) SaveSnapshot(ctx context.Context, _ func()) (_ proxy.Snaps
 	return nil, err
 }
 
-func (s proxyStorage) snapshotOn(ctx context.Context, node uint64, allowLocal bool) (*forwardedSnapshot, error) {
+func (s proxyStorage) snapshotOn(ctx context.Context, node, tenant uint64, allowLocal bool) (*forwardedSnapshot, error) {
 	conn, err := s.p.conns.Conn(node)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	var first *placementpb.ProxySnapshotChunk
-	stream, err := placementpb.NewProxiesClient(conn).Snapshot(ctx, &placementpb.ProxySnapshotRequest{ClusterId: s.p.front.ClusterID, AllowLocal: allowLocal})
+	stream, err := placementpb.NewProxiesClient(conn).Snapshot(ctx, &placementpb.ProxySnapshotRequest{ClusterId: s.p.front.ClusterID, AllowLocal: allowLocal, Tenant: tenant})
 	if err == nil {
 		first, err = stream.Recv()
+	}
+	if err == nil && first.Tenant != tenant {
+		err = status.Error(codes.FailedPrecondition, "hawser: a member cannot save snapshots of tenants; upgrade it")
 	}
 	if err != nil {
 		cancel()

@@ -70,6 +70,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 func (c *Core) StartMemberTasks(g *background.Group) {
 	periodicCheckOf(c).Start(g)
 	startAutoCompaction(g, &c.cfg, c.Router)
+	startRetention(g, c)
 	startBackups(c, g)
 	startFollower(c, g)
 	c.watchdog().Start(g)

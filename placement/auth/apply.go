@@ -18,9 +18,10 @@ type Rows struct {
 	Users       []*placementpb.AuthUser
 	Roles       []*placementpb.AuthRole
 	Permissions []*placementpb.AuthPermission
+	Tenants     []*placementpb.Tenant
 	// Ids of those that are deleted; of permissions with that of their role.
-	DroppedUsers, DroppedRoles []uint64
-	DroppedPermissions         []PermissionID
+	DroppedUsers, DroppedRoles, DroppedTenants []uint64
+	DroppedPermissions                         []PermissionID
 }
 
 // PermissionID names a permission of a role.
@@ -53,6 +54,8 @@ func (s *State) Apply(change *placementpb.AuthChange) (*State, Rows, error) {
 		return s.grantPermission(c.GrantPermission)
 	case *placementpb.AuthChange_RevokePermission:
 		return s.revokePermission(c.RevokePermission)
+	case *placementpb.AuthChange_Tenant:
+		return s.changeTenant(c.Tenant)
 	}
 	return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_INVALID_MANAGEMENT)
 }
@@ -69,7 +72,7 @@ func (s *State) next() (*State, Rows) {
 }
 
 func (s *State) header() *placementpb.AuthHeader {
-	return &placementpb.AuthHeader{Enabled: s.enabled, Revision: s.revision, RootId: s.rootID}
+	return &placementpb.AuthHeader{Enabled: s.enabled, Revision: s.revision, RootId: s.rootID, LastTenant: s.lastTenant}
 }
 
 func (s *State) enable() (*State, Rows, error) {
@@ -91,6 +94,9 @@ func (s *State) enable() (*State, Rows, error) {
 func (s *State) disable() (*State, Rows, error) {
 	if !s.enabled {
 		return s, Rows{}, nil
+	}
+	if s.tenants.Len() > 0 {
+		return s, Rows{}, conflict("authentication cannot be disabled while tenants exist; remove them first")
 	}
 	n, rows := s.next()
 	n.enabled = false
@@ -159,6 +165,9 @@ func (s *State) grantRole(user, role string) (*State, Rows, error) {
 		return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_USER_NOT_FOUND)
 	}
 	id := s.rootID
+	if t := s.tenants.ByID(u.Tenant); t != nil && role == root {
+		return s, Rows{}, conflict("user %q belongs to tenant %q, and so cannot have the role root", user, t.Name)
+	}
 	if role != root { // it needs no role of that name (etcd/A9)
 		r := s.Role(role)
 		if r == nil {

@@ -1,5 +1,5 @@
-// Package auth is the state of authentication: whether it is on, users, roles and
-// their permissions, and who may do what (etcd/A1 to etcd/A12). It is a part of the
+// Package auth is the state of authentication: whether it is on, users, roles and their
+// permissions, tenants, and who may do what (etcd/A1 to etcd/A12, R15). It is a part of the
 // replicated state of the meta group (placement/meta); the sequencer judges changes
 // on a state of its own, and each node has one that follows the cuts (Copy).
 //
@@ -39,6 +39,9 @@ type State struct {
 	rootID uint64
 	users  *btree.BTreeG[*User]
 	roles  *btree.BTreeG[*Role]
+	// tenants is nil while there are none. lastTenant is the highest id that one has had.
+	tenants    *placementpb.TenantSet
+	lastTenant uint64
 }
 
 // User is a user; immutable.
@@ -50,6 +53,8 @@ type User struct {
 	Password []byte
 	// NoPassword: the user cannot authenticate with a password.
 	NoPassword bool
+	// Tenant is the id of its tenant, or 0. The roles of a tenant's user have no effect.
+	Tenant uint64
 	// held are the roles granted, by name. Those that are not the state's (by id) are
 	// of roles that were deleted: so to delete a role costs nothing for its users.
 	held []heldRole

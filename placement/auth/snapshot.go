@@ -8,7 +8,7 @@ import (
 
 // Snapshot returns the state as a whole. The caller must not change what is in it.
 func (s *State) Snapshot() *placementpb.AuthSnapshot {
-	all := &placementpb.AuthSnapshot{Header: s.header()}
+	all := &placementpb.AuthSnapshot{Header: s.header(), Tenants: s.tenants.All()}
 	s.Roles(func(r *Role) {
 		all.Roles = append(all.Roles, &placementpb.AuthRole{Id: r.ID, Name: r.Name})
 		all.Permissions = append(all.Permissions, r.permissions...)
@@ -19,7 +19,7 @@ func (s *State) Snapshot() *placementpb.AuthSnapshot {
 
 // row returns the durable row of a user.
 func (u *User) row() *placementpb.AuthUser {
-	row := &placementpb.AuthUser{Id: u.ID, Name: u.Name, Password: u.Password, NoPassword: u.NoPassword}
+	row := &placementpb.AuthUser{Id: u.ID, Name: u.Name, Password: u.Password, NoPassword: u.NoPassword, Tenant: u.Tenant}
 	for _, h := range u.held {
 		row.Roles = append(row.Roles, &placementpb.AuthHeldRole{Name: h.name, Id: h.id})
 	}
@@ -31,9 +31,10 @@ func (u *User) row() *placementpb.AuthUser {
 type Loader struct {
 	s *State
 	// roles by id, for their permissions; users have ids of their own.
-	roles map[uint64]*Role
-	ids   map[uint64]struct{}
-	rows  int
+	roles   map[uint64]*Role
+	ids     map[uint64]struct{}
+	rows    int
+	tenants []*placementpb.Tenant
 }
 
 // NewLoader returns a loader without rows.
@@ -48,6 +49,7 @@ func (l *Loader) Header(h *placementpb.AuthHeader) error {
 		return fmt.Errorf("auth revision %d, root %d", h.Revision, h.RootId)
 	}
 	l.s.enabled, l.s.revision, l.s.rootID = h.Enabled, h.Revision, h.RootId
+	l.s.lastTenant = h.LastTenant
 	return nil
 }
 
@@ -76,7 +78,7 @@ func (l *Loader) Permission(p *placementpb.AuthPermission) error {
 // User takes a user.
 func (l *Loader) User(row *placementpb.AuthUser) error {
 	l.rows++
-	u := &User{ID: row.Id, Name: row.Name, Password: row.Password, NoPassword: row.NoPassword}
+	u := &User{ID: row.Id, Name: row.Name, Password: row.Password, NoPassword: row.NoPassword, Tenant: row.Tenant}
 	for i, h := range row.Roles {
 		if i > 0 && row.Roles[i-1].Name >= h.Name {
 			return fmt.Errorf("user %q with roles that do not ascend", row.Name)
@@ -90,6 +92,9 @@ func (l *Loader) User(row *placementpb.AuthUser) error {
 	l.ids[row.Id] = struct{}{}
 	return nil
 }
+
+// Tenant takes a tenant, which State verifies.
+func (l *Loader) Tenant(t *placementpb.Tenant) { l.tenants = append(l.tenants, t) }
 
 // State returns the state of the rows; of none it is that of a new cluster. The
 // loader is not used after.
@@ -118,6 +123,9 @@ func (l *Loader) State() (*State, error) {
 	if u := s.User(root); s.enabled && (u == nil || !s.IsRoot(u)) {
 		return nil, fmt.Errorf("authentication is on without root")
 	}
+	if err := s.loadTenants(l.tenants); err != nil {
+		return nil, err
+	}
 	return s, nil
 }
 
@@ -125,6 +133,9 @@ func (l *Loader) State() (*State, error) {
 // new cluster.
 func FromSnapshot(all *placementpb.AuthSnapshot) (*State, error) {
 	l := NewLoader()
+	for _, t := range all.GetTenants() {
+		l.Tenant(t)
+	}
 	if h := all.GetHeader(); h != nil {
 		if err := l.Header(h); err != nil {
 			return nil, err

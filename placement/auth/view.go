@@ -23,6 +23,8 @@ type subjects struct {
 
 type subject struct {
 	root bool
+	// tenant, unless nil, replaces the permissions.
+	tenant *placementpb.Tenant
 	*permissions
 }
 
@@ -50,15 +52,26 @@ func (v *View) Allows(user string, revision uint64, key, rangeEnd []byte, write 
 	if p == nil {
 		return refusal(placementpb.AuthRefusal_AUTH_REFUSAL_PERMISSION_DENIED)
 	}
-	if p.root {
+	if p.root || p.tenant != nil && p.tenant.Covers(key, rangeEnd) {
 		return nil
 	}
 	allowed := p.read
 	if write {
 		allowed = p.write
 	}
-	if !allowed.cover(key, rangeEnd) {
+	if p.tenant != nil || !allowed.cover(key, rangeEnd) {
 		return refusal(placementpb.AuthRefusal_AUTH_REFUSAL_PERMISSION_DENIED)
+	}
+	return nil
+}
+
+// TenantOf returns the tenant of a user, or nil.
+func (v *View) TenantOf(user string) *placementpb.Tenant {
+	if v.tenants == nil {
+		return nil
+	}
+	if p := v.subject(user); p != nil {
+		return p.tenant
 	}
 	return nil
 }
@@ -76,7 +89,7 @@ func (v *View) subject(name string) *subject {
 	if p == nil || !p.of(v.State, u) {
 		p = &subject{permissions: v.permissionsOf(u)}
 	}
-	p = &subject{root: v.IsRoot(u), permissions: p.permissions}
+	p = &subject{root: v.IsRoot(u), tenant: v.tenants.ByID(u.Tenant), permissions: p.permissions}
 	v.now.Lock()
 	v.now.byName[name] = p
 	v.now.Unlock()

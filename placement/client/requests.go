@@ -78,3 +78,11 @@ func (c *Client) Register(node *placementpb.Node, done func(*placementpb.NodeRes
 			Node: &placementpb.NodeRegister{Id: id, Node: node}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetNode(), err) })
 }
+
+// CompactTenants is Compact for a request that names a tenant or floors (R15). It fills in the id.
+func (c *Client) CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (withdraw func()) {
+	return c.call(false, func(id uint64) *placementpb.ToSequencer {
+		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Compact{
+			Compact: &placementpb.CompactRequest{Id: id, Revision: r.Revision, Permit: r.Permit, Tenant: r.Tenant, Retention: r.Retention}}}
+	}, func(m *placementpb.FromSequencer, err error) { done(m.GetCompact(), err) })
+}

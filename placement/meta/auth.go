@@ -5,7 +5,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// authentication is the part with users, roles and permissions; package auth has
+// authentication is the part with users, roles, permissions and tenants; package auth has
 // its rules. Without a row it is that of a cluster in which nothing was changed.
 type authentication struct {
 	state *auth.State
@@ -40,6 +40,12 @@ func (a *authentication) apply(e *entry, cmd *placementpb.MetaCommand) (mine boo
 	}
 	for _, p := range rows.Permissions {
 		e.set(rowKey(permissionRow, p.RoleId, p.Id), p)
+	}
+	for _, t := range rows.Tenants {
+		e.set(rowKey(tenantRow, t.Id), t)
+	}
+	for _, id := range rows.DroppedTenants {
+		e.drop(rowKey(tenantRow, id))
 	}
 	for _, id := range rows.DroppedUsers {
 		e.drop(rowKey(userRow, id))
@@ -82,6 +88,17 @@ func (a *authentication) rows() []rowKind {
 				return r.corrupt("permission %d of role %d", m.Id, m.RoleId)
 			}
 			return r.loaded(a.loading.Permission(m))
+		}},
+		{tenantRow, 1, func(r *row) error {
+			m := &placementpb.Tenant{}
+			if err := r.decode(m); err != nil {
+				return err
+			}
+			if m.Id != r.ids[0] {
+				return r.corrupt("tenant %d", m.Id)
+			}
+			a.loading.Tenant(m)
+			return nil
 		}},
 		{userRow, 1, func(r *row) error {
 			m := &placementpb.AuthUser{}

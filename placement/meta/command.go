@@ -31,6 +31,9 @@ func EncodeCommand(cmd *placementpb.MetaCommand) []byte {
 	if needsVersion3(cmd) {
 		cmd.Format = thirdVersionFormat
 	}
+	if needsVersion4(cmd) {
+		cmd.Format = fourthVersionFormat
+	}
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(cmd)
 	if err != nil {
 		// Only a string that is not UTF-8 or a missing required field can
@@ -47,8 +50,8 @@ func DecodeCommand(data []byte) (*placementpb.MetaCommand, error) {
 	if err := proto.Unmarshal(data, cmd); err != nil {
 		return nil, &CorruptError{What: "meta log entry", Reason: err.Error()}
 	}
-	if cmd.Format > thirdVersionFormat {
-		return nil, &durable.NewerFormatError{What: "meta log entry", Format: cmd.Format, Known: thirdVersionFormat}
+	if cmd.Format > fourthVersionFormat {
+		return nil, &durable.NewerFormatError{What: "meta log entry", Format: cmd.Format, Known: fourthVersionFormat}
 	}
 	if cmd.Format == 0 || cmd.Command == nil {
 		return nil, &CorruptError{What: "meta log entry", Reason: "no format or no command"}

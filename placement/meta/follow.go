@@ -136,6 +136,9 @@ func (f *following) forgetCheckpoints(e *entry) {
 func (f *following) replaceAuth(e *entry, users *auth.State) {
 	s := f.state
 	old := s.Auth().Snapshot()
+	for _, t := range old.Tenants {
+		e.drop(rowKey(tenantRow, t.Id))
+	}
 	for _, u := range old.Users {
 		e.drop(rowKey(userRow, u.Id))
 	}

@@ -41,7 +41,7 @@ func StageRestored(b *pebble.Batch, bootstrap *placementpb.Bootstrap, r *Restore
 		one.Mark = r.Revision
 		e.setRange(one)
 	}
-	e.setAuth(r.Auth.Snapshot())
+	e.setAuth(r.Auth.CreatedBy(r.Revision).Snapshot())
 	e.setPolicy(r.Configuration.GetPolicy())
 	if settings := r.Configuration.GetSettings(); settings != nil {
 		e.set(rowKey(membershipRow), &placementpb.MembershipHeader{Settings: settings})
@@ -65,6 +65,9 @@ func StageRestored(b *pebble.Batch, bootstrap *placementpb.Bootstrap, r *Restore
 
 func (e *entry) setAuth(all *placementpb.AuthSnapshot) {
 	e.set(rowKey(authRow), all.Header)
+	for _, t := range all.Tenants {
+		e.set(rowKey(tenantRow, t.Id), t)
+	}
 	for _, u := range all.Users {
 		e.set(rowKey(userRow, u.Id), u)
 	}

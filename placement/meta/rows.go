@@ -31,9 +31,11 @@ import (
 //	'o' | role id (8)                    AuthRole
 //	'p' | role id (8) | id (8)           AuthPermission
 //	'q' | hash of the prefix (16)        PrefixQuota
+//	's' | tenant id (8)                  Floor
 //	't' | hash of the name (16)          UserLimit
 //	'u' | user id (8)                    AuthUser
 //	'w' | kind (8) | member id (8)       Alarm
+//	'x' | tenant id (8)                  Tenant
 //
 // Numbers are big endian. A value is a message, sealed (sealedRows).
 const (
@@ -49,6 +51,7 @@ const (
 	roleRow       byte = 'o'
 	permissionRow byte = 'p'
 	userRow       byte = 'u'
+	tenantRow     byte = 'x'
 
 	alarmRow byte = 'w'
 

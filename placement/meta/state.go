@@ -37,6 +37,7 @@ type State struct {
 	backup         backup
 	policy         policy
 	following      following
+	floors         floors
 
 	parts []part
 	kinds map[byte]rowKind
@@ -66,7 +67,10 @@ func New() *State {
 	s.add(cluster{&s.Header})
 	s.add(&s.directory)
 	s.add(&s.leases)
-	s.authentication = authentication{state: auth.New(), loading: auth.NewLoader(), changed: s.policy.authChanged}
+	s.authentication = authentication{state: auth.New(), loading: auth.NewLoader(), changed: func(e *entry, c *placementpb.AuthChange) {
+		s.policy.authChanged(e, c)
+		s.floors.authChanged(e, c)
+	}}
 	s.add(&s.authentication)
 	s.add(&s.version)
 	s.add(&s.alarms)
@@ -79,6 +83,8 @@ func New() *State {
 	s.add(&s.policy)
 	s.following.state = s
 	s.add(&s.following)
+	s.floors = floors{all: placementpb.Floors{}, state: s}
+	s.add(&s.floors)
 	return s
 }
 

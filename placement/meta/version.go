@@ -12,6 +12,9 @@ const gatedFormat = 3
 // thirdVersionFormat is the same for the commands of cluster version 3.
 const thirdVersionFormat = 4
 
+// fourthVersionFormat is the same for the commands of cluster version 4.
+const fourthVersionFormat = 5
+
 // versionRow holds a ClusterVersion. A cluster at version 1 has no such row.
 const versionRow byte = 'v'
 
@@ -30,11 +33,16 @@ func needsVersion3(cmd *placementpb.MetaCommand) bool {
 	return cmd.GetFastRanges() != nil || cmd.GetPolicy() != nil || cmd.GetBackup() != nil || cmd.GetFollow() != nil
 }
 
+// needsVersion4 reports whether a command is valid only from cluster version 4 on.
+func needsVersion4(cmd *placementpb.MetaCommand) bool {
+	return cmd.GetAuth().GetTenant() != nil || cmd.GetRaiseFloors() != nil || len(cmd.GetFollow().GetAuth().GetTenants()) > 0
+}
+
 // checkGate rejects a command that the cluster version does not allow yet. The command that
 // raises the version is the one exception.
 func (s *State) checkGate(e *entry, cmd *placementpb.MetaCommand) error {
 	if needsVersion2(cmd) && cmd.GetClusterVersion() == nil && s.Version() < placementpb.Version2 ||
-		needsVersion3(cmd) && s.Version() < placementpb.Version3 {
+		needsVersion3(cmd) && s.Version() < placementpb.Version3 || needsVersion4(cmd) && s.Version() < placementpb.Version4 {
 		return e.invalid("%T at cluster version %d", cmd.Command, s.Version())
 	}
 	return nil

@@ -74,9 +74,9 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 			return d.entry.MetaIndex == c.Reported.MetaIndex
 		})
 
-	case *placementpb.MetaCommand_Compact:
-		s.compaction.committed = c.Compact.Revision
+	case *placementpb.MetaCommand_Compact, *placementpb.MetaCommand_RaiseFloors:
 		s.changes.elsewhere()
+		s.compactionApplied(p.command)
 		// All nodes hear of it before the client does (etcd/S8).
 		s.changes.now = true
 		m := s.speech.to(p.node)
@@ -89,6 +89,7 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 	case *placementpb.MetaCommand_Auth:
 		s.changes.elsewhere()
 		s.authentication.commit(c.Auth, s.changes.newest)
+		s.floors.committed.AuthChanged(c.Auth)
 		s.policy.commit(meta.PolicyAfterAuth(s.policy.committed, c.Auth), &s.changes)
 		// All nodes hear of it before the client does (R9).
 		s.changes.now = true

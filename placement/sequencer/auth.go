@@ -92,6 +92,9 @@ func (s *Sequencer) changeAuth(n *node, r *placementpb.AuthRequest) {
 	}
 	next := a.proposed
 	err := a.proposed.Admin(r.User)
+	if err == nil && r.Change.GetTenant() != nil {
+		r.Change, err = s.completeTenantChange(r.Change.GetTenant())
+	}
 	if err == nil {
 		next, _, err = a.proposed.Apply(r.Change)
 	}
@@ -103,11 +106,12 @@ func (s *Sequencer) changeAuth(n *node, r *placementpb.AuthRequest) {
 		}
 		// It must come from an S that still leads, and may rest on a change that is
 		// not committed (I6).
-		s.speech.authResult(n, &placementpb.AuthResult{Id: r.Id, Refused: true, Refusal: refused.Refusal}, s.speech.rounds.needed(), a.barrier)
+		s.speech.authResult(n, &placementpb.AuthResult{Id: r.Id, Refused: true, Refusal: refused.Refusal, Message: refused.Message}, s.speech.rounds.needed(), a.barrier)
 	case next == a.proposed:
 		s.speech.authResult(n, &placementpb.AuthResult{Id: r.Id, Revision: s.bound.revision()}, s.speech.rounds.needed(), a.barrier)
 	default:
 		a.proposed = next
+		s.floors.proposed.AuthChanged(r.Change)
 		s.policy.proposed = meta.PolicyAfterAuth(s.policy.proposed, r.Change)
 		a.barrier = s.proposals.propose(&placementpb.MetaCommand{Command: &placementpb.MetaCommand_Auth{Auth: r.Change}},
 			proposal{node: n, session: n.session, request: r.Id})

@@ -26,11 +26,15 @@ func (c *compaction) judge(revision, newest int64) (reason placementpb.RefusalRe
 	return 0, 0
 }
 
-// compact raises the compacted revision (etcd/C1). "Compacted" and "future"
+// compact raises the compacted revision (etcd/C1), or floors (R15). "Compacted" and "future"
 // are decided here only, so a refusal must come from an S that still leads.
 func (s *Sequencer) compact(n *node, c *placementpb.CompactRequest) {
 	if !s.authentication.permits(c.Permit) {
 		s.speech.refuseCompact(n, c, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT, s.bound.revision(), 0, 0)
+		return
+	}
+	if s.movesFloors(c) {
+		s.raiseFloors(n, c)
 		return
 	}
 	if reason, barrier := s.compaction.judge(c.Revision, s.bound.revision()); reason != 0 {

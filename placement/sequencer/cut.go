@@ -30,6 +30,7 @@ func (s *Sequencer) flushCuts() {
 			s.alarms.fill(cut, n.cut)
 			s.backup.fill(cut, n.cut)
 			s.policy.fill(cut, n.cut)
+			s.floors.fill(cut, n.cut)
 			s.following.fill(cut, n.cut)
 			s.membership.fill(cut, n.cut)
 			s.speech.cut(n, cut)
@@ -46,6 +47,7 @@ func (s *Sequencer) flushCuts() {
 		c.sent = c.newest
 	}
 	s.authentication.forget(c.sent)
+	s.floors.forget(c.sent)
 	c.forgetSent()
 }
 
@@ -59,6 +61,7 @@ func (s *Sequencer) firstCut(n *node) {
 	cut.Alarms = s.alarms.committed.List()
 	cut.Backup = s.backup.committed
 	s.policy.fill(cut, 0)
+	cut.Floors = s.floors.committed.List()
 	s.following.fill(cut, 0)
 	cut.Nodes = s.membership.committedList()
 	s.speech.cut(n, cut)

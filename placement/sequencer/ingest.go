@@ -33,6 +33,8 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 		var err error
 		if users, err = auth.FromSnapshot(in.Auth); err != nil {
 			reason = placementpb.RefusalReason_REFUSAL_REASON_INVALID
+		} else if users.Tenants().Len() > 0 && s.version.proposed.Number() < placementpb.Version4 {
+			reason = placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION
 		}
 	}
 	if reason == 0 && !f.activate(in.Participants) {

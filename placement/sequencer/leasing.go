@@ -137,6 +137,10 @@ func (g *leasing) grant(n *node, q *placementpb.LeaseGrant) {
 		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_NO_SPACE, 0)
 		return
 	}
+	if users := g.owners.users; !users.proposed.MayGrant(q.User, q.Lease) {
+		g.refuse(n, q.Id, placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE, users.barrier)
+		return
+	}
 	if l := g.table.Get(q.Lease); l != nil {
 		var barrier uint64
 		if l.Pending {

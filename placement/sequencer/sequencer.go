@@ -38,6 +38,7 @@ type Sequencer struct {
 	alarms         alarms
 	backup         backupProgress
 	policy         policy
+	floors         floors
 	membership     membership
 	directory      directory
 	sessions       sessions
@@ -173,6 +174,7 @@ func (s *Sequencer) load(st *meta.State) {
 	s.alarms = newAlarms(st.Alarms())
 	s.backup = backupProgress{proposed: st.Backup(), committed: st.Backup()}
 	s.policy = policy{proposed: st.Policy(), committed: st.Policy()}
+	s.floors = newFloors(st.Floors())
 	s.membership = newMembership(st.Members())
 	s.directory.nextID = st.NextRangeID
 	for _, r := range st.Ranges() {

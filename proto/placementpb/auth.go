@@ -3,9 +3,16 @@ package placementpb
 import "strings"
 
 // AuthError is a refusal by authentication. proxy/errors.go maps each to etcd's.
-type AuthError struct{ Refusal AuthRefusal }
+type AuthError struct {
+	Refusal AuthRefusal
+	// Message explains a refusal that concerns tenants, for which etcd has no error.
+	Message string
+}
 
 func (e *AuthError) Error() string {
+	if e.Message != "" {
+		return "hawser: " + e.Message
+	}
 	return "auth: " + strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(e.Refusal.String(), "AUTH_REFUSAL_"), "_", " "))
 }
 

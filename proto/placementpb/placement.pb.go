@@ -96,6 +96,8 @@ const (
 	RefusalReason_REFUSAL_REASON_NOT_EMPTY RefusalReason = 162
 	// The mode would serve a history that has placeholders.
 	RefusalReason_REFUSAL_REASON_INCOMPLETE RefusalReason = 163
+	// The lease id is in the block of a tenant that is not the user's, or outside that of the user's.
+	RefusalReason_REFUSAL_REASON_FOREIGN_LEASE RefusalReason = 170
 )
 
 // Enum value maps for RefusalReason.
@@ -134,6 +136,7 @@ var (
 		161: "REFUSAL_REASON_FOLLOW_CONFLICT",
 		162: "REFUSAL_REASON_NOT_EMPTY",
 		163: "REFUSAL_REASON_INCOMPLETE",
+		170: "REFUSAL_REASON_FOREIGN_LEASE",
 	}
 	RefusalReason_value = map[string]int32{
 		"REFUSAL_REASON_UNSPECIFIED":        0,
@@ -169,6 +172,7 @@ var (
 		"REFUSAL_REASON_FOLLOW_CONFLICT":    161,
 		"REFUSAL_REASON_NOT_EMPTY":          162,
 		"REFUSAL_REASON_INCOMPLETE":         163,
+		"REFUSAL_REASON_FOREIGN_LEASE":      170,
 	}
 )
 
@@ -226,6 +230,10 @@ const (
 	AuthRefusal_AUTH_REFUSAL_INVALID_TOKEN AuthRefusal = 17
 	// The token is of an older auth revision.
 	AuthRefusal_AUTH_REFUSAL_OLD_REVISION AuthRefusal = 18
+	// These come with a message.
+	AuthRefusal_AUTH_REFUSAL_TENANT_INVALID   AuthRefusal = 30
+	AuthRefusal_AUTH_REFUSAL_TENANT_NOT_FOUND AuthRefusal = 31
+	AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT  AuthRefusal = 32
 )
 
 // Enum value maps for AuthRefusal.
@@ -250,6 +258,9 @@ var (
 		16: "AUTH_REFUSAL_FAILED",
 		17: "AUTH_REFUSAL_INVALID_TOKEN",
 		18: "AUTH_REFUSAL_OLD_REVISION",
+		30: "AUTH_REFUSAL_TENANT_INVALID",
+		31: "AUTH_REFUSAL_TENANT_NOT_FOUND",
+		32: "AUTH_REFUSAL_TENANT_CONFLICT",
 	}
 	AuthRefusal_value = map[string]int32{
 		"AUTH_REFUSAL_UNSPECIFIED":            0,
@@ -271,6 +282,9 @@ var (
 		"AUTH_REFUSAL_FAILED":                 16,
 		"AUTH_REFUSAL_INVALID_TOKEN":          17,
 		"AUTH_REFUSAL_OLD_REVISION":           18,
+		"AUTH_REFUSAL_TENANT_INVALID":         30,
+		"AUTH_REFUSAL_TENANT_NOT_FOUND":       31,
+		"AUTH_REFUSAL_TENANT_CONFLICT":        32,
 	}
 )
 
@@ -1944,6 +1958,8 @@ type Cut struct {
 	Backup *BackupState `protobuf:"bytes,150,opt,name=backup,proto3" json:"backup,omitempty"`
 	// policy comes when it has changed, and with the first cut unless it is empty.
 	Policy *Policy `protobuf:"bytes,130,opt,name=policy,proto3" json:"policy,omitempty"`
+	// floors are all floors in the first cut, and later those that have risen, in order (R15).
+	Floors []*Floor `protobuf:"bytes,170,rep,name=floors,proto3" json:"floors,omitempty"`
 	// follow comes with the first cut, if there is one, and after each change.
 	Follow        *FollowState `protobuf:"bytes,160,opt,name=follow,proto3" json:"follow,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2074,6 +2090,13 @@ func (x *Cut) GetBackup() *BackupState {
 func (x *Cut) GetPolicy() *Policy {
 	if x != nil {
 		return x.Policy
+	}
+	return nil
+}
+
+func (x *Cut) GetFloors() []*Floor {
+	if x != nil {
+		return x.Floors
 	}
 	return nil
 }
@@ -3952,6 +3975,11 @@ type CompactRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Id       uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Revision int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// tenant is whose history is compacted; 0 for the keys outside all tenants (R15).
+	Tenant uint64 `protobuf:"varint,3,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// retention, if present, replaces revision and tenant. Those of its floors that can rise do, and
+	// the cluster's compacted revision follows the lowest of all.
+	Retention *RaiseFloors `protobuf:"bytes,4,opt,name=retention,proto3" json:"retention,omitempty"`
 	// permit under which the request was checked (R9).
 	Permit        uint64 `protobuf:"varint,15,opt,name=permit,proto3" json:"permit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4000,6 +4028,20 @@ func (x *CompactRequest) GetRevision() int64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *CompactRequest) GetTenant() uint64 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
+func (x *CompactRequest) GetRetention() *RaiseFloors {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
 }
 
 func (x *CompactRequest) GetPermit() uint64 {
@@ -4280,8 +4322,10 @@ type AuthResult struct {
 	Revision int64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
 	// auth_revision and enabled are those of the committed state, if no change was
 	// asked for.
-	AuthRevision  uint64 `protobuf:"varint,6,opt,name=auth_revision,json=authRevision,proto3" json:"auth_revision,omitempty"`
-	Enabled       bool   `protobuf:"varint,7,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	AuthRevision uint64 `protobuf:"varint,6,opt,name=auth_revision,json=authRevision,proto3" json:"auth_revision,omitempty"`
+	Enabled      bool   `protobuf:"varint,7,opt,name=enabled,proto3" json:"enabled,omitempty"`
+	// message may explain a refusal to the operator.
+	Message       string `protobuf:"bytes,8,opt,name=message,proto3" json:"message,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4365,6 +4409,13 @@ func (x *AuthResult) GetEnabled() bool {
 	return false
 }
 
+func (x *AuthResult) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // AuthChange is one change of authentication.
 type AuthChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4381,6 +4432,7 @@ type AuthChange struct {
 	//	*AuthChange_DeleteRole
 	//	*AuthChange_GrantPermission
 	//	*AuthChange_RevokePermission
+	//	*AuthChange_Tenant
 	Change        isAuthChange_Change `protobuf_oneof:"change"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4522,6 +4574,15 @@ func (x *AuthChange) GetRevokePermission() *AuthRevokePermission {
 	return nil
 }
 
+func (x *AuthChange) GetTenant() *TenantChange {
+	if x != nil {
+		if x, ok := x.Change.(*AuthChange_Tenant); ok {
+			return x.Tenant
+		}
+	}
+	return nil
+}
+
 type isAuthChange_Change interface {
 	isAuthChange_Change()
 }
@@ -4570,6 +4631,11 @@ type AuthChange_RevokePermission struct {
 	RevokePermission *AuthRevokePermission `protobuf:"bytes,11,opt,name=revoke_permission,json=revokePermission,proto3,oneof"`
 }
 
+type AuthChange_Tenant struct {
+	// tenant needs cluster version 4.
+	Tenant *TenantChange `protobuf:"bytes,12,opt,name=tenant,proto3,oneof"`
+}
+
 func (*AuthChange_Enable) isAuthChange_Change() {}
 
 func (*AuthChange_Disable) isAuthChange_Change() {}
@@ -4591,6 +4657,8 @@ func (*AuthChange_DeleteRole) isAuthChange_Change() {}
 func (*AuthChange_GrantPermission) isAuthChange_Change() {}
 
 func (*AuthChange_RevokePermission) isAuthChange_Change() {}
+
+func (*AuthChange_Tenant) isAuthChange_Change() {}
 
 type AuthEnable struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5188,6 +5256,7 @@ type AuthSnapshot struct {
 	Roles       []*AuthRole            `protobuf:"bytes,2,rep,name=roles,proto3" json:"roles,omitempty"`
 	Permissions []*AuthPermission      `protobuf:"bytes,3,rep,name=permissions,proto3" json:"permissions,omitempty"`
 	Users       []*AuthUser            `protobuf:"bytes,4,rep,name=users,proto3" json:"users,omitempty"`
+	Tenants     []*Tenant              `protobuf:"bytes,5,rep,name=tenants,proto3" json:"tenants,omitempty"`
 	// configuration is set only in backups. Here, earlier releases store it and ignore it.
 	Configuration *Configuration `protobuf:"bytes,130,opt,name=configuration,proto3" json:"configuration,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5252,6 +5321,13 @@ func (x *AuthSnapshot) GetUsers() []*AuthUser {
 	return nil
 }
 
+func (x *AuthSnapshot) GetTenants() []*Tenant {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
 func (x *AuthSnapshot) GetConfiguration() *Configuration {
 	if x != nil {
 		return x.Configuration
@@ -5266,7 +5342,9 @@ type AuthHeader struct {
 	// revision counts the changes, from 1.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	// root_id is the id that the role root has, or would have.
-	RootId        uint64 `protobuf:"varint,3,opt,name=root_id,json=rootId,proto3" json:"root_id,omitempty"`
+	RootId uint64 `protobuf:"varint,3,opt,name=root_id,json=rootId,proto3" json:"root_id,omitempty"`
+	// last_tenant is the highest id that a tenant has had.
+	LastTenant    uint64 `protobuf:"varint,4,opt,name=last_tenant,json=lastTenant,proto3" json:"last_tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5322,6 +5400,13 @@ func (x *AuthHeader) GetRootId() uint64 {
 	return 0
 }
 
+func (x *AuthHeader) GetLastTenant() uint64 {
+	if x != nil {
+		return x.LastTenant
+	}
+	return 0
+}
+
 // AuthUser is the durable row of a user.
 type AuthUser struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5332,7 +5417,9 @@ type AuthUser struct {
 	Password   []byte `protobuf:"bytes,3,opt,name=password,proto3" json:"password,omitempty"`
 	NoPassword bool   `protobuf:"varint,4,opt,name=no_password,json=noPassword,proto3" json:"no_password,omitempty"`
 	// roles by name. One whose id is not the role's is of a role that was deleted.
-	Roles         []*AuthHeldRole `protobuf:"bytes,5,rep,name=roles,proto3" json:"roles,omitempty"`
+	Roles []*AuthHeldRole `protobuf:"bytes,5,rep,name=roles,proto3" json:"roles,omitempty"`
+	// tenant is the id of its tenant, or 0.
+	Tenant        uint64 `protobuf:"varint,6,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5400,6 +5487,13 @@ func (x *AuthUser) GetRoles() []*AuthHeldRole {
 		return x.Roles
 	}
 	return nil
+}
+
+func (x *AuthUser) GetTenant() uint64 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
 }
 
 type AuthHeldRole struct {
@@ -8033,6 +8127,7 @@ type MetaCommand struct {
 	//	*MetaCommand_Backup
 	//	*MetaCommand_Policy
 	//	*MetaCommand_Follow
+	//	*MetaCommand_RaiseFloors
 	Command       isMetaCommand_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8305,6 +8400,15 @@ func (x *MetaCommand) GetFollow() *FollowCommand {
 	return nil
 }
 
+func (x *MetaCommand) GetRaiseFloors() *RaiseFloors {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_RaiseFloors); ok {
+			return x.RaiseFloors
+		}
+	}
+	return nil
+}
+
 type isMetaCommand_Command interface {
 	isMetaCommand_Command()
 }
@@ -8408,6 +8512,11 @@ type MetaCommand_Follow struct {
 	Follow *FollowCommand `protobuf:"bytes,160,opt,name=follow,proto3,oneof"`
 }
 
+type MetaCommand_RaiseFloors struct {
+	// raise_floors needs cluster version 4.
+	RaiseFloors *RaiseFloors `protobuf:"bytes,170,opt,name=raise_floors,json=raiseFloors,proto3,oneof"`
+}
+
 func (*MetaCommand_Bootstrap) isMetaCommand_Command() {}
 
 func (*MetaCommand_RaiseBound) isMetaCommand_Command() {}
@@ -8455,6 +8564,8 @@ func (*MetaCommand_Backup) isMetaCommand_Command() {}
 func (*MetaCommand_Policy) isMetaCommand_Command() {}
 
 func (*MetaCommand_Follow) isMetaCommand_Command() {}
+
+func (*MetaCommand_RaiseFloors) isMetaCommand_Command() {}
 
 // Bootstrap makes the first state of a cluster.
 type Bootstrap struct {
@@ -9673,7 +9784,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xbe\x10\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xbe\x10\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -9774,7 +9885,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12\x14\n" +
-	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xf7\x05\n" +
+	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xab\x06\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12.\n" +
 	"\x05marks\x18\x02 \x03(\v2\x18.hawser.placementpb.MarkR\x05marks\x12A\n" +
@@ -9789,7 +9900,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06alarms\x18( \x01(\v2\x1d.hawser.placementpb.AlarmListR\x06alarms\x122\n" +
 	"\x05nodes\x182 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\x128\n" +
 	"\x06backup\x18\x96\x01 \x01(\v2\x1f.hawser.placementpb.BackupStateR\x06backup\x123\n" +
-	"\x06policy\x18\x82\x01 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\x128\n" +
+	"\x06policy\x18\x82\x01 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\x122\n" +
+	"\x06floors\x18\xaa\x01 \x03(\v2\x19.hawser.placementpb.FloorR\x06floors\x128\n" +
 	"\x06follow\x18\xa0\x01 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x06follow\"=\n" +
 	"\x04Mark\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1a\n" +
@@ -9928,10 +10040,12 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x123\n" +
 	"\x04left\x18\x04 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x04left\x125\n" +
-	"\x05right\x18\x05 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x05right\"T\n" +
+	"\x05right\x18\x05 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x05right\"\xab\x01\n" +
 	"\x0eCompactRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x16\n" +
+	"\x06tenant\x18\x03 \x01(\x04R\x06tenant\x12=\n" +
+	"\tretention\x18\x04 \x01(\v2\x1f.hawser.placementpb.RaiseFloorsR\tretention\x12\x16\n" +
 	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\x90\x01\n" +
 	"\rCompactResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
@@ -9949,7 +10063,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vAuthRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x126\n" +
-	"\x06change\x18\x03 \x01(\v2\x1e.hawser.placementpb.AuthChangeR\x06change\"\x87\x02\n" +
+	"\x06change\x18\x03 \x01(\v2\x1e.hawser.placementpb.AuthChangeR\x06change\"\xa1\x02\n" +
 	"\n" +
 	"AuthResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
@@ -9958,7 +10072,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\arefusal\x18\x04 \x01(\x0e2\x1f.hawser.placementpb.AuthRefusalR\arefusal\x12\x1a\n" +
 	"\brevision\x18\x05 \x01(\x03R\brevision\x12#\n" +
 	"\rauth_revision\x18\x06 \x01(\x04R\fauthRevision\x12\x18\n" +
-	"\aenabled\x18\a \x01(\bR\aenabled\"\x9b\x06\n" +
+	"\aenabled\x18\a \x01(\bR\aenabled\x12\x18\n" +
+	"\amessage\x18\b \x01(\tR\amessage\"\xd7\x06\n" +
 	"\n" +
 	"AuthChange\x128\n" +
 	"\x06enable\x18\x01 \x01(\v2\x1e.hawser.placementpb.AuthEnableH\x00R\x06enable\x12;\n" +
@@ -9976,7 +10091,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"deleteRole\x12T\n" +
 	"\x10grant_permission\x18\n" +
 	" \x01(\v2'.hawser.placementpb.AuthGrantPermissionH\x00R\x0fgrantPermission\x12W\n" +
-	"\x11revoke_permission\x18\v \x01(\v2(.hawser.placementpb.AuthRevokePermissionH\x00R\x10revokePermissionB\b\n" +
+	"\x11revoke_permission\x18\v \x01(\v2(.hawser.placementpb.AuthRevokePermissionH\x00R\x10revokePermission\x12:\n" +
+	"\x06tenant\x18\f \x01(\v2 .hawser.placementpb.TenantChangeH\x00R\x06tenantB\b\n" +
 	"\x06change\"\f\n" +
 	"\n" +
 	"AuthEnable\"\r\n" +
@@ -10010,25 +10126,29 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\binterval\x18\x02 \x01(\v2 .hawser.placementpb.AuthIntervalR\binterval\"=\n" +
 	"\fAuthInterval\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1b\n" +
-	"\trange_end\x18\x02 \x01(\fR\brangeEnd\"\xbe\x02\n" +
+	"\trange_end\x18\x02 \x01(\fR\brangeEnd\"\xf4\x02\n" +
 	"\fAuthSnapshot\x126\n" +
 	"\x06header\x18\x01 \x01(\v2\x1e.hawser.placementpb.AuthHeaderR\x06header\x122\n" +
 	"\x05roles\x18\x02 \x03(\v2\x1c.hawser.placementpb.AuthRoleR\x05roles\x12D\n" +
 	"\vpermissions\x18\x03 \x03(\v2\".hawser.placementpb.AuthPermissionR\vpermissions\x122\n" +
-	"\x05users\x18\x04 \x03(\v2\x1c.hawser.placementpb.AuthUserR\x05users\x12H\n" +
-	"\rconfiguration\x18\x82\x01 \x01(\v2!.hawser.placementpb.ConfigurationR\rconfiguration\"[\n" +
+	"\x05users\x18\x04 \x03(\v2\x1c.hawser.placementpb.AuthUserR\x05users\x124\n" +
+	"\atenants\x18\x05 \x03(\v2\x1a.hawser.placementpb.TenantR\atenants\x12H\n" +
+	"\rconfiguration\x18\x82\x01 \x01(\v2!.hawser.placementpb.ConfigurationR\rconfiguration\"|\n" +
 	"\n" +
 	"AuthHeader\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x17\n" +
-	"\aroot_id\x18\x03 \x01(\x04R\x06rootId\"\xa3\x01\n" +
+	"\aroot_id\x18\x03 \x01(\x04R\x06rootId\x12\x1f\n" +
+	"\vlast_tenant\x18\x04 \x01(\x04R\n" +
+	"lastTenant\"\xbb\x01\n" +
 	"\bAuthUser\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
 	"\bpassword\x18\x03 \x01(\fR\bpassword\x12\x1f\n" +
 	"\vno_password\x18\x04 \x01(\bR\n" +
 	"noPassword\x126\n" +
-	"\x05roles\x18\x05 \x03(\v2 .hawser.placementpb.AuthHeldRoleR\x05roles\"2\n" +
+	"\x05roles\x18\x05 \x03(\v2 .hawser.placementpb.AuthHeldRoleR\x05roles\x12\x16\n" +
+	"\x06tenant\x18\x06 \x01(\x04R\x06tenant\"2\n" +
 	"\fAuthHeldRole\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\".\n" +
@@ -10241,7 +10361,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vdrop_leases\x18\x05 \x03(\x03R\n" +
 	"dropLeases\x124\n" +
 	"\x04auth\x18\x06 \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12\x18\n" +
-	"\acompact\x18\a \x01(\x03R\acompact\"\xe1\f\n" +
+	"\acompact\x18\a \x01(\x03R\acompact\"\xa8\r\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -10273,7 +10393,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"fastRanges\x12:\n" +
 	"\x06backup\x18\x96\x01 \x01(\v2\x1f.hawser.placementpb.BackupStateH\x00R\x06backup\x12;\n" +
 	"\x06policy\x18\x82\x01 \x01(\v2 .hawser.placementpb.PolicyChangeH\x00R\x06policy\x12<\n" +
-	"\x06follow\x18\xa0\x01 \x01(\v2!.hawser.placementpb.FollowCommandH\x00R\x06followB\t\n" +
+	"\x06follow\x18\xa0\x01 \x01(\v2!.hawser.placementpb.FollowCommandH\x00R\x06follow\x12E\n" +
+	"\fraise_floors\x18\xaa\x01 \x01(\v2\x1f.hawser.placementpb.RaiseFloorsH\x00R\vraiseFloorsB\t\n" +
 	"\acommand\"\x93\x01\n" +
 	"\tBootstrap\x12\x1d\n" +
 	"\n" +
@@ -10353,7 +10474,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x0eFoundingMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
-	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\xdb\b\n" +
+	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\xfe\b\n" +
 	"\rRefusalReason\x12\x1e\n" +
 	"\x1aREFUSAL_REASON_UNSPECIFIED\x10\x00\x12!\n" +
 	"\x1dREFUSAL_REASON_NOT_REGISTERED\x10\x01\x12\x1e\n" +
@@ -10388,7 +10509,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x18REFUSAL_REASON_READ_ONLY\x10\xa0\x01\x12#\n" +
 	"\x1eREFUSAL_REASON_FOLLOW_CONFLICT\x10\xa1\x01\x12\x1d\n" +
 	"\x18REFUSAL_REASON_NOT_EMPTY\x10\xa2\x01\x12\x1e\n" +
-	"\x19REFUSAL_REASON_INCOMPLETE\x10\xa3\x01*\xfb\x04\n" +
+	"\x19REFUSAL_REASON_INCOMPLETE\x10\xa3\x01\x12!\n" +
+	"\x1cREFUSAL_REASON_FOREIGN_LEASE\x10\xaa\x01*\xe1\x05\n" +
 	"\vAuthRefusal\x12\x1c\n" +
 	"\x18AUTH_REFUSAL_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eAUTH_REFUSAL_ROOT_USER_MISSING\x10\x01\x12\"\n" +
@@ -10409,7 +10531,10 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x18AUTH_REFUSAL_NO_PASSWORD\x10\x0f\x12\x17\n" +
 	"\x13AUTH_REFUSAL_FAILED\x10\x10\x12\x1e\n" +
 	"\x1aAUTH_REFUSAL_INVALID_TOKEN\x10\x11\x12\x1d\n" +
-	"\x19AUTH_REFUSAL_OLD_REVISION\x10\x12*U\n" +
+	"\x19AUTH_REFUSAL_OLD_REVISION\x10\x12\x12\x1f\n" +
+	"\x1bAUTH_REFUSAL_TENANT_INVALID\x10\x1e\x12!\n" +
+	"\x1dAUTH_REFUSAL_TENANT_NOT_FOUND\x10\x1f\x12 \n" +
+	"\x1cAUTH_REFUSAL_TENANT_CONFLICT\x10 *U\n" +
 	"\n" +
 	"AuthAccess\x12\x14\n" +
 	"\x10AUTH_ACCESS_READ\x10\x00\x12\x15\n" +
@@ -10580,19 +10705,23 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*UpgradeStep)(nil),             // 131: hawser.placementpb.UpgradeStep
 	(*BackupState)(nil),             // 132: hawser.placementpb.BackupState
 	(*Policy)(nil),                  // 133: hawser.placementpb.Policy
-	(*FollowState)(nil),             // 134: hawser.placementpb.FollowState
-	(*Merge)(nil),                   // 135: hawser.placementpb.Merge
-	(*UpgradeBlocker)(nil),          // 136: hawser.placementpb.UpgradeBlocker
-	(*Settings)(nil),                // 137: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 138: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 139: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 140: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 141: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 142: hawser.rangepb.ReplicaProgress
-	(*FollowChange)(nil),            // 143: hawser.placementpb.FollowChange
-	(*PinBoundary)(nil),             // 144: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 145: hawser.placementpb.FastRanges
-	(*PolicyChange)(nil),            // 146: hawser.placementpb.PolicyChange
+	(*Floor)(nil),                   // 134: hawser.placementpb.Floor
+	(*FollowState)(nil),             // 135: hawser.placementpb.FollowState
+	(*Merge)(nil),                   // 136: hawser.placementpb.Merge
+	(*RaiseFloors)(nil),             // 137: hawser.placementpb.RaiseFloors
+	(*UpgradeBlocker)(nil),          // 138: hawser.placementpb.UpgradeBlocker
+	(*TenantChange)(nil),            // 139: hawser.placementpb.TenantChange
+	(*Tenant)(nil),                  // 140: hawser.placementpb.Tenant
+	(*Settings)(nil),                // 141: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 142: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 143: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 144: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 145: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 146: hawser.rangepb.ReplicaProgress
+	(*FollowChange)(nil),            // 147: hawser.placementpb.FollowChange
+	(*PinBoundary)(nil),             // 148: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 149: hawser.placementpb.FastRanges
+	(*PolicyChange)(nil),            // 150: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	11,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -10664,152 +10793,157 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	69,  // 66: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
 	132, // 67: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
 	133, // 68: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
-	134, // 69: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
-	28,  // 70: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 71: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	19,  // 72: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 73: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	14,  // 74: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 75: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	129, // 76: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	23,  // 77: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	24,  // 78: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 79: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	24,  // 80: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 81: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 82: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	29,  // 83: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	30,  // 84: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	135, // 85: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	24,  // 86: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 87: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	129, // 88: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	129, // 89: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	24,  // 90: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 91: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	129, // 92: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	129, // 93: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	0,   // 94: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 95: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	136, // 96: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	44,  // 97: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 98: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 99: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	45,  // 100: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	46,  // 101: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	47,  // 102: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	48,  // 103: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	49,  // 104: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	50,  // 105: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	51,  // 106: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	52,  // 107: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	53,  // 108: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	54,  // 109: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	55,  // 110: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	56,  // 111: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 112: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	56,  // 113: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	58,  // 114: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	61,  // 115: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	62,  // 116: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	59,  // 117: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	71,  // 118: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	60,  // 119: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	56,  // 120: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 121: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	63,  // 122: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 123: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	63,  // 124: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 125: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	64,  // 126: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	63,  // 127: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 128: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	68,  // 129: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	70,  // 130: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	137, // 131: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	137, // 132: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	133, // 133: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 134: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	136, // 135: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	138, // 136: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	139, // 137: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	139, // 138: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	140, // 139: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 140: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 141: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 142: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	75,  // 143: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	136, // 144: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 145: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	141, // 146: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	76,  // 147: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	129, // 148: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	142, // 149: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	129, // 150: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	76,  // 151: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	68,  // 152: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 153: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 154: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	24,  // 155: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 156: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 157: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	89,  // 158: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 159: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	143, // 160: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	93,  // 161: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	22,  // 162: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	110, // 163: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	57,  // 164: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	0,   // 165: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	136, // 166: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	134, // 167: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	134, // 168: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	102, // 169: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	110, // 170: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	57,  // 171: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	97,  // 172: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	98,  // 173: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	99,  // 174: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	100, // 175: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	101, // 176: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	102, // 177: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	103, // 178: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	104, // 179: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	105, // 180: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	44,  // 181: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	130, // 182: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	67,  // 183: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	106, // 184: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	107, // 185: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	108, // 186: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	68,  // 187: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	69,  // 188: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	79,  // 189: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	135, // 190: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	144, // 191: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	145, // 192: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	132, // 193: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	146, // 194: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	95,  // 195: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	129, // 196: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	68,  // 197: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	24,  // 198: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 199: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	129, // 200: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	129, // 201: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	110, // 202: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	111, // 203: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	109, // 204: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	129, // 205: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	76,  // 206: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	117, // 207: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	69,  // 208: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	116, // 209: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	210, // [210:210] is the sub-list for method output_type
-	210, // [210:210] is the sub-list for method input_type
-	210, // [210:210] is the sub-list for extension type_name
-	210, // [210:210] is the sub-list for extension extendee
-	0,   // [0:210] is the sub-list for field type_name
+	134, // 69: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
+	135, // 70: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
+	28,  // 71: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 72: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	19,  // 73: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 74: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	14,  // 75: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 76: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	129, // 77: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	23,  // 78: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	24,  // 79: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 80: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	24,  // 81: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 82: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 83: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	29,  // 84: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	30,  // 85: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	136, // 86: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	24,  // 87: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 88: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	129, // 89: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	129, // 90: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	24,  // 91: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 92: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	129, // 93: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	129, // 94: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	137, // 95: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
+	0,   // 96: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 97: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	138, // 98: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	44,  // 99: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 100: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 101: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	45,  // 102: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	46,  // 103: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	47,  // 104: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	48,  // 105: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	49,  // 106: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	50,  // 107: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	51,  // 108: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	52,  // 109: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	53,  // 110: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	54,  // 111: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	55,  // 112: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	139, // 113: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
+	56,  // 114: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 115: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	56,  // 116: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	58,  // 117: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	61,  // 118: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	62,  // 119: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	59,  // 120: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	140, // 121: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
+	71,  // 122: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	60,  // 123: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	56,  // 124: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 125: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	63,  // 126: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 127: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	63,  // 128: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 129: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	64,  // 130: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	63,  // 131: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 132: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	68,  // 133: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	70,  // 134: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	141, // 135: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	141, // 136: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	133, // 137: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 138: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	138, // 139: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	142, // 140: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	143, // 141: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	143, // 142: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	144, // 143: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 144: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 145: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 146: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	75,  // 147: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	138, // 148: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 149: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	145, // 150: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	76,  // 151: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	129, // 152: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	146, // 153: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	129, // 154: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	76,  // 155: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	68,  // 156: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 157: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 158: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	24,  // 159: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 160: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 161: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	89,  // 162: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 163: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	147, // 164: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	93,  // 165: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	22,  // 166: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	110, // 167: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	57,  // 168: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	0,   // 169: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	138, // 170: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	135, // 171: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	135, // 172: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	102, // 173: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	110, // 174: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	57,  // 175: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	97,  // 176: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	98,  // 177: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	99,  // 178: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	100, // 179: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	101, // 180: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	102, // 181: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	103, // 182: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	104, // 183: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	105, // 184: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	44,  // 185: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	130, // 186: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	67,  // 187: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	106, // 188: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	107, // 189: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	108, // 190: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	68,  // 191: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	69,  // 192: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	79,  // 193: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	136, // 194: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	148, // 195: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	149, // 196: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	132, // 197: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	150, // 198: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	95,  // 199: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	137, // 200: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	129, // 201: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	68,  // 202: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	24,  // 203: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 204: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	129, // 205: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	129, // 206: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	110, // 207: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	111, // 208: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	109, // 209: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	129, // 210: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	76,  // 211: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	117, // 212: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	69,  // 213: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	116, // 214: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	215, // [215:215] is the sub-list for method output_type
+	215, // [215:215] is the sub-list for method input_type
+	215, // [215:215] is the sub-list for extension type_name
+	215, // [215:215] is the sub-list for extension extendee
+	0,   // [0:215] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -10823,6 +10957,7 @@ func file_proto_placementpb_placement_proto_init() {
 	file_proto_placementpb_merge_proto_init()
 	file_proto_placementpb_planning_proto_init()
 	file_proto_placementpb_policy_proto_init()
+	file_proto_placementpb_tenant_proto_init()
 	file_proto_placementpb_version_proto_init()
 	file_proto_placementpb_placement_proto_msgTypes[0].OneofWrappers = []any{
 		(*ToSequencer_Subscribe)(nil),
@@ -10903,6 +11038,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*AuthChange_DeleteRole)(nil),
 		(*AuthChange_GrantPermission)(nil),
 		(*AuthChange_RevokePermission)(nil),
+		(*AuthChange_Tenant)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[88].OneofWrappers = []any{
 		(*MetaCommand_Bootstrap)(nil),
@@ -10929,6 +11065,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_Backup)(nil),
 		(*MetaCommand_Policy)(nil),
 		(*MetaCommand_Follow)(nil),
+		(*MetaCommand_RaiseFloors)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

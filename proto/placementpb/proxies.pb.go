@@ -166,7 +166,9 @@ type ProxySnapshotRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId uint64                 `protobuf:"varint,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// allow_local lets a member without a quorum answer from its own data.
-	AllowLocal    bool `protobuf:"varint,2,opt,name=allow_local,json=allowLocal,proto3" json:"allow_local,omitempty"`
+	AllowLocal bool `protobuf:"varint,2,opt,name=allow_local,json=allowLocal,proto3" json:"allow_local,omitempty"`
+	// tenant, unless 0, asks for a snapshot of that tenant alone.
+	Tenant        uint64 `protobuf:"varint,3,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -215,11 +217,20 @@ func (x *ProxySnapshotRequest) GetAllowLocal() bool {
 	return false
 }
 
+func (x *ProxySnapshotRequest) GetTenant() uint64 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
 // ProxySnapshotChunk is the next part of the file. The first has only the size.
 type ProxySnapshotChunk struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Size          int64                  `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
-	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Size  int64                  `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
+	Data  []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
+	// tenant comes with the size, and repeats that of the request.
+	Tenant        uint64 `protobuf:"varint,3,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -268,6 +279,13 @@ func (x *ProxySnapshotChunk) GetData() []byte {
 	return nil
 }
 
+func (x *ProxySnapshotChunk) GetTenant() uint64 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
 var File_proto_placementpb_proxies_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_proxies_proto_rawDesc = "" +
@@ -284,15 +302,17 @@ const file_proto_placementpb_proxies_proto_rawDesc = "" +
 	"\vquota_bytes\x18\x06 \x01(\x03R\n" +
 	"quotaBytes\x12\x1c\n" +
 	"\tcommitted\x18\a \x01(\x04R\tcommitted\x12\x18\n" +
-	"\aapplied\x18\b \x01(\x04R\aapplied\"V\n" +
+	"\aapplied\x18\b \x01(\x04R\aapplied\"n\n" +
 	"\x14ProxySnapshotRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
 	"\vallow_local\x18\x02 \x01(\bR\n" +
-	"allowLocal\"<\n" +
+	"allowLocal\x12\x16\n" +
+	"\x06tenant\x18\x03 \x01(\x04R\x06tenant\"T\n" +
 	"\x12ProxySnapshotChunk\x12\x12\n" +
 	"\x04size\x18\x01 \x01(\x03R\x04size\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data2\xc7\x01\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\x12\x16\n" +
+	"\x06tenant\x18\x03 \x01(\x04R\x06tenant2\xc7\x01\n" +
 	"\aProxies\x12\\\n" +
 	"\bDescribe\x12).hawser.placementpb.DescribeMemberRequest\x1a%.hawser.placementpb.MemberDescription\x12^\n" +
 	"\bSnapshot\x12(.hawser.placementpb.ProxySnapshotRequest\x1a&.hawser.placementpb.ProxySnapshotChunk0\x01B/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"

@@ -19,7 +19,7 @@ const (
 	// Version3 allows the protocol rules that save round trips: grants without a confirmation
 	// round, and transactions that latch all their ranges at once. It also allows compressed values.
 	Version3 Version = 3
-	// Version4 allows the setting that turns fast ranges off, and the mark of an urgent snapshot.
+	// Version4 allows tenants, the setting that turns fast ranges off, and the mark of an urgent snapshot.
 	Version4 Version = 4
 	// MaxVersion is the highest version that this release supports.
 	MaxVersion = Version4

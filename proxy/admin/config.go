@@ -38,6 +38,7 @@ type Config struct {
 	ClusterVersion ClusterVersion
 	Backups        Backups
 	Policy         Policy
+	Tenants        Tenants
 	Follower       Follower
 	Inspector      *inspect.Inspector
 	// NodeLoads returns the loads of the nodes that answer before ctx ends.

@@ -15,6 +15,7 @@ type Service struct {
 	*checkService
 	*inspectService
 	*policyService
+	*tenantService
 	*backupService
 	*followService
 	unimplemented
@@ -41,6 +42,7 @@ func New(cfg Config) *Service {
 		checkService:   &checkService{c},
 		inspectService: &inspectService{cfg.Access, cfg.Inspector, cfg.Policy},
 		policyService:  &policyService{planner: &plannerService{c}, policy: cfg.Policy},
+		tenantService:  &tenantService{c: c, tenants: cfg.Tenants},
 		backupService:  &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining},
 		followService:  &followService{access: cfg.Access, follower: cfg.Follower},
 	}

@@ -31,6 +31,8 @@ type Caller struct {
 	// User is the authenticated user, and Certificate the common name of a verified certificate.
 	User, Certificate string
 	Remote            string
+	// Tenant names the user's tenant. The keys and leases of its calls are as that tenant sees them.
+	Tenant string
 	// Via is "gateway" or "console" for a call over HTTP.
 	Via string
 }
@@ -94,7 +96,7 @@ func (l *Log) begin(ctx context.Context, method string, req any) call {
 func (c *call) record(event string, req, resp any) *record {
 	r := &record{
 		Event: event, Call: strings.TrimPrefix(c.method, "/"),
-		User: nameText(c.caller.User), Certificate: nameText(c.caller.Certificate), Remote: nameText(c.caller.Remote), Via: c.caller.Via,
+		User: nameText(c.caller.User), Tenant: c.caller.Tenant, Certificate: nameText(c.caller.Certificate), Remote: nameText(c.caller.Remote), Via: c.caller.Via,
 	}
 	r.describe(req, resp)
 	return r

@@ -68,6 +68,7 @@ var classes = map[string]class{
 	ConsoleOverview:                            read,
 
 	adminpb.Follow_GetFollowStatus_FullMethodName: read,
+	adminpb.Tenants_ListTenants_FullMethodName:    read,
 }
 
 func classOf(method string, req any) class {

@@ -28,6 +28,7 @@ type record struct {
 	Event string `json:"event"`
 
 	User        string `json:"user,omitempty"`
+	Tenant      string `json:"tenant,omitempty"`
 	Certificate string `json:"certificate,omitempty"`
 	Remote      string `json:"remote,omitempty"`
 	Via         string `json:"via,omitempty"`

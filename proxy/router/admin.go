@@ -131,7 +131,7 @@ func (r *Router) ChangeAuth(ctx context.Context, user string, change *placementp
 		r.sawRevision(res.Revision)
 		return res, nil
 	case res.Refusal != 0:
-		return nil, &placementpb.AuthError{Refusal: res.Refusal}
+		return nil, &placementpb.AuthError{Refusal: res.Refusal, Message: res.Message}
 	}
 	return nil, fmt.Errorf("router: change of authentication refused: %s", res.Reason)
 }

@@ -16,6 +16,13 @@ func (r *Router) OpenKeyspace(ctx context.Context, open func(Point, []rangepb.Pi
 	return r.readAt(ctx, planKeyspace(open))
 }
 
+// OpenSpan is OpenKeyspace for [start, end). An empty end is that of the keyspace.
+func (r *Router) OpenSpan(ctx context.Context, start, end []byte, open func(Point, []rangepb.Piece) error) error {
+	plan := planKeyspace(open)
+	plan.spans = []mvcc.Access{{Start: start, End: end}}
+	return r.readAt(ctx, plan)
+}
+
 // StartOpenKeyspace is OpenKeyspace without blocking. open runs through exec.
 func (r *Router) StartOpenKeyspace(exec Exec, open func(Point, []rangepb.Piece) error, done func(error)) (cancel func()) {
 	return r.startRead(planKeyspace(open), exec, done)

@@ -19,6 +19,8 @@ var (
 	ErrLeaseExists = errors.New("router: lease exists already")
 	// ErrTooManyLeases: the user has as many leases as the limit allows.
 	ErrTooManyLeases = fmt.Errorf("%w: the user's limit on leases is reached", ErrTooManyRequests)
+	// ErrForeignLease: the id of the lease to grant is not the user's to choose (R15).
+	ErrForeignLease = errors.New("router: the lease id belongs to another tenant")
 	// ErrNoLeases: this node serves no leases.
 	ErrNoLeases = errors.New("router: no leases here")
 )
@@ -152,6 +154,8 @@ func (l Leasing) ask(ctx context.Context, isWrite bool, send func(func(*placemen
 		return nil, ErrNoSpace
 	case a.Reason == placementpb.RefusalReason_REFUSAL_REASON_TOO_MANY_LEASES:
 		return nil, ErrTooManyLeases
+	case a.Reason == placementpb.RefusalReason_REFUSAL_REASON_FOREIGN_LEASE:
+		return nil, ErrForeignLease
 	}
 	return nil, fmt.Errorf("router: request about a lease refused: %s", a.Reason)
 }

@@ -77,7 +77,8 @@ func (m Mode) rejection() error {
 // any mode but Loading. It grants no permission: it only accepts that the answer may be outdated.
 const FollowerHeader = "hawser-follower"
 
-func fromFollower(ctx context.Context) bool {
+// FromFollower reports whether a call has FollowerHeader.
+func FromFollower(ctx context.Context) bool {
 	return len(metadata.ValueFromIncomingContext(ctx, FollowerHeader)) > 0
 }
 
@@ -190,7 +191,7 @@ func (g *Gate) Watch(stream context.Context) context.Context {
 		return context.Background()
 	}
 	of := func(p *period) context.Context {
-		if fromFollower(stream) {
+		if FromFollower(stream) {
 			return p.followerWatches.Context
 		}
 		return p.watches.Context

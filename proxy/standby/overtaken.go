@@ -16,7 +16,7 @@ func (g *Gate) Mark() Mark {
 
 // Current returns an error if a load or a fence has overtaken a linearizable read.
 func (g *Gate) Current(ctx context.Context, began Mark) error {
-	if err := g.Complete(); err != nil || g.Mark() == began && g.State().Mode != Fenced || fromFollower(ctx) {
+	if err := g.Complete(); err != nil || g.Mark() == began && g.State().Mode != Fenced || FromFollower(ctx) {
 		return err
 	}
 	if g.State().Mode == Fenced {

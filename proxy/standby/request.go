@@ -42,7 +42,7 @@ func (g *Gate) Write(ctx context.Context, reserve Reserve, attempt Attempt) erro
 // Read runs a linearizable request that changes nothing. It abandons an attempt at the source when
 // the state changes, because a forced promotion means that the source will never answer.
 func (g *Gate) Read(ctx context.Context, reserve Reserve, attempt Attempt) error {
-	if mode := g.State().Mode; mode != Primary && mode != Loading && fromFollower(ctx) {
+	if mode := g.State().Mode; mode != Primary && mode != Loading && FromFollower(ctx) {
 		return attempt(ctx, nil)
 	}
 	return g.do(ctx, read, reserve, attempt)

@@ -94,6 +94,7 @@ placement/contact      -  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/
 placement/catchup      placement/contact placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/expiry       -  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/autocompact  mvcc                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/retention    mvcc proto/placementpb                              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/planner      proto/rangepb proto/placementpb                     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/client       proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/retry        proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -117,6 +118,7 @@ proxy/admission        mvcc                                                !net 
 proxy/txn              mvcc proto/rangepb proto/placementpb                !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/remote           proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/router           proxy/txn mvcc proto/rangepb proto/placementpb      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/tenant           mvcc proto/placementpb                              !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/userlimit        proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/traffic          proto/adminpb                                       !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/inspect          proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2

@@ -1,0 +1,52 @@
+package backup
+
+import (
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// In etcd's format, a tenant is a role that may read and write its prefix. The tenant's record is in a
+// field of that role which etcd ignores. So etcd confines the users to their prefixes, without
+// translating keys, and Hawser gets the tenants back.
+const tenantField protowire.Number = 7001
+
+// exportTenants returns the role of each tenant by id. Their names differ from those of other roles.
+func exportTenants(s *auth.State) map[uint64]*authpb.Role {
+	roles, taken := map[uint64]*authpb.Role{}, map[string]bool{}
+	for _, t := range s.Tenants().All() {
+		name, end := "tenant:"+t.Name, t.End()
+		for s.Role(name) != nil || taken[name] {
+			name += "_"
+		}
+		if taken[name] = true; end == nil {
+			end = []byte{0}
+		}
+		role := &authpb.Role{Name: []byte(name), KeyPermission: []*authpb.Permission{{PermType: authpb.Permission_READWRITE, Key: t.Prefix, RangeEnd: end}}}
+		record, _ := proto.MarshalOptions{Deterministic: true}.Marshal(t) // its name is ASCII
+		role.ProtoReflect().SetUnknown(protowire.AppendBytes(protowire.AppendTag(nil, tenantField, protowire.BytesType), record))
+		roles[t.Id] = role
+	}
+	return roles
+}
+
+// tenantOfRole returns the tenant that a role stands for, or nil.
+func tenantOfRole(r *authpb.Role) (*placementpb.Tenant, error) {
+	unknown := r.ProtoReflect().GetUnknown()
+	number, kind, n := protowire.ConsumeTag(unknown)
+	if n < 0 || number != tenantField || kind != protowire.BytesType {
+		return nil, nil
+	}
+	record, _ := protowire.ConsumeBytes(unknown[n:]) // the role was parsed
+	t := &placementpb.Tenant{}
+	if err := proto.Unmarshal(record, t); err != nil {
+		return nil, fmt.Errorf("%w: the tenant in role %.80q: %w", etcdfile.ErrDamaged, r.Name, err)
+	}
+	return t, nil
+}

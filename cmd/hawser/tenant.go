@@ -1,0 +1,188 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+func (a *app) tenantCommand() *cobra.Command {
+	t := &tenantCommands{stdout: a.stdout, conn: &connection{environ: a.environ}}
+	cmd := &cobra.Command{Use: "tenant", Short: "Give users a private keyspace under a prefix", RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	t.conn.addFlags(cmd)
+	create := &cobra.Command{
+		Use:   "create NAME",
+		Short: "Create a tenant",
+		Long: `Create a tenant whose users see the keys under --prefix as a whole etcd. Keys that are there already
+become the tenant's. Authentication must be enabled, and the users must exist.`,
+		Example: "  hawser tenant create team-a --prefix /tenants/a/ --users alice",
+		Args:    cobra.ExactArgs(1), RunE: t.create,
+	}
+	create.Flags().StringVar(&t.prefix, "prefix", "", "where the tenant's keys are stored; it cannot change")
+	set := &cobra.Command{
+		Use: "set NAME", Short: "Change the users or the retention of a tenant", Example: "  hawser tenant set team-a --users alice,bob --retention 10m",
+		Args: cobra.ExactArgs(1), RunE: t.set,
+	}
+	for _, sub := range []*cobra.Command{create, set} {
+		sub.Flags().StringSliceVar(&t.users, "users", nil, "all users of the tenant")
+		sub.Flags().Var(&t.retention, "retention", "age at which the tenant's history is compacted (1h for a new tenant)")
+	}
+	list := &cobra.Command{
+		Use: "list [NAME]", Short: "List the tenants", Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return t.show(cmd.Context(), strings.Join(args, ""), nil)
+		},
+	}
+	remove := &cobra.Command{
+		Use:   "remove NAME",
+		Short: "Remove a tenant",
+		Long: `Release the tenant's users, end its watches, and revoke its leases, which deletes their keys. Its other
+keys stay, unless --delete-keys is given. If the command is interrupted, run it again.`,
+		Args: cobra.ExactArgs(1), RunE: t.remove,
+	}
+	remove.Flags().BoolVar(&t.deleteKeys, "delete-keys", false, "also delete all keys under the tenant's prefix")
+	for _, sub := range []*cobra.Command{create, list, set, remove} {
+		t.format.addFlag(sub)
+		cmd.AddCommand(sub)
+	}
+	return cmd
+}
+
+// tenantCommands is the subcommands of `tenant` and their flags.
+type tenantCommands struct {
+	stdout     io.Writer
+	conn       *connection
+	format     outputFormat
+	prefix     string
+	users      []string
+	retention  longDuration
+	deleteKeys bool
+}
+
+// retentionSeconds returns --retention, or 0 if it is not given.
+func (t *tenantCommands) retentionSeconds(cmd *cobra.Command) (int64, error) {
+	d := time.Duration(t.retention)
+	if cmd.Flags().Changed("retention") && (d < time.Second || d%time.Second != 0) {
+		return 0, failf(exitUsage, "--retention: must be whole seconds, and at least one")
+	}
+	return int64(d / time.Second), nil
+}
+
+func (t *tenantCommands) create(cmd *cobra.Command, args []string) error {
+	retention, err := t.retentionSeconds(cmd)
+	if err != nil {
+		return err
+	}
+	if t.prefix == "" {
+		return failf(exitUsage, "give --prefix, such as /tenants/a/")
+	}
+	return t.show(cmd.Context(), args[0], func(srv *admin) error {
+		_, err := call(cmd.Context(), srv, srv.CreateTenant, &adminpb.CreateTenantRequest{Name: args[0], Prefix: []byte(t.prefix), Users: t.users, RetentionSeconds: retention})
+		return err
+	})
+}
+
+func (t *tenantCommands) set(cmd *cobra.Command, args []string) error {
+	retention, err := t.retentionSeconds(cmd)
+	if err != nil {
+		return err
+	}
+	r := &adminpb.SetTenantRequest{Name: args[0], Users: t.users, SetUsers: cmd.Flags().Changed("users"), RetentionSeconds: retention}
+	if !r.SetUsers && retention == 0 {
+		return failf(exitUsage, "give --users, --retention or both")
+	}
+	return t.show(cmd.Context(), args[0], func(srv *admin) error {
+		_, err := call(cmd.Context(), srv, srv.SetTenant, r)
+		return err
+	})
+}
+
+func (t *tenantCommands) open(ctx context.Context, name string) (*admin, error) {
+	for _, text := range append(slices.Clone(t.users), name) {
+		if !utf8.ValidString(text) {
+			return nil, failf(exitUsage, "the name %q is not valid UTF-8", text)
+		}
+	}
+	return t.conn.open(ctx)
+}
+
+type tenantJSON struct {
+	Name              string   `json:"name"`
+	Prefix            []byte   `json:"prefix"`
+	Users             []string `json:"users"`
+	RetentionSeconds  int64    `json:"retention_seconds"`
+	CompactedRevision int64    `json:"compacted_revision"`
+	Removing          bool     `json:"removing"`
+}
+
+// show makes a change, unless it is nil, and shows the tenant of a name, or all.
+func (t *tenantCommands) show(ctx context.Context, name string, change func(*admin) error) error {
+	srv, err := t.open(ctx, name)
+	if err != nil {
+		return err
+	}
+	defer closeQuietly(srv.conn)
+	if change != nil {
+		if err := change(srv); err != nil {
+			return err
+		}
+	}
+	resp, err := call(ctx, srv, srv.ListTenants, &adminpb.ListTenantsRequest{Name: name})
+	if err != nil {
+		return err
+	}
+	all := []tenantJSON{}
+	var rows [][]string
+	for _, one := range resp.Tenants {
+		all = append(all, tenantJSON{one.Name, one.Prefix, append([]string{}, one.Users...), one.RetentionSeconds, one.Compacted, one.Removing})
+		users := adminpb.KeyText([]byte(strings.Join(one.Users, ",")))
+		switch {
+		case one.Removing:
+			users = "(being removed)"
+		case len(one.Users) == 0:
+			users = "-"
+		}
+		rows = append(rows, []string{
+			one.Name, adminpb.KeyText(one.Prefix), (time.Duration(one.RetentionSeconds) * time.Second).String(), strconv.FormatInt(one.Compacted, 10), users,
+		})
+	}
+	if t.format == outputJSON {
+		return writeJSON(t.stdout, map[string][]tenantJSON{"tenants": all})
+	}
+	return writeTable(t.stdout, []string{"TENANT", "PREFIX", "RETENTION", "COMPACTED", "USERS"}, rows)
+}
+
+func (t *tenantCommands) remove(cmd *cobra.Command, args []string) error {
+	srv, err := t.open(cmd.Context(), args[0])
+	if err != nil {
+		return err
+	}
+	defer closeQuietly(srv.conn)
+	r := &adminpb.RemoveTenantRequest{Name: args[0], DeleteKeys: t.deleteKeys}
+	var leases, keys int64
+	for done := false; !done; {
+		resp, err := call(cmd.Context(), srv, srv.RemoveTenant, r)
+		if err != nil {
+			return err
+		}
+		r.Id, done, leases, keys = resp.Id, resp.Done, leases+resp.RevokedLeases, keys+resp.DeletedKeys
+	}
+	if t.format == outputJSON {
+		return writeJSON(t.stdout, map[string]any{"name": r.Name, "revoked_leases": leases, "deleted_keys": keys})
+	}
+	fate := "Its keys without a lease remain."
+	if t.deleteKeys {
+		fate = fmt.Sprintf("Other keys deleted: %d.", keys)
+	}
+	_, err = fmt.Fprintf(t.stdout, "Removed tenant %s. Leases revoked: %d. %s\n", r.Name, leases, fate)
+	return err
+}

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/testcluster"
+)
+
+func TestTenantCommands(t *testing.T) {
+	t.Parallel()
+	n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }})
+	testcluster.Wait(t, func() string { return "cluster version 4" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version4 })
+	c, ctx := n.Client(), t.Context()
+	failed := func(_ any, err error) error { return err }
+	if err := errors.Join(
+		failed(c.Put(ctx, "/a/k", "v")), failed(c.Put(ctx, "/b/k", "v")), failed(c.UserAdd(ctx, "alice", "secret")), failed(c.UserAdd(ctx, "bob", "secret")),
+		failed(c.UserAdd(ctx, "root", "secret")), failed(c.UserGrantRole(ctx, "root", "root")), failed(c.AuthEnable(ctx)),
+	); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		line string
+		code int
+		want string
+	}{
+		{"tenant list -o json", 0, `{ "tenants": [] }`},
+		{"tenant create a --prefix /a/ --users alice", 0, `a "/a/" 1h0m0s 3 "alice"`},
+		{"tenant create b --prefix /b/ --retention 2d -o json", 0, `"name": "b", "prefix": "L2Iv", "users": [], "retention_seconds": 172800, "compacted_revision": 3`},
+		{"tenant create c", exitUsage, "give --prefix"},
+		{"tenant create c/d --prefix /c/", exitUsage, "a tenant's name has"},
+		{"tenant create c --prefix /c/ --retention 0", exitUsage, "--retention"},
+		{"tenant create c --prefix /c/ --users \xff", exitUsage, "not valid UTF-8"},
+		{"tenant create c --prefix /a", exitPrecondition, "overlaps"},
+		{"tenant create c --prefix /c/ --users carol", exitNotFound, `user "carol" does not exist`},
+		{"tenant set a", exitUsage, "give --users"},
+		{"tenant set a --retention 5m", 0, `5m0s 3 "alice"`},
+		{"tenant set a --users alice,bob", 0, `5m0s 3 "alice,bob"`},
+		{"tenant set b --users bob", exitPrecondition, `belongs to tenant "a"`},
+		{"tenant set a --users=", 0, "5m0s 3 -"},
+		{"tenant list c", exitNotFound, "does not exist"},
+		{"tenant remove a", 0, "keys without a lease remain"},
+		{"tenant remove b --delete-keys -o json", 0, `"deleted_keys": 1`},
+		{"tenant remove b", exitNotFound, "does not exist"},
+	} {
+		var out strings.Builder
+		a := &app{stdout: &out, stderr: &out}
+		code := a.run(append(strings.Fields(c.line), "--endpoints", n.Inside().ClientAddr(), "--user", "root:secret", "--dial-timeout", "2m", "--command-timeout", "2m"))
+		if got := strings.Join(strings.Fields(out.String()), " "); code != c.code || !strings.Contains(got, c.want) {
+			t.Errorf("%q: exit code %d and %q, want %d and %q", c.line, code, got, c.code, c.want)
+		}
+	}
+}

@@ -1,0 +1,157 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Tenants is a server's copy of the tenants, and its ways to change them and their data.
+type Tenants interface {
+	// Current returns the tenants, and the permit of the auth state that has them.
+	Current() (tenants *placementpb.TenantSet, permit uint64)
+	// Describe returns the tenants with their users and floors, by prefix.
+	Describe() []*adminpb.Tenant
+	// Change has the sequencer make a change as the caller. The server's copy has it afterwards.
+	Change(ctx context.Context, c *placementpb.TenantChange) error
+	// Leases returns the ids of all leases.
+	Leases(ctx context.Context) ([]int64, error)
+	// Revoke ends a lease, unless it has ended.
+	Revoke(ctx context.Context, permit uint64, lease int64) error
+	// Delete returns the number of keys that it has deleted.
+	Delete(ctx context.Context, permit uint64, r *pb.DeleteRangeRequest) (int64, error)
+}
+
+// removalStep is how long one call of RemoveTenant goes on revoking leases.
+const removalStep = time.Second
+
+// tenantService creates, changes, lists and removes tenants.
+type tenantService struct {
+	adminpb.UnsafeTenantsServer
+	c       *cluster
+	tenants Tenants
+}
+
+func (s *tenantService) mayManageTenants(ctx context.Context) error {
+	if err := s.c.access.CheckRoot(ctx); err != nil {
+		return err
+	}
+	if s.tenants == nil {
+		return status.Error(codes.Unimplemented, "hawser: this server has no tenants")
+	}
+	return nil
+}
+
+func (s *tenantService) changeTenant(ctx context.Context, c *placementpb.TenantChange) error {
+	if err := s.mayManageTenants(ctx); err != nil {
+		return err
+	}
+	// The sequencer checks this too, unless it is of an earlier release.
+	if v := s.c.clusterVersion; v != nil && v.Current() != 0 && v.Current() < placementpb.Version4 {
+		return status.Error(codes.FailedPrecondition, "hawser: "+placementpb.TenantsNeedUpgrade)
+	}
+	return s.c.access.Status(s.tenants.Change(ctx, c))
+}
+
+// CreateTenant creates a tenant, perhaps over existing keys.
+func (s *tenantService) CreateTenant(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantResponse, error) {
+	return &adminpb.CreateTenantResponse{}, s.changeTenant(ctx, &placementpb.TenantChange{
+		Action: placementpb.TenantChange_ACTION_CREATE, Users: r.Users,
+		Tenant: &placementpb.Tenant{Name: r.Name, Prefix: r.Prefix, RetentionSeconds: cmp.Or(r.RetentionSeconds, placementpb.DefaultRetentionSeconds)},
+	})
+}
+
+// SetTenant changes a tenant's users or retention.
+func (s *tenantService) SetTenant(ctx context.Context, r *adminpb.SetTenantRequest) (*adminpb.SetTenantResponse, error) {
+	return &adminpb.SetTenantResponse{}, s.changeTenant(ctx, &placementpb.TenantChange{
+		Action: placementpb.TenantChange_ACTION_SET, Users: r.Users, SetUsers: r.SetUsers,
+		Tenant: &placementpb.Tenant{Name: r.Name, RetentionSeconds: r.RetentionSeconds},
+	})
+}
+
+// ListTenants returns the tenants. With a quorum, it shows every acknowledged change.
+func (s *tenantService) ListTenants(ctx context.Context, r *adminpb.ListTenantsRequest) (*adminpb.ListTenantsResponse, error) {
+	if err := s.mayManageTenants(ctx); err != nil {
+		return nil, err
+	}
+	asking, cancel := context.WithTimeout(ctx, measureTimeout/2)
+	defer cancel()
+	_, _ = s.c.router.Confirm(asking, placementpb.Unchecked) // without one, its copy is the best there is
+	resp := &adminpb.ListTenantsResponse{}
+	for _, t := range s.tenants.Describe() {
+		if r.Name == "" || r.Name == t.Name {
+			resp.Tenants = append(resp.Tenants, t)
+		}
+	}
+	if r.Name != "" && len(resp.Tenants) == 0 {
+		return nil, noTenant(r.Name)
+	}
+	return resp, nil
+}
+
+func noTenant(name string) error {
+	return status.Errorf(codes.NotFound, "hawser: tenant %.80q does not exist", name)
+}
+
+// RemoveTenant releases a tenant's users, revokes its leases, deletes its keys if asked, and drops it.
+// Until then its prefix stays taken. Any call continues what an earlier one began.
+func (s *tenantService) RemoveTenant(ctx context.Context, r *adminpb.RemoveTenantRequest) (*adminpb.RemoveTenantResponse, error) {
+	named := &placementpb.Tenant{Name: r.Name, Id: r.Id}
+	if err := s.changeTenant(ctx, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_BEGIN_REMOVAL, Tenant: named}); err != nil {
+		return nil, err
+	}
+	resp := &adminpb.RemoveTenantResponse{Id: r.Id}
+	err := s.c.access.AsRoot(ctx, func(uint64) (err error) {
+		// Under this permit, nothing is deleted once the prefix can have another owner.
+		tenants, permit := s.tenants.Current()
+		t := tenants.ByName(r.Name)
+		if !t.GetRemoving() || resp.Id != 0 && resp.Id != t.Id {
+			return noTenant(r.Name)
+		}
+		resp.Id = t.Id
+		resp.Done, err = s.empty(ctx, t, permit, r.DeleteKeys, resp)
+		return err
+	})
+	if err == nil && resp.Done {
+		err = s.tenants.Change(ctx, &placementpb.TenantChange{
+			Action: placementpb.TenantChange_ACTION_FINISH_REMOVAL, Tenant: &placementpb.Tenant{Name: r.Name, Id: resp.Id},
+		})
+	}
+	return resp, s.c.access.Status(err)
+}
+
+// empty ends some leases of a tenant and, after the last, deletes its keys. It adds both to resp.
+func (s *tenantService) empty(ctx context.Context, t *placementpb.Tenant, permit uint64, keys bool, resp *adminpb.RemoveTenantResponse) (done bool, _ error) {
+	leases, err := s.tenants.Leases(ctx)
+	if err != nil {
+		return false, err
+	}
+	began := time.Now()
+	for _, id := range leases {
+		if placementpb.LeaseBlock(id) != t.Id {
+			continue
+		}
+		if err := s.tenants.Revoke(ctx, permit, id); err != nil {
+			return false, err
+		}
+		if resp.RevokedLeases++; time.Since(began) > removalStep {
+			return false, nil
+		}
+	}
+	if !keys {
+		return true, nil
+	}
+	end := t.End()
+	if end == nil {
+		end = []byte{0}
+	}
+	resp.DeletedKeys, err = s.tenants.Delete(ctx, permit, &pb.DeleteRangeRequest{Key: t.Prefix, RangeEnd: end})
+	return err == nil, err
+}

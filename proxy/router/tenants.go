@@ -1,0 +1,40 @@
+package router
+
+import (
+	"context"
+	"errors"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// tenantCompactions is a way to the sequencer that can name a tenant or floors.
+type tenantCompactions interface {
+	CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (withdraw func())
+}
+
+// CompactTenant is Compact for the keys of a tenant or, with 0, for those outside all tenants (R15).
+func (r *Router) CompactTenant(ctx context.Context, permit, tenant uint64, rev int64) (int64, error) {
+	if tenant == 0 {
+		return r.Compact(ctx, permit, rev)
+	}
+	res, err := waitForSequencer(ctx, r, true, func(_ Exec, done func(*placementpb.CompactResult, error)) func() {
+		return r.StartCompactTenants(&placementpb.CompactRequest{Permit: permit, Tenant: tenant, Revision: rev}, done)
+	})
+	if err != nil {
+		return 0, err
+	}
+	return r.CompactOutcome(rev, res)
+}
+
+// StartCompactTenants is StartCompact for a request that names a tenant or floors.
+func (r *Router) StartCompactTenants(req *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (cancel func()) {
+	sequencer, ok := r.cfg.Sequencer.(tenantCompactions)
+	if !ok {
+		done(nil, errors.New("router: no tenants here"))
+		return func() {}
+	}
+	o := &ask[*placementpb.CompactResult]{r: r, done: done,
+		send: func(_ int, f func(*placementpb.CompactResult, error)) func() { return sequencer.CompactTenants(req, f) }}
+	o.start()
+	return o.cancel
+}

@@ -1,0 +1,134 @@
+package tenant
+
+import (
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/mvcc"
+)
+
+// Responses are translated in place, because the memory budget knows them by address. Their key-values
+// are replaced, because caches and other watchers share them. After an error, nothing may be sent.
+
+// Result translates the finished result of a request. ErrBehind, ErrForeignKey.
+func (s Space) Result(r *mvcc.Result) (err error) {
+	var header *pb.ResponseHeader
+	switch {
+	case s.t == nil:
+		return nil
+	case r.Range != nil:
+		header, err = r.Range.Header, s.Range(r.Range)
+	case r.Put != nil:
+		header = r.Put.Header
+		r.Put.PrevKv, err = s.keyValue(r.Put.PrevKv)
+	case r.DeleteRange != nil:
+		header = r.DeleteRange.Header
+		r.DeleteRange.PrevKvs, err = s.keyValues(r.DeleteRange.PrevKvs)
+	case r.Txn != nil:
+		header, err = r.Txn.Header, s.txnResponse(r.Txn)
+	}
+	if err == nil && !r.Changes() && header.GetRevision() < s.t.Created {
+		return ErrBehind
+	}
+	return err
+}
+
+// Range translates a response, or a chunk of a stream.
+func (s Space) Range(r *pb.RangeResponse) (err error) {
+	if s.t != nil {
+		r.Kvs, err = s.keyValues(r.Kvs)
+	}
+	return err
+}
+
+func (s Space) txnResponse(t *pb.TxnResponse) (err error) {
+	for _, op := range t.Responses {
+		switch u := op.Response.(type) {
+		case *pb.ResponseOp_ResponseRange:
+			err = s.Range(u.ResponseRange)
+		case *pb.ResponseOp_ResponsePut:
+			u.ResponsePut.PrevKv, err = s.keyValue(u.ResponsePut.PrevKv)
+		case *pb.ResponseOp_ResponseDeleteRange:
+			u.ResponseDeleteRange.PrevKvs, err = s.keyValues(u.ResponseDeleteRange.PrevKvs)
+		case *pb.ResponseOp_ResponseTxn:
+			err = s.txnResponse(u.ResponseTxn)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Events translates the events of a watch response.
+func (s Space) Events(r *pb.WatchResponse) (err error) {
+	if s.t == nil {
+		return nil
+	}
+	for _, e := range r.Events {
+		if e.Kv, err = s.keyValue(e.Kv); err != nil {
+			return err
+		}
+		if e.PrevKv, err = s.keyValue(e.PrevKv); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// EncodedEvents returns the translation of whole events as they stand in an encoded watch response.
+func (s Space) EncodedEvents(encoded []byte) ([]byte, error) {
+	var r pb.WatchResponse
+	if err := proto.Unmarshal(encoded, &r); err != nil {
+		return nil, err
+	}
+	if err := s.Events(&r); err != nil {
+		return nil, err
+	}
+	// The capacity tells gRPC whether to report that it has written the buffer.
+	return proto.MarshalOptions{}.MarshalAppend(make([]byte, 0, min(cap(encoded), len(encoded)+reportedBytes)), &r)
+}
+
+// reportedBytes is above the capacity from which gRPC reports that it has written a buffer.
+const reportedBytes = 2 << 10
+
+// Version translates a version for a snapshot, and reports whether the tenant sees it. A deletion at or
+// before its creation would name a predecessor's key.
+func (s Space) Version(v *mvcc.Version) (visible bool) {
+	key, ok := s.Key(v.Key)
+	v.Key, v.Lease = append(v.Key[:0], key...), s.Lease(v.Lease)
+	return ok && !(v.Tombstone && v.Revision <= s.t.GetCreated())
+}
+
+func (s Space) keyValue(stored *mvccpb.KeyValue) (*mvccpb.KeyValue, error) {
+	if stored == nil {
+		return nil, nil
+	}
+	kv := new(mvccpb.KeyValue)
+	return kv, s.fill(kv, stored)
+}
+
+func (s Space) keyValues(stored []*mvccpb.KeyValue) ([]*mvccpb.KeyValue, error) {
+	if len(stored) == 0 {
+		return nil, nil
+	}
+	all, kvs := make([]mvccpb.KeyValue, len(stored)), make([]*mvccpb.KeyValue, len(stored))
+	for i := range stored {
+		kvs[i] = &all[i]
+		if err := s.fill(kvs[i], stored[i]); err != nil {
+			return nil, err
+		}
+	}
+	return kvs, nil
+}
+
+func (s Space) fill(kv, stored *mvccpb.KeyValue) error {
+	key, ok := s.Key(stored.Key)
+	if !ok {
+		return ErrForeignKey
+	}
+	kv.Key, kv.Value, kv.Lease = key, stored.Value, s.Lease(stored.Lease)
+	kv.CreateRevision, kv.ModRevision, kv.Version = stored.CreateRevision, stored.ModRevision, stored.Version
+	return nil
+}

@@ -1,0 +1,260 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	epb "github.com/hawser-kv/hawser/proto/electionpb"
+	lpb "github.com/hawser-kv/hawser/proto/lockpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/admission"
+	"github.com/hawser-kv/hawser/proxy/standby"
+	"github.com/hawser-kv/hawser/proxy/tenant"
+)
+
+// This file has the guard's rules for tenants (R15). Package tenant translates.
+
+// TenantView is an AuthView that knows tenants.
+type TenantView interface {
+	Tenants() *placementpb.TenantSet
+	// TenantOf returns a user's tenant, or nil.
+	TenantOf(user string) *placementpb.Tenant
+}
+
+// Floors is an Auth that knows the compacted revisions of tenants.
+type Floors interface {
+	// Floor returns the highest floor in [start, end), or -1. An empty end is that of the keyspace.
+	Floor(tenants *placementpb.TenantSet, start, end []byte) int64
+	// FloorRemains reports whether a floor that outlives the tenants is above the cluster's compacted revision.
+	FloorRemains() bool
+}
+
+var (
+	errPermissionDenied = authRefusal(placementpb.AuthRefusal_AUTH_REFUSAL_PERMISSION_DENIED)
+	// errTenantChanged makes a request start over, because it was translated for another tenant.
+	errTenantChanged = errors.New("proxy: the caller's tenant has changed")
+	// errLeftTenant ends a stream. clientv3 does not resume after its code.
+	errLeftTenant    = status.Error(codes.PermissionDenied, "hawser: the user has joined or left a tenant: etcdserver: permission denied")
+	errTenantBehind  = status.Error(codes.Unavailable, "hawser: this server has not caught up with the creation of the tenant")
+	errTenantLeaseID = status.Errorf(codes.InvalidArgument, "hawser: a tenant's lease id is between 1 and %d; give 0 to have one chosen", placementpb.TenantLeaseIDs-1)
+)
+
+func tenantsOf(v AuthView) *placementpb.TenantSet {
+	if t, ok := v.(TenantView); ok {
+		return t.Tenants()
+	}
+	return nil
+}
+
+func spaceOf(v AuthView, user string) tenant.Space {
+	if t, ok := v.(TenantView); ok {
+		return tenant.Of(t.TenantOf(user))
+	}
+	return tenant.Space{}
+}
+
+// principal names the caller for admission. The users of a tenant have one share between them.
+func (c *caller) principal() string {
+	if t := c.space.Tenant(); t != nil {
+		return "tenant " + t.Name
+	}
+	return c.User
+}
+
+// adminOrTenant returns a caller who is root, or the user of a tenant.
+func (g *Guard) adminOrTenant(ctx context.Context) (caller, error) {
+	c, err := g.who(ctx)
+	switch {
+	case err != nil:
+		return c, err
+	case c.space.ID() != 0:
+		return c, g.count(c.mayRead(c.space.Tenant().Prefix, nil)) // the token may be outdated
+	}
+	return c, g.count(c.view.Admin(c.User))
+}
+
+// leaseOwner returns the tenant of a stored lease id, or nil. It rejects a caller who is neither root
+// nor one of that tenant's users, whether or not the lease exists.
+func (c *caller) leaseOwner(id int64) (*placementpb.Tenant, error) {
+	owner := tenantsOf(c.view).OfLease(id)
+	if id != 0 && owner.GetId() != c.space.ID() && c.view.Admin(c.User) != nil {
+		return nil, errPermissionDenied
+	}
+	return owner, nil
+}
+
+// mayAttach keeps a tenant's leases to its own keys, whoever asks. So its users need no check per key.
+func (c *caller) mayAttach(r *pb.PutRequest) error {
+	if r.Lease == 0 {
+		return nil
+	}
+	owner, err := c.leaseOwner(r.Lease)
+	if owner != nil && !owner.Covers(r.Key, nil) {
+		return errPermissionDenied
+	}
+	return err
+}
+
+// newLeaseID draws an id for a lease, as the caller sees it.
+func (c *caller) newLeaseID() int64 {
+	if c.space.ID() != 0 {
+		return 1 + rand.Int64N(placementpb.TenantLeaseIDs-1)
+	}
+	for {
+		if id := rand.Int64(); id != 0 && tenantsOf(c.view).OfLease(id) == nil {
+			return id
+		}
+	}
+}
+
+// visibleLeases returns those of the stored ids that the caller may know of.
+func (c *caller) visibleLeases(ids []int64) []int64 {
+	if tenantsOf(c.view) == nil {
+		return ids
+	}
+	return slices.DeleteFunc(slices.Clone(ids), func(id int64) bool {
+		_, err := c.leaseOwner(id)
+		return err != nil
+	})
+}
+
+// moved reports whether the caller's tenant has changed since the check. It is for answers that carry
+// no permit: the cut with a change reaches a server before the answer to any later request.
+// A caller from before authentication was turned on has moved once there is any tenant.
+func (g *Guard) moved(c *caller) bool {
+	v := g.auth.View()
+	return v != c.view && (spaceOf(v, c.User).ID() != c.space.ID() || !c.view.Enabled() && tenantsOf(v) != nil)
+}
+
+// floorsFor returns the floors that bind a caller, or nil if there are none. A standby and a backup
+// copy all history that the cluster still has.
+func (g *Guard) floorsFor(ctx context.Context, c *caller) func(start, end []byte) int64 {
+	floors, ok := g.auth.(Floors)
+	tenants := tenantsOf(c.view)
+	if !ok || tenants == nil && !floors.FloorRemains() || standby.FromFollower(ctx) && c.view.Admin(c.User) == nil {
+		return nil
+	}
+	return func(start, end []byte) int64 { return floors.Floor(tenants, start, end) }
+}
+
+// aboveFloors applies the floors to a stored request. For a linearizable one it first asks the
+// sequencer, whose answer follows the cuts with all acknowledged compactions.
+func (s *kvServer) aboveFloors(ctx context.Context, c *caller, req *mvcc.Request) (*mvcc.Request, error) {
+	if !tenant.NamesRevision(req) {
+		return req, nil
+	}
+	floor := s.guard.floorsFor(ctx, c)
+	if floor == nil {
+		return req, nil
+	}
+	if !req.IsSerializable() {
+		if _, err := s.router.Confirm(ctx, c.view.Permit()); err != nil {
+			return nil, err
+		}
+	}
+	return tenant.AboveFloors(req, floor)
+}
+
+// storedStream returns the request that a RangeStream runs. Its revision comes only with its last chunk,
+// so a tenant's is kept from reading a state before the tenant's creation.
+func (s *kvServer) storedStream(c *caller, r *pb.RangeRequest) (*pb.RangeRequest, error) {
+	t := c.space.Tenant()
+	if t == nil {
+		return r, nil
+	}
+	if s.forward.standby.State().Mode != standby.Primary && s.router.LocalRevision() < t.Created {
+		return nil, tenant.ErrBehind
+	}
+	r = c.space.Request(&mvcc.Request{Range: r}).Range
+	r.Serializable = false
+	return r, nil
+}
+
+// describeTenant replaces the sizes of a status with those of the caller's tenant.
+func (s *maintenanceServer) describeTenant(ctx context.Context, t *placementpb.Tenant, resp *pb.StatusResponse) (err error) {
+	leave, err := s.gate.enterLease(ctx, s.guard, admission.Read)
+	if err != nil {
+		return err
+	}
+	defer leave(&err)
+	resp.DbSize = 0
+	if s.inspector != nil {
+		usage, err := s.inspector.Usage(ctx, &adminpb.UsageRequest{Prefix: t.Prefix})
+		if err != nil {
+			return err
+		}
+		resp.DbSize = usage.GetRoot().GetBytes()
+	}
+	resp.DbSize = max(resp.DbSize, 1) // etcdctl divides by it
+	resp.DbSizeInUse = resp.DbSize
+	if s.policy != nil {
+		policy := s.policy.Current()
+		if at := policy.QuotaOf(t.Prefix); at >= 0 && policy.Quotas[at].GetBytes() > 0 {
+			resp.DbSizeQuota = policy.Quotas[at].GetBytes()
+		}
+	}
+	return nil
+}
+
+// tenantMethods are the calls that handle a tenant's users. All others reject them, so that a call
+// which is added later exposes nothing.
+var tenantMethods = map[string]bool{
+	pb.KV_Range_FullMethodName: true, pb.KV_RangeStream_FullMethodName: true, pb.KV_Put_FullMethodName: true,
+	pb.KV_DeleteRange_FullMethodName: true, pb.KV_Txn_FullMethodName: true, pb.KV_Compact_FullMethodName: true,
+	pb.Watch_Watch_FullMethodName: true,
+
+	pb.Lease_LeaseGrant_FullMethodName: true, pb.Lease_LeaseRevoke_FullMethodName: true, pb.Lease_LeaseKeepAlive_FullMethodName: true,
+	pb.Lease_LeaseTimeToLive_FullMethodName: true, pb.Lease_LeaseLeases_FullMethodName: true,
+
+	// These call the services above as the caller.
+	lpb.Lock_Lock_FullMethodName: true, lpb.Lock_Unlock_FullMethodName: true,
+	epb.Election_Campaign_FullMethodName: true, epb.Election_Proclaim_FullMethodName: true, epb.Election_Resign_FullMethodName: true,
+	epb.Election_Leader_FullMethodName: true, epb.Election_Observe_FullMethodName: true,
+
+	pb.Cluster_MemberList_FullMethodName: true, pb.Maintenance_Status_FullMethodName: true, pb.Maintenance_Snapshot_FullMethodName: true,
+	// Only root may change alarms. The list is in the status too, and `etcdctl endpoint health` reads it.
+	pb.Maintenance_Alarm_FullMethodName: true,
+
+	// These need no login.
+	pb.Auth_Authenticate_FullMethodName: true, pb.Auth_AuthStatus_FullMethodName: true,
+	healthpb.Health_Check_FullMethodName: true, healthpb.Health_List_FullMethodName: true, healthpb.Health_Watch_FullMethodName: true,
+}
+
+func (g *Guard) checkTenantMethod(ctx context.Context, method string) error {
+	if tenantsOf(g.auth.View()) == nil || tenantMethods[method] {
+		return nil
+	}
+	if c, _ := g.who(ctx); c.space.ID() != 0 { // the handler reports a bad token
+		return toGRPC(g.count(errPermissionDenied))
+	}
+	return nil
+}
+
+// confineUnary and confineStream put checkTenantMethod before an interceptor.
+func (g *Guard) confineUnary(next grpc.UnaryServerInterceptor) grpc.UnaryServerInterceptor {
+	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+		if err := g.checkTenantMethod(ctx, info.FullMethod); err != nil {
+			return nil, err
+		}
+		return next(ctx, req, info, handler)
+	}
+}
+
+func (g *Guard) confineStream(next grpc.StreamServerInterceptor) grpc.StreamServerInterceptor {
+	return func(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
+		if err := g.checkTenantMethod(ss.Context(), info.FullMethod); err != nil {
+			return err
+		}
+		return next(srv, ss, info, handler)
+	}
+}

@@ -1,0 +1,86 @@
+package proxy
+
+import (
+	"context"
+	"sync/atomic"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/watch"
+)
+
+// boundStream is a Watch stream that belongs to the tenant, or to no tenant, that its user had at its
+// first watcher. It translates the events, and ends when the user's tenant changes (R15).
+type boundStream struct {
+	pb.Watch_WatchServer
+	guard *Guard
+	// owner is nil until the first watcher. It has no user if authentication was off then.
+	owner atomic.Pointer[caller]
+}
+
+// bind takes the caller of a watcher that is about to be created. Only the receiving goroutine calls it.
+func (s *boundStream) bind(c caller) error {
+	if owner := s.owner.Load(); owner != nil && owner.space.ID() != c.space.ID() {
+		return errLeftTenant
+	}
+	s.owner.Store(&c)
+	if s.guard.moved(&c) { // the stream's goroutine may have seen that change without an owner
+		return errLeftTenant
+	}
+	return nil
+}
+
+// check returns an error if the user's tenant has changed, and a channel that is closed when it may have.
+func (s *boundStream) check() (changed <-chan struct{}, _ error) {
+	changed = s.guard.auth.Changed(s.guard.auth.View())
+	if owner := s.owner.Load(); owner != nil && s.guard.moved(owner) {
+		return nil, errLeftTenant
+	}
+	return changed, nil
+}
+
+// Send checks the user again. A server learns of a move before it emits any later event.
+func (s *boundStream) Send(r *pb.WatchResponse) error {
+	if owner := s.owner.Load(); owner != nil {
+		if s.guard.moved(owner) {
+			return errLeftTenant
+		}
+		if err := owner.space.Events(r); err != nil {
+			return err
+		}
+	}
+	return s.Watch_WatchServer.Send(r)
+}
+
+// SendMsg is Send for a packed response.
+func (s *boundStream) SendMsg(m any) (err error) {
+	owner := s.owner.Load()
+	if owner != nil && s.guard.moved(owner) {
+		return errLeftTenant
+	}
+	if owner != nil && owner.space.ID() != 0 {
+		events := m.(*packedResponse).events
+		for i := range events {
+			if events[i], err = owner.space.EncodedEvents(events[i]); err != nil {
+				return err
+			}
+		}
+	}
+	return s.Watch_WatchServer.SendMsg(m)
+}
+
+// confineWatcher translates a watcher's request, and applies the floors of its keys.
+func (g *Guard) confineWatcher(ctx context.Context, c *caller, r *watch.CreateRequest) {
+	r.Start, r.End = c.space.WatchInterval(r.Start, r.End)
+	r.StartRevision = c.space.WatchStart(r.StartRevision, r.Current)
+	if floor := g.floorsFor(ctx, c); floor != nil {
+		span := (&mvcc.Request{Range: &pb.RangeRequest{Key: r.Start, RangeEnd: r.End}}).Spans()[0]
+		// The floors may be newer than the revision, and a watch from now on is never compacted.
+		lowest := floor(span.Start, span.End)
+		if r.StartRevision == 0 {
+			lowest = min(lowest, r.Current)
+		}
+		r.Compacted = max(r.Compacted, lowest)
+	}
+}
