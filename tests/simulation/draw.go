@@ -125,6 +125,7 @@ func (d drawing) has(f Feature) bool { return slices.Contains(d.features, f) }
 func (d drawing) workload(o *Options) {
 	o.Clients, o.Keys = oneOf(d.Case, "clients", 6, 10, 16), oneOf(d.Case, "keys", 6, keyCount, keyCount, 90)
 	o.Leases, o.Auth, o.LargeValues, o.Merges = d.has(leaseUse), d.has(authUse), d.has(largeValues), d.has(merges)
+	o.Tenants = d.has(tenantUse)
 	if d.has(splits) {
 		o.Splits = oneOf(d.Case, "split count", 2, 6, 12)
 	}

@@ -31,6 +31,7 @@ const (
 	authUse        Feature = "auth"
 	sharedStreams  Feature = "shared-stream"
 	prefixQuotas   Feature = "prefix-quota"
+	tenantUse      Feature = "tenants"
 	transfers      Feature = "transfers"
 	balancer       Feature = "balancer"
 	rests          Feature = "rests"
@@ -100,6 +101,7 @@ var featureRules = []featureRule{
 	{feature: merges, percent: 35, needs: []Feature{splits}},
 	{feature: leaseUse, percent: 60, local: true},
 	{feature: authUse, percent: 30, local: true},
+	{feature: tenantUse, percent: 15, needs: []Feature{authUse}, excludes: []Feature{oldVersion, longOutage}, local: true},
 	{feature: sharedStreams, percent: 40, local: true},
 	{feature: prefixQuotas, percent: 20, excludes: []Feature{followSource}},
 	{feature: transfers, percent: 70},

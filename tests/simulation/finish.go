@@ -68,6 +68,9 @@ func (w *world) finish() error {
 	if err := w.quiesce(func() bool { return len(w.leases.attached) == 0 }); err != nil {
 		return fmt.Errorf("leases that nobody renews do not end: %v: %w", w.leases.attached, err)
 	}
+	if err := w.landlord.finish(); err != nil {
+		return err
+	}
 	var last, compacted int64
 	asked := false
 	current := func() bool {

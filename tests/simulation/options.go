@@ -42,6 +42,8 @@ type Options struct {
 	QuotaBytes int64
 	// PrefixKeys is the quota of the clients' prefix, in keys; 0: none.
 	PrefixKeys int64
+	// Tenants lie over the clients' keys, and compact by themselves. They need Auth.
+	Tenants bool
 	// SharedStream adds a client with several watchers on one stream.
 	SharedStream bool
 	// NoTransfers keeps the world from moving leaders and the sequencer at random.

@@ -53,6 +53,8 @@ const (
 	fullPrefix
 	silentSender
 	promotionInOutage
+	compactedTenant
+	removedTenant
 	sightingCount
 )
 
@@ -69,6 +71,7 @@ var sightingNames = [sightingCount]string{
 	"member replaced by --join", "second process at one address", "return of a founder that never registered",
 	"progress response for several watchers", "transactions that retry on a healthy key and a lost one", "fence that a stalled range keeps",
 	"put refused by a prefix quota", "snapshot whose sender falls silent", "promotion beside a lost range",
+	"read below a tenant's floor", "removal of a tenant",
 }
 
 // sightings watches the messages between nodes for rare states. It changes nothing.

@@ -64,7 +64,8 @@ type world struct {
 	diverger  *diverger
 	disasters *disasters
 	// backups is nil unless the options ask for them.
-	backups *backups
+	backups  *backups
+	landlord *landlord
 	// following is nil unless the cluster follows a source.
 	following *following
 	// merger merges ranges, nil if nobody does.
@@ -151,6 +152,9 @@ func newWorld(opt Options) (*world, error) {
 	}
 	if opt.PrefixKeys > 0 {
 		w.setPrefixQuota()
+	}
+	if opt.Tenants {
+		w.landlord = newLandlord(w)
 	}
 	return w, nil
 }

@@ -1,0 +1,170 @@
+package simulation
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	translation "github.com/hawser-kv/hawser/proxy/tenant"
+	"github.com/hawser-kv/hawser/tests/history"
+)
+
+// The tenants lie over the clients' keys, so the history has all their writes. The first keeps its
+// history until it compacts, and is never removed. The second has the shortest retention.
+var simTenants = []*placementpb.Tenant{
+	{Name: "lasting", Prefix: []byte("k0"), RetentionSeconds: placementpb.MaxRetentionSeconds},
+	{Name: "brief", Prefix: []byte("k1"), RetentionSeconds: 1},
+}
+
+// landlord creates and removes tenants, moves the clients' users between them, and compacts and reads
+// as a tenant (R15). The authority checks what the moved users may do.
+type landlord struct {
+	w *world
+	// asked is the highest revision at which a tenant has tried to compact, and acknowledged the
+	// highest at which it has succeeded, by id.
+	asked, acknowledged map[uint64]int64
+	// reads numbers the readers, which are clients of one request each.
+	reads int
+}
+
+func newLandlord(w *world) *landlord {
+	l := &landlord{w: w, asked: map[uint64]int64{}, acknowledged: map[uint64]int64{}}
+	w.repeat(60*time.Millisecond, l.act)
+	return l
+}
+
+func (l *landlord) act() {
+	w := l.w
+	n := w.pickServer()
+	if n == nil || w.outage != nil { // each change makes the requests in flight begin again (R9)
+		return
+	}
+	view := n.front().Auth.View()
+	wanted := simTenants[w.rng.IntN(len(simTenants))]
+	switch t, draw := view.Tenants().ByName(wanted.Name), w.rng.IntN(40); {
+	case !view.Enabled():
+		w.changeAuthority()
+	case t == nil:
+		l.change(n, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_CREATE, Tenant: wanted})
+	case t.Removing:
+		l.change(n, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_FINISH_REMOVAL, Tenant: t})
+	case draw == 0 && wanted != simTenants[0]:
+		l.change(n, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_BEGIN_REMOVAL, Tenant: t})
+	case draw < 3:
+		users := [][]string{nil, {"u"}, {"v"}}[w.rng.IntN(3)]
+		l.change(n, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_SET, Tenant: t, Users: users, SetUsers: true})
+	case draw < 6:
+		l.compact(n, t, view.Permit())
+	case draw < 8 && wanted == simTenants[0]:
+		l.intrude(n, t)
+	default:
+		l.read(n, t)
+	}
+}
+
+// change may be rejected, or have an ambiguous result. The next action sees what has become of it.
+func (l *landlord) change(n *simNode, c *placementpb.TenantChange) {
+	answered := n.asks()
+	n.front().Client.ChangeAuth("root", &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: c}}, func(res *placementpb.AuthResult, err error) {
+		answered()
+		l.w.sightings.count(removedTenant, err == nil && !res.Refused && c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL)
+	})
+}
+
+func (l *landlord) compact(n *simNode, t *placementpb.Tenant, permit uint64) {
+	revision := l.w.clients[0].lastRevision() - l.w.rng.Int64N(40)
+	l.asked[t.Id] = max(l.asked[t.Id], revision)
+	answered := n.asks()
+	n.front().Router.StartCompactTenants(&placementpb.CompactRequest{Tenant: t.Id, Revision: revision, Permit: permit}, func(res *placementpb.CompactResult, err error) {
+		answered()
+		if err != nil || res.Refused && res.Reason != placementpb.RefusalReason_REFUSAL_REASON_COMPACTED {
+			return
+		}
+		l.acknowledged[t.Id] = max(l.acknowledged[t.Id], revision)
+	})
+}
+
+// intrude asks for one of a tenant's lease ids as a user who does not exist.
+func (l *landlord) intrude(n *simNode, t *placementpb.Tenant) {
+	answered := n.asks()
+	n.front().Client.GrantUserLease("stranger", t.LeaseBase()+1, 1, func(a *placementpb.LeaseAnswer, err error) {
+		if answered(); err == nil && !a.Refused {
+			l.w.failed(fmt.Errorf("a stranger was granted a lease of tenant %s", t.Name))
+		}
+	})
+}
+
+// read lists a tenant's keys near its floor, in the steps of the KV handler: a query, the floors, the read.
+func (l *landlord) read(n *simNode, t *placementpb.Tenant) {
+	w, life, space := l.w, n.life, translation.Of(t)
+	before := max(l.acknowledged[t.Id], t.Created)
+	revision := max(2, before-1+w.rng.Int64N(3))
+	req := space.Request(&mvcc.Request{Range: &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: revision}})
+	l.reads++
+	op := &history.Op{Client: 1000 + l.reads, Call: w.tick(), Range: req.Range}
+	check := func(res *mvcc.Result, err error) {
+		switch {
+		case errors.Is(err, mvcc.ErrCompacted):
+			w.sightings.count(compactedTenant, true)
+			if highest := max(l.asked[t.Id], t.Created); revision >= highest && t.Name == simTenants[0].Name {
+				w.failed(fmt.Errorf("tenant %s is compacted above %d, but has only asked for %d", t.Name, revision, highest))
+			}
+		case err != nil:
+		case revision < before:
+			w.failed(fmt.Errorf("tenant %s has read revision %d after its compaction at %d", t.Name, revision, before))
+		default:
+			op.Return, op.Outcome, op.Answer = w.tick(), history.OK, proto.Clone(res.Range)
+			w.run.Ops = append(w.run.Ops, op)
+			w.note("tenant %s read %v", t.Name, op.Answer)
+			w.failedIf(space.Result(res))
+		}
+	}
+	view := n.front().Auth.View()
+	req.Permit = view.Permit()
+	answered := n.asks()
+	n.front().Client.Query(req.Permit, nil, func(a *placementpb.QueryAnswer, err error) {
+		if answered(); err != nil || a.Refused || n.life != life {
+			return
+		}
+		floored, err := translation.AboveFloors(req, func(start, end []byte) int64 { return n.front().Floors.Floor(view.Tenants(), start, end) })
+		if err != nil || n.front().Auth.View() != view { // a removal has dropped the floor, and the permit is stale
+			check(nil, errors.Join(err, errDenied))
+			return
+		}
+		leave := n.front().Router.Start(floored, func(f func()) { f() }, func(res *mvcc.Result, err error) {
+			if n.life == life && w.playing {
+				check(res, err)
+			}
+		})
+		n.after(operatorPatience, leave)
+	})
+}
+
+// finish waits until the retention has compacted the brief tenant, and the cluster has followed the lowest floor.
+func (l *landlord) finish() error {
+	if l == nil {
+		return nil
+	}
+	written := l.w.lastAnswered
+	err := l.w.quiesce(func() bool {
+		n := l.w.sequencer()
+		if n == nil {
+			return false
+		}
+		tenants, floors := n.core.Auth.View().Tenants(), n.core.Floors.All()
+		_, compacted := n.core.Frontier.Revision()
+		if brief := tenants.ByName(simTenants[1].Name); brief != nil && written > 1 && floors.Of(brief) < written {
+			return false
+		}
+		return floors.Lowest(tenants) <= compacted
+	})
+	if err != nil {
+		return fmt.Errorf("the tenants' history is not compacted: %w", err)
+	}
+	return nil
+}
