@@ -180,7 +180,7 @@ func (d drawing) cluster(o *Options) {
 		rate := oneOf(d.Case, "loss", 2, 10)
 		o.Network.Lost, o.Network.Late, o.Network.Broken = rate, rate, 2*rate
 	}
-	switch o.Nodes = oneOf(d.Case, "nodes", 3, 3, 3, 5); {
+	switch o.Nodes = oneOf(d.Case, "nodes", 3, 3, 5); {
 	case d.has(lateFounder):
 		o.Nodes = 3
 	case d.has(lostRanges):
@@ -217,7 +217,7 @@ func (d drawing) operations(o *Options) {
 		o.Moves = 30
 	}
 	if d.has(lostRanges) { // The outage needs a mover, and answers many requests itself.
-		o.Moves, o.Answers = max(o.Moves, 1), drawnAnswers/2
+		o.Moves, o.Answers = max(o.Moves, 1), drawnAnswers/5
 	}
 	if d.has(memberChanges) {
 		o.MemberChanges, o.KeepRemoved = 8, oneOf(d.Case, "removed members run on", false, false, true)

@@ -100,7 +100,7 @@ func (w *world) whole() bool {
 		})
 }
 
-// prepare picks the largest minority. In half of the runs, a survivor then stays away for a while.
+// prepare picks the largest minority. A survivor may first stay away for a while.
 func (o *outage) prepare() error {
 	w := o.w
 	nodes := w.remaining()
@@ -108,7 +108,7 @@ func (o *outage) prepare() error {
 	if late := slices.IndexFunc(nodes, func(n *simNode) bool { return n.held }); late >= 0 {
 		o.absent = nodes[late]
 		w.stats.Sightings[lateFounderReturns]++
-	} else if spare > 0 && w.rng.IntN(2) == 0 {
+	} else if spare > 0 && w.rng.IntN(6) < o.absenceShare() {
 		o.absent = nodes[w.rng.IntN(len(nodes))]
 		if err := o.beAbsent(); err != nil {
 			return err
@@ -130,6 +130,14 @@ func (o *outage) prepare() error {
 		}
 	}
 	return nil
+}
+
+// absenceShare returns in how many of six outages a survivor has been away: more if it will need a slow snapshot.
+func (o *outage) absenceShare() int {
+	if o.w.opt.KeepEntries > 0 && o.w.opt.SnapshotRate > 0 {
+		return 5
+	}
+	return 2
 }
 
 // beAbsent keeps the survivor down while ranges split. A busy range may then lead on the sequencer's
@@ -279,7 +287,7 @@ func (o *outage) begin() error {
 // snapshot, the outage begins then, and the survivor never hears that the transfer has ended.
 func (o *outage) silenceSenders() error {
 	w := o.w
-	if o.absent == nil || w.opt.KeepEntries == 0 || w.opt.LateFounder || w.rng.IntN(3) > 0 {
+	if o.absent == nil || w.opt.KeepEntries == 0 || w.opt.LateFounder || w.rng.IntN(2) > 0 {
 		return nil
 	}
 	if err := o.absent.release(); err != nil {
