@@ -31,6 +31,9 @@ type liveness struct {
 	watches map[*simWatch]*watchGoal
 	// since is when the checks began, and next when they run again.
 	since, next time.Duration
+	// slowLeader: the slow node has led a group. Transactions that conflict then each wait for the slow
+	// commits of all before them, so requests have no deadline.
+	slowLeader bool
 }
 
 // watchGoal is a revision that a watcher must reach on its connection.
@@ -53,6 +56,9 @@ func (l *liveness) check() {
 		return
 	}
 	l.next = w.time.now + livenessPace
+	if n := l.o.slow; n != nil && (n.down || n.core.Meta.Leader() == n.id() || len(n.core.Ranges.Leads()) > 0) {
+		l.slowLeader = true
+	}
 	for _, d := range l.o.directory() {
 		if !l.available(d) {
 			l.excused[[2]string{string(d.Start), string(d.End)}] = w.time.now
@@ -151,11 +157,10 @@ func (l *liveness) covers(c *simClient) bool {
 	return c.op != nil && !l.o.isLost(c.node) && c.began >= l.since && !l.waitsRightly(spansOf(c.op)...)
 }
 
-// checkRequest sets no deadline beside a slow node. That may lead a range, and transactions that
-// conflict then each wait for the slow commits of all before them.
+// checkRequest fails if a request that the promise covers is overdue.
 func (l *liveness) checkRequest(c *simClient) error {
 	w := l.o.w
-	if c.op == nil || w.net.slow != nil || w.time.now < c.began+promisedWithin || !l.covers(c) || w.time.now <= l.deadline(c.began, spansOf(c.op)...) {
+	if c.op == nil || l.slowLeader || w.time.now < c.began+promisedWithin || !l.covers(c) || w.time.now <= l.deadline(c.began, spansOf(c.op)...) {
 		return nil
 	}
 	return l.overdue(c.node, fmt.Sprint("answer to ", c.op))

@@ -42,6 +42,9 @@ type outage struct {
 	// siege is nil without one. halfReceived are the snapshots whose senders have fallen silent.
 	siege        *siege
 	halfReceived []*transfer
+	// herdKey is in the available range of the herd of leases, or nil. slow is the slow node, or nil.
+	herdKey []byte
+	slow    *simNode
 }
 
 // runOutage takes a cluster through an outage, and ends it.
@@ -58,6 +61,9 @@ func (w *world) runOutage() error {
 	o := &outage{w: w}
 	for _, phase := range []func() error{o.recover, o.spread, o.prepare, o.begin, o.probe, o.endure, o.operate, o.promote, o.end, o.stallBusyRange} {
 		if err := phase(); err != nil {
+			if o.slow != nil {
+				return fmt.Errorf("outage with the slow node %d: %w", o.slow.index, err)
+			}
 			return fmt.Errorf("outage without the nodes %v: %w", indexes(o.lost), err)
 		}
 	}
@@ -233,6 +239,7 @@ func (o *outage) attachHerd(kept, lost [][]byte) error {
 	}
 	w.restsUntil = w.time.now + 30*time.Second
 	n, left := w.sequencer(), herdLeases
+	o.herdKey = kept[0]
 	var granted []int64
 	for range herdLeases {
 		w.leases.last++
@@ -259,6 +266,14 @@ func (o *outage) attachHerd(kept, lost [][]byte) error {
 // begin fails the minority and brings the absent survivor back. Without a minority, one node is slow.
 func (o *outage) begin() error {
 	w := o.w
+	if len(o.lost) > 0 && w.rng.IntN(2) == 0 { // as the balancer would, if that is the sequencer's node
+		for _, d := range o.directory() {
+			w.gatherLeader(d.RangeId, o.lost[0])
+		}
+		if err := w.stepFor(3 * tickInterval); err != nil {
+			return err
+		}
+	}
 	if err := o.silenceSenders(); err != nil {
 		return err
 	}
@@ -270,8 +285,7 @@ func (o *outage) begin() error {
 		}
 	}
 	if nodes := w.remaining(); len(o.lost) == 0 && len(nodes) >= 3 && w.stats.Wiped == 0 && (w.mover == nil || w.mover.target >= 3) {
-		w.net.slow = map[int]time.Duration{nodes[w.rng.IntN(len(nodes))].index: slowLinkDelay}
-		w.stats.Sightings[slowMinority]++
+		o.slowDown(nodes[w.rng.IntN(len(nodes))])
 	}
 	w.net.lasting = maps.Clone(w.net.cut) // the timers of earlier partitions may still fire
 	if o.absent != nil {
@@ -281,6 +295,21 @@ func (o *outage) begin() error {
 	}
 	o.besiege()
 	return w.stepFor(outageNoticed)
+}
+
+// slowDown has a node get Raft's messages late. Mostly its ranges first get leaders on the other nodes.
+func (o *outage) slowDown(n *simNode) {
+	w := o.w
+	if w.rng.IntN(4) > 0 {
+		for _, d := range o.directory() {
+			others := slices.DeleteFunc(w.remaining(), func(other *simNode) bool { return other == n || !d.HasVoterOn(other.id()) })
+			if len(others) > 0 {
+				w.gatherLeader(d.RangeId, others[w.rng.IntN(len(others))])
+			}
+		}
+	}
+	o.slow, w.net.slow = n, map[int]time.Duration{n.index: slowLinkDelay}
+	w.stats.Sightings[slowMinority]++
 }
 
 // silenceSenders may bring the absent survivor back early. If a node of the minority begins to send it a
@@ -311,7 +340,7 @@ func (o *outage) silenceSenders() error {
 // fail kills a node, or cuts it off in both directions or in one. Proxies may still reach it.
 func (o *outage) fail(n *simNode) error {
 	w := o.w
-	if w.rng.IntN(2) == 0 {
+	if w.rng.IntN(2+len(w.proxies)) == 0 {
 		return n.holdDown()
 	}
 	w.stats.Partitions++

@@ -37,6 +37,9 @@ func (p *peers) countConfirmation(m *placementpb.FromSequencer) {
 
 // Latch implements router.Ranges.
 func (r plantedRanges) Latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans []mvcc.Access, done func(rangepb.LatchAnswer)) {
+	if r.p.n.w.outage.swallows(r.p.n, rangeID, spans, done) {
+		return
+	}
 	w := r.p.n.w
 	if owner.NoWait {
 		w.stats.Unordered++

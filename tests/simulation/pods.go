@@ -57,14 +57,15 @@ type pod struct {
 
 func newPods(w *world) *pods {
 	s := &pods{w: w, losses: 3, phantoms: map[string]*join.Candidate{}}
+	var starts []time.Duration
 	for i := range w.opt.Pods {
 		p := &pod{set: s, url: fmt.Sprintf("http://pod-%d.sim:2380", i)}
-		s.all = append(s.all, p)
-		w.time.after(w.upTo(3*time.Second), p.start)
+		s.all, starts = append(s.all, p), append(starts, w.upTo(3*time.Second))
+		w.time.after(starts[i], p.start)
 	}
-	if w.opt.Twin {
+	if w.opt.Twin { // Processes that start together also make their proposals together.
 		s.twin = &pod{set: s, url: s.all[0].url}
-		w.time.after(w.upTo(3*time.Second), s.twin.start)
+		w.time.after(starts[0]+w.upTo([]time.Duration{time.Millisecond, time.Millisecond, 3 * time.Second}[w.rng.IntN(3)]), s.twin.start)
 	}
 	w.time.after(tickInterval, s.tick)
 	return s

@@ -3,6 +3,7 @@ package simulation
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -48,7 +49,7 @@ func (p *prober) step(mayBegin bool) (idle bool) {
 		}
 	case w.time.now > p.since+promisedWithin && live.waitsRightly(p.spans...):
 		p.done = nil
-	case w.time.now > p.since+promisedWithin && w.time.now > live.deadline(p.since, p.spans...) && w.net.slow == nil: // see checkRequest
+	case w.time.now > p.since+promisedWithin && w.time.now > live.deadline(p.since, p.spans...) && !live.slowLeader:
 		w.failed(live.overdue(p.client.server, fmt.Sprintf("%s of a probe on %v", p.what, p.spans)))
 	default:
 		if p.done = nil; !done() {
@@ -73,6 +74,12 @@ func (p *prober) begin() {
 	kind := p.o.w.rng.IntN(11)
 	if s := p.o.siege; s != nil && (kind == 2 || kind == 3 || p.what == "") {
 		first, kind = s.kept, 2
+	}
+	if p.o.herdKey != nil && kind >= 9 {
+		first = fmt.Appendf(slices.Clip(p.o.herdKey), "/%d", c.id)
+	}
+	if p.client.server == p.o.slow && kind > 5 { // it is behind the latches that it obtains
+		kind = 0
 	}
 	if p.spans = []rangepb.Span{keySpan(first)}; kind < 2 {
 		p.spans = append(p.spans, keySpan(second))

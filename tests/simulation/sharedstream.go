@@ -12,7 +12,7 @@ import (
 
 const (
 	sharedWatchers = 5
-	sharedPause    = 100 * time.Millisecond
+	sharedPause    = 25 * time.Millisecond
 )
 
 // sharedStream is a client with several watchers on one stream, as clientv3 has. A progress response

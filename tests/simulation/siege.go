@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -8,12 +9,16 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/tests/history"
 )
 
 const (
 	siegeClients = 40
 	siegePause   = 300 * time.Millisecond
+	// siegeSilence is how long a call to a silent leader stays without an answer.
+	siegeSilence = 3 * time.Second
 )
 
 // siege has many clients retry a transaction of a healthy key and a lost one throughout an outage.
@@ -23,6 +28,8 @@ type siege struct {
 	kept, lost []byte
 	server     *simNode
 	clients    []*simClient
+	// silent: the requests for the lost key's latch are lost, and not rejected.
+	silent bool
 }
 
 // besiege may begin a siege. With little memory its requests would fill admission, which only the
@@ -33,11 +40,11 @@ func (o *outage) besiege() {
 	servers := slices.DeleteFunc(slices.Concat(w.remaining(), w.proxies), func(n *simNode) bool {
 		return o.isLost(n) || n == o.absent || !n.up() || n.front().Router.Directory() == nil
 	})
-	if len(kept) == 0 || len(lost) == 0 || len(servers) == 0 || w.opt.Memory > 0 || w.rng.IntN(3) == 0 {
+	if len(kept) == 0 || len(lost) == 0 || len(servers) == 0 || w.opt.Memory > 0 || w.rng.IntN(4) == 0 {
 		return
 	}
 	s := &siege{
-		o: o, server: servers[w.rng.IntN(len(servers))],
+		o: o, server: servers[w.rng.IntN(len(servers))], silent: w.rng.IntN(3) > 0,
 		kept: fmt.Appendf(nil, "%s/siege", kept[0]), lost: fmt.Appendf(nil, "%s/siege", lost[len(lost)-1]),
 	}
 	o.siege = s
@@ -70,4 +77,18 @@ func (s *siege) retry() {
 	if s.server.up() {
 		s.send(c)
 	}
+}
+
+// swallows reports whether a server's request for a latch is lost. It then fails much later.
+func (o *outage) swallows(n *simNode, rangeID uint64, spans []mvcc.Access, done func(rangepb.LatchAnswer)) bool {
+	if o == nil || o.siege == nil || !o.siege.silent || len(spans) != 1 || !bytes.Equal(spans[0].Start, o.siege.lost) {
+		return false
+	}
+	if !slices.ContainsFunc(o.directory(), func(d *rangepb.RangeDescriptor) bool {
+		return d.RangeId == rangeID && !o.hasQuorum(d) && len(d.Voters()) == len(d.Replicas)
+	}) {
+		return false // a change of replicas has kept its quorum
+	}
+	n.after(siegeSilence, func() { done(rangepb.LatchAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped, RangeID: rangeID}}) })
+	return true
 }

@@ -20,8 +20,8 @@ type simWatch struct {
 	*history.Watch
 	c     *simClient
 	truth bool
-	// next is the first revision still wanted.
-	next int64
+	// next is the first revision still wanted, and lastEvent that of the last event.
+	next, lastEvent int64
 	// conn is the stream, nil while there is none; node has its other end.
 	conn *watch.Client
 	node *simNode
@@ -210,14 +210,16 @@ func (wt *simWatch) got(resp *pb.WatchResponse) {
 		wt.over = true
 		wt.conn.Close()
 	case len(resp.Events) == 0:
-		wt.promised = resp.Header.Revision
+		if wt.promised = resp.Header.Revision; w.auditor != nil && wt.promised < wt.lastEvent {
+			w.failed(fmt.Errorf("%s gets progress at %d after an event at %d, which its client would then get again", wt.Name, wt.promised, wt.lastEvent))
+		}
 		wt.Responses = append(wt.Responses, history.Response{Revision: resp.Header.Revision, Progress: true})
 	default:
 		r := history.Response{Revision: resp.Header.Revision}
 		for _, e := range resp.Events {
 			ev := history.Event{Delete: e.Type == mvccpb.Event_DELETE, Kv: proto.CloneOf(e.Kv), PrevKv: e.PrevKv}
 			r.Events = append(r.Events, ev)
-			wt.next = max(wt.next, e.Kv.ModRevision+1)
+			wt.next, wt.lastEvent = max(wt.next, e.Kv.ModRevision+1), e.Kv.ModRevision
 			if wt.truth {
 				w.run.Truth = append(w.run.Truth, ev)
 				w.leases.changed(ev, w.time.now)
