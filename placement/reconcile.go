@@ -25,6 +25,7 @@ func (m *Member) reconcileLocked() {
 		return
 	}
 	step := s.mu.seq.Reconcile(m.group.Progress(), m.group.ChangePending())
+	s.mu.seq.SendHeartbeats(s.mu.applied)
 	switch {
 	case s.mu.departure.phase != staying:
 	case step.TransferTo != 0:

@@ -60,8 +60,10 @@ type Service struct {
 	mu struct {
 		sync.Mutex
 		state *meta.State
-		seq   *sequencer.Sequencer
-		links map[uint64]*link
+		// applied is the index of the last entry that was applied since the start.
+		applied uint64
+		seq     *sequencer.Sequencer
+		links   map[uint64]*link
 		// nodes are the keys of links in order: what goes to all goes in order.
 		nodes []uint64
 		// dirty links have a queue and nobody who delivers it.
@@ -98,6 +100,7 @@ func Open(r pebble.Reader, cfg Config) (*Service, error) {
 		return nil, fmt.Errorf("placement: Wake is nil")
 	}
 	cfg.ElectionTicks = cmp.Or(cfg.ElectionTicks, 10)
+	cfg.Sequencer.ElectionTicks = cmp.Or(cfg.Sequencer.ElectionTicks, cfg.ElectionTicks)
 	st, err := meta.Load(r)
 	if err != nil {
 		return nil, fmt.Errorf("placement: %w", err)
@@ -130,6 +133,7 @@ func (s *Service) Attach(nodeID uint64, deliver func(*placementpb.FromSequencer)
 		if s.mu.links[nodeID] == l {
 			delete(s.mu.links, nodeID)
 			s.nodesLocked()
+			s.mu.seq.Disconnected(nodeID)
 			s.dropProxiesLocked()
 		}
 		s.mu.Unlock()
@@ -317,6 +321,9 @@ func (s *Service) unlockAndDeliver() {
 // entry and stages the rows that changed. An error is a fault; see meta.
 func (s *Service) Apply(b *pebble.Batch, index, term uint64, data []byte) error {
 	if len(data) == 0 {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.mu.applied = index
 		return nil // raft's own first entry of a term
 	}
 	cmd, err := meta.DecodeCommand(data)
@@ -325,6 +332,7 @@ func (s *Service) Apply(b *pebble.Batch, index, term uint64, data []byte) error 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.mu.applied = index
 	changes, err := s.mu.state.Apply(index, term, cmd)
 	if err != nil {
 		return fmt.Errorf("placement: %w", err)
@@ -351,6 +359,7 @@ func (s *Service) ApplyConfChange(_ *pebble.Batch, index, _ uint64, _ *raftpb.Co
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.mu.applied = index
 	s.mu.seq.MetaReconfigured()
 	s.mu.wanted = true
 	return nil

@@ -174,7 +174,11 @@ func storedMembers(s *engine.Stopped) (*placementpb.NodeList, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.Dir(), err)
 	}
-	if list := state.Members(); len(list.Nodes) > 0 && list.Generation() >= f.List().Generation() {
+	record, err := membership.OpenRecord(s.DB)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", s.Dir(), err)
+	}
+	if list := record.Newest(state.Members()); len(list.Nodes) > 0 && list.Generation() >= f.List().Generation() {
 		return list, nil
 	}
 	return f.List(), nil

@@ -22,6 +22,8 @@ type metaGroup struct {
 	state *meta.State
 	// holders are the nodes of all surviving replicas.
 	holders []uint64
+	// former: the replica was removed from the group, any time ago.
+	former bool
 
 	// The fields below are set by replay.
 
@@ -33,15 +35,19 @@ type metaGroup struct {
 	hasQuorum bool
 }
 
-// newestMeta chooses the replica that Raft would elect.
+// newestMeta chooses the replica that Raft would elect. Of two equal ones it avoids a former one.
 func newestMeta(survivors []*survivor, warn func(string, ...any)) (*metaGroup, error) {
 	g := &metaGroup{}
 	var bestIndex, bestTerm uint64
 	for _, s := range survivors {
 		log, err := raftlog.Load(s.DB, keys.MetaGroupID)
 		var state *meta.State
+		var record *placementpb.ClusterRecord
 		if err == nil {
 			state, err = meta.Load(s.DB)
+		}
+		if err == nil {
+			record, err = meta.ReadRecord(s.DB)
 		}
 		switch {
 		case errors.Is(err, raftlog.ErrNotFound):
@@ -53,13 +59,15 @@ func newestMeta(survivors []*survivor, warn func(string, ...any)) (*metaGroup, e
 			continue
 		}
 		g.holders = append(g.holders, s.NodeID)
-		if index, term := lastPosition(log); cmp.Or(cmp.Compare(term, bestTerm), cmp.Compare(index, bestIndex)) > 0 {
-			g.on, g.log, g.state, bestIndex, bestTerm = s, log, state, index, term
+		index, term := lastPosition(log)
+		if order := cmp.Or(cmp.Compare(term, bestTerm), cmp.Compare(index, bestIndex)); order > 0 || order == 0 && g.former {
+			applied, _ := log.Applied()
+			g.on, g.log, g.state, g.former, bestIndex, bestTerm = s, log, state, meta.Outside(record, applied), index, term
 		}
 	}
 	if g.on == nil {
 		return nil, errors.New("no directory has a usable replica of the meta group, which holds users and leases: " +
-			"add another member's directory, or restore a backup")
+			"add the directory of a meta voter, or restore a backup")
 	}
 	return g, nil
 }

@@ -34,6 +34,8 @@ type Options struct {
 	KeepNewest bool
 	// AllowEmptySpans accepts spans of which no survivor has a replica.
 	AllowEmptySpans bool
+	// AllowOldMeta accepts users, roles and leases from a member that had left the meta group.
+	AllowOldMeta bool
 	// CheckFirst has NewPlan return the error of Plan.Check before it reads the keys.
 	CheckFirst bool
 }
@@ -226,6 +228,10 @@ func (p *Plan) Check() error {
 		}
 		return fmt.Errorf("%w: no directory has the keys in %s; give 'hawser recover' the directories of more members, "+
 			"or --allow-empty-spans to lose these keys", ErrNeedsConsent, strings.Join(names, ", "))
+	}
+	if p.evidence.meta.former && !p.options.AllowOldMeta {
+		return fmt.Errorf("%w: the newest users, roles and leases are in %s, from the time when that member left the meta group; "+
+			"give 'hawser recover' the directory of a meta voter, or --allow-old-meta to use them", ErrNeedsConsent, p.MetaDir)
 	}
 	if p.Consistent < p.Compacted && !p.options.KeepNewest {
 		return fmt.Errorf("%w: some ranges are complete only up to revision %d, and others are compacted at %d; "+

@@ -37,6 +37,7 @@ type recoverFlags struct {
 
 func (f *recoverFlags) add(cmd *cobra.Command) {
 	cmd.Flags().SortFlags = false
+	cmd.Flags().BoolVar(&f.AllowOldMeta, "allow-old-meta", false, "take users, roles and leases from a member that had left the meta group")
 	cmd.Flags().BoolVar(&f.AllowEmptySpans, "allow-empty-spans", false, "lose the keys of which no directory has a replica")
 	cmd.Flags().BoolVar(&f.KeepNewest, "keep-newest", false, "keep every write in the directories, even if transactions are torn")
 	f.output.addFlag(cmd)

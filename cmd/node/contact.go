@@ -35,7 +35,7 @@ func (c *Frontend) currentOrLocal(ctx context.Context, permit uint64) (revision,
 	return revision, compacted, err
 }
 
-// localLeases returns the leases in this node's replica of the meta group, once that is
+// localLeases returns the leases in this node's replica of the meta group, if it has one that is
 // initialized.
 func (c *Core) localLeases() (ids []int64, ok bool) {
 	if c.Meta.SecondHand() {

@@ -11,6 +11,7 @@ import (
 // takeCut takes what the sequencer says of a revision (R6).
 func (c *Core) takeCut(cut *placementpb.Cut) {
 	c.serveCut(cut)
+	c.record.Cut(cut)
 	c.marks.Cut(cut)
 	c.catchUp.Cut(cut)
 	c.Integrity.Reroute()

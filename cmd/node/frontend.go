@@ -65,6 +65,8 @@ type Frontend struct {
 	cfg   CoreConfig
 	peers *Peers // nil: the node is alone and cannot grow
 	local localData
+	// record is nil on a standalone proxy.
+	record *membership.Record
 }
 
 // localData is what a member's own data adds to its frontend. The zero value adds nothing.
@@ -112,7 +114,7 @@ func (f *Frontend) knowMembers(incarnation []byte, initial *placementpb.NodeList
 // followMeta needs the peers, if there are any.
 func (f *Frontend) followMeta() {
 	status := membership.MetaStatusConfig{
-		Members: f.Members.View, ContactLost: func() bool { return f.Meta.contact.WhenLost().Err() != nil },
+		Members: f.Members.View, Record: f.record, ContactLost: func() bool { return f.Meta.contact.WhenLost().Err() != nil },
 	}
 	if f.peers != nil {
 		status.Followed, f.Members.canListen = f.peers.Followed, f.peers.CanListen

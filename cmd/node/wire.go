@@ -12,6 +12,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/expiry"
 	"github.com/hawser-kv/hawser/placement/membership"
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -56,6 +57,7 @@ func (c *Core) wire() error {
 		return err
 	}
 	c.Follow.Cut(&placementpb.Cut{Follow: c.Placement.FollowState()}) // for what is served without a quorum
+	c.Follow.Cut(&placementpb.Cut{Follow: c.record.Stored().GetFollow()})
 	c.Standby.set(c.Follow.State())
 	c.Remote.AcceptDelegation(c.Router.Delegated())
 	wireLeaders(c)
@@ -96,14 +98,18 @@ func (c *Core) wirePlacement() (err error) {
 	if id := c.Placement.ClusterID(); id != 0 && id != c.ClusterID {
 		return fmt.Errorf("the meta group is of cluster %x, the directory of %x: %w", id, c.ClusterID, engine.ErrOtherCluster)
 	}
-	c.Members.Set(c.Placement.Members())
+	if c.record, err = membership.OpenRecord(c.DB); err != nil {
+		return c.explain("cluster record", err)
+	}
+	recorded := func() *placementpb.NodeList { return c.record.Newest(c.Placement.Members()) }
+	c.Members.Set(recorded())
 	if c.cfg.Claim != nil {
 		if err := c.cfg.Claim(c.NodeID, c.Members.List()); err != nil {
 			return err
 		}
 	}
 	c.Admission = membership.NewAdmission(membership.AdmissionConfig{
-		ClusterID: c.ClusterID, Founding: c.founding, Members: c.Members.View, Recorded: c.Placement.Nodes,
+		ClusterID: c.ClusterID, Founding: c.founding, Members: c.Members.View, Recorded: func() meta.Nodes { return recorded().Nodes },
 		MetaVoters: func() []uint64 { return c.Frontend.Meta.VoterNodes() }, ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log,
 	})
 	c.followMeta()
@@ -126,7 +132,7 @@ func (c *Core) wirePlacement() (err error) {
 		MetaReplica: c.founding.MetaReplica(c.NodeID), MetaTerm: c.Meta.Term,
 		Range:      func(id uint64, m *placementpb.FromSequencer) { c.Ranges.FromSequencer(id, m) },
 		NewSession: func(_, _ uint64) { c.Ranges.SessionBegan() },
-		Cut:        c.takeCut, SplitOrdered: c.Statistics.SplitOrdered,
+		Cut:        c.takeCut, SplitOrdered: c.Statistics.SplitOrdered, Heartbeat: c.record.Heartbeat,
 		// Called for what S says to this node, which it does when the router is there.
 		LeasesExpired: func(leases []int64) { c.expirer.Expired(leases) },
 	})

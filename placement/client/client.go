@@ -79,6 +79,8 @@ type Config struct {
 	LeasesExpired func(leases []int64)
 	// SplitOrdered passes on the planner's order to split a range. May be nil.
 	SplitOrdered func(*placementpb.SplitOrder)
+	// Heartbeat takes the heartbeats of the sequencer of an epoch, which the client answers. May be nil.
+	Heartbeat func(epoch uint64, h *placementpb.Heartbeat)
 	// MaxCalls bounds the requests that wait for S. Default 100,000.
 	MaxCalls int
 }
@@ -436,6 +438,11 @@ func (c *Client) handle(m *placementpb.FromSequencer) {
 		if c.cfg.LeasesExpired != nil {
 			c.cfg.LeasesExpired(b.LeaseExpired.Leases)
 		}
+	case *placementpb.FromSequencer_Heartbeat:
+		if c.cfg.Heartbeat != nil {
+			c.cfg.Heartbeat(m.Epoch, b.Heartbeat)
+		}
+		c.Send(&placementpb.ToSequencer{Session: m.Session, Body: &placementpb.ToSequencer_HeartbeatAck{HeartbeatAck: &placementpb.HeartbeatAck{}}})
 	case *placementpb.FromSequencer_SplitOrder:
 		if c.cfg.SplitOrdered != nil {
 			c.cfg.SplitOrdered(b.SplitOrder)

@@ -15,6 +15,7 @@ import (
 // Config has the fields of sequencer.Config with the same names. All are required.
 type Config struct {
 	Replicas, PromoteTicks, UpgradeTicks int
+	ElectionTicks                        int
 	MinRangeMaxBytes                     uint64
 	TickMillis                           int64
 }
@@ -77,6 +78,7 @@ type Controller struct {
 	Members   *Members
 	Operator  *Operator
 	Upgrade   *Upgrade
+	Presence  *Presence
 	Tasks     *Tasks
 
 	view       *view
@@ -88,7 +90,8 @@ func New(cfg Config, cluster Cluster, host Ranges) *Controller {
 	v := &view{cfg: cfg, records: cluster.Records, stores: map[uint64]store{}, rebalance: rebalance{outcome: outcomeUnknown}}
 	table := newRangeTable()
 	tasks := &Tasks{view: v, table: table, cluster: cluster, host: host}
-	r := &reconciler{view: v, table: table, cluster: cluster, host: host, changed: true}
+	presence := &Presence{view: v, last: map[uint64]sign{}}
+	r := &reconciler{view: v, table: table, cluster: cluster, host: host, presence: presence, changed: true}
 	p := &scheduler{view: v, table: table, host: host, reconciler: r, tasks: tasks}
 	tasks.recurring = []recurring{r, p}
 	upgrade := &Upgrade{view: v, cluster: cluster}
@@ -96,7 +99,7 @@ func New(cfg Config, cluster Cluster, host Ranges) *Controller {
 		Directory: &Directory{view: v, table: table, reconciler: r},
 		Members:   &Members{view: v, cluster: cluster, reconciler: r, upgrade: upgrade, tasks: tasks, promotionAge: map[uint64]int{}},
 		Operator:  &Operator{view: v, table: table, cluster: cluster, host: host, reconciler: r, scheduler: p, upgrade: upgrade, tasks: tasks},
-		Upgrade:   upgrade, Tasks: tasks, view: v, reconciler: r,
+		Upgrade:   upgrade, Presence: presence, Tasks: tasks, view: v, reconciler: r,
 	}
 }
 
@@ -127,7 +130,7 @@ func (c *Controller) Reconcile(progress []*rangepb.ReplicaProgress, busy bool) M
 	if len(records.Committed.Nodes) == 0 || len(progress) == 0 {
 		return MetaStep{}
 	}
-	if v.observe(records.Committed, progress, busy) {
+	if v.observe(records.Committed, progress, c.Presence, busy) {
 		r.restart()
 	}
 	c.Tasks.dispatch()

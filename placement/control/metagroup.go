@@ -19,7 +19,8 @@ type MetaStep struct {
 
 // nextMetaStep plans the meta group like a range, with two exceptions. A member gets its
 // replica as soon as it has started, because only then can it be heard. A leaving member
-// keeps its replica until it has no other, so that its liveness stays known.
+// keeps its replica until it has no other, so that its liveness stays known. In a compact group,
+// only members that are to vote get a replica.
 func (r *reconciler) nextMetaStep(list *placementpb.NodeList, progress []*rangepb.ReplicaProgress) MetaStep {
 	v := r.view
 	if v.metaBusy {
@@ -28,6 +29,7 @@ func (r *reconciler) nextMetaStep(list *placementpb.NodeList, progress []*rangep
 	var members []planner.Member
 	for i, m := range v.members {
 		switch replica := v.meta.Desc.ReplicaOn(m.NodeID); {
+		case replica == nil && v.compactMeta:
 		case replica == nil:
 			m.Heard = !m.Down
 		case replica.Learner && m.Role.Leaving() && !r.rangesSettled(list.Nodes[i]):
@@ -38,8 +40,18 @@ func (r *reconciler) nextMetaStep(list *placementpb.NodeList, progress []*rangep
 		}
 		members = append(members, m)
 	}
-	change, _ := planner.MetaLayout(members).Next(v.meta)
+	change, _ := planner.MetaLayout(members).Next(v.plannedMeta())
+	if v.compactMeta {
+		change = r.compactStep(change)
+	}
 	if change == nil {
+		return MetaStep{}
+	}
+	// Until the members change, nodes listen for a sequencer only on the first voters.
+	if change.Kind == rangepb.ReplicaChange_KIND_PROMOTE && v.compactMeta && list.Generation() == 0 {
+		if proposed := v.records().Proposed; proposed.Generation() == 0 && quorumRegistered(v.meta.Desc, proposed) {
+			r.cluster.ProposeMembers(nextMembers(v))
+		}
 		return MetaStep{}
 	}
 	change.ReplicaId = list.MetaReplica(change.NodeId)

@@ -117,7 +117,9 @@ func (o *Operator) decide(r *placementpb.PlacementRequest, found *findings, live
 func (o *Operator) membersKnown(roughly bool) bool {
 	v := o.view
 	return v.meta.Desc != nil && (roughly || v.generation == v.records().Proposed.Generation() && !o.reconciler.awaitsScan() &&
-		!slices.ContainsFunc(v.members, func(m planner.Member) bool { return !m.Heard && !m.Down && v.meta.Desc.ReplicaOn(m.NodeID) != nil }))
+		!slices.ContainsFunc(v.members, func(m planner.Member) bool {
+			return !m.Heard && !m.Down && (v.compactMeta || v.meta.Desc.ReplicaOn(m.NodeID) != nil)
+		}))
 }
 
 // admit says why a valid request cannot change anything yet, or returns 0.

@@ -21,10 +21,11 @@ const (
 // A scan (scan.go) finds the ranges that need work. Each step of a range is then chosen under the
 // lock, from the current state.
 type reconciler struct {
-	view    *view
-	table   *rangeTable
-	cluster Cluster
-	host    Ranges
+	view     *view
+	table    *rangeTable
+	cluster  Cluster
+	host     Ranges
+	presence *Presence
 
 	// changed asks the driver to call Reconcile.
 	changed bool
@@ -80,7 +81,7 @@ func (r *reconciler) rangesSettled(m *placementpb.Node) bool {
 func (r *reconciler) settled(m *placementpb.Node) bool {
 	v := r.view
 	settled := r.rangesSettled(m) && !v.metaBusy
-	planner.MetaLayout(v.members).Unsettled(v.meta, func(i int) { settled = settled && v.members[i].NodeID != m.NodeId })
+	planner.MetaLayout(v.members).Unsettled(v.plannedMeta(), func(i int) { settled = settled && v.members[i].NodeID != m.NodeId })
 	return settled
 }
 

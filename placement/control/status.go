@@ -198,7 +198,7 @@ func memberJobs(s *snapshot) (jobs []*placementpb.Job) {
 		return nil
 	}
 	counts := countUnsettled(s)
-	planner.MetaLayout(s.members).Unsettled(s.meta, func(i int) { counts[i]++ })
+	planner.MetaLayout(s.members).Unsettled(s.plannedMeta(), func(i int) { counts[i]++ })
 	for i, m := range s.members {
 		kind := placementpb.Job_KIND_REPLICATE
 		switch {

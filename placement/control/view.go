@@ -23,7 +23,7 @@ type view struct {
 	changes uint64
 
 	// members are the committed members and their liveness, as of the last Reconcile.
-	// Liveness is what the meta group's leader hears, since every member has a meta replica.
+	// Liveness is what the meta group's leader hears, and in a compact group also what Presence does.
 	members []planner.Member
 	layout  planner.Layout
 	// generation, replicas and wasPaused are as of that Reconcile too.
@@ -34,6 +34,10 @@ type view struct {
 	// meta describes the meta group like a range. Its Desc is nil before the first Reconcile.
 	meta     planner.Group
 	metaBusy bool
+	// compactMeta says that the group is compact (compactmeta.go). metaCopies has the time since
+	// which each of its learners has been behind. The map is immutable.
+	compactMeta bool
+	metaCopies  map[uint64]planner.Millis
 
 	rebalance rebalance
 	// goals are those of the last plan, by range. The map is immutable.
@@ -88,25 +92,33 @@ func (v *view) overdue(nodeID uint64) bool {
 }
 
 // observe updates the members and the meta group, and reports whether the members have changed.
-func (v *view) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaProgress, busy bool) (changed bool) {
+func (v *view) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaProgress, presence *Presence, busy bool) (changed bool) {
 	paused := v.paused()
 	v.meta, v.metaBusy = planner.Group{Desc: &rangepb.RangeDescriptor{}}, busy
+	v.compactMeta = compactsMeta(list, v.records().CommittedVersion)
 	members := make([]planner.Member, len(list.Nodes))
 	for i, n := range list.Nodes {
 		m := &members[i]
 		*m = planner.Member{NodeID: n.NodeId, Role: n.Role, Zone: n.Zone, Draining: n.Draining, Down: !n.Started()}
+		if v.compactMeta && n.Started() {
+			m.Heard, m.Down = presence.of(n.NodeId)
+		}
 		id := list.MetaReplica(n.NodeId)
 		at := slices.IndexFunc(progress, func(p *rangepb.ReplicaProgress) bool { return p.ReplicaId == id })
 		if at < 0 {
 			continue
 		}
 		p := progress[at]
-		m.Heard, m.Down = p.Heard, p.Down || m.Down && !p.Heard
+		// A learner that was just added has not answered Raft yet. Raft alone judges a voter.
+		if !p.Learner || !m.Heard {
+			m.Heard, m.Down = p.Heard, p.Down || m.Down && !p.Heard
+		}
 		v.meta.Desc.Replicas = append(v.meta.Desc.Replicas, &rangepb.Replica{NodeId: n.NodeId, ReplicaId: id, Learner: p.Learner})
 		if p.CaughtUp {
 			v.meta.CaughtUp = append(v.meta.CaughtUp, n.NodeId)
 		}
 	}
+	v.observeMetaCopies()
 	for i := range members {
 		m := &members[i]
 		st := v.stores[m.NodeID]

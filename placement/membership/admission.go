@@ -42,9 +42,9 @@ type AdmissionConfig struct {
 	ClusterID uint64
 	Founding  Founding
 	Members   *View
-	// Recorded returns the nodes in this node's own replica of the meta group.
+	// Recorded returns the nodes in this node's own data: its replica of the meta group, or its Record.
 	Recorded func() meta.Nodes
-	// MetaVoters returns the nodes that vote according to that replica. It may be nil.
+	// MetaVoters returns the nodes that vote in the meta group. It may be nil.
 	MetaVoters func() []uint64
 	// ElectionTimeout is how long a founder may be silent before it counts as unreachable.
 	ElectionTimeout time.Duration

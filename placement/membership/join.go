@@ -36,7 +36,7 @@ func AwaitSequencer(t *background.Task, s Sequencer) (revision int64, err error)
 // Join puts this node on record, and returns when all nodes have been told and this one knows the
 // meta group's leader. As in etcd, a client of the node then finds it in MemberList, and watches
 // that require a leader are accepted. A node that was added later also waits for its
-// meta replica, whose indexes Status reports.
+// meta replica or its Record, whose indexes Status reports.
 func Join(t *background.Task, s Sequencer, self *placementpb.Node, founding Founding, status *MetaStatus) error {
 	res, err := retry.WhileNotServing(t, background.Forever, func(done func(*placementpb.NodeResult, error)) func() {
 		return s.Register(self, done)
@@ -47,7 +47,7 @@ func Join(t *background.Task, s Sequencer, self *placementpb.Node, founding Foun
 	if err != nil {
 		return err
 	}
-	return status.AwaitLeader(t, func(node uint64) bool { return node != 0 && (founding.Joined == nil || !status.SecondHand()) })
+	return status.AwaitLeader(t, func(node uint64) bool { return node != 0 && (founding.Joined == nil || status.onDisk()) })
 }
 
 // ErrRegistrationRefused is a refusal that says nothing about this node, so a later attempt may succeed.

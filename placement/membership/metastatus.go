@@ -6,11 +6,15 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // MetaStatusConfig says where a MetaStatus learns what the local replica does not tell.
 type MetaStatusConfig struct {
 	Members *View
+	// Record is nil on a standalone proxy.
+	Record *Record
 	// Followed returns the node that the sequencer is on, and its epoch. It may be nil.
 	Followed func() (nodeID, epoch uint64)
 	// ContactLost reports whether the sequencer has stopped answering this node.
@@ -50,7 +54,7 @@ func (s *MetaStatus) Set(r MetaReplica) {
 	s.leader.Store(r.Leader())
 	s.committed.Store(r.Committed())
 	s.applied.Store(applied)
-	if voters := r.Voters(); !slices.Equal(s.Voters(), voters) {
+	if voters := r.Voters(); !slices.Equal(*s.voters.Load(), voters) {
 		s.voters.Store(new(voters))
 	}
 }
@@ -64,8 +68,29 @@ func (s *MetaStatus) SawCommitted(index uint64) {
 // LeaderCommitted returns the highest index that a leader has shown to be committed.
 func (s *MetaStatus) LeaderCommitted() uint64 { return s.leaderCommitted.Load() }
 
+// outside returns what the sequencer last told this node, if the node is outside the meta group.
+func (s *MetaStatus) outside() *placementpb.ClusterRecord {
+	if s.cfg.Record == nil {
+		return nil
+	}
+	if told := s.cfg.Record.told.Load(); meta.Outside(told, s.applied.Load()) {
+		return told
+	}
+	return nil
+}
+
+// onDisk reports whether the node's own data shows that it is a started member.
+func (s *MetaStatus) onDisk() bool {
+	return !s.SecondHand() || s.cfg.Record != nil && s.cfg.Record.Stored().GetMembers().Get(s.cfg.Members.nodeID).Started()
+}
+
 // Voters returns the replicas that vote in the applied configuration. The result is immutable.
-func (s *MetaStatus) Voters() []uint64 { return *s.voters.Load() }
+func (s *MetaStatus) Voters() []uint64 {
+	if told := s.outside(); told != nil {
+		return told.Heartbeat.GetMetaVoters()
+	}
+	return *s.voters.Load()
+}
 
 // VoterNodes returns the nodes of Voters.
 func (s *MetaStatus) VoterNodes() (nodes []uint64) {
@@ -82,8 +107,10 @@ func (s *MetaStatus) ReplicaOf(node uint64) (replica uint64, votes bool) {
 	return replica, slices.Contains(s.Voters(), replica)
 }
 
-// SecondHand reports whether the local replica has nothing to tell yet.
-func (s *MetaStatus) SecondHand() bool { return s.cfg.Followed != nil && s.applied.Load() == 0 }
+// SecondHand reports whether the local replica is uninitialized, or has been removed from the group.
+func (s *MetaStatus) SecondHand() bool {
+	return s.cfg.Followed != nil && (s.applied.Load() == 0 || s.outside() != nil)
+}
 
 // Leader returns the node that leads the group, 0 if none does.
 func (s *MetaStatus) Leader() uint64 {
@@ -104,14 +131,16 @@ func (s *MetaStatus) Leader() uint64 {
 func (s *MetaStatus) Term() uint64 {
 	if s.SecondHand() {
 		_, epoch := s.cfg.Followed()
-		return max(epoch, s.term.Load())
+		return max(epoch, s.outside().GetEpoch(), s.term.Load())
 	}
 	return s.term.Load()
 }
 
-// Indexes returns the committed and applied index, 0 while the replica is uninitialized.
+// Indexes returns the committed and applied index. Outside the group both are the sequencer's
+// applied index, and otherwise they are 0 while the replica is uninitialized.
 func (s *MetaStatus) Indexes() (committed, applied uint64) {
-	return s.committed.Load(), s.applied.Load()
+	told := s.outside().GetHeartbeat().GetMetaIndex()
+	return max(told, s.committed.Load()), max(told, s.applied.Load())
 }
 
 // leaderPoll is how often AwaitLeader looks.

@@ -28,6 +28,9 @@ type Config struct {
 	// node; beyond it the session is ended, which ends its owners too. Default
 	// 65536.
 	MaxAborted int
+	// ElectionTicks is for how long a member outside the meta group may be silent before it
+	// counts as down. Default 10.
+	ElectionTicks int
 	// WakeTicks is after how many ticks S wakes the replicas of an active
 	// range again that nobody leads. Default 10.
 	WakeTicks int
@@ -64,6 +67,7 @@ func (c *Config) EnsureDefaults() {
 	c.MaxBoundStep = max(cmp.Or(c.MaxBoundStep, 1<<20), c.MinBoundStep)
 	c.MaxHeld = cmp.Or(c.MaxHeld, 1<<16)
 	c.MaxAborted = cmp.Or(c.MaxAborted, 1<<16)
+	c.ElectionTicks = cmp.Or(c.ElectionTicks, 10)
 	c.WakeTicks = cmp.Or(c.WakeTicks, 10)
 	c.SplitTicks = cmp.Or(c.SplitTicks, 50)
 	c.UpgradeTicks = cmp.Or(c.UpgradeTicks, 30)

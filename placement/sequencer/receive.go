@@ -26,6 +26,10 @@ func (s *Sequencer) Receive(m *placementpb.ToSequencer) {
 	if m.Session < n.session {
 		return
 	}
+	if m.GetHeartbeatAck() != nil {
+		s.heard(n)
+		return
+	}
 	if pace := m.GetCutPace(); pace != nil {
 		s.paceCuts(n, pace.Relaxed)
 		return
@@ -204,6 +208,7 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 	n.support = support
 	s.control.Upgrade.RaiseIfPrepared()
 	n.revokes = m.GetSubscribe().GetRevokesLeases()
+	s.heard(n)
 	s.sessions.setReplica(n, m.GetSubscribe().GetMetaReplica())
 	s.closeRanges(n)
 	if s.phase == serving {

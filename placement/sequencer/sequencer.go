@@ -117,7 +117,7 @@ func (s *Sequencer) reset() {
 	s.following.s = s
 	s.control = control.New(control.Config{
 		Replicas: s.cfg.Replicas, PromoteTicks: s.cfg.PromoteTicks, UpgradeTicks: s.cfg.UpgradeTicks,
-		MinRangeMaxBytes: s.cfg.MinRangeMaxBytes, TickMillis: s.cfg.TickMillis,
+		MinRangeMaxBytes: s.cfg.MinRangeMaxBytes, TickMillis: s.cfg.TickMillis, ElectionTicks: s.cfg.ElectionTicks,
 	}, clusterHost{s}, rangeHost{s})
 	s.control.Tasks.SetRunner(s.wakeTaskRunner)
 	s.fast = fastRanges{proposals: &s.proposals, speech: &s.speech, ranges: s.control.Directory, marks: map[uint64]fastMark{}}

@@ -683,6 +683,7 @@ type ToSequencer struct {
 	//	*ToSequencer_Placement
 	//	*ToSequencer_StoreReport
 	//	*ToSequencer_CutPace
+	//	*ToSequencer_HeartbeatAck
 	//	*ToSequencer_MergeReport
 	//	*ToSequencer_Witness
 	//	*ToSequencer_FenceReport
@@ -992,6 +993,15 @@ func (x *ToSequencer) GetCutPace() *CutPace {
 	return nil
 }
 
+func (x *ToSequencer) GetHeartbeatAck() *HeartbeatAck {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_HeartbeatAck); ok {
+			return x.HeartbeatAck
+		}
+	}
+	return nil
+}
+
 func (x *ToSequencer) GetMergeReport() *ReplicaPosition {
 	if x != nil {
 		if x, ok := x.Body.(*ToSequencer_MergeReport); ok {
@@ -1145,6 +1155,10 @@ type ToSequencer_CutPace struct {
 	CutPace *CutPace `protobuf:"bytes,110,opt,name=cut_pace,json=cutPace,proto3,oneof"`
 }
 
+type ToSequencer_HeartbeatAck struct {
+	HeartbeatAck *HeartbeatAck `protobuf:"bytes,111,opt,name=heartbeat_ack,json=heartbeatAck,proto3,oneof"`
+}
+
 type ToSequencer_MergeReport struct {
 	MergeReport *ReplicaPosition `protobuf:"bytes,90,opt,name=merge_report,json=mergeReport,proto3,oneof"`
 }
@@ -1219,6 +1233,8 @@ func (*ToSequencer_StoreReport) isToSequencer_Body() {}
 
 func (*ToSequencer_CutPace) isToSequencer_Body() {}
 
+func (*ToSequencer_HeartbeatAck) isToSequencer_Body() {}
+
 func (*ToSequencer_MergeReport) isToSequencer_Body() {}
 
 func (*ToSequencer_Witness) isToSequencer_Body() {}
@@ -1278,6 +1294,7 @@ type FromSequencer struct {
 	//	*FromSequencer_MergePoll
 	//	*FromSequencer_Witness
 	//	*FromSequencer_Confirmed
+	//	*FromSequencer_Heartbeat
 	//	*FromSequencer_FencePoll
 	//	*FromSequencer_Follow
 	Body          isFromSequencer_Body `protobuf_oneof:"body"`
@@ -1596,6 +1613,15 @@ func (x *FromSequencer) GetConfirmed() *Confirmed {
 	return nil
 }
 
+func (x *FromSequencer) GetHeartbeat() *Heartbeat {
+	if x != nil {
+		if x, ok := x.Body.(*FromSequencer_Heartbeat); ok {
+			return x.Heartbeat
+		}
+	}
+	return nil
+}
+
 func (x *FromSequencer) GetFencePoll() *RangeTerm {
 	if x != nil {
 		if x, ok := x.Body.(*FromSequencer_FencePoll); ok {
@@ -1719,6 +1745,10 @@ type FromSequencer_Confirmed struct {
 	Confirmed *Confirmed `protobuf:"bytes,121,opt,name=confirmed,proto3,oneof"`
 }
 
+type FromSequencer_Heartbeat struct {
+	Heartbeat *Heartbeat `protobuf:"bytes,111,opt,name=heartbeat,proto3,oneof"`
+}
+
 type FromSequencer_FencePoll struct {
 	// fence_poll asks for a fence_report of a later term. It comes before the first cut (R13).
 	FencePoll *RangeTerm `protobuf:"bytes,120,opt,name=fence_poll,json=fencePoll,proto3,oneof"`
@@ -1777,6 +1807,8 @@ func (*FromSequencer_MergePoll) isFromSequencer_Body() {}
 func (*FromSequencer_Witness) isFromSequencer_Body() {}
 
 func (*FromSequencer_Confirmed) isFromSequencer_Body() {}
+
+func (*FromSequencer_Heartbeat) isFromSequencer_Body() {}
 
 func (*FromSequencer_FencePoll) isFromSequencer_Body() {}
 
@@ -9784,7 +9816,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xbe\x10\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\x87\x11\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -9825,13 +9857,14 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x0ereplica_report\x18G \x01(\v2!.hawser.placementpb.ReplicaReportH\x00R\rreplicaReport\x12D\n" +
 	"\tplacement\x18P \x01(\v2$.hawser.placementpb.PlacementRequestH\x00R\tplacement\x12D\n" +
 	"\fstore_report\x18Q \x01(\v2\x1f.hawser.placementpb.StoreReportH\x00R\vstoreReport\x128\n" +
-	"\bcut_pace\x18n \x01(\v2\x1b.hawser.placementpb.CutPaceH\x00R\acutPace\x12H\n" +
+	"\bcut_pace\x18n \x01(\v2\x1b.hawser.placementpb.CutPaceH\x00R\acutPace\x12G\n" +
+	"\rheartbeat_ack\x18o \x01(\v2 .hawser.placementpb.HeartbeatAckH\x00R\fheartbeatAck\x12H\n" +
 	"\fmerge_report\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\vmergeReport\x125\n" +
 	"\awitness\x18\x0f \x01(\v2\x19.hawser.placementpb.ProbeH\x00R\awitness\x12B\n" +
 	"\ffence_report\x18x \x01(\v2\x1d.hawser.placementpb.RangeTermH\x00R\vfenceReport\x12H\n" +
 	"\rbackup_report\x18\x96\x01 \x01(\v2 .hawser.placementpb.BackupReportH\x00R\fbackupReport\x12<\n" +
 	"\x06follow\x18\xa0\x01 \x01(\v2!.hawser.placementpb.FollowRequestH\x00R\x06followB\x06\n" +
-	"\x04body\"\xc0\x0e\n" +
+	"\x04body\"\xff\x0e\n" +
 	"\rFromSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -9871,7 +9904,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
 	"merge_poll\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\tmergePoll\x127\n" +
 	"\awitness\x18\x0f \x01(\v2\x1b.hawser.placementpb.WitnessH\x00R\awitness\x12=\n" +
-	"\tconfirmed\x18y \x01(\v2\x1d.hawser.placementpb.ConfirmedH\x00R\tconfirmed\x12>\n" +
+	"\tconfirmed\x18y \x01(\v2\x1d.hawser.placementpb.ConfirmedH\x00R\tconfirmed\x12=\n" +
+	"\theartbeat\x18o \x01(\v2\x1d.hawser.placementpb.HeartbeatH\x00R\theartbeat\x12>\n" +
 	"\n" +
 	"fence_poll\x18x \x01(\v2\x1d.hawser.placementpb.RangeTermH\x00R\tfencePoll\x12;\n" +
 	"\x06follow\x18\xa0\x01 \x01(\v2 .hawser.placementpb.FollowResultH\x00R\x06followB\x06\n" +
@@ -10692,36 +10726,38 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*VersionReport)(nil),           // 118: hawser.placementpb.VersionReport
 	(*PlacementRequest)(nil),        // 119: hawser.placementpb.PlacementRequest
 	(*StoreReport)(nil),             // 120: hawser.placementpb.StoreReport
-	(*ReplicaPosition)(nil),         // 121: hawser.placementpb.ReplicaPosition
-	(*Probe)(nil),                   // 122: hawser.placementpb.Probe
-	(*RangeTerm)(nil),               // 123: hawser.placementpb.RangeTerm
-	(*BackupReport)(nil),            // 124: hawser.placementpb.BackupReport
-	(*Quorum)(nil),                  // 125: hawser.placementpb.Quorum
-	(*SplitOrder)(nil),              // 126: hawser.placementpb.SplitOrder
-	(*Witness)(nil),                 // 127: hawser.placementpb.Witness
-	(*Confirmed)(nil),               // 128: hawser.placementpb.Confirmed
-	(*rangepb.RangeDescriptor)(nil), // 129: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 130: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 131: hawser.placementpb.UpgradeStep
-	(*BackupState)(nil),             // 132: hawser.placementpb.BackupState
-	(*Policy)(nil),                  // 133: hawser.placementpb.Policy
-	(*Floor)(nil),                   // 134: hawser.placementpb.Floor
-	(*FollowState)(nil),             // 135: hawser.placementpb.FollowState
-	(*Merge)(nil),                   // 136: hawser.placementpb.Merge
-	(*RaiseFloors)(nil),             // 137: hawser.placementpb.RaiseFloors
-	(*UpgradeBlocker)(nil),          // 138: hawser.placementpb.UpgradeBlocker
-	(*TenantChange)(nil),            // 139: hawser.placementpb.TenantChange
-	(*Tenant)(nil),                  // 140: hawser.placementpb.Tenant
-	(*Settings)(nil),                // 141: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 142: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 143: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 144: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 145: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 146: hawser.rangepb.ReplicaProgress
-	(*FollowChange)(nil),            // 147: hawser.placementpb.FollowChange
-	(*PinBoundary)(nil),             // 148: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 149: hawser.placementpb.FastRanges
-	(*PolicyChange)(nil),            // 150: hawser.placementpb.PolicyChange
+	(*HeartbeatAck)(nil),            // 121: hawser.placementpb.HeartbeatAck
+	(*ReplicaPosition)(nil),         // 122: hawser.placementpb.ReplicaPosition
+	(*Probe)(nil),                   // 123: hawser.placementpb.Probe
+	(*RangeTerm)(nil),               // 124: hawser.placementpb.RangeTerm
+	(*BackupReport)(nil),            // 125: hawser.placementpb.BackupReport
+	(*Quorum)(nil),                  // 126: hawser.placementpb.Quorum
+	(*SplitOrder)(nil),              // 127: hawser.placementpb.SplitOrder
+	(*Witness)(nil),                 // 128: hawser.placementpb.Witness
+	(*Confirmed)(nil),               // 129: hawser.placementpb.Confirmed
+	(*Heartbeat)(nil),               // 130: hawser.placementpb.Heartbeat
+	(*rangepb.RangeDescriptor)(nil), // 131: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 132: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 133: hawser.placementpb.UpgradeStep
+	(*BackupState)(nil),             // 134: hawser.placementpb.BackupState
+	(*Policy)(nil),                  // 135: hawser.placementpb.Policy
+	(*Floor)(nil),                   // 136: hawser.placementpb.Floor
+	(*FollowState)(nil),             // 137: hawser.placementpb.FollowState
+	(*Merge)(nil),                   // 138: hawser.placementpb.Merge
+	(*RaiseFloors)(nil),             // 139: hawser.placementpb.RaiseFloors
+	(*UpgradeBlocker)(nil),          // 140: hawser.placementpb.UpgradeBlocker
+	(*TenantChange)(nil),            // 141: hawser.placementpb.TenantChange
+	(*Tenant)(nil),                  // 142: hawser.placementpb.Tenant
+	(*Settings)(nil),                // 143: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 144: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 145: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 146: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 147: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 148: hawser.rangepb.ReplicaProgress
+	(*FollowChange)(nil),            // 149: hawser.placementpb.FollowChange
+	(*PinBoundary)(nil),             // 150: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 151: hawser.placementpb.FastRanges
+	(*PolicyChange)(nil),            // 152: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	11,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -10750,200 +10786,202 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	119, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
 	120, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
 	10,  // 25: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
-	121, // 26: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
-	122, // 27: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
-	123, // 28: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
-	124, // 29: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
-	92,  // 30: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
-	125, // 31: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
-	12,  // 32: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	16,  // 33: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	18,  // 34: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	21,  // 35: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	27,  // 36: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	28,  // 37: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	31,  // 38: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	34,  // 39: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	35,  // 40: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	37,  // 41: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	39,  // 42: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	43,  // 43: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	41,  // 44: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	66,  // 45: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	88,  // 46: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	90,  // 47: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	91,  // 48: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	81,  // 49: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	74,  // 50: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	77,  // 51: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	72,  // 52: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	126, // 53: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	121, // 54: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	127, // 55: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
-	128, // 56: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
-	123, // 57: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
-	94,  // 58: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
-	13,  // 59: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	129, // 60: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	57,  // 61: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	44,  // 62: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	130, // 63: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	131, // 64: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	64,  // 65: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	69,  // 66: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	132, // 67: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
-	133, // 68: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
-	134, // 69: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
-	135, // 70: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
-	28,  // 71: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 72: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	19,  // 73: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 74: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	14,  // 75: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 76: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	129, // 77: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	23,  // 78: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	24,  // 79: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 80: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	24,  // 81: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 82: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 83: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	29,  // 84: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	30,  // 85: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	136, // 86: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	24,  // 87: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 88: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	129, // 89: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	129, // 90: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	24,  // 91: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 92: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	129, // 93: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	129, // 94: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	137, // 95: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
-	0,   // 96: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 97: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	138, // 98: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	44,  // 99: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 100: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 101: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	45,  // 102: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	46,  // 103: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	47,  // 104: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	48,  // 105: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	49,  // 106: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	50,  // 107: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	51,  // 108: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	52,  // 109: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	53,  // 110: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	54,  // 111: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	55,  // 112: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	139, // 113: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
-	56,  // 114: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 115: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	56,  // 116: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	58,  // 117: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	61,  // 118: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	62,  // 119: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	59,  // 120: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	140, // 121: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
-	71,  // 122: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	60,  // 123: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	56,  // 124: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 125: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	63,  // 126: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 127: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	63,  // 128: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 129: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	64,  // 130: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	63,  // 131: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 132: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	68,  // 133: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	70,  // 134: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	141, // 135: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	141, // 136: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	133, // 137: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 138: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	138, // 139: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	142, // 140: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	143, // 141: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	143, // 142: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	144, // 143: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 144: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 145: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 146: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	75,  // 147: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	138, // 148: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 149: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	145, // 150: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	76,  // 151: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	129, // 152: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	146, // 153: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	129, // 154: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	76,  // 155: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	68,  // 156: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 157: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 158: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	24,  // 159: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 160: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 161: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	89,  // 162: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 163: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	147, // 164: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	93,  // 165: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	22,  // 166: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	110, // 167: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	57,  // 168: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	0,   // 169: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	138, // 170: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	135, // 171: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	135, // 172: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	102, // 173: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	110, // 174: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	57,  // 175: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	97,  // 176: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	98,  // 177: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	99,  // 178: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	100, // 179: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	101, // 180: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	102, // 181: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	103, // 182: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	104, // 183: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	105, // 184: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	44,  // 185: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	130, // 186: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	67,  // 187: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	106, // 188: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	107, // 189: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	108, // 190: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	68,  // 191: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	69,  // 192: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	79,  // 193: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	136, // 194: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	148, // 195: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	149, // 196: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	132, // 197: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	150, // 198: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	95,  // 199: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	137, // 200: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	129, // 201: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	68,  // 202: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	24,  // 203: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 204: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	129, // 205: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	129, // 206: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	110, // 207: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	111, // 208: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	109, // 209: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	129, // 210: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	76,  // 211: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	117, // 212: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	69,  // 213: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	116, // 214: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	215, // [215:215] is the sub-list for method output_type
-	215, // [215:215] is the sub-list for method input_type
-	215, // [215:215] is the sub-list for extension type_name
-	215, // [215:215] is the sub-list for extension extendee
-	0,   // [0:215] is the sub-list for field type_name
+	121, // 26: hawser.placementpb.ToSequencer.heartbeat_ack:type_name -> hawser.placementpb.HeartbeatAck
+	122, // 27: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
+	123, // 28: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
+	124, // 29: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
+	125, // 30: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
+	92,  // 31: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
+	126, // 32: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
+	12,  // 33: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	16,  // 34: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	18,  // 35: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	21,  // 36: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	27,  // 37: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	28,  // 38: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	31,  // 39: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	34,  // 40: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	35,  // 41: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	37,  // 42: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	39,  // 43: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	43,  // 44: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	41,  // 45: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	66,  // 46: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	88,  // 47: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	90,  // 48: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	91,  // 49: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	81,  // 50: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	74,  // 51: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	77,  // 52: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	72,  // 53: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	127, // 54: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	122, // 55: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	128, // 56: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
+	129, // 57: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
+	130, // 58: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
+	124, // 59: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
+	94,  // 60: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
+	13,  // 61: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	131, // 62: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	57,  // 63: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	44,  // 64: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	132, // 65: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	133, // 66: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	64,  // 67: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	69,  // 68: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	134, // 69: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
+	135, // 70: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
+	136, // 71: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
+	137, // 72: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
+	28,  // 73: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 74: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	19,  // 75: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 76: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	14,  // 77: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 78: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	131, // 79: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	23,  // 80: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	24,  // 81: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 82: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	24,  // 83: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 84: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 85: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	29,  // 86: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	30,  // 87: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	138, // 88: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	24,  // 89: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 90: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	131, // 91: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	131, // 92: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	24,  // 93: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 94: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	131, // 95: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	131, // 96: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	139, // 97: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
+	0,   // 98: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 99: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	140, // 100: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	44,  // 101: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 102: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 103: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	45,  // 104: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	46,  // 105: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	47,  // 106: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	48,  // 107: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	49,  // 108: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	50,  // 109: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	51,  // 110: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	52,  // 111: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	53,  // 112: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	54,  // 113: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	55,  // 114: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	141, // 115: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
+	56,  // 116: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 117: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	56,  // 118: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	58,  // 119: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	61,  // 120: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	62,  // 121: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	59,  // 122: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	142, // 123: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
+	71,  // 124: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	60,  // 125: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	56,  // 126: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 127: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	63,  // 128: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 129: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	63,  // 130: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 131: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	64,  // 132: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	63,  // 133: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 134: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	68,  // 135: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	70,  // 136: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	143, // 137: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	143, // 138: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	135, // 139: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 140: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	140, // 141: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	144, // 142: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	145, // 143: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	145, // 144: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	146, // 145: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 146: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 147: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 148: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	75,  // 149: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	140, // 150: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 151: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	147, // 152: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	76,  // 153: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	131, // 154: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	148, // 155: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	131, // 156: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	76,  // 157: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	68,  // 158: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 159: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	69,  // 160: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	24,  // 161: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 162: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 163: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	89,  // 164: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 165: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	149, // 166: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	93,  // 167: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	22,  // 168: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	110, // 169: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	57,  // 170: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	0,   // 171: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	140, // 172: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	137, // 173: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	137, // 174: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	102, // 175: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	110, // 176: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	57,  // 177: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	97,  // 178: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	98,  // 179: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	99,  // 180: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	100, // 181: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	101, // 182: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	102, // 183: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	103, // 184: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	104, // 185: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	105, // 186: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	44,  // 187: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	132, // 188: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	67,  // 189: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	106, // 190: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	107, // 191: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	108, // 192: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	68,  // 193: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	69,  // 194: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	79,  // 195: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	138, // 196: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	150, // 197: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	151, // 198: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	134, // 199: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	152, // 200: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	95,  // 201: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	139, // 202: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	131, // 203: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	68,  // 204: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	24,  // 205: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	22,  // 206: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	131, // 207: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	131, // 208: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	110, // 209: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	111, // 210: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	109, // 211: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	131, // 212: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	76,  // 213: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	117, // 214: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	69,  // 215: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	116, // 216: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	217, // [217:217] is the sub-list for method output_type
+	217, // [217:217] is the sub-list for method input_type
+	217, // [217:217] is the sub-list for extension type_name
+	217, // [217:217] is the sub-list for extension extendee
+	0,   // [0:217] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -10954,6 +10992,7 @@ func file_proto_placementpb_placement_proto_init() {
 	file_proto_placementpb_backup_proto_init()
 	file_proto_placementpb_confirmation_proto_init()
 	file_proto_placementpb_follow_proto_init()
+	file_proto_placementpb_heartbeat_proto_init()
 	file_proto_placementpb_merge_proto_init()
 	file_proto_placementpb_planning_proto_init()
 	file_proto_placementpb_policy_proto_init()
@@ -10986,6 +11025,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_Placement)(nil),
 		(*ToSequencer_StoreReport)(nil),
 		(*ToSequencer_CutPace)(nil),
+		(*ToSequencer_HeartbeatAck)(nil),
 		(*ToSequencer_MergeReport)(nil),
 		(*ToSequencer_Witness)(nil),
 		(*ToSequencer_FenceReport)(nil),
@@ -11018,6 +11058,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*FromSequencer_MergePoll)(nil),
 		(*FromSequencer_Witness)(nil),
 		(*FromSequencer_Confirmed)(nil),
+		(*FromSequencer_Heartbeat)(nil),
 		(*FromSequencer_FencePoll)(nil),
 		(*FromSequencer_Follow)(nil),
 	}

@@ -26,7 +26,9 @@ type mutant struct {
 // edit replaces a text that occurs exactly once in a file, whose path starts at the module's root.
 type edit struct{ file, old, new string }
 
-func allMutants() []mutant { return slices.Concat(protocolMutants, tenantMutants, availabilityMutants) }
+func allMutants() []mutant {
+	return slices.Concat(protocolMutants, tenantMutants, availabilityMutants, scaleMutants)
+}
 
 // apply returns the changed files by their paths in the module at root.
 func (m mutant) apply(root string) (map[string]string, error) {

@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	mvcckeys "github.com/hawser-kv/hawser/mvcc/keys"
 	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
@@ -94,8 +95,8 @@ func (c *checker) node(n *simNode) error {
 	spans := map[uint64]rangepb.Span{}
 	for _, id := range append([]uint64{keys.MetaGroupID}, ids...) {
 		a, err := raftlog.ReadApplied(db, id)
-		if id == keys.MetaGroupID && n.joined != nil && errors.Is(err, raftlog.ErrNotFound) {
-			continue // it waits for its first snapshot
+		if id == keys.MetaGroupID && (n.joined != nil || n.index >= placementpb.MaxMetaVoters) && errors.Is(err, raftlog.ErrNotFound) {
+			continue // it is outside the group, or waits for its first snapshot
 		}
 		if err != nil {
 			return fmt.Errorf("group %d: %w", id, err)

@@ -185,6 +185,8 @@ func (d drawing) cluster(o *Options) {
 		o.Nodes = 3
 	case d.has(lostRanges):
 		o.Nodes, o.Replicas = 5, 3
+	case d.has(manyNodes):
+		o.Nodes, o.Replicas = oneOf(d.Case, "many nodes", 6, 7), 3
 	case d.has(spareNodes):
 		o.Nodes, o.Replicas = oneOf(d.Case, "nodes with spares", 4, 5, 5, 5), 3
 	case d.has(memberChanges):

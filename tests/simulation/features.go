@@ -24,6 +24,7 @@ const (
 	oldVersion     Feature = "old-version"
 	upgrade        Feature = "upgrade"
 	spareNodes     Feature = "spare-nodes"
+	manyNodes      Feature = "many-nodes"
 	proxies        Feature = "proxies"
 	splits         Feature = "splits"
 	merges         Feature = "merges"
@@ -96,6 +97,7 @@ var featureRules = []featureRule{
 	{feature: oldVersion, percent: 6, excludes: []Feature{joins}},
 	{feature: upgrade, percent: 8, needs: []Feature{oldVersion}},
 	{feature: spareNodes, percent: 35},
+	{feature: manyNodes, percent: 12, needs: []Feature{spareNodes}, excludes: []Feature{joins, recoveries, wipes, lostRanges}},
 	{feature: proxies, percent: 35},
 	{feature: splits, percent: 90, local: true},
 	{feature: merges, percent: 35, needs: []Feature{splits}},

@@ -209,6 +209,7 @@ func (n *simNode) connect(*node.Core) (*node.Peers, error) {
 			}
 		},
 		Sequencer: func(*placement.Service) client.Link { return n.peers },
+		Followed:  n.peers.followed,
 		TuneKeyspace: func(c *proxy.KeyspaceConfig) {
 			p := n.peers
 			c.Ranges.Dial, c.Ranges.Sequential, c.History.LaterPause = p.dial, true, -1

@@ -110,7 +110,8 @@ func (w *world) whole() bool {
 func (o *outage) prepare() error {
 	w := o.w
 	nodes := w.remaining()
-	spare := len(nodes) - (len(w.sequencer().core.Members.Known())/2 + 1)
+	known := len(w.sequencer().core.Members.Known())
+	spare := len(nodes) - max(known/2+1, known-placementpb.MaxMetaVoters/2)
 	if late := slices.IndexFunc(nodes, func(n *simNode) bool { return n.held }); late >= 0 {
 		o.absent = nodes[late]
 		w.stats.Sightings[lateFounderReturns]++

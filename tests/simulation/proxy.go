@@ -120,7 +120,6 @@ func (n *simNode) serveAsProxy(t *background.Task, cfg node.CoreConfig, cluster 
 	if err != nil {
 		return err
 	}
-	peers.Followed = n.peers.followed
 	p.front, err = node.OpenProxyFrontend(cfg, node.ProxyIdentity{ClusterID: found.ClusterId, NodeID: p.id, Members: found.Members}, peers)
 	if err != nil {
 		return err

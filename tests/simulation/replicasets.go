@@ -9,7 +9,6 @@ import (
 
 	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/rangepb"
-	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/range/replica"
 )
@@ -29,11 +28,10 @@ func (w *world) awaitReplicaSets() error {
 
 func (w *world) checkReplicaSets() error {
 	members := w.remaining()
+	if err := w.checkMetaGroup(); err != nil {
+		return err
+	}
 	for _, n := range members {
-		voters, _, err := n.configuration(keys.MetaGroupID)
-		if err != nil || len(voters) != min(len(members), planner.MaxMetaVoters) {
-			return fmt.Errorf("node %d of %d has the meta voters %v: %v", n.index, len(members), voters, err)
-		}
 		for _, d := range n.core.Router.Directory().All() {
 			if len(d.Voters()) != min(len(members), cmp.Or(w.opt.Replicas, planner.MaxMetaVoters)) ||
 				slices.ContainsFunc(d.Replicas, func(r *rangepb.Replica) bool { return w.member(r.NodeId).gone }) {

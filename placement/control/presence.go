@@ -1,0 +1,66 @@
+package control
+
+import (
+	"github.com/hawser-kv/hawser/placement/planner"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// heartbeatsPerTimeout is how many heartbeats a member gets within an election timeout.
+const heartbeatsPerTimeout = 3
+
+// Presence tracks the members' liveness through their sessions, because Raft does not hear those
+// that are outside the meta group.
+type Presence struct {
+	view *view
+	// last is the newest sign of each member that has given one in this term.
+	last map[uint64]sign
+	// next is when heartbeats are due.
+	next planner.Millis
+}
+
+type sign struct {
+	at planner.Millis
+	// disconnected: the member's stream has ended since.
+	disconnected bool
+}
+
+func (p *Presence) timeout() planner.Millis {
+	return planner.Millis(p.view.cfg.ElectionTicks) * planner.Millis(p.view.cfg.TickMillis)
+}
+
+// Heard says that a member has subscribed, or has answered a heartbeat.
+func (p *Presence) Heard(nodeID uint64) { p.last[nodeID] = sign{at: p.view.now} }
+
+// Disconnected says that a node's stream has ended.
+func (p *Presence) Disconnected(nodeID uint64) {
+	if _, ok := p.last[nodeID]; ok {
+		p.last[nodeID] = sign{disconnected: true}
+	}
+}
+
+// of returns a member's liveness. It is neither heard nor down early in a term.
+func (p *Presence) of(nodeID uint64) (heard, down bool) {
+	last, ok := p.last[nodeID]
+	down = last.disconnected || p.view.now-last.at >= p.timeout()
+	return ok && !down, down
+}
+
+// Heartbeats calls send for each member, if heartbeats are due. metaIndex is the applied index of
+// the meta group as of the last Reconcile.
+func (p *Presence) Heartbeats(metaIndex uint64, send func(nodeID uint64, h *placementpb.Heartbeat)) {
+	v := p.view
+	if !v.compactMeta || v.now < p.next {
+		return
+	}
+	tick := planner.Millis(v.cfg.TickMillis)
+	p.next = v.now + p.timeout()/heartbeatsPerTimeout/tick*tick
+	inside, outside := &placementpb.Heartbeat{}, &placementpb.Heartbeat{MetaIndex: metaIndex}
+	outside.MetaVoters, _ = v.meta.Desc.ReplicaIDs()
+	for _, m := range v.members {
+		if v.meta.Desc.ReplicaOn(m.NodeID) != nil {
+			send(m.NodeID, inside)
+		} else {
+			send(m.NodeID, outside)
+		}
+	}
+}

@@ -1,0 +1,25 @@
+package main
+
+// scaleMutants break what lets most members of a large cluster do without the meta group's log.
+var scaleMutants = []mutant{
+	{
+		name: "outsider-never-votes", rule: "R12",
+		change: "A member without a meta replica gets none when it is to vote.",
+		edits:  []edit{{"placement/control/compactmeta.go", "planned.Kind = rangepb.ReplicaChange_KIND_ADD_LEARNER", "return nil"}},
+	},
+	{
+		name: "outsider-never-heard", rule: "R12",
+		change: "The sequencer ignores the answers to its heartbeats, so members outside the meta group count as down.",
+		edits:  []edit{{"placement/sequencer/receive.go", "s.heard(n)\n\t\treturn", "return"}},
+	},
+	{
+		name: "removed-meta-replica-trusted", rule: "R12",
+		change: "A member takes the leader and the voters from a meta replica that was removed from the group.",
+		edits:  []edit{{"placement/meta/record.go", "record.Heartbeat.GetMetaIndex() >= applied", "applied == 0"}},
+	},
+	{
+		name: "outsider-stores-nothing", rule: "promise 1",
+		change: "A member outside the meta group does not store the members.",
+		edits:  []edit{{"placement/membership/record.go", "r.due.Notify()", "_ = r"}},
+	},
+}
