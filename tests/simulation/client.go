@@ -262,7 +262,7 @@ func (c *simClient) split() {
 func (c *simClient) compact() {
 	w := c.w
 	rev := c.lastRevision() - 10 - w.rng.Int64N(20)
-	if n := w.pickServer(); n != nil && rev > 1 {
+	if n := w.pickServer(); n != nil && rev > 1 && w.outage.admitsCompaction() {
 		w.stats.Compactions++
 		answered := n.asks()
 		n.front().Router.StartCompact(placementpb.Unchecked, rev, func(_ *placementpb.CompactResult, err error) {

@@ -209,7 +209,7 @@ func (l *liveness) checkLeases() error {
 		if lease.granted < l.since {
 			spans = []rangepb.Span{{}}
 		}
-		if w.net.slow != nil && len(spans) > 0 { // its end is a transaction (R8): see checkRequest
+		if l.slowLeader && len(spans) > 0 { // its end is a transaction (R8)
 			continue
 		}
 		expires := max(lease.renewed, w.sightings.epochBegan) + leaseTTL*time.Second*11/10

@@ -45,6 +45,8 @@ type outage struct {
 	// herdKey is in the available range of the herd of leases, or nil. slow is the slow node, or nil.
 	herdKey []byte
 	slow    *simNode
+	// nextCompaction is when a client may compact again beside the slow node.
+	nextCompaction time.Duration
 }
 
 // runOutage takes a cluster through an outage, and ends it.
@@ -311,6 +313,19 @@ func (o *outage) slowDown(n *simNode) {
 	}
 	o.slow, w.net.slow = n, map[int]time.Duration{n.index: slowLinkDelay}
 	w.stats.Sightings[slowMinority]++
+}
+
+// admitsCompaction spaces compactions beside a slow node. Each may make a read that waits for one of its
+// replicas begin again (R9), which the manual excepts. o may be nil.
+func (o *outage) admitsCompaction() bool {
+	if o == nil || o.slow == nil {
+		return true
+	}
+	if o.w.time.now < o.nextCompaction {
+		return false
+	}
+	o.nextCompaction = o.w.time.now + promisedWithin/2
+	return true
 }
 
 // silenceSenders may bring the absent survivor back early. If a node of the minority begins to send it a
