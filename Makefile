@@ -224,6 +224,10 @@ kube-lists: build ## a kube-apiserver lists 180 MB of one resource from a node w
 kube-quota: ## two kube-apiservers on one store, while the prefix of one is full
 	.ci/kube-migration -run '^TestKubernetesWithAFullPrefix$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
+.PHONY: kube-tenants
+kube-tenants: ## three kube-apiservers as tenants of one store, each compacting by itself
+	.ci/kube-migration -run '^TestKubernetesAsThreeTenants$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+
 .PHONY: kube-churn
 kube-churn: build ## the same through `hawser proxy`, while the ranges of four nodes split, move and merge
 	go build -o bin/ ./tests/churn/churn ./tests/delay/delay
@@ -359,7 +363,7 @@ api: bin/releases/$(lastword $(RELEASES))/src ## check that the latest release's
 	cd .ci/tools && go test ./apicheck && go run ./apicheck $(CURDIR)/$< $(CURDIR)
 
 RELEASE_SUITES ?= ci api sim mutants compat crash limits upgrade fuzz kube kube-churn kube-lists kube-quota \
-	kube-migration kube-follow follow follow-old-etcd s3 helm dist-test
+	kube-tenants kube-migration kube-follow follow follow-old-etcd s3 helm dist-test
 
 .PHONY: release-check
 release-check: ## each of RELEASE_SUITES once for this commit, then a table; resumes if interrupted; RETRY=1 repeats failures

@@ -181,11 +181,15 @@ func (g *Guard) count(err error) error {
 	return err
 }
 
-// authenticated says whether the caller is somebody, if authentication is on.
+// authenticated says whether the caller is somebody, if authentication is on. A tenant's user also needs
+// a current token, because an older JWT may be that of a deleted namesake.
 func (g *Guard) authenticated(ctx context.Context) (caller, error) {
 	c, err := g.who(ctx)
 	if err == nil && c.view.Enabled() && c.Revision == 0 && c.User == "" {
 		return c, g.count(errUserEmpty)
+	}
+	if t := c.space.Tenant(); t != nil {
+		return c, g.count(c.mayRead(t.Prefix, nil))
 	}
 	return c, err
 }

@@ -30,6 +30,7 @@ type kvServer struct {
 	// warnings refuse puts.
 	warnings *warnings
 	metrics  *Metrics
+	tenants  *tenantMetrics
 	refusals *refusalLog
 	// sampler may be nil.
 	sampler *traffic.Sampler
@@ -312,6 +313,7 @@ func (s *kvServer) write(ctx context.Context, req *mvcc.Request, large bool, ent
 
 // admitted runs a request. While it waits for an unavailable range, it is outside admission and the quotas.
 func (s *kvServer) admitted(ctx context.Context, c caller, req *mvcc.Request, source *standby.Source) (res *mvcc.Result, share *router.Share, err error) {
+	s.tenants.count(c.space.ID())
 	err = s.router.Gated(ctx, !req.IsReadOnly(), func(ctx context.Context) (err error) {
 		for {
 			if res, share, err = s.attempt(ctx, c, req, source); err != nil {

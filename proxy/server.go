@@ -122,13 +122,13 @@ func NewServer(cfg Config) (_ *Server, err error) {
 		c, _ := cfg.Guard.who(ctx)
 		return c.User
 	}
-	rates := userRates{cfg.Limiter, cfg.Guard}
+	limits := userRates{cfg.Limiter, cfg.Guard}
 	calls := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(newCountingCodec(s.metrics, cfg.Router.Responses())),
 		s.observers.serverOption(),
 		grpc.UnaryInterceptor(s.observers.unary(around.unaryInterceptor)),
 		grpc.StreamInterceptor(s.observers.stream(around.streamInterceptor)),
-		grpc.ChainUnaryInterceptor(cfg.Guard.confineUnary(rates.unary)), grpc.ChainStreamInterceptor(cfg.Guard.confineStream(rates.stream)),
+		grpc.ChainUnaryInterceptor(cfg.Guard.confineUnary(limits.unary)), grpc.ChainStreamInterceptor(cfg.Guard.confineStream(limits.stream)),
 		grpc.MaxRecvMsgSize(cfg.MaxRequestBytes + grpcOverheadBytes),
 		grpc.MaxSendMsgSize(maxSendBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
@@ -183,6 +183,8 @@ func (s *Server) register() (*etcdServices, error) {
 		limits: mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
 		logID: c.MemberID<<48 | 1, sampler: c.sampler(), readiness: c.Readiness, policy: c.Policy, forward: forward, refusals: s.refusals,
 	}
+	kv.tenants = &tenantMetrics{guard: c.Guard, leads: func() bool { return c.Meta.Leader() == c.MemberID }}
+	s.metrics.registry.MustRegister(kv.tenants)
 	lease := gatedLeases{&leaseServer{forward: forward, limiter: c.Limiter, gate: admit, fallback: c.Fallback, leases: c.Router.Leasing(), renewals: newRenewals(), guard: c.Guard, hdr: hdr, warnings: c.warnings(), metrics: s.metrics, stopping: s.draining}}
 	s.admin = s.newAdmin()
 	adminpb.RegisterAdminServer(s.grpc, s.admin)

@@ -23,7 +23,7 @@ func (a adminTenants) Current() (*placementpb.TenantSet, uint64) {
 	return tenantsOf(v), v.Permit()
 }
 
-func (a adminTenants) Describe() (all []*adminpb.Tenant) {
+func (a adminTenants) Describe(prefix []byte) (all []*adminpb.Tenant) {
 	v := a.guard.auth.View()
 	tenants := tenantsOf(v)
 	if tenants == nil {
@@ -34,8 +34,11 @@ func (a adminTenants) Describe() (all []*adminpb.Tenant) {
 		id := spaceOf(v, name).ID()
 		users[id] = append(users[id], name)
 	}
-	for _, t := range tenants.All() {
+	for _, t := range tenants.Overlapping(prefix, adminpb.EntryEnd(prefix, false)) {
 		d := &adminpb.Tenant{Id: t.Id, Name: t.Name, Prefix: t.Prefix, Users: users[t.Id], RetentionSeconds: t.RetentionSeconds, Removing: t.Removing}
+		if l := t.Limit; l != nil {
+			d.Limit = &adminpb.Limit{RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases}
+		}
 		if floors, ok := a.guard.auth.(Floors); ok {
 			d.Compacted = max(floors.Floor(tenants, t.Prefix, t.End()), 0)
 		}

@@ -73,12 +73,9 @@ func (c *caller) principal() string {
 
 // adminOrTenant returns a caller who is root, or the user of a tenant.
 func (g *Guard) adminOrTenant(ctx context.Context) (caller, error) {
-	c, err := g.who(ctx)
-	switch {
-	case err != nil:
+	c, err := g.authenticated(ctx)
+	if err != nil || c.space.ID() != 0 {
 		return c, err
-	case c.space.ID() != 0:
-		return c, g.count(c.mayRead(c.space.Tenant().Prefix, nil)) // the token may be outdated
 	}
 	return c, g.count(c.view.Admin(c.User))
 }

@@ -3,6 +3,7 @@ package proxy
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,20 +38,54 @@ func rateLimited(method string) bool {
 	return false
 }
 
-// of returns the caller's rate limit, or nil. The handler rejects a token that is invalid.
-func (u userRates) of(ctx context.Context, method string) *userlimit.Rate {
+// rates are the rate limits of a user and of its tenant, as far as they have any.
+type rates []*userlimit.Rate
+
+// limited returns the names under which the limiter knows a caller. The user comes first, so that
+// what its own limit rejects costs the tenant nothing.
+func (c *caller) limited() []string {
+	if t := c.space.Tenant(); t != nil {
+		return []string{c.User, userlimit.OfTenant(t)}
+	}
+	return []string{c.User}
+}
+
+func ratesOf(l *userlimit.Limiter, c *caller) (all rates) {
+	for _, name := range c.limited() {
+		if r := l.Rate(name); r != nil {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+// of returns the caller's rate limits, or nil. The handler rejects a token that is invalid.
+func (u userRates) of(ctx context.Context, method string) rates {
 	if !u.limiter.LimitsRates() || !rateLimited(method) {
 		return nil
 	}
 	c, _ := u.guard.who(ctx)
-	return u.limiter.Rate(c.User)
+	return ratesOf(u.limiter, &c)
 }
 
-func chargedSize(r *userlimit.Rate, message any) int {
-	if m, ok := message.(proto.Message); ok && r.CountsBytes() {
+func (rs rates) size(message any) int {
+	if m, ok := message.(proto.Message); ok && slices.ContainsFunc(rs, (*userlimit.Rate).CountsBytes) {
 		return proto.Size(m)
 	}
 	return 0
+}
+
+// admit charges a request, which may be nil, unless a limit is reached.
+func (rs rates) admit(request any) bool {
+	now, size := time.Now(), rs.size(request)
+	return !slices.ContainsFunc(rs, func(r *userlimit.Rate) bool { return !r.Admit(now, size) })
+}
+
+func (rs rates) charge(response any) {
+	now, size := time.Now(), rs.size(response)
+	for _, r := range rs {
+		r.Charge(now, size)
+	}
 }
 
 func (u userRates) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
@@ -60,12 +95,12 @@ func (u userRates) unary(ctx context.Context, req any, info *grpc.UnaryServerInf
 	}
 	// A health check is a get. Its response is charged, because its key may hold anything.
 	r, isRange := req.(*pb.RangeRequest)
-	if probe := isRange && isHealthProbe(r); !probe && !rate.Admit(time.Now(), chargedSize(rate, req)) {
+	if probe := isRange && isHealthProbe(r); !probe && !rate.admit(req) {
 		return nil, toGRPC(errUserRate)
 	}
 	resp, err := handler(ctx, req)
 	if err == nil {
-		rate.Charge(time.Now(), chargedSize(rate, resp))
+		rate.charge(resp)
 	}
 	return resp, err
 }
@@ -75,7 +110,7 @@ func (u userRates) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServer
 	if rate == nil {
 		return handler(srv, ss)
 	}
-	if !rate.Admit(time.Now(), 0) {
+	if !rate.admit(nil) {
 		return toGRPC(errUserRate)
 	}
 	return handler(srv, chargedStream{ss, rate})
@@ -84,29 +119,40 @@ func (u userRates) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServer
 // chargedStream charges a user for the responses of a stream.
 type chargedStream struct {
 	grpc.ServerStream
-	rate *userlimit.Rate
+	rate rates
 }
 
 func (s chargedStream) SendMsg(m any) error {
-	s.rate.Charge(time.Now(), chargedSize(s.rate, m))
+	s.rate.charge(m)
 	return s.ServerStream.SendMsg(m)
 }
 
-// watcherLimit returns the function by which a watcher asks for a place among those of its user, or
-// nil if there is no user.
-func watcherLimit(ctx context.Context, l *userlimit.Limiter, user string, log *refusalLog) func() (release func(), ok bool) {
-	if l == nil || user == "" {
+// watcherLimit returns the function by which a watcher asks for a place among those of its user and
+// its tenant, or nil if there is no user.
+func watcherLimit(ctx context.Context, l *userlimit.Limiter, c caller, log *refusalLog) func() (release func(), ok bool) {
+	if l == nil || c.User == "" {
 		return nil
 	}
 	return func() (func(), bool) {
-		if rate := l.Rate(user); rate != nil && !rate.Admit(time.Now(), 0) {
+		if !ratesOf(l, &c).admit(nil) {
 			log.failed(ctx, pb.Watch_Watch_FullMethodName, nil, toGRPC(errUserRate))
 			return nil, false
 		}
-		release, ok := l.AddWatcher(user)
-		if !ok {
-			log.failed(ctx, pb.Watch_Watch_FullMethodName, nil, &refusal{errTooManyRequests, watcherCount})
+		var held []func()
+		release := func() {
+			for _, remove := range held {
+				remove()
+			}
 		}
-		return release, ok
+		for _, name := range c.limited() {
+			remove, ok := l.AddWatcher(name)
+			if !ok {
+				release()
+				log.failed(ctx, pb.Watch_Watch_FullMethodName, nil, &refusal{errTooManyRequests, watcherCount})
+				return nil, false
+			}
+			held = append(held, remove)
+		}
+		return release, true
 	}
 }

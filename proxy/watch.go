@@ -151,7 +151,7 @@ func (s *watchServer) receive(ctx context.Context, stream *boundStream, client *
 			create := watch.CreateRequest{
 				Start: r.Key, End: r.RangeEnd, StartRevision: r.StartRevision, WatchID: r.WatchId,
 				PrevKV: r.PrevKv, Fragment: r.Fragment, Progress: r.ProgressNotify,
-				Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(ctx, s.cfg.Limiter, c.User, s.refusals),
+				Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(ctx, s.cfg.Limiter, c, s.refusals),
 			}
 			if denied == "" {
 				if err := stream.bind(c); err != nil {

@@ -31,10 +31,7 @@ other bounds to each node and proxy. A bound that is not given keeps its value.`
 			return l.run(cmd.Context(), &r)
 		},
 	}
-	addBoundFlag(set, &r.RequestsPerSecond, "requests-per-second", false, "most requests per second on each server")
-	addBoundFlag(set, &r.BytesPerSecond, "bytes-per-second", true, "most bytes of requests and responses per second on each server")
-	addBoundFlag(set, &r.Watchers, "watchers", false, "most watchers on each server")
-	addBoundFlag(set, &r.Leases, "leases", false, "most leases in the cluster")
+	addLimitFlags(set, &r)
 	list := &cobra.Command{
 		Use: "list", Short: "List the limits of all users", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return l.run(cmd.Context(), nil) },
@@ -51,6 +48,13 @@ other bounds to each node and proxy. A bound that is not given keeps its value.`
 		cmd.AddCommand(sub)
 	}
 	return cmd
+}
+
+func addLimitFlags(cmd *cobra.Command, r *adminpb.Limit) {
+	addBoundFlag(cmd, &r.RequestsPerSecond, "requests-per-second", false, "most requests per second on each server")
+	addBoundFlag(cmd, &r.BytesPerSecond, "bytes-per-second", true, "most bytes of requests and responses per second on each server")
+	addBoundFlag(cmd, &r.Watchers, "watchers", false, "most watchers on each server")
+	addBoundFlag(cmd, &r.Leases, "leases", false, "most leases in the cluster")
 }
 
 // limitCommands is what the subcommands of `limit` share.

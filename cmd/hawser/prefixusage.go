@@ -20,7 +20,7 @@ func (a *app) usageCommand() *cobra.Command {
 		Short: "Show keys and bytes by prefix",
 		Long: `Show the number of live keys and the approximate size of each prefix below PREFIX. Levels are
 separated by "/". Sizes are uncompressed, and include old versions until they are compacted.
-The quotas that overlap PREFIX follow. They count only live keys and their current values.`,
+The quotas and tenants that overlap PREFIX follow. Quotas count only live keys and their current values.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if r.Limit == 0 {
@@ -46,6 +46,7 @@ type (
 		MissingRanges []uint64         `json:"missing_ranges"`
 		Servers       []serverJSON     `json:"servers"`
 		Quotas        []quotaJSON      `json:"quotas"`
+		Tenants       []tenantJSON     `json:"tenants,omitempty"`
 	}
 	usageEntryJSON struct {
 		Prefix       []byte `json:"prefix"`
@@ -75,7 +76,7 @@ func (a *app) usage(ctx context.Context, conn *connection, r *adminpb.UsageReque
 		return err
 	}
 	out := usageJSON{Revision: resp.Revision, MissingRanges: append([]uint64{}, resp.MissingRanges...), Servers: a.warnOfServers(resp.Servers)}
-	out.Quotas = quotasJSON(resp.Quotas)
+	out.Quotas, out.Tenants = quotasJSON(resp.Quotas), tenantsJSON(resp.Tenants)
 	var rows [][]string
 	cutOff := false
 	var add func(e *adminpb.UsageEntry, depth int)
@@ -103,6 +104,10 @@ func (a *app) usage(ctx context.Context, conn *connection, r *adminpb.UsageReque
 	if format != outputJSON && err == nil && len(resp.Quotas) > 0 {
 		fmt.Fprintln(a.stdout)
 		err = writeQuotas(a.stdout, resp.Quotas)
+	}
+	if format != outputJSON && err == nil && len(resp.Tenants) > 0 {
+		fmt.Fprintln(a.stdout)
+		err = writeTenants(a.stdout, resp.Tenants)
 	}
 	if resp.Revision == 0 {
 		fmt.Fprintln(a.stderr, "Warning: the sequencer does not answer, so the counts may lack recent writes.")

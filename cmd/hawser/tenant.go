@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
@@ -29,12 +30,13 @@ become the tenant's. Authentication must be enabled, and the users must exist.`,
 	}
 	create.Flags().StringVar(&t.prefix, "prefix", "", "where the tenant's keys are stored; it cannot change")
 	set := &cobra.Command{
-		Use: "set NAME", Short: "Change the users or the retention of a tenant", Example: "  hawser tenant set team-a --users alice,bob --retention 10m",
+		Use: "set NAME", Short: "Change the users, retention or limits of a tenant", Example: "  hawser tenant set team-a --users alice,bob --retention 10m",
 		Args: cobra.ExactArgs(1), RunE: t.set,
 	}
 	for _, sub := range []*cobra.Command{create, set} {
 		sub.Flags().StringSliceVar(&t.users, "users", nil, "all users of the tenant")
 		sub.Flags().Var(&t.retention, "retention", "age at which the tenant's history is compacted (1h for a new tenant)")
+		addLimitFlags(sub, &t.limit)
 	}
 	list := &cobra.Command{
 		Use: "list [NAME]", Short: "List the tenants", Args: cobra.MaximumNArgs(1),
@@ -65,6 +67,7 @@ type tenantCommands struct {
 	prefix     string
 	users      []string
 	retention  longDuration
+	limit      adminpb.Limit
 	deleteKeys bool
 }
 
@@ -86,7 +89,7 @@ func (t *tenantCommands) create(cmd *cobra.Command, args []string) error {
 		return failf(exitUsage, "give --prefix, such as /tenants/a/")
 	}
 	return t.show(cmd.Context(), args[0], func(srv *admin) error {
-		_, err := call(cmd.Context(), srv, srv.CreateTenant, &adminpb.CreateTenantRequest{Name: args[0], Prefix: []byte(t.prefix), Users: t.users, RetentionSeconds: retention})
+		_, err := call(cmd.Context(), srv, srv.CreateTenant, &adminpb.CreateTenantRequest{Name: args[0], Prefix: []byte(t.prefix), Users: t.users, RetentionSeconds: retention, Limit: &t.limit})
 		return err
 	})
 }
@@ -96,9 +99,9 @@ func (t *tenantCommands) set(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	r := &adminpb.SetTenantRequest{Name: args[0], Users: t.users, SetUsers: cmd.Flags().Changed("users"), RetentionSeconds: retention}
-	if !r.SetUsers && retention == 0 {
-		return failf(exitUsage, "give --users, --retention or both")
+	r := &adminpb.SetTenantRequest{Name: args[0], Users: t.users, SetUsers: cmd.Flags().Changed("users"), RetentionSeconds: retention, Limit: &t.limit}
+	if !r.SetUsers && retention == 0 && proto.Size(r.Limit) == 0 {
+		return failf(exitUsage, "give --users, --retention or a limit")
 	}
 	return t.show(cmd.Context(), args[0], func(srv *admin) error {
 		_, err := call(cmd.Context(), srv, srv.SetTenant, r)
@@ -115,6 +118,7 @@ func (t *tenantCommands) open(ctx context.Context, name string) (*admin, error) 
 	return t.conn.open(ctx)
 }
 
+// tenantJSON has 0 for no bound.
 type tenantJSON struct {
 	Name              string   `json:"name"`
 	Prefix            []byte   `json:"prefix"`
@@ -122,6 +126,11 @@ type tenantJSON struct {
 	RetentionSeconds  int64    `json:"retention_seconds"`
 	CompactedRevision int64    `json:"compacted_revision"`
 	Removing          bool     `json:"removing"`
+	ID                uint64   `json:"id"`
+	RequestsPerSecond int64    `json:"requests_per_second"`
+	BytesPerSecond    int64    `json:"bytes_per_second"`
+	Watchers          int64    `json:"watchers"`
+	Leases            int64    `json:"leases"`
 }
 
 // show makes a change, unless it is nil, and shows the tenant of a name, or all.
@@ -140,25 +149,39 @@ func (t *tenantCommands) show(ctx context.Context, name string, change func(*adm
 	if err != nil {
 		return err
 	}
+	if t.format == outputJSON {
+		return writeJSON(t.stdout, map[string][]tenantJSON{"tenants": tenantsJSON(resp.Tenants)})
+	}
+	return writeTenants(t.stdout, resp.Tenants)
+}
+
+func tenantsJSON(tenants []*adminpb.Tenant) []tenantJSON {
 	all := []tenantJSON{}
+	for _, t := range tenants {
+		all = append(all, tenantJSON{
+			t.Name, t.Prefix, append([]string{}, t.Users...), t.RetentionSeconds, t.Compacted, t.Removing, t.Id,
+			t.Limit.GetRequestsPerSecond(), t.Limit.GetBytesPerSecond(), t.Limit.GetWatchers(), t.Limit.GetLeases(),
+		})
+	}
+	return all
+}
+
+func writeTenants(w io.Writer, tenants []*adminpb.Tenant) error {
 	var rows [][]string
-	for _, one := range resp.Tenants {
-		all = append(all, tenantJSON{one.Name, one.Prefix, append([]string{}, one.Users...), one.RetentionSeconds, one.Compacted, one.Removing})
-		users := adminpb.KeyText([]byte(strings.Join(one.Users, ",")))
+	for _, t := range tenantsJSON(tenants) {
+		users := adminpb.KeyText([]byte(strings.Join(t.Users, ",")))
 		switch {
-		case one.Removing:
+		case t.Removing:
 			users = "(being removed)"
-		case len(one.Users) == 0:
+		case len(t.Users) == 0:
 			users = "-"
 		}
 		rows = append(rows, []string{
-			one.Name, adminpb.KeyText(one.Prefix), (time.Duration(one.RetentionSeconds) * time.Second).String(), strconv.FormatInt(one.Compacted, 10), users,
+			strconv.FormatUint(t.ID, 10), t.Name, adminpb.KeyText(t.Prefix), (time.Duration(t.RetentionSeconds) * time.Second).String(), strconv.FormatInt(t.CompactedRevision, 10),
+			countBoundText(t.RequestsPerSecond), sizeBoundText(t.BytesPerSecond), countBoundText(t.Watchers), countBoundText(t.Leases), users,
 		})
 	}
-	if t.format == outputJSON {
-		return writeJSON(t.stdout, map[string][]tenantJSON{"tenants": all})
-	}
-	return writeTable(t.stdout, []string{"TENANT", "PREFIX", "RETENTION", "COMPACTED", "USERS"}, rows)
+	return writeTable(w, []string{"ID", "TENANT", "PREFIX", "RETENTION", "COMPACTED", "REQUESTS/S", "BYTES/S", "WATCHERS", "LEASES", "USERS"}, rows)
 }
 
 func (t *tenantCommands) remove(cmd *cobra.Command, args []string) error {

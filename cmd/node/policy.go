@@ -32,6 +32,8 @@ type policy struct {
 
 	front   *Frontend
 	current atomic.Pointer[placementpb.Policy]
+	// tenants are those whose limits Limiter has. Only Cut uses them.
+	tenants *placementpb.TenantSet
 	// group is set before the gate measures anything.
 	group atomic.Pointer[background.Group]
 }
@@ -80,11 +82,14 @@ func (p *policy) reports() bool { return p.front.Meta.Leader() == p.front.NodeID
 // Current returns the policy, which is immutable and may be nil.
 func (p *policy) Current() *placementpb.Policy { return p.current.Load() }
 
-// Cut takes the next cut of the sequencer.
+// Cut takes the next cut of the sequencer, after the copy of the auth state has.
 func (p *policy) Cut(cut *placementpb.Cut) {
 	if cut.First || cut.Policy != nil {
 		p.current.Store(cut.Policy)
-		p.Limiter.Set(cut.Policy)
+	}
+	if tenants := p.front.Auth.View().Tenants(); cut.First || cut.Policy != nil || tenants != p.tenants {
+		p.tenants = tenants
+		p.Limiter.Set(userlimit.WithTenants(p.Current(), tenants))
 	}
 	if p.Meter != nil {
 		p.Meter.Cut(cut)

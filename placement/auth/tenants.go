@@ -100,6 +100,7 @@ func (s *State) tenantAfter(old *placementpb.Tenant, c *placementpb.TenantChange
 		if asked.RetentionSeconds != 0 {
 			t.RetentionSeconds = asked.RetentionSeconds
 		}
+		proto.Merge(t, &placementpb.Tenant{Limit: asked.Limit})
 		return t, checkTenant(t)
 	case placementpb.TenantChange_ACTION_BEGIN_REMOVAL:
 		if old.Removing {
@@ -118,7 +119,11 @@ func (s *State) tenantAfter(old *placementpb.Tenant, c *placementpb.TenantChange
 var tenantName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
 func checkTenant(t *placementpb.Tenant) error {
+	l := t.GetLimit()
+	bounds := []int64{l.GetRequestsPerSecond(), l.GetBytesPerSecond(), l.GetWatchers(), l.GetLeases()}
 	switch {
+	case slices.Min(bounds) < 0 || slices.Max(bounds) > placementpb.MaxPolicyValue:
+		return invalid("a tenant's limits must not be negative or above %d", int64(placementpb.MaxPolicyValue))
 	case len(t.GetName()) > placementpb.MaxTenantNameBytes || !tenantName.MatchString(t.GetName()):
 		return invalid("a tenant's name has 1 to %d letters, digits and characters of \"._-\", and starts with a letter or digit", placementpb.MaxTenantNameBytes)
 	case len(t.Prefix) == 0 || len(t.Prefix) > placementpb.MaxTenantPrefixBytes:

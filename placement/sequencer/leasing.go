@@ -60,7 +60,7 @@ func (g *leasing) init(s *Sequencer) {
 		table: lease.NewTable(s.cfg.Leases), speech: &s.speech, proposals: &s.proposals, directory: &s.directory, sessions: &s.sessions, alarms: &s.alarms, bound: &s.bound,
 		closed: map[int64]closing{}, renewals: map[int64][]*leaseAsker{}, gone: map[int64]uint64{},
 		former: map[uint64]formerRange{}, down: func(nodeID uint64) bool { return s.control.Down(nodeID) },
-		owners: leaseOwners{policy: &s.policy, users: &s.authentication, owner: map[int64]uint64{}, count: map[uint64]int64{}},
+		owners: leaseOwners{policy: &s.policy, users: &s.authentication, owner: map[int64]uint64{}, count: map[uint64]int64{}, inBlock: map[uint64]int64{}},
 	}
 }
 

@@ -75,9 +75,12 @@ type leaseOwners struct {
 	users  *authentication
 	owner  map[int64]uint64
 	count  map[uint64]int64
+	// inBlock counts those with an owner by the tenant of their ids.
+	inBlock map[uint64]int64
 }
 
-// admit returns the id of a user, 0 for nobody, and whether the user may have another lease.
+// admit returns the id of a user, 0 for nobody, and whether the user and its tenant may have
+// another lease.
 func (o *leaseOwners) admit(name string) (id uint64, ok bool) {
 	if name == "" {
 		return 0, true
@@ -85,6 +88,9 @@ func (o *leaseOwners) admit(name string) (id uint64, ok bool) {
 	user := o.users.proposed.User(name)
 	if user == nil {
 		return 0, true
+	}
+	if limit := o.users.proposed.Tenants().ByID(user.Tenant).GetLimit().GetLeases(); limit > 0 && o.inBlock[user.Tenant] >= limit {
+		return user.ID, false
 	}
 	limit := o.policy.committed.LimitOf(name).GetLeases()
 	return user.ID, limit == 0 || o.count[user.ID] < limit
@@ -94,6 +100,9 @@ func (o *leaseOwners) add(lease int64, user uint64) {
 	if user != 0 {
 		o.owner[lease] = user
 		o.count[user]++
+		if block := placementpb.LeaseBlock(lease); block != 0 {
+			o.inBlock[block]++
+		}
 	}
 }
 
@@ -102,6 +111,11 @@ func (o *leaseOwners) remove(lease int64) {
 		delete(o.owner, lease)
 		if o.count[user]--; o.count[user] == 0 {
 			delete(o.count, user)
+		}
+		if block := placementpb.LeaseBlock(lease); o.inBlock[block] > 1 {
+			o.inBlock[block]--
+		} else {
+			delete(o.inBlock, block)
 		}
 	}
 }

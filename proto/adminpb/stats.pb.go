@@ -324,7 +324,9 @@ type UsageResponse struct {
 	// servers are the members that were asked.
 	Servers []*ServerAnswer `protobuf:"bytes,4,rep,name=servers,proto3" json:"servers,omitempty"`
 	// quotas are those that overlap the prefix.
-	Quotas        []*Quota `protobuf:"bytes,5,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	Quotas []*Quota `protobuf:"bytes,5,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	// tenants are those that overlap the prefix.
+	Tenants       []*Tenant `protobuf:"bytes,6,rep,name=tenants,proto3" json:"tenants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,6 +392,13 @@ func (x *UsageResponse) GetServers() []*ServerAnswer {
 func (x *UsageResponse) GetQuotas() []*Quota {
 	if x != nil {
 		return x.Quotas
+	}
+	return nil
+}
+
+func (x *UsageResponse) GetTenants() []*Tenant {
+	if x != nil {
+		return x.Tenants
 	}
 	return nil
 }
@@ -951,7 +960,7 @@ var File_proto_adminpb_stats_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\n" +
-	"\x19proto/adminpb/stats.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\"^\n" +
+	"\x19proto/adminpb/stats.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\x1a\x1aproto/adminpb/tenant.proto\"^\n" +
 	"\fServerAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -969,13 +978,14 @@ const file_proto_adminpb_stats_proto_rawDesc = "" +
 	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x126\n" +
 	"\bchildren\x18\x05 \x03(\v2\x1a.hawser.adminpb.UsageEntryR\bchildren\x12!\n" +
 	"\fomitted_keys\x18\x06 \x01(\x03R\vomittedKeys\x12#\n" +
-	"\romitted_bytes\x18\a \x01(\x03R\fomittedBytes\"\xe9\x01\n" +
+	"\romitted_bytes\x18\a \x01(\x03R\fomittedBytes\"\x9b\x02\n" +
 	"\rUsageResponse\x12.\n" +
 	"\x04root\x18\x01 \x01(\v2\x1a.hawser.adminpb.UsageEntryR\x04root\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12%\n" +
 	"\x0emissing_ranges\x18\x03 \x03(\x04R\rmissingRanges\x126\n" +
 	"\aservers\x18\x04 \x03(\v2\x1c.hawser.adminpb.ServerAnswerR\aservers\x12-\n" +
-	"\x06quotas\x18\x05 \x03(\v2\x15.hawser.adminpb.QuotaR\x06quotas\"\xbb\x01\n" +
+	"\x06quotas\x18\x05 \x03(\v2\x15.hawser.adminpb.QuotaR\x06quotas\x120\n" +
+	"\atenants\x18\x06 \x03(\v2\x16.hawser.adminpb.TenantR\atenants\"\xbb\x01\n" +
 	"\aTraffic\x12\x14\n" +
 	"\x05reads\x18\x01 \x01(\x02R\x05reads\x12\x1d\n" +
 	"\n" +
@@ -1058,26 +1068,28 @@ var file_proto_adminpb_stats_proto_goTypes = []any{
 	(*HeatMapResponse)(nil), // 10: hawser.adminpb.HeatMapResponse
 	(*HeatMapColumn)(nil),   // 11: hawser.adminpb.HeatMapColumn
 	(*Quota)(nil),           // 12: hawser.adminpb.Quota
+	(*Tenant)(nil),          // 13: hawser.adminpb.Tenant
 }
 var file_proto_adminpb_stats_proto_depIdxs = []int32{
 	3,  // 0: hawser.adminpb.UsageEntry.children:type_name -> hawser.adminpb.UsageEntry
 	3,  // 1: hawser.adminpb.UsageResponse.root:type_name -> hawser.adminpb.UsageEntry
 	1,  // 2: hawser.adminpb.UsageResponse.servers:type_name -> hawser.adminpb.ServerAnswer
 	12, // 3: hawser.adminpb.UsageResponse.quotas:type_name -> hawser.adminpb.Quota
-	0,  // 4: hawser.adminpb.TopRequest.order:type_name -> hawser.adminpb.TopRequest.Order
-	5,  // 5: hawser.adminpb.TopEntry.traffic:type_name -> hawser.adminpb.Traffic
-	5,  // 6: hawser.adminpb.TopResponse.total:type_name -> hawser.adminpb.Traffic
-	7,  // 7: hawser.adminpb.TopResponse.prefixes:type_name -> hawser.adminpb.TopEntry
-	7,  // 8: hawser.adminpb.TopResponse.keys:type_name -> hawser.adminpb.TopEntry
-	7,  // 9: hawser.adminpb.TopResponse.clients:type_name -> hawser.adminpb.TopEntry
-	1,  // 10: hawser.adminpb.TopResponse.servers:type_name -> hawser.adminpb.ServerAnswer
-	11, // 11: hawser.adminpb.HeatMapResponse.columns:type_name -> hawser.adminpb.HeatMapColumn
-	1,  // 12: hawser.adminpb.HeatMapResponse.servers:type_name -> hawser.adminpb.ServerAnswer
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	13, // 4: hawser.adminpb.UsageResponse.tenants:type_name -> hawser.adminpb.Tenant
+	0,  // 5: hawser.adminpb.TopRequest.order:type_name -> hawser.adminpb.TopRequest.Order
+	5,  // 6: hawser.adminpb.TopEntry.traffic:type_name -> hawser.adminpb.Traffic
+	5,  // 7: hawser.adminpb.TopResponse.total:type_name -> hawser.adminpb.Traffic
+	7,  // 8: hawser.adminpb.TopResponse.prefixes:type_name -> hawser.adminpb.TopEntry
+	7,  // 9: hawser.adminpb.TopResponse.keys:type_name -> hawser.adminpb.TopEntry
+	7,  // 10: hawser.adminpb.TopResponse.clients:type_name -> hawser.adminpb.TopEntry
+	1,  // 11: hawser.adminpb.TopResponse.servers:type_name -> hawser.adminpb.ServerAnswer
+	11, // 12: hawser.adminpb.HeatMapResponse.columns:type_name -> hawser.adminpb.HeatMapColumn
+	1,  // 13: hawser.adminpb.HeatMapResponse.servers:type_name -> hawser.adminpb.ServerAnswer
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_stats_proto_init() }
@@ -1086,6 +1098,7 @@ func file_proto_adminpb_stats_proto_init() {
 		return
 	}
 	file_proto_adminpb_quota_proto_init()
+	file_proto_adminpb_tenant_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -33,8 +33,10 @@ type Tenant struct {
 	Compacted        int64    `protobuf:"varint,5,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	Removing         bool     `protobuf:"varint,6,opt,name=removing,proto3" json:"removing,omitempty"`
 	Id               uint64   `protobuf:"varint,7,opt,name=id,proto3" json:"id,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// limit bounds all users of the tenant together. Here and below, it names no user.
+	Limit         *Limit `protobuf:"bytes,8,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Tenant) Reset() {
@@ -116,13 +118,21 @@ func (x *Tenant) GetId() uint64 {
 	return 0
 }
 
+func (x *Tenant) GetLimit() *Limit {
+	if x != nil {
+		return x.Limit
+	}
+	return nil
+}
+
 type CreateTenantRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Prefix []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	Users  []string               `protobuf:"bytes,3,rep,name=users,proto3" json:"users,omitempty"`
 	// retention_seconds is 0 for the default.
-	RetentionSeconds int64 `protobuf:"varint,4,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
+	RetentionSeconds int64  `protobuf:"varint,4,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
+	Limit            *Limit `protobuf:"bytes,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -185,6 +195,13 @@ func (x *CreateTenantRequest) GetRetentionSeconds() int64 {
 	return 0
 }
 
+func (x *CreateTenantRequest) GetLimit() *Limit {
+	if x != nil {
+		return x.Limit
+	}
+	return nil
+}
+
 type CreateTenantResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -229,8 +246,10 @@ type SetTenantRequest struct {
 	SetUsers bool     `protobuf:"varint,3,opt,name=set_users,json=setUsers,proto3" json:"set_users,omitempty"`
 	// retention_seconds is 0 for no change.
 	RetentionSeconds int64 `protobuf:"varint,4,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// limit changes the bounds that are present.
+	Limit         *Limit `protobuf:"bytes,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetTenantRequest) Reset() {
@@ -289,6 +308,13 @@ func (x *SetTenantRequest) GetRetentionSeconds() int64 {
 		return x.RetentionSeconds
 	}
 	return 0
+}
+
+func (x *SetTenantRequest) GetLimit() *Limit {
+	if x != nil {
+		return x.Limit
+	}
+	return nil
 }
 
 type SetTenantResponse struct {
@@ -551,7 +577,7 @@ var File_proto_adminpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/adminpb/tenant.proto\x12\x0ehawser.adminpb\"\xc1\x01\n" +
+	"\x1aproto/adminpb/tenant.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\"\xee\x01\n" +
 	"\x06Tenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x14\n" +
@@ -559,18 +585,21 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\x11retention_seconds\x18\x04 \x01(\x03R\x10retentionSeconds\x12\x1c\n" +
 	"\tcompacted\x18\x05 \x01(\x03R\tcompacted\x12\x1a\n" +
 	"\bremoving\x18\x06 \x01(\bR\bremoving\x12\x0e\n" +
-	"\x02id\x18\a \x01(\x04R\x02id\"\x84\x01\n" +
+	"\x02id\x18\a \x01(\x04R\x02id\x12+\n" +
+	"\x05limit\x18\b \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\"\xb1\x01\n" +
 	"\x13CreateTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x14\n" +
 	"\x05users\x18\x03 \x03(\tR\x05users\x12+\n" +
-	"\x11retention_seconds\x18\x04 \x01(\x03R\x10retentionSeconds\"\x16\n" +
-	"\x14CreateTenantResponse\"\x86\x01\n" +
+	"\x11retention_seconds\x18\x04 \x01(\x03R\x10retentionSeconds\x12+\n" +
+	"\x05limit\x18\x05 \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\"\x16\n" +
+	"\x14CreateTenantResponse\"\xb3\x01\n" +
 	"\x10SetTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1b\n" +
 	"\tset_users\x18\x03 \x01(\bR\bsetUsers\x12+\n" +
-	"\x11retention_seconds\x18\x04 \x01(\x03R\x10retentionSeconds\"\x13\n" +
+	"\x11retention_seconds\x18\x04 \x01(\x03R\x10retentionSeconds\x12+\n" +
+	"\x05limit\x18\x05 \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\"\x13\n" +
 	"\x11SetTenantResponse\"Z\n" +
 	"\x13RemoveTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
@@ -615,22 +644,26 @@ var file_proto_adminpb_tenant_proto_goTypes = []any{
 	(*RemoveTenantResponse)(nil), // 6: hawser.adminpb.RemoveTenantResponse
 	(*ListTenantsRequest)(nil),   // 7: hawser.adminpb.ListTenantsRequest
 	(*ListTenantsResponse)(nil),  // 8: hawser.adminpb.ListTenantsResponse
+	(*Limit)(nil),                // 9: hawser.adminpb.Limit
 }
 var file_proto_adminpb_tenant_proto_depIdxs = []int32{
-	0, // 0: hawser.adminpb.ListTenantsResponse.tenants:type_name -> hawser.adminpb.Tenant
-	1, // 1: hawser.adminpb.Tenants.CreateTenant:input_type -> hawser.adminpb.CreateTenantRequest
-	3, // 2: hawser.adminpb.Tenants.SetTenant:input_type -> hawser.adminpb.SetTenantRequest
-	5, // 3: hawser.adminpb.Tenants.RemoveTenant:input_type -> hawser.adminpb.RemoveTenantRequest
-	7, // 4: hawser.adminpb.Tenants.ListTenants:input_type -> hawser.adminpb.ListTenantsRequest
-	2, // 5: hawser.adminpb.Tenants.CreateTenant:output_type -> hawser.adminpb.CreateTenantResponse
-	4, // 6: hawser.adminpb.Tenants.SetTenant:output_type -> hawser.adminpb.SetTenantResponse
-	6, // 7: hawser.adminpb.Tenants.RemoveTenant:output_type -> hawser.adminpb.RemoveTenantResponse
-	8, // 8: hawser.adminpb.Tenants.ListTenants:output_type -> hawser.adminpb.ListTenantsResponse
-	5, // [5:9] is the sub-list for method output_type
-	1, // [1:5] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	9, // 0: hawser.adminpb.Tenant.limit:type_name -> hawser.adminpb.Limit
+	9, // 1: hawser.adminpb.CreateTenantRequest.limit:type_name -> hawser.adminpb.Limit
+	9, // 2: hawser.adminpb.SetTenantRequest.limit:type_name -> hawser.adminpb.Limit
+	0, // 3: hawser.adminpb.ListTenantsResponse.tenants:type_name -> hawser.adminpb.Tenant
+	1, // 4: hawser.adminpb.Tenants.CreateTenant:input_type -> hawser.adminpb.CreateTenantRequest
+	3, // 5: hawser.adminpb.Tenants.SetTenant:input_type -> hawser.adminpb.SetTenantRequest
+	5, // 6: hawser.adminpb.Tenants.RemoveTenant:input_type -> hawser.adminpb.RemoveTenantRequest
+	7, // 7: hawser.adminpb.Tenants.ListTenants:input_type -> hawser.adminpb.ListTenantsRequest
+	2, // 8: hawser.adminpb.Tenants.CreateTenant:output_type -> hawser.adminpb.CreateTenantResponse
+	4, // 9: hawser.adminpb.Tenants.SetTenant:output_type -> hawser.adminpb.SetTenantResponse
+	6, // 10: hawser.adminpb.Tenants.RemoveTenant:output_type -> hawser.adminpb.RemoveTenantResponse
+	8, // 11: hawser.adminpb.Tenants.ListTenants:output_type -> hawser.adminpb.ListTenantsResponse
+	8, // [8:12] is the sub-list for method output_type
+	4, // [4:8] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_tenant_proto_init() }
@@ -638,6 +671,7 @@ func file_proto_adminpb_tenant_proto_init() {
 	if File_proto_adminpb_tenant_proto != nil {
 		return
 	}
+	file_proto_adminpb_quota_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

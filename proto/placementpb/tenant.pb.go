@@ -29,7 +29,7 @@ const (
 	TenantChange_ACTION_UNSPECIFIED TenantChange_Action = 0
 	// The sequencer fills in id and created.
 	TenantChange_ACTION_CREATE TenantChange_Action = 1
-	// Replaces the users if set_users, and the retention unless it is 0.
+	// Replaces the users if set_users, the retention unless it is 0, and the bounds that are present.
 	TenantChange_ACTION_SET TenantChange_Action = 2
 	// Releases the users, and marks the tenant as removing.
 	TenantChange_ACTION_BEGIN_REMOVAL TenantChange_Action = 3
@@ -96,7 +96,9 @@ type Tenant struct {
 	// retention_seconds is the age at which its history is compacted.
 	RetentionSeconds int64 `protobuf:"varint,5,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
 	// removing: it has no users, and stays only until its leases and perhaps its keys are gone.
-	Removing      bool `protobuf:"varint,6,opt,name=removing,proto3" json:"removing,omitempty"`
+	Removing bool `protobuf:"varint,6,opt,name=removing,proto3" json:"removing,omitempty"`
+	// limit bounds the load of all its users together. It names no user.
+	Limit         *UserLimit `protobuf:"bytes,7,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -171,6 +173,13 @@ func (x *Tenant) GetRemoving() bool {
 		return x.Removing
 	}
 	return false
+}
+
+func (x *Tenant) GetLimit() *UserLimit {
+	if x != nil {
+		return x.Limit
+	}
+	return nil
 }
 
 // TenantChange is a change of the auth state.
@@ -355,14 +364,15 @@ var File_proto_placementpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\"\xa7\x01\n" +
+	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\"\xdc\x01\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x12\x18\n" +
 	"\acreated\x18\x04 \x01(\x03R\acreated\x12+\n" +
 	"\x11retention_seconds\x18\x05 \x01(\x03R\x10retentionSeconds\x12\x1a\n" +
-	"\bremoving\x18\x06 \x01(\bR\bremoving\"\xb0\x02\n" +
+	"\bremoving\x18\x06 \x01(\bR\bremoving\x123\n" +
+	"\x05limit\x18\a \x01(\v2\x1d.hawser.placementpb.UserLimitR\x05limit\"\xb0\x02\n" +
 	"\fTenantChange\x12?\n" +
 	"\x06action\x18\x01 \x01(\x0e2'.hawser.placementpb.TenantChange.ActionR\x06action\x122\n" +
 	"\x06tenant\x18\x02 \x01(\v2\x1a.hawser.placementpb.TenantR\x06tenant\x12\x14\n" +
@@ -404,16 +414,18 @@ var file_proto_placementpb_tenant_proto_goTypes = []any{
 	(*TenantChange)(nil),     // 2: hawser.placementpb.TenantChange
 	(*Floor)(nil),            // 3: hawser.placementpb.Floor
 	(*RaiseFloors)(nil),      // 4: hawser.placementpb.RaiseFloors
+	(*UserLimit)(nil),        // 5: hawser.placementpb.UserLimit
 }
 var file_proto_placementpb_tenant_proto_depIdxs = []int32{
-	0, // 0: hawser.placementpb.TenantChange.action:type_name -> hawser.placementpb.TenantChange.Action
-	1, // 1: hawser.placementpb.TenantChange.tenant:type_name -> hawser.placementpb.Tenant
-	3, // 2: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	5, // 0: hawser.placementpb.Tenant.limit:type_name -> hawser.placementpb.UserLimit
+	0, // 1: hawser.placementpb.TenantChange.action:type_name -> hawser.placementpb.TenantChange.Action
+	1, // 2: hawser.placementpb.TenantChange.tenant:type_name -> hawser.placementpb.Tenant
+	3, // 3: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_tenant_proto_init() }
@@ -421,6 +433,7 @@ func file_proto_placementpb_tenant_proto_init() {
 	if File_proto_placementpb_tenant_proto != nil {
 		return
 	}
+	file_proto_placementpb_policy_proto_init()
 	file_proto_placementpb_tenant_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

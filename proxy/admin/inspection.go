@@ -15,6 +15,7 @@ type inspectService struct {
 	access    Access
 	inspector *inspect.Inspector
 	policy    Policy
+	tenants   Tenants
 }
 
 // mayInspect returns the error for a caller who is not root, or a server without statistics.
@@ -28,7 +29,7 @@ func (s *inspectService) mayInspect(ctx context.Context) error {
 	return nil
 }
 
-// Usage returns the keys and bytes under a prefix.
+// Usage returns the keys and bytes under a prefix, and the quotas and tenants that overlap it.
 func (s *inspectService) Usage(ctx context.Context, r *adminpb.UsageRequest) (*adminpb.UsageResponse, error) {
 	if err := s.mayInspect(ctx); err != nil {
 		return nil, err
@@ -38,6 +39,9 @@ func (s *inspectService) Usage(ctx context.Context, r *adminpb.UsageRequest) (*a
 	resp, err := s.inspector.Usage(ctx, r)
 	if measured := <-quotas; err == nil {
 		resp.Quotas = measured
+		if s.tenants != nil {
+			resp.Tenants = s.tenants.Describe(r.Prefix)
+		}
 	}
 	return resp, err
 }

@@ -40,7 +40,7 @@ func New(cfg Config) *Service {
 		statusService:  &statusService{c, cfg.Alarms},
 		upgradeService: &upgradeService{c},
 		checkService:   &checkService{c},
-		inspectService: &inspectService{cfg.Access, cfg.Inspector, cfg.Policy},
+		inspectService: &inspectService{cfg.Access, cfg.Inspector, cfg.Policy, cfg.Tenants},
 		policyService:  &policyService{planner: &plannerService{c}, policy: cfg.Policy},
 		tenantService:  &tenantService{c: c, tenants: cfg.Tenants},
 		backupService:  &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining},

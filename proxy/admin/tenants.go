@@ -17,8 +17,8 @@ import (
 type Tenants interface {
 	// Current returns the tenants, and the permit of the auth state that has them.
 	Current() (tenants *placementpb.TenantSet, permit uint64)
-	// Describe returns the tenants with their users and floors, by prefix.
-	Describe() []*adminpb.Tenant
+	// Describe returns the tenants that overlap a prefix, with their users and floors, in key order.
+	Describe(prefix []byte) []*adminpb.Tenant
 	// Change has the sequencer make a change as the caller. The server's copy has it afterwards.
 	Change(ctx context.Context, c *placementpb.TenantChange) error
 	// Leases returns the ids of all leases.
@@ -60,19 +60,29 @@ func (s *tenantService) changeTenant(ctx context.Context, c *placementpb.TenantC
 	return s.c.access.Status(s.tenants.Change(ctx, c))
 }
 
+// tenantLimit returns the bounds that are present, or nil if none is.
+func tenantLimit(l *adminpb.Limit) *placementpb.UserLimit {
+	if l == nil || cmp.Or(l.RequestsPerSecond, l.BytesPerSecond, l.Watchers, l.Leases) == nil {
+		return nil
+	}
+	return &placementpb.UserLimit{RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases}
+}
+
 // CreateTenant creates a tenant, perhaps over existing keys.
 func (s *tenantService) CreateTenant(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantResponse, error) {
 	return &adminpb.CreateTenantResponse{}, s.changeTenant(ctx, &placementpb.TenantChange{
 		Action: placementpb.TenantChange_ACTION_CREATE, Users: r.Users,
-		Tenant: &placementpb.Tenant{Name: r.Name, Prefix: r.Prefix, RetentionSeconds: cmp.Or(r.RetentionSeconds, placementpb.DefaultRetentionSeconds)},
+		Tenant: &placementpb.Tenant{
+			Name: r.Name, Prefix: r.Prefix, RetentionSeconds: cmp.Or(r.RetentionSeconds, placementpb.DefaultRetentionSeconds), Limit: tenantLimit(r.Limit),
+		},
 	})
 }
 
-// SetTenant changes a tenant's users or retention.
+// SetTenant changes a tenant's users, retention or limits.
 func (s *tenantService) SetTenant(ctx context.Context, r *adminpb.SetTenantRequest) (*adminpb.SetTenantResponse, error) {
 	return &adminpb.SetTenantResponse{}, s.changeTenant(ctx, &placementpb.TenantChange{
 		Action: placementpb.TenantChange_ACTION_SET, Users: r.Users, SetUsers: r.SetUsers,
-		Tenant: &placementpb.Tenant{Name: r.Name, RetentionSeconds: r.RetentionSeconds},
+		Tenant: &placementpb.Tenant{Name: r.Name, RetentionSeconds: r.RetentionSeconds, Limit: tenantLimit(r.Limit)},
 	})
 }
 
@@ -85,7 +95,7 @@ func (s *tenantService) ListTenants(ctx context.Context, r *adminpb.ListTenantsR
 	defer cancel()
 	_, _ = s.c.router.Confirm(asking, placementpb.Unchecked) // without one, its copy is the best there is
 	resp := &adminpb.ListTenantsResponse{}
-	for _, t := range s.tenants.Describe() {
+	for _, t := range s.tenants.Describe(nil) {
 		if r.Name == "" || r.Name == t.Name {
 			resp.Tenants = append(resp.Tenants, t)
 		}

@@ -1,8 +1,10 @@
-// Package userlimit enforces the limits of users on one server: requests and bytes per second, and
+// Package userlimit enforces the limits of users and tenants on one server: requests and bytes per second, and
 // watchers. The sequencer enforces the limit on leases. The package reads no clock.
 package userlimit
 
 import (
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,6 +56,22 @@ func (l *Limiter) Set(p *placementpb.Policy) {
 		return
 	}
 	l.rates.Store(&rates)
+}
+
+// OfTenant returns the name under which the limiter knows all users of a tenant together. No user has
+// it, because it is not UTF-8.
+func OfTenant(t *placementpb.Tenant) string { return "\xff" + t.Name }
+
+// WithTenants returns a policy for Set that also has the limits of tenants. p may be nil.
+func WithTenants(p *placementpb.Policy, tenants *placementpb.TenantSet) *placementpb.Policy {
+	all := &placementpb.Policy{Limits: slices.Clone(p.GetLimits())}
+	for _, t := range tenants.All() {
+		if l := t.Limit; l != nil {
+			all.Limits = append(all.Limits, &placementpb.UserLimit{User: OfTenant(t), RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers})
+		}
+	}
+	slices.SortFunc(all.Limits, func(a, b *placementpb.UserLimit) int { return strings.Compare(a.User, b.User) })
+	return all
 }
 
 // LimitsRates reports whether any user has a rate limit.

@@ -60,7 +60,11 @@ func (s *apiServer) start(endpoints ...string) {
 	check(t, err)
 	log := must(os.Create(filepath.Join(s.dir, "log")))(t)
 	defer log.Close()
-	cmd := exec.Command(s.binary, "--etcd-servers", "http://"+strings.Join(endpoints, ",http://"),
+	servers := strings.Join(endpoints, ",")
+	if !strings.Contains(servers, "://") {
+		servers = "http://" + strings.Join(endpoints, ",http://")
+	}
+	cmd := exec.Command(s.binary, "--etcd-servers", servers,
 		"--bind-address", host, "--advertise-address", host, "--secure-port", port, "--permit-address-sharing", "--cert-dir", ".",
 		"--endpoint-reconciler-type", "none", "--service-cluster-ip-range", "10.0.0.0/24",
 		"--token-auth-file", "tokens.csv", "--authorization-mode", "RBAC", "--service-account-issuer", "test",

@@ -196,7 +196,7 @@ func TestMetricsPageIsCurrent(t *testing.T) {
 	const needsOutage = "hawser_outage_range"
 	names := slices.AppendSeq(declaredMetrics(t), maps.Keys(listedMetrics(page)))
 	cluster, follower := startWithEveryFeature(t)
-	seen.await(t, slices.DeleteFunc(names, func(name string) bool { return name == needsOutage }), append(slices.Clone(cluster.Nodes), follower)...)
+	seen.await(t, slices.DeleteFunc(names, func(name string) bool { return name == needsOutage }), append(slices.Clone(cluster.Nodes), follower, startWithATenant(t))...)
 
 	onlyRange, live := cluster.Nodes[0].Inside().Core().Router.Directory().Lookup([]byte("key")), slices.Clone(cluster.Nodes)
 	killReplica := func() {

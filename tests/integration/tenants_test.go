@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +21,7 @@ import (
 	"go.etcd.io/etcd/client/v3/concurrency"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/hawser-kv/hawser/cmd/config"
@@ -374,5 +378,105 @@ func TestTenantsOnAStandaloneProxy(t *testing.T) {
 	response.Body.Close()
 	if got, err := n.root.Get(ctx, "/b/json"); err != nil || got.Count != 1 {
 		t.Errorf("a put over the JSON gateway: %s; root finds %v, %v", response.Status, got, err)
+	}
+}
+
+func TestTenantLimitsQuotaAndAuditLog(t *testing.T) {
+	t.Parallel()
+	log := filepath.Join(t.TempDir(), "audit")
+	n := startForTenants(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost, c.Audit.Path = 4, log }})
+	o, ctx := outcome{t: t}, t.Context()
+	a, b, u := n.addTenant("a", "/a/"), n.addTenant("b", "/b/"), n.as("u")
+	set := func(limit *adminpb.Limit) {
+		must(t)(n.tenants().SetTenant(ctx, &adminpb.SetTenantRequest{Name: "a", Users: []string{"a", "u"}, SetUsers: true, Limit: limit}))
+	}
+	one := new(int64(1))
+	set(&adminpb.Limit{Leases: one, Watchers: one})
+	lease, err := a.Grant(ctx, 3600)
+	must(t)(lease, err)
+	o.of(u.Grant(ctx, 3600)).is(rpctypes.ErrTooManyRequests)
+	o.of(b.Grant(ctx, 3600)).is(nil)
+	must(t)(u.Revoke(ctx, lease.ID))
+	o.of(u.Grant(ctx, 3600)).is(nil)
+	watch := func(c *clientv3.Client) outcome {
+		return o.of(nil, new(deadline.Receive(t, c.Watch(ctx, "k", clientv3.WithCreatedNotify()))).Err())
+	}
+	watch(a).is(nil)
+	watch(u).is(rpctypes.ErrTooManyRequests)
+	watch(b).is(nil)
+
+	must(t)(quotasOf(n.root).SetQuota(ctx, &adminpb.SetQuotaRequest{Prefix: []byte("/b/"), Keys: one, Bytes: new(int64(1 << 20))}))
+	revisionOfPut(t, b, "first")
+	o.of(b.Put(ctx, "second", "v")).is(rpctypes.ErrNoSpace)
+	if status, err := b.Status(ctx, b.Endpoints()[0]); err != nil || status.DbSizeQuota != 1<<20 {
+		t.Errorf("status: %v, %v", status, err)
+	}
+
+	// One large request uses up the bytes of many minutes.
+	set(&adminpb.Limit{BytesPerSecond: one})
+	o.of(a.Put(ctx, "k", strings.Repeat("v", 10_000))).is(nil)
+	o.of(u.Get(ctx, "k")).is(rpctypes.ErrTooManyRequests)
+	o.of(b.Get(ctx, "k")).is(nil)
+
+	n.Close()
+	records, err := os.ReadFile(log)
+	if !regexp.MustCompile(`"user":"b","tenant":"b".*"key":"first"`).Match(records) {
+		t.Errorf("the audit log lacks the tenant's put: %v\n%s", err, records)
+	}
+}
+
+// Each tenant has keys, a watcher, a lease and a compaction of its own.
+func TestManyTenants(t *testing.T) {
+	t.Parallel()
+	tenants := 30
+	if os.Getenv("HAWSER_FULL_SIZE") != "" {
+		tenants = 1000
+	}
+	n, ctx := startForTenants(t, testcluster.Options{FS: vfs.NewMem()}), t.Context()
+	var clients []*clientv3.Client
+	var watches []clientv3.WatchChan
+	var first []int64
+	for i := range tenants {
+		c := n.addTenant(fmt.Sprint("t", i), fmt.Sprint("/", i, "/"))
+		first = append(first, revisionOfPut(t, c, "old"))
+		clients, watches = append(clients, c), append(watches, c.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithRev(first[i]+1)))
+	}
+	for i, c := range clients {
+		lease, err := c.Grant(ctx, 3600)
+		must(t)(lease, err)
+		outcome{t: t}.of(c.Get(ctx, "old", clientv3.WithRev(first[i]))).is(nil)
+		revision := revisionOfPut(t, c, c.Username, clientv3.WithLease(lease.ID))
+		if r := deadline.Receive(t, watches[i]); len(r.Events) != 1 || string(r.Events[0].Kv.Key) != c.Username {
+			t.Fatalf("%s got the events %v, %v", c.Username, r.Events, r.Err())
+		}
+		must(t)(c.Compact(ctx, revision))
+		outcome{t: t}.of(c.Get(ctx, "old", clientv3.WithRev(first[i]))).is(rpctypes.ErrCompacted)
+		if leases, err := c.Leases(ctx); err != nil || len(leases.Leases) != 1 {
+			t.Fatalf("%s has the leases %v, %v", c.Username, leases, err)
+		}
+	}
+}
+
+// A JWT names only its user, and stays valid when that user is deleted.
+func TestOldJWTDoesNotReachTheTenantOfANamesake(t *testing.T) {
+	t.Parallel()
+	key := filepath.Join(t.TempDir(), "key")
+	must(t)(nil, os.WriteFile(key, []byte("a secret that is long enough for HS256"), 0o600))
+	n := startForTenants(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost, c.AuthToken = 4, "jwt,sign-method=HS256,priv-key="+key }})
+	old, conn := withToken(t, n.as("u")), n.Client().ActiveConnection()
+	must(t)(n.root.UserDelete(t.Context(), "u"))
+	lease, err := n.addTenant("u", "/u/").Grant(t.Context(), 3600)
+	must(t)(lease, err)
+	for method, req := range map[string]proto.Message{
+		pb.KV_Range_FullMethodName: &pb.RangeRequest{Key: []byte("k")}, pb.KV_Compact_FullMethodName: &pb.CompactionRequest{Revision: 1},
+		pb.Lease_LeaseGrant_FullMethodName: &pb.LeaseGrantRequest{TTL: 9}, pb.Lease_LeaseLeases_FullMethodName: &pb.LeaseLeasesRequest{},
+		pb.Lease_LeaseTimeToLive_FullMethodName: &pb.LeaseTimeToLiveRequest{ID: int64(lease.ID)},
+		pb.Lease_LeaseKeepAlive_FullMethodName:  &pb.LeaseKeepAliveRequest{ID: int64(lease.ID)},
+		pb.Lease_LeaseRevoke_FullMethodName:     &pb.LeaseRevokeRequest{ID: int64(lease.ID)},
+		pb.Maintenance_Status_FullMethodName:    &pb.StatusRequest{}, pb.Maintenance_Snapshot_FullMethodName: &pb.SnapshotRequest{},
+	} {
+		if err := exchange(old, conn, method, req, &emptypb.Empty{}); !errors.Is(err, rpctypes.ErrGRPCAuthOldRevision) {
+			t.Errorf("%s: %v", method, err)
+		}
 	}
 }

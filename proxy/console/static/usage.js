@@ -44,7 +44,22 @@ function showQuotas(quotas) {
   ], [...quotas].sort((a, b) => fullness(b) - fullness(a)).slice(0, maxQuotas)));
 }
 
-export function showUsage({ root, revision, missingRanges, servers, quotas }) {
+// maxTenants is how many tenants are listed. Those that keep the most history come first.
+const maxTenants = 100;
+
+function showTenants(tenants) {
+  $('#tenants').hidden = tenants.length === 0;
+  notice('#tenants', tenants.length > maxTenants ? `The ${maxTenants} of ${plural(tenants.length, 'tenant')} with the oldest history are listed.` : '');
+  show($('#tenants .body'), tenants.length > 0 && table([
+    ['Tenant', (t) => (t.removing ? `${t.name} (being removed)` : t.name)],
+    ['Prefix', (t) => link(atob(t.prefix), keyText(atob(t.prefix)))],
+    ['Users', (t) => count(t.users.length), 'number'],
+    ['Compacted revision', (t) => t.compacted, 'number'],
+  ], [...tenants].sort((a, b) => a.compacted - b.compacted).slice(0, maxTenants)));
+}
+
+export function showUsage({ root, revision, missingRanges, servers, quotas, tenants }) {
+  showTenants(tenants);
   showQuotas(quotas);
   notice('#usage', [
     root.omittedKeys !== '0' && `The list is cut off: ${plural(root.omittedKeys, 'key')} (${size(root.omittedBytes)}) not listed.`,

@@ -1,0 +1,33 @@
+package console
+
+import (
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/testcluster"
+)
+
+// startWithATenant returns a node that exports the metrics of a tenant.
+func startWithATenant(t *testing.T) *testcluster.Node {
+	n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }})
+	testcluster.Wait(t, func() string { return "cluster version 4" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version4 })
+	ctx, c := t.Context(), n.Client()
+	must(t)(c.UserAdd(ctx, "alice", "secret"))
+	must(t)(c.UserAdd(ctx, "root", "secret"))
+	must(t)(c.UserGrantRole(ctx, "root", "root"))
+	must(t)(c.AuthEnable(ctx))
+	as := func(user string) *clientv3.Client {
+		c, err := clientv3.New(clientv3.Config{Endpoints: []string{n.Inside().ClientAddr()}, Username: user, Password: "secret", Logger: zap.NewNop(), Context: ctx})
+		must(t)(c, err)
+		t.Cleanup(func() { c.Close() })
+		return c
+	}
+	must(t)(adminpb.NewTenantsClient(as("root").ActiveConnection()).CreateTenant(ctx, &adminpb.CreateTenantRequest{Name: "a", Prefix: []byte("/a/"), Users: []string{"alice"}}))
+	must(t)(as("alice").Put(ctx, "key", "value"))
+	return n
+}

@@ -1,0 +1,29 @@
+package ui
+
+import (
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+func TestTenantsAreShownAsText(t *testing.T) {
+	cluster, ctx := startCluster(t, "--bcrypt-cost=4"), t.Context()
+	c := cluster.Client(t, cluster.Members[0])
+	must(t)(c.UserAdd(ctx, "root", "secret"))
+	must(t)(c.UserGrantRole(ctx, "root", "root"))
+	must(t)(c.AuthEnable(ctx))
+	root, err := clientv3.New(clientv3.Config{Endpoints: c.Endpoints(), Username: "root", Password: "secret", Logger: zap.NewNop()})
+	must(t)(nil, err)
+	defer root.Close()
+	change(t, func() error {
+		_, err := adminpb.NewTenantsClient(root.ActiveConnection()).CreateTenant(ctx, &adminpb.CreateTenantRequest{Name: "team-a", Prefix: []byte(markup)})
+		return err
+	})
+	p := newPage(t)
+	p.open(cluster.Members[0])
+	p.signIn("root", "secret")
+	p.await(shows("#tenants .key", markup) + "&&" + shows("#tenants .body", "team-a"))
+}
