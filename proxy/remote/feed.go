@@ -1,6 +1,7 @@
 package remote
 
 import (
+	"slices"
 	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
@@ -26,6 +27,26 @@ type feed struct {
 
 // moveOn makes the next replica the one to ask.
 func (x *feed) moveOn() { x.attempt, x.turn = x.attempt+1, x.turn+1 }
+
+// sources returns the nodes other than self that have a replica.
+func (x *feed) sources(self uint64) (nodes []uint64) {
+	for _, r := range x.desc.Replicas {
+		if node := r.GetNodeId(); node != self {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
+// turnTo makes a node the one to ask, and reports whether it still has a replica.
+func (x *feed) turnTo(node, self uint64) bool {
+	nodes := x.sources(self)
+	i := slices.Index(nodes, node)
+	if i >= 0 {
+		x.turn = i + len(nodes) - int(x.desc.RangeId)%len(nodes)
+	}
+	return i >= 0
+}
 
 // feedStream is the FeedHandler of the stream from one node.
 type feedStream struct {

@@ -160,12 +160,7 @@ func (f *Feeds) dropLocked(id uint64) {
 func (f *Feeds) askLocked(id uint64, x *feed) {
 	old := x.node
 	x.node = 0
-	var nodes []uint64
-	for _, r := range x.desc.Replicas {
-		if node := r.GetNodeId(); node != f.r.cfg.NodeID {
-			nodes = append(nodes, node)
-		}
-	}
+	nodes := x.sources(f.r.cfg.NodeID)
 	if len(nodes) == 0 {
 		return // the next descriptor may name some
 	}

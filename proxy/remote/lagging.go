@@ -9,9 +9,10 @@ const lagGraceShare = 10
 // CheckLag takes a revision for which this node has waited too long. If another replica of the
 // range has resolved it in the current epoch and the local one has not, the others serve the range
 // until the local one has caught up. A range that is stalled everywhere stays here, so serializable
-// reads continue.
+// reads continue. A remote feed moves to the first replica that has the revision.
 func (f *Feeds) CheckLag(rangeID uint64, rev int64) {
 	r := f.r
+	f.seek(rangeID, rev)
 	d := r.Shared(rangeID)
 	if d == nil || !r.IsHere(rangeID) {
 		return
@@ -22,6 +23,32 @@ func (f *Feeds) CheckLag(rangeID uint64, rev int64) {
 			r.cfg.After(r.cfg.LostAfter/lagGraceShare, func() { f.serveElsewhere(d, rev) })
 		}
 	})
+}
+
+// seek asks all other replicas of a range with a remote feed for a revision at once. Move alone would
+// try them in turn, and wait at each one that is cut off from its leader.
+func (f *Feeds) seek(rangeID uint64, rev int64) {
+	f.mu.Lock()
+	x := f.mu.feeds[rangeID]
+	if x == nil || rev <= f.watch.Taken(x.desc.Span()) {
+		f.mu.Unlock()
+		return
+	}
+	m := &rangepb.AwaitRequest{ClusterId: f.r.cfg.ClusterID, RangeId: rangeID, Epoch: x.desc.Epoch, Revision: rev}
+	nodes, found := x.sources(f.r.cfg.NodeID), false // found is guarded by f.mu
+	f.mu.Unlock()
+	for _, node := range nodes {
+		f.r.awaitNext(&replicaSearch{rangeID: rangeID, nodes: []uint64{node}}, m, func(err error) {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			if err != nil || found || f.mu.feeds[rangeID] != x || f.r.ctx.Err() != nil {
+				return
+			}
+			if found = true; x.node != node && f.watch.Taken(x.desc.Span()) < rev && x.turnTo(node, f.r.cfg.NodeID) {
+				f.askLocked(rangeID, x)
+			}
+		})
+	}
 }
 
 // serveElsewhere leaves the events up to rev to history, so that the backlog is not sent twice.
