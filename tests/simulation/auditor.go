@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"slices"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
-	"github.com/hawser-kv/hawser/range/raftlog"
 	"github.com/hawser-kv/hawser/tests/history"
 )
 
@@ -43,6 +45,8 @@ type question struct {
 	moment int64
 	// silentVoter is a voter of the range that its leader had long not heard, or nil.
 	silentVoter *simNode
+	// marked: the range had a committed mark, which may be gone when the grant leaves the outbox.
+	marked bool
 }
 
 type registrationID struct{ rangeID, term, session uint64 }
@@ -57,12 +61,13 @@ type auditTrail struct {
 	// ticks counts the node's ticks, and heardAt has that count at the last frame of each other node.
 	ticks   int
 	heardAt map[int]int
-	// lastFrame is the moment of the last frame from any node.
-	lastFrame int64
+	// heartbeat is the moment of its last heartbeat in the meta group, and answered that of the last one
+	// after which a frame has arrived.
+	heartbeat, answered int64
 	// published has the newest epoch of each range in its sequencer's cuts.
 	published map[uint64]publication
-	// examined has the ranges and terms whose unconfirmed grants are checked already. Range 0 stands for queries.
-	examined map[[2]uint64]bool
+	// smallEpoch is the last epoch in which its sequencer had fewer than three voters.
+	smallEpoch uint64
 	// claims must hold in the committed meta state. They wait for the end of the round that applies it.
 	claims []func(*meta.State) error
 }
@@ -73,7 +78,7 @@ type publication struct {
 }
 
 func newAuditTrail() auditTrail {
-	return auditTrail{heardAt: map[int]int{}, published: map[uint64]publication{}, examined: map[[2]uint64]bool{}}
+	return auditTrail{heardAt: map[int]int{}, published: map[uint64]publication{}}
 }
 
 // newAuditor returns nil for a world with a planted bug, which the other checkers must find.
@@ -97,6 +102,7 @@ func (a *auditor) said(p *peers, m *placementpb.ToSequencer) {
 	case *placementpb.ToSequencer_Grant:
 		id.rangeID, id.term, id.number = body.Grant.RangeId, body.Grant.Term, body.Grant.Seq
 		q.silentVoter = silentVoter(p, id.rangeID)
+		q.marked = slices.ContainsFunc(p.n.core.Placement.FastRanges(), func(d *rangepb.RangeDescriptor) bool { return d.RangeId == id.rangeID })
 		a.questions[id] = q
 	case *placementpb.ToSequencer_Query:
 		id.number = body.Query.Id
@@ -181,21 +187,22 @@ func (a *auditor) answer(id questionID) (question, bool) {
 
 // confirmed reports whether an answer may have had a round, or leaves the confirmation to its receiver.
 func confirmed(s *peers, q question, m *placementpb.FromSequencer) bool {
-	return m.CheckTerm || m.Probe != 0 || s.audit.lastFrame > q.moment
+	return m.CheckTerm || m.Probe != 0 || s.audit.answered > q.moment
 }
 
 // claim has check called with the committed meta state.
 func (t *auditTrail) claim(check func(*meta.State) error) { t.claims = append(t.claims, check) }
 
-// claimUnconfirmed is claim for an answer without confirmation. Below three voters, the configuration
-// in which it was sent may have had a sole one.
-func claimUnconfirmed(s *peers, check func(*meta.State) error) {
+// claimUnconfirmed is claim for an answer without confirmation. It skips an epoch with fewer than three
+// voters, in which the answer may have been a sole voter's.
+func claimUnconfirmed(s *peers, epoch uint64, check func(*meta.State) error) {
+	if s.audit.smallEpoch == epoch {
+		return
+	}
 	s.audit.claim(func(state *meta.State) error {
-		log, err := raftlog.LoadBlank(s.n.core.DB, keys.MetaGroupID)
-		if err != nil {
-			return err
-		}
-		if _, conf, err := log.InitialState(); err != nil || len(conf.Voters) < 3 {
+		voters, _, err := s.n.configuration(keys.MetaGroupID)
+		if err != nil || len(voters) < 3 {
+			s.audit.smallEpoch = epoch
 			return err
 		}
 		return check(state)
@@ -208,9 +215,8 @@ func (a *auditor) checkQuery(s *peers, q question, m *placementpb.FromSequencer)
 			a.w.failed(fmt.Errorf("a query of range %d at epoch %d is answered after epoch %d was published (R5)", r.RangeId, r.Epoch, now.epoch))
 		}
 	}
-	if at := [2]uint64{0, m.Epoch}; !confirmed(s, q, m) && !s.audit.examined[at] {
-		s.audit.examined[at] = true
-		claimUnconfirmed(s, func(*meta.State) error { return errors.New("a query is answered without confirmation (R1)") })
+	if !confirmed(s, q, m) {
+		claimUnconfirmed(s, m.Epoch, func(*meta.State) error { return errors.New("a query is answered without confirmation (R1)") })
 	}
 }
 
@@ -230,22 +236,18 @@ func (a *auditor) checkGrant(s *peers, q question, m *placementpb.FromSequencer)
 			})
 		}
 	}
-	at := [2]uint64{g.RangeId, g.Term}
-	if confirmed(s, q, m) {
-		delete(s.audit.examined, at)
-	} else if !s.audit.examined[at] || q.silentVoter != nil {
-		s.audit.examined[at] = true
-		claimUnconfirmed(s, func(state *meta.State) error { return checkFast(state, g, q.silentVoter) })
+	if !confirmed(s, q, m) && (!q.marked || q.silentVoter != nil) {
+		claimUnconfirmed(s, m.Epoch, func(state *meta.State) error { return checkFast(state, g, q.silentVoter) })
 	}
 }
 
 // checkFast checks a grant without confirmation.
 func checkFast(state *meta.State, g *placementpb.Grant, silentVoter *simNode) error {
-	if !slices.ContainsFunc(state.FastRanges().GetRanges(), func(m *placementpb.RangeTerm) bool { return m.RangeId == g.RangeId && m.Term == g.Term }) {
-		return fmt.Errorf("range %d has an unconfirmed grant without a committed mark (R13)", g.RangeId)
-	}
 	if silentVoter != nil {
 		return fmt.Errorf("range %d has an unconfirmed grant, although its voter on node %d is silent (R13)", g.RangeId, silentVoter.index)
+	}
+	if !slices.ContainsFunc(state.FastRanges().GetRanges(), func(m *placementpb.RangeTerm) bool { return m.RangeId == g.RangeId && m.Term == g.Term }) {
+		return fmt.Errorf("range %d has an unconfirmed grant without a committed mark (R13)", g.RangeId)
 	}
 	return nil
 }
@@ -293,7 +295,14 @@ func (a *auditor) verify(n *simNode) {
 
 // received notes a frame of Raft messages.
 func (a *auditor) received(p *peers, from int) {
-	p.audit.heardAt[from], p.audit.lastFrame = p.audit.ticks, a.now()
+	p.audit.heardAt[from], p.audit.answered = p.audit.ticks, p.audit.heartbeat
+}
+
+// raftSent notes a Raft message that leaves a node.
+func (a *auditor) raftSent(p *peers, m groupMessage) {
+	if m.group == keys.MetaGroupID && m.GetType() == raftpb.MsgHeartbeat {
+		p.audit.heartbeat = a.now()
+	}
 }
 
 // now returns a number that grows with each call.

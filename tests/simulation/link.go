@@ -45,6 +45,7 @@ func (n *simNode) sendFrames() {
 			delete(n.frames, to)
 			for _, m := range f.messages {
 				n.w.sightings.raftSent(n, m)
+				n.w.auditor.raftSent(n.peers, m)
 				if err := n.w.promises.said(n, m.group, m.Message); err != nil {
 					n.w.failed(err)
 				}

@@ -130,7 +130,7 @@ func (o *outage) prepare() error {
 	// The best minority takes the quorum of some ranges, and leaves that of others.
 	for range 10 {
 		w.rng.Shuffle(len(nodes), func(i, j int) { nodes[i], nodes[j] = nodes[j], nodes[i] })
-		if i := slices.Index(nodes, w.sequencer()); i >= 0 && w.rng.IntN(3) > 0 {
+		if i := slices.Index(nodes, w.sequencer()); i >= 0 && w.rng.IntN(2) > 0 {
 			nodes[0], nodes[i] = nodes[i], nodes[0]
 		}
 		o.lost = nodes[:spare]
@@ -277,6 +277,9 @@ func (o *outage) begin() error {
 			return err
 		}
 	}
+	if err := o.besiege(); err != nil {
+		return err
+	}
 	if err := o.silenceSenders(); err != nil {
 		return err
 	}
@@ -296,7 +299,6 @@ func (o *outage) begin() error {
 			return err
 		}
 	}
-	o.besiege()
 	return w.stepFor(outageNoticed)
 }
 

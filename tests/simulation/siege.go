@@ -32,29 +32,47 @@ type siege struct {
 	silent bool
 }
 
-// besiege may begin a siege. With little memory its requests would fill admission, which only the
+// besiege may begin a siege, just before the outage. With little memory its requests would fill admission, which only the
 // gRPC handlers leave while they wait.
-func (o *outage) besiege() {
+func (o *outage) besiege() error {
 	w := o.w
 	kept, lost := o.divideKeys()
 	servers := slices.DeleteFunc(slices.Concat(w.remaining(), w.proxies), func(n *simNode) bool {
 		return o.isLost(n) || n == o.absent || !n.up() || n.front().Router.Directory() == nil
 	})
 	if len(kept) == 0 || len(lost) == 0 || len(servers) == 0 || w.opt.Memory > 0 || w.rng.IntN(4) == 0 {
-		return
+		return nil
 	}
 	s := &siege{
-		o: o, server: servers[w.rng.IntN(len(servers))], silent: w.rng.IntN(3) > 0,
+		o: o, server: servers[w.rng.IntN(len(servers))], silent: w.rng.IntN(4) > 0,
 		kept: fmt.Appendf(nil, "%s/siege", kept[0]), lost: fmt.Appendf(nil, "%s/siege", lost[len(lost)-1]),
 	}
 	o.siege = s
+	for _, d := range o.directory() { // The queue for the healthy key lasts only if its leader does.
+		if live, _ := o.liveVoters(d); d.Span().Contains(s.kept) {
+			w.gatherLeader(d.RangeId, live[w.rng.IntN(len(live))])
+		}
+	}
 	w.stats.Sightings[besiegedKey]++
 	for range siegeClients {
 		c := w.addClient()
 		c.server, s.clients = s.server, append(s.clients, c)
-		s.send(c)
 	}
+	s.queue()
 	w.time.after(siegePause, s.retry)
+	return w.stepFor(siegePause)
+}
+
+// queue keeps all clients busy until the outage begins, so that it finds them queued for the healthy key.
+func (s *siege) queue() {
+	for _, c := range s.clients {
+		if c.op == nil && s.server.up() {
+			s.send(c)
+		}
+	}
+	if w := s.o.w; w.outage == nil && s.o.siege == s {
+		w.time.after(deposalPace, s.queue)
+	}
 }
 
 func (s *siege) send(c *simClient) {
@@ -79,7 +97,8 @@ func (s *siege) retry() {
 	}
 }
 
-// swallows reports whether a server's request for a latch is lost. It then fails much later.
+// swallows reports whether a server's request for a latch is lost. It then fails much later. Once the outage
+// has settled there must be no such request, because the transactions wait apart.
 func (o *outage) swallows(n *simNode, rangeID uint64, spans []mvcc.Access, done func(rangepb.LatchAnswer)) bool {
 	if o == nil || o.siege == nil || !o.siege.silent || len(spans) != 1 || !bytes.Equal(spans[0].Start, o.siege.lost) {
 		return false
@@ -88,6 +107,9 @@ func (o *outage) swallows(n *simNode, rangeID uint64, spans []mvcc.Access, done 
 		return d.RangeId == rangeID && !o.hasQuorum(d) && len(d.Voters()) == len(d.Replicas)
 	}) {
 		return false // a change of replicas has kept its quorum
+	}
+	if since := n.w.time.now - o.began; since > outageSettled {
+		n.w.failed(fmt.Errorf("after %v, server %d still takes latches for a transaction of the lost range %d", since, n.index, rangeID))
 	}
 	n.after(siegeSilence, func() { done(rangepb.LatchAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped, RangeID: rangeID}}) })
 	return true
