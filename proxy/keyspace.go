@@ -31,6 +31,10 @@ type KeyspaceConfig struct {
 	// PaceCuts tells the sequencer whether this node can wait for its cuts, and reports whether
 	// the sequencer understands that. nil: cuts are always prompt.
 	PaceCuts func(relaxed bool) (sent bool)
+	// ScopeCuts tells the sequencer which ranges this node needs in its cuts. It is first called while
+	// CanScopeCuts is true. Without them, cuts are always whole.
+	ScopeCuts    func(*placementpb.CutScope)
+	CanScopeCuts func() bool
 	// Follow returns the node's copy of the follow state. May be nil.
 	Follow func() *placementpb.FollowState
 	// WrapRanges lets a test come between the router and the ranges. May be nil.
@@ -63,6 +67,7 @@ type Keyspace struct {
 	// ticks counts the calls of Tick.
 	ticks int
 	pace  cutPace
+	scope cutScope
 }
 
 // releaseTimeouts is the number of election timeouts between two searches for feeds that no
@@ -88,7 +93,12 @@ func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 		}
 		return complete
 	}
-	cfg.Watch.DemandChanged = func(ids []uint64) { k.Feeds.DemandChanged(ids) }
+	cfg.Watch.DemandChanged = func(ids []uint64) {
+		k.Feeds.DemandChanged(ids)
+		k.scope.widenSoon()
+	}
+	k.scope.frontier, k.scope.possible, k.scope.send = k.Frontier, cfg.CanScopeCuts, cfg.ScopeCuts
+	k.scope.after = cfg.Router.After
 	k.pace.send, cfg.Watch.Opened = cfg.PaceCuts, k.pace.need
 	k.Watch = watch.NewService(k.Frontier, cfg.Watch)
 	k.Feeds = remote.NewFeeds(k.Ranges, k.Watch, cfg.Logger)
@@ -96,7 +106,7 @@ func NewKeyspace(cfg KeyspaceConfig) (_ *Keyspace, err error) {
 	k.Feeds.Previous = k.Watch.PreviousDemand()
 	k.Frontier.OnDemand(k.Ranges.IsRemote)
 
-	cfg.Router.Ranges, cfg.Router.Frontier, cfg.Router.Logger = k.Ranges, routerFrontier{k.Frontier, k.Ranges, &k.pace}, cfg.Logger
+	cfg.Router.Ranges, cfg.Router.Frontier, cfg.Router.Logger = k.Ranges, routerFrontier{k.Frontier, k.Ranges, &k.pace, k}, cfg.Logger
 	if cfg.WrapRanges != nil {
 		cfg.Router.Ranges = cfg.WrapRanges(k.Ranges)
 	}
@@ -146,6 +156,9 @@ func (k *Keyspace) Cut(c *placementpb.Cut) error {
 	}
 	k.Watch.Cut(c)
 	k.Feeds.Cut(c)
+	if len(c.Descriptors) > 0 {
+		k.scope.widenSoon()
+	}
 	return nil
 }
 
@@ -154,6 +167,7 @@ func (k *Keyspace) Cut(c *placementpb.Cut) error {
 func (k *Keyspace) Tick(patience int) (nudged []uint64) {
 	k.Feeds.Tick(patience)
 	k.pace.tick(k.Watch.Stats().Streams > 0, patience)
+	k.scope.tick(patience)
 	if k.ticks++; k.ticks%(releaseTimeouts*patience) == 0 {
 		k.Watch.Release(k.Feeds.HasPending)
 	}
@@ -177,8 +191,9 @@ func (k *Keyspace) Nudge(rangeID uint64) {
 // routerFrontier implements router.Frontier.
 type routerFrontier struct {
 	*watch.Frontier
-	ranges *remote.Ranges
-	pace   *cutPace
+	ranges   *remote.Ranges
+	pace     *cutPace
+	keyspace *Keyspace
 }
 
 // Revision implements router.Frontier.
@@ -196,8 +211,15 @@ func (f routerFrontier) Confirm(rev int64, pieces []rangepb.Piece) (int64, error
 	return rev, nil
 }
 
+// Complete implements router.Frontier. Outside the scope of the cuts, the frontier may be seconds
+// old. The router is then told of a newer revision, so it tries the sequencer first.
 func (f routerFrontier) Complete(start, end []byte) (rev, compacted int64, ok bool) {
-	_, compacted = f.Revision()
+	newest, compacted := f.Revision()
+	f.keyspace.scope.needWhole()
+	if f.Outdated(start, end) {
+		f.keyspace.Router.Saw(newest)
+		f.keyspace.scope.widenSoon()
+	}
 	rev = f.Frontier.Complete(start, end)
 	return rev, compacted, rev > 0
 }

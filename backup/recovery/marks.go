@@ -42,8 +42,12 @@ type Marks struct {
 	changed  bool
 }
 
-// Cut takes the next cut of the node's subscription.
+// Cut takes the next cut of the node's subscription. A partial cut does not show that the ranges which
+// it leaves out are idle, so it is ignored.
 func (m *Marks) Cut(cut *placementpb.Cut) {
+	if cut.Partial {
+		return
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	old := m.ranges

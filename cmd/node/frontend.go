@@ -139,6 +139,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	kc.Ranges.SilentAfter, kc.Ranges.Home = f.cfg.electionTimeout(), f.Meta.Leader
 	kc.Router, kc.Watch, kc.PaceCuts, kc.Logger = f.cfg.Router, f.cfg.Watch, f.paceCuts, f.log
 	kc.Router.Sequencer, kc.Router.Leases, kc.Router.Version = f.Client, f.Client, f.Version.Current
+	kc.CanScopeCuts, kc.ScopeCuts = f.canScopeCuts, f.scopeCuts
 	kc.Ranges.Slack = f.cfg.Router.Slack
 	kc.Router.Fenced = f.Standby.fenced
 	kc.Follow = func() *placementpb.FollowState { return f.Follow.State() }
@@ -211,6 +212,15 @@ func (f *Frontend) paceCuts(relaxed bool) (sent bool) {
 	}
 	f.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_CutPace{CutPace: &placementpb.CutPace{Relaxed: relaxed}}})
 	return true
+}
+
+// canScopeCuts reports whether the cluster is one in which nodes may get partial cuts.
+func (f *Frontend) canScopeCuts() bool {
+	return f.Version.Current() >= placementpb.Version4 && len(f.Members.Known()) > placementpb.MaxMetaVoters
+}
+
+func (f *Frontend) scopeCuts(scope *placementpb.CutScope) {
+	f.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_CutScope{CutScope: scope}})
 }
 
 // awaited says what reads on this node wait for.

@@ -115,6 +115,12 @@ func (c *Controller) Tick() {
 // Down reports whether a node is a member that was down at the last Reconcile.
 func (c *Controller) Down(nodeID uint64) bool { return c.view.member(nodeID).Down }
 
+// OutsideMeta reports whether the meta group is compact and has no replica on a node or proxy, as of
+// the last Reconcile.
+func (c *Controller) OutsideMeta(nodeID uint64) bool {
+	return c.view.compactMeta && c.view.meta.Desc.ReplicaOn(nodeID) == nil
+}
+
 // ReconcileDue reports whether Reconcile should be called.
 func (c *Controller) ReconcileDue() bool { return c.reconciler.changed }
 

@@ -1,11 +1,6 @@
 package sequencer
 
-import (
-	"cmp"
-	"slices"
-
-	"github.com/hawser-kv/hawser/proto/placementpb"
-)
+import "slices"
 
 // changes are the ledgers in the order of their last change, newest first, so
 // that a cut costs what changed since the node's last one, however many nodes
@@ -18,10 +13,15 @@ type changes struct {
 	root   change
 	// sent: no node's newest cut lacks a change up to this one, unless it is deferred.
 	sent uint64
+	// told: every node has been sent the urgent changes up to this one. Unlike sent, it never falls.
+	told uint64
 	// urgent is the number of the newest change to anything but R and m.
 	urgent uint64
 	// now: the next Ready brings every node's cut up to date.
 	now bool
+	// quietTicks counts the ticks since the change with the number ticked.
+	quietTicks int
+	ticked     uint64
 	// removals are the ranges that have left the directory and that some node has not heard of.
 	removals []removal
 }
@@ -61,8 +61,15 @@ func (c *changes) remove(x *ledger) {
 	c.removals = append(c.removals, removal{x.id, e.number})
 }
 
+func (c *changes) tick() {
+	if c.quietTicks++; c.ticked != c.newest {
+		c.quietTicks, c.ticked = 0, c.newest
+	}
+}
+
 // forgetSent drops the removals that every node has been sent.
 func (c *changes) forgetSent() {
+	c.told = max(c.told, c.sent)
 	c.removals = slices.DeleteFunc(c.removals, func(r removal) bool { return r.number <= c.sent })
 }
 
@@ -81,29 +88,4 @@ func (c *changes) toFront(e *change) {
 	}
 	e.prev, e.next = &c.root, c.root.next
 	e.prev.next, e.next.prev = e, e
-}
-
-// fill puts into the cut what changed after the number: marks of the ranges, and
-// committed descriptors in the order in which they changed.
-func (c *changes) fill(cut *placementpb.Cut, after uint64) {
-	var described []*ledger
-	for e := c.root.next; e != &c.root && e.number > after; e = e.next {
-		x := e.ledger
-		if x.committed == nil {
-			continue
-		}
-		cut.Marks = append(cut.Marks, &placementpb.Mark{RangeId: x.id, Revision: x.last})
-		if e.described > after {
-			described = append(described, x)
-		}
-	}
-	for _, r := range c.removals {
-		if r.number > after {
-			cut.Removed = append(cut.Removed, r.rangeID)
-		}
-	}
-	slices.SortFunc(described, func(a, b *ledger) int { return cmp.Compare(a.change.described, b.change.described) })
-	for _, x := range described {
-		cut.Descriptors = append(cut.Descriptors, x.committed)
-	}
 }

@@ -17,14 +17,17 @@ func (s *Sequencer) flushCuts() {
 		c.now = false
 		return
 	}
+	recent := c.recent()
 	for _, n := range s.sessions.order {
 		switch {
 		case n.session == 0 || n.ended:
 		case !n.began:
 			s.firstCut(n)
-		case c.now && n.cut < c.newest && !n.deferred(c.urgent):
+		case c.now && n.mayNeedCut(c):
 			cut := &placementpb.Cut{Revision: s.bound.revision(), Compacted: s.compaction.committed}
-			c.fill(cut, n.cut)
+			if !n.fillMarks(cut, &recent) {
+				continue
+			}
 			s.authentication.fill(cut, n.cut)
 			s.version.fill(cut, n.cut, s.control.Upgrade.Step())
 			s.alarms.fill(cut, n.cut)
@@ -66,6 +69,7 @@ func (s *Sequencer) firstCut(n *node) {
 	cut.Nodes = s.membership.committedList()
 	s.speech.cut(n, cut)
 	n.cut, n.began = s.changes.newest, true
+	n.scope.whole, n.scope.examined = n.cut, n.cut
 	s.directory.all(func(x *ledger) {
 		if x.committed == nil || !x.active || x.open || !s.speech.settled(x.outbox.barrier) {
 			return

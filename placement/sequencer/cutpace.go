@@ -23,9 +23,11 @@ func (s *Sequencer) paceCuts(n *node, relaxed bool) {
 	s.resumeCuts(n)
 }
 
-// tickCuts lets out the cuts that were deferred.
+// tickCuts lets out the cuts that were deferred, and those that a node's scope has held back.
 func (s *Sequencer) tickCuts() {
+	s.changes.tick()
 	for _, n := range s.sessions.order {
+		s.tickScope(n)
 		n.pace.sent = 0
 		s.resumeCuts(n)
 	}

@@ -21,6 +21,7 @@ func (s *Sequencer) query(n *node, q *placementpb.Query) {
 		s.speech.refuseQuery(n, q, reason, newer, s.directory.barrier)
 		return
 	}
+	s.oweCut(n)
 	missing, barrier := s.leasing.missing(q.Leases)
 	m := s.speech.to(n)
 	m.Body = &placementpb.FromSequencer_Query{Query: &placementpb.QueryAnswer{

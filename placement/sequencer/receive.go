@@ -30,6 +30,10 @@ func (s *Sequencer) Receive(m *placementpb.ToSequencer) {
 		s.heard(n)
 		return
 	}
+	if scope := m.GetCutScope(); scope != nil {
+		s.scopeCuts(n, scope)
+		return
+	}
 	if pace := m.GetCutPace(); pace != nil {
 		s.paceCuts(n, pace.Relaxed)
 		return

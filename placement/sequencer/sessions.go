@@ -43,8 +43,9 @@ type node struct {
 	// answer has relied on since the last tick (R1).
 	probe, unconfirmed uint64
 	// cut is the number of the newest change that its newest cut had.
-	cut  uint64
-	pace cutPace
+	cut   uint64
+	pace  cutPace
+	scope cutScope
 	// aborted owners of the session, and of later ones.
 	aborted map[ownerID]struct{}
 }
@@ -132,7 +133,7 @@ func (t *sessions) begin(id, session uint64) (n *node, newer bool) {
 		return n, false
 	}
 	n.session, n.ended, n.began, n.cut = session, false, false, 0
-	n.pace, n.unconfirmed = cutPace{}, 0
+	n.pace, n.scope, n.unconfirmed = cutPace{}, cutScope{}, 0
 	n.forgetPast()
 	return n, true
 }
@@ -164,5 +165,5 @@ func (t *sessions) forbid(id ownerID) (full *node) {
 
 // lagging says whether a node's newest cut lacks a change that is due.
 func (t *sessions) lagging(c *changes) bool {
-	return slices.ContainsFunc(t.order, func(n *node) bool { return n.began && n.cut < c.newest && !n.deferred(c.urgent) })
+	return slices.ContainsFunc(t.order, func(n *node) bool { return n.began && n.mayNeedCut(c) })
 }

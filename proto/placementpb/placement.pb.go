@@ -588,7 +588,7 @@ func (x MemberRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberRequest_Action.Descriptor instead.
 func (MemberRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65, 0}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66, 0}
 }
 
 type Job_Kind int32
@@ -641,7 +641,7 @@ func (x Job_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Job_Kind.Descriptor instead.
 func (Job_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67, 0}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68, 0}
 }
 
 // ToSequencer is one message of a node to S.
@@ -684,6 +684,7 @@ type ToSequencer struct {
 	//	*ToSequencer_StoreReport
 	//	*ToSequencer_CutPace
 	//	*ToSequencer_HeartbeatAck
+	//	*ToSequencer_CutScope
 	//	*ToSequencer_MergeReport
 	//	*ToSequencer_Witness
 	//	*ToSequencer_FenceReport
@@ -1002,6 +1003,15 @@ func (x *ToSequencer) GetHeartbeatAck() *HeartbeatAck {
 	return nil
 }
 
+func (x *ToSequencer) GetCutScope() *CutScope {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_CutScope); ok {
+			return x.CutScope
+		}
+	}
+	return nil
+}
+
 func (x *ToSequencer) GetMergeReport() *ReplicaPosition {
 	if x != nil {
 		if x, ok := x.Body.(*ToSequencer_MergeReport); ok {
@@ -1159,6 +1169,10 @@ type ToSequencer_HeartbeatAck struct {
 	HeartbeatAck *HeartbeatAck `protobuf:"bytes,111,opt,name=heartbeat_ack,json=heartbeatAck,proto3,oneof"`
 }
 
+type ToSequencer_CutScope struct {
+	CutScope *CutScope `protobuf:"bytes,112,opt,name=cut_scope,json=cutScope,proto3,oneof"`
+}
+
 type ToSequencer_MergeReport struct {
 	MergeReport *ReplicaPosition `protobuf:"bytes,90,opt,name=merge_report,json=mergeReport,proto3,oneof"`
 }
@@ -1234,6 +1248,8 @@ func (*ToSequencer_StoreReport) isToSequencer_Body() {}
 func (*ToSequencer_CutPace) isToSequencer_Body() {}
 
 func (*ToSequencer_HeartbeatAck) isToSequencer_Body() {}
+
+func (*ToSequencer_CutScope) isToSequencer_Body() {}
 
 func (*ToSequencer_MergeReport) isToSequencer_Body() {}
 
@@ -1861,6 +1877,61 @@ func (x *CutPace) GetRelaxed() bool {
 	return false
 }
 
+// CutScope says which ranges a node needs in every cut of this session (cluster version 4). A
+// session begins with whole cuts.
+type CutScope struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// partial: cuts may leave out all but these ranges and those with a replica on the node.
+	Partial       bool     `protobuf:"varint,1,opt,name=partial,proto3" json:"partial,omitempty"`
+	Ranges        []uint64 `protobuf:"varint,2,rep,packed,name=ranges,proto3" json:"ranges,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CutScope) Reset() {
+	*x = CutScope{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CutScope) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CutScope) ProtoMessage() {}
+
+func (x *CutScope) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CutScope.ProtoReflect.Descriptor instead.
+func (*CutScope) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *CutScope) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+func (x *CutScope) GetRanges() []uint64 {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
 // Subscribe opens a session: S answers with a Cut that has the whole directory
 // and every m, then sends changes (R6).
 type Subscribe struct {
@@ -1885,7 +1956,7 @@ type Subscribe struct {
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +1968,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +1981,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{3}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Subscribe) GetRevokesLeases() bool {
@@ -1970,6 +2041,11 @@ type Cut struct {
 	Compacted int64 `protobuf:"varint,5,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	// first marks the start of a subscription: forget all that came before.
 	First bool `protobuf:"varint,6,opt,name=first,proto3" json:"first,omitempty"`
+	// partial: the cut speaks only for the ranges in the node's scope. The next whole cut names all
+	// that changed since the whole cut before it.
+	Partial bool `protobuf:"varint,7,opt,name=partial,proto3" json:"partial,omitempty"`
+	// scope, in a whole cut, repeats the node's request. It holds for the partial cuts that follow.
+	Scope *CutScope `protobuf:"bytes,8,opt,name=scope,proto3" json:"scope,omitempty"`
 	// auth is the state of authentication; with the first cut of a subscription, and when a
 	// follower has replaced it.
 	Auth *AuthSnapshot `protobuf:"bytes,20,opt,name=auth,proto3" json:"auth,omitempty"`
@@ -2000,7 +2076,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2012,7 +2088,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2025,7 +2101,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{4}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Cut) GetRevision() int64 {
@@ -2068,6 +2144,20 @@ func (x *Cut) GetFirst() bool {
 		return x.First
 	}
 	return false
+}
+
+func (x *Cut) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
+func (x *Cut) GetScope() *CutScope {
+	if x != nil {
+		return x.Scope
+	}
+	return nil
 }
 
 func (x *Cut) GetAuth() *AuthSnapshot {
@@ -2151,7 +2241,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2163,7 +2253,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2176,7 +2266,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{5}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Mark) GetRangeId() uint64 {
@@ -2204,7 +2294,7 @@ type RangeEpoch struct {
 
 func (x *RangeEpoch) Reset() {
 	*x = RangeEpoch{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2216,7 +2306,7 @@ func (x *RangeEpoch) String() string {
 func (*RangeEpoch) ProtoMessage() {}
 
 func (x *RangeEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2229,7 +2319,7 @@ func (x *RangeEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeEpoch.ProtoReflect.Descriptor instead.
 func (*RangeEpoch) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{6}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RangeEpoch) GetRangeId() uint64 {
@@ -2260,7 +2350,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2272,7 +2362,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2285,7 +2375,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{7}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Register) GetRangeId() uint64 {
@@ -2341,7 +2431,7 @@ type Registered struct {
 
 func (x *Registered) Reset() {
 	*x = Registered{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2353,7 +2443,7 @@ func (x *Registered) String() string {
 func (*Registered) ProtoMessage() {}
 
 func (x *Registered) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2366,7 +2456,7 @@ func (x *Registered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registered.ProtoReflect.Descriptor instead.
 func (*Registered) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{8}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Registered) GetRangeId() uint64 {
@@ -2454,7 +2544,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2466,7 +2556,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2479,7 +2569,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{9}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GrantRequest) GetRangeId() uint64 {
@@ -2573,7 +2663,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2675,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2688,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{10}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Grant) GetRangeId() uint64 {
@@ -2670,7 +2760,7 @@ type WriteRefusal struct {
 
 func (x *WriteRefusal) Reset() {
 	*x = WriteRefusal{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2682,7 +2772,7 @@ func (x *WriteRefusal) String() string {
 func (*WriteRefusal) ProtoMessage() {}
 
 func (x *WriteRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2695,7 +2785,7 @@ func (x *WriteRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRefusal.ProtoReflect.Descriptor instead.
 func (*WriteRefusal) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{11}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WriteRefusal) GetWrite() uint32 {
@@ -2727,7 +2817,7 @@ type Query struct {
 
 func (x *Query) Reset() {
 	*x = Query{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2739,7 +2829,7 @@ func (x *Query) String() string {
 func (*Query) ProtoMessage() {}
 
 func (x *Query) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2752,7 +2842,7 @@ func (x *Query) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Query.ProtoReflect.Descriptor instead.
 func (*Query) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{12}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Query) GetId() uint64 {
@@ -2803,7 +2893,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2815,7 +2905,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2828,7 +2918,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{13}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *QueryAnswer) GetId() uint64 {
@@ -2908,7 +2998,7 @@ type Participant struct {
 
 func (x *Participant) Reset() {
 	*x = Participant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2920,7 +3010,7 @@ func (x *Participant) String() string {
 func (*Participant) ProtoMessage() {}
 
 func (x *Participant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2933,7 +3023,7 @@ func (x *Participant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Participant.ProtoReflect.Descriptor instead.
 func (*Participant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{14}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Participant) GetRangeId() uint64 {
@@ -2997,7 +3087,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3009,7 +3099,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3022,7 +3112,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{15}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Step) GetRevision() int64 {
@@ -3054,7 +3144,7 @@ type TxnID struct {
 
 func (x *TxnID) Reset() {
 	*x = TxnID{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3066,7 +3156,7 @@ func (x *TxnID) String() string {
 func (*TxnID) ProtoMessage() {}
 
 func (x *TxnID) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3079,7 +3169,7 @@ func (x *TxnID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnID.ProtoReflect.Descriptor instead.
 func (*TxnID) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{16}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TxnID) GetNodeId() uint64 {
@@ -3130,7 +3220,7 @@ type TxnCommit struct {
 
 func (x *TxnCommit) Reset() {
 	*x = TxnCommit{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3142,7 +3232,7 @@ func (x *TxnCommit) String() string {
 func (*TxnCommit) ProtoMessage() {}
 
 func (x *TxnCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3155,7 +3245,7 @@ func (x *TxnCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnCommit.ProtoReflect.Descriptor instead.
 func (*TxnCommit) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{17}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TxnCommit) GetOwner() *TxnID {
@@ -3206,7 +3296,7 @@ type TxnAbort struct {
 
 func (x *TxnAbort) Reset() {
 	*x = TxnAbort{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3218,7 +3308,7 @@ func (x *TxnAbort) String() string {
 func (*TxnAbort) ProtoMessage() {}
 
 func (x *TxnAbort) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3231,7 +3321,7 @@ func (x *TxnAbort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnAbort.ProtoReflect.Descriptor instead.
 func (*TxnAbort) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{18}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TxnAbort) GetOwner() *TxnID {
@@ -3263,7 +3353,7 @@ type TxnResult struct {
 
 func (x *TxnResult) Reset() {
 	*x = TxnResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3275,7 +3365,7 @@ func (x *TxnResult) String() string {
 func (*TxnResult) ProtoMessage() {}
 
 func (x *TxnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3288,7 +3378,7 @@ func (x *TxnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResult.ProtoReflect.Descriptor instead.
 func (*TxnResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{19}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TxnResult) GetOwner() *TxnID {
@@ -3339,7 +3429,7 @@ type Decided struct {
 
 func (x *Decided) Reset() {
 	*x = Decided{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3351,7 +3441,7 @@ func (x *Decided) String() string {
 func (*Decided) ProtoMessage() {}
 
 func (x *Decided) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3364,7 +3454,7 @@ func (x *Decided) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decided.ProtoReflect.Descriptor instead.
 func (*Decided) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{20}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Decided) GetRangeId() uint64 {
@@ -3459,7 +3549,7 @@ type DecidedTxn struct {
 
 func (x *DecidedTxn) Reset() {
 	*x = DecidedTxn{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3471,7 +3561,7 @@ func (x *DecidedTxn) String() string {
 func (*DecidedTxn) ProtoMessage() {}
 
 func (x *DecidedTxn) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3484,7 +3574,7 @@ func (x *DecidedTxn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecidedTxn.ProtoReflect.Descriptor instead.
 func (*DecidedTxn) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{21}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DecidedTxn) GetOwner() *TxnID {
@@ -3520,7 +3610,7 @@ type DecidedSplit struct {
 
 func (x *DecidedSplit) Reset() {
 	*x = DecidedSplit{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3532,7 +3622,7 @@ func (x *DecidedSplit) String() string {
 func (*DecidedSplit) ProtoMessage() {}
 
 func (x *DecidedSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3545,7 +3635,7 @@ func (x *DecidedSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecidedSplit.ProtoReflect.Descriptor instead.
 func (*DecidedSplit) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{22}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DecidedSplit) GetKey() []byte {
@@ -3581,7 +3671,7 @@ type Unlatch struct {
 
 func (x *Unlatch) Reset() {
 	*x = Unlatch{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3593,7 +3683,7 @@ func (x *Unlatch) String() string {
 func (*Unlatch) ProtoMessage() {}
 
 func (x *Unlatch) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3606,7 +3696,7 @@ func (x *Unlatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unlatch.ProtoReflect.Descriptor instead.
 func (*Unlatch) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{23}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Unlatch) GetRangeId() uint64 {
@@ -3637,7 +3727,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3649,7 +3739,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3662,7 +3752,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{24}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Report) GetRangeId() uint64 {
@@ -3698,7 +3788,7 @@ type Deactivate struct {
 
 func (x *Deactivate) Reset() {
 	*x = Deactivate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3710,7 +3800,7 @@ func (x *Deactivate) String() string {
 func (*Deactivate) ProtoMessage() {}
 
 func (x *Deactivate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3723,7 +3813,7 @@ func (x *Deactivate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deactivate.ProtoReflect.Descriptor instead.
 func (*Deactivate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{25}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Deactivate) GetRangeId() uint64 {
@@ -3759,7 +3849,7 @@ type Deactivated struct {
 
 func (x *Deactivated) Reset() {
 	*x = Deactivated{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3771,7 +3861,7 @@ func (x *Deactivated) String() string {
 func (*Deactivated) ProtoMessage() {}
 
 func (x *Deactivated) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3784,7 +3874,7 @@ func (x *Deactivated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deactivated.ProtoReflect.Descriptor instead.
 func (*Deactivated) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{26}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Deactivated) GetRangeId() uint64 {
@@ -3818,7 +3908,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3830,7 +3920,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3843,7 +3933,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{27}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Wake) GetRangeId() uint64 {
@@ -3869,7 +3959,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3881,7 +3971,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3894,7 +3984,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{28}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SplitRequest) GetId() uint64 {
@@ -3939,7 +4029,7 @@ type SplitResult struct {
 
 func (x *SplitResult) Reset() {
 	*x = SplitResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3951,7 +4041,7 @@ func (x *SplitResult) String() string {
 func (*SplitResult) ProtoMessage() {}
 
 func (x *SplitResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3964,7 +4054,7 @@ func (x *SplitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitResult.ProtoReflect.Descriptor instead.
 func (*SplitResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{29}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SplitResult) GetId() uint64 {
@@ -4020,7 +4110,7 @@ type CompactRequest struct {
 
 func (x *CompactRequest) Reset() {
 	*x = CompactRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4032,7 +4122,7 @@ func (x *CompactRequest) String() string {
 func (*CompactRequest) ProtoMessage() {}
 
 func (x *CompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4045,7 +4135,7 @@ func (x *CompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactRequest.ProtoReflect.Descriptor instead.
 func (*CompactRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{30}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CompactRequest) GetId() uint64 {
@@ -4097,7 +4187,7 @@ type CompactResult struct {
 
 func (x *CompactResult) Reset() {
 	*x = CompactResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4109,7 +4199,7 @@ func (x *CompactResult) String() string {
 func (*CompactResult) ProtoMessage() {}
 
 func (x *CompactResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4122,7 +4212,7 @@ func (x *CompactResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactResult.ProtoReflect.Descriptor instead.
 func (*CompactResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{31}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CompactResult) GetId() uint64 {
@@ -4165,7 +4255,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4177,7 +4267,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4190,7 +4280,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{32}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *UpgradeRequest) GetId() uint64 {
@@ -4221,7 +4311,7 @@ type UpgradeResult struct {
 
 func (x *UpgradeResult) Reset() {
 	*x = UpgradeResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4233,7 +4323,7 @@ func (x *UpgradeResult) String() string {
 func (*UpgradeResult) ProtoMessage() {}
 
 func (x *UpgradeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4246,7 +4336,7 @@ func (x *UpgradeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResult.ProtoReflect.Descriptor instead.
 func (*UpgradeResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{33}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *UpgradeResult) GetId() uint64 {
@@ -4292,7 +4382,7 @@ type AuthRequest struct {
 
 func (x *AuthRequest) Reset() {
 	*x = AuthRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4304,7 +4394,7 @@ func (x *AuthRequest) String() string {
 func (*AuthRequest) ProtoMessage() {}
 
 func (x *AuthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4317,7 +4407,7 @@ func (x *AuthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRequest.ProtoReflect.Descriptor instead.
 func (*AuthRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{34}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AuthRequest) GetId() uint64 {
@@ -4364,7 +4454,7 @@ type AuthResult struct {
 
 func (x *AuthResult) Reset() {
 	*x = AuthResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4376,7 +4466,7 @@ func (x *AuthResult) String() string {
 func (*AuthResult) ProtoMessage() {}
 
 func (x *AuthResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4389,7 +4479,7 @@ func (x *AuthResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthResult.ProtoReflect.Descriptor instead.
 func (*AuthResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{35}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AuthResult) GetId() uint64 {
@@ -4472,7 +4562,7 @@ type AuthChange struct {
 
 func (x *AuthChange) Reset() {
 	*x = AuthChange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4484,7 +4574,7 @@ func (x *AuthChange) String() string {
 func (*AuthChange) ProtoMessage() {}
 
 func (x *AuthChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4497,7 +4587,7 @@ func (x *AuthChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthChange.ProtoReflect.Descriptor instead.
 func (*AuthChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{36}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AuthChange) GetChange() isAuthChange_Change {
@@ -4700,7 +4790,7 @@ type AuthEnable struct {
 
 func (x *AuthEnable) Reset() {
 	*x = AuthEnable{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4712,7 +4802,7 @@ func (x *AuthEnable) String() string {
 func (*AuthEnable) ProtoMessage() {}
 
 func (x *AuthEnable) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4725,7 +4815,7 @@ func (x *AuthEnable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthEnable.ProtoReflect.Descriptor instead.
 func (*AuthEnable) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{37}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{38}
 }
 
 type AuthDisable struct {
@@ -4736,7 +4826,7 @@ type AuthDisable struct {
 
 func (x *AuthDisable) Reset() {
 	*x = AuthDisable{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4748,7 +4838,7 @@ func (x *AuthDisable) String() string {
 func (*AuthDisable) ProtoMessage() {}
 
 func (x *AuthDisable) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4761,7 +4851,7 @@ func (x *AuthDisable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDisable.ProtoReflect.Descriptor instead.
 func (*AuthDisable) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{38}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{39}
 }
 
 type AuthAddUser struct {
@@ -4777,7 +4867,7 @@ type AuthAddUser struct {
 
 func (x *AuthAddUser) Reset() {
 	*x = AuthAddUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4789,7 +4879,7 @@ func (x *AuthAddUser) String() string {
 func (*AuthAddUser) ProtoMessage() {}
 
 func (x *AuthAddUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4802,7 +4892,7 @@ func (x *AuthAddUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthAddUser.ProtoReflect.Descriptor instead.
 func (*AuthAddUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{39}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AuthAddUser) GetName() string {
@@ -4835,7 +4925,7 @@ type AuthDeleteUser struct {
 
 func (x *AuthDeleteUser) Reset() {
 	*x = AuthDeleteUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4847,7 +4937,7 @@ func (x *AuthDeleteUser) String() string {
 func (*AuthDeleteUser) ProtoMessage() {}
 
 func (x *AuthDeleteUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4860,7 +4950,7 @@ func (x *AuthDeleteUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDeleteUser.ProtoReflect.Descriptor instead.
 func (*AuthDeleteUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{40}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AuthDeleteUser) GetName() string {
@@ -4881,7 +4971,7 @@ type AuthSetPassword struct {
 
 func (x *AuthSetPassword) Reset() {
 	*x = AuthSetPassword{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4893,7 +4983,7 @@ func (x *AuthSetPassword) String() string {
 func (*AuthSetPassword) ProtoMessage() {}
 
 func (x *AuthSetPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4906,7 +4996,7 @@ func (x *AuthSetPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthSetPassword.ProtoReflect.Descriptor instead.
 func (*AuthSetPassword) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{41}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AuthSetPassword) GetName() string {
@@ -4933,7 +5023,7 @@ type AuthGrantRole struct {
 
 func (x *AuthGrantRole) Reset() {
 	*x = AuthGrantRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4945,7 +5035,7 @@ func (x *AuthGrantRole) String() string {
 func (*AuthGrantRole) ProtoMessage() {}
 
 func (x *AuthGrantRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4958,7 +5048,7 @@ func (x *AuthGrantRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthGrantRole.ProtoReflect.Descriptor instead.
 func (*AuthGrantRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{42}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AuthGrantRole) GetUser() string {
@@ -4985,7 +5075,7 @@ type AuthRevokeRole struct {
 
 func (x *AuthRevokeRole) Reset() {
 	*x = AuthRevokeRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4997,7 +5087,7 @@ func (x *AuthRevokeRole) String() string {
 func (*AuthRevokeRole) ProtoMessage() {}
 
 func (x *AuthRevokeRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5010,7 +5100,7 @@ func (x *AuthRevokeRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRevokeRole.ProtoReflect.Descriptor instead.
 func (*AuthRevokeRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{43}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AuthRevokeRole) GetUser() string {
@@ -5036,7 +5126,7 @@ type AuthAddRole struct {
 
 func (x *AuthAddRole) Reset() {
 	*x = AuthAddRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5048,7 +5138,7 @@ func (x *AuthAddRole) String() string {
 func (*AuthAddRole) ProtoMessage() {}
 
 func (x *AuthAddRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5061,7 +5151,7 @@ func (x *AuthAddRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthAddRole.ProtoReflect.Descriptor instead.
 func (*AuthAddRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{44}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AuthAddRole) GetName() string {
@@ -5080,7 +5170,7 @@ type AuthDeleteRole struct {
 
 func (x *AuthDeleteRole) Reset() {
 	*x = AuthDeleteRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5092,7 +5182,7 @@ func (x *AuthDeleteRole) String() string {
 func (*AuthDeleteRole) ProtoMessage() {}
 
 func (x *AuthDeleteRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5105,7 +5195,7 @@ func (x *AuthDeleteRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDeleteRole.ProtoReflect.Descriptor instead.
 func (*AuthDeleteRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{45}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AuthDeleteRole) GetName() string {
@@ -5126,7 +5216,7 @@ type AuthGrantPermission struct {
 
 func (x *AuthGrantPermission) Reset() {
 	*x = AuthGrantPermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5138,7 +5228,7 @@ func (x *AuthGrantPermission) String() string {
 func (*AuthGrantPermission) ProtoMessage() {}
 
 func (x *AuthGrantPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5151,7 +5241,7 @@ func (x *AuthGrantPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthGrantPermission.ProtoReflect.Descriptor instead.
 func (*AuthGrantPermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{46}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AuthGrantPermission) GetRole() string {
@@ -5185,7 +5275,7 @@ type AuthRevokePermission struct {
 
 func (x *AuthRevokePermission) Reset() {
 	*x = AuthRevokePermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5197,7 +5287,7 @@ func (x *AuthRevokePermission) String() string {
 func (*AuthRevokePermission) ProtoMessage() {}
 
 func (x *AuthRevokePermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5210,7 +5300,7 @@ func (x *AuthRevokePermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRevokePermission.ProtoReflect.Descriptor instead.
 func (*AuthRevokePermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{47}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AuthRevokePermission) GetRole() string {
@@ -5239,7 +5329,7 @@ type AuthInterval struct {
 
 func (x *AuthInterval) Reset() {
 	*x = AuthInterval{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5251,7 +5341,7 @@ func (x *AuthInterval) String() string {
 func (*AuthInterval) ProtoMessage() {}
 
 func (x *AuthInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5264,7 +5354,7 @@ func (x *AuthInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthInterval.ProtoReflect.Descriptor instead.
 func (*AuthInterval) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{48}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AuthInterval) GetKey() []byte {
@@ -5297,7 +5387,7 @@ type AuthSnapshot struct {
 
 func (x *AuthSnapshot) Reset() {
 	*x = AuthSnapshot{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5309,7 +5399,7 @@ func (x *AuthSnapshot) String() string {
 func (*AuthSnapshot) ProtoMessage() {}
 
 func (x *AuthSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5322,7 +5412,7 @@ func (x *AuthSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthSnapshot.ProtoReflect.Descriptor instead.
 func (*AuthSnapshot) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{49}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AuthSnapshot) GetHeader() *AuthHeader {
@@ -5383,7 +5473,7 @@ type AuthHeader struct {
 
 func (x *AuthHeader) Reset() {
 	*x = AuthHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5395,7 +5485,7 @@ func (x *AuthHeader) String() string {
 func (*AuthHeader) ProtoMessage() {}
 
 func (x *AuthHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5408,7 +5498,7 @@ func (x *AuthHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthHeader.ProtoReflect.Descriptor instead.
 func (*AuthHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{50}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AuthHeader) GetEnabled() bool {
@@ -5458,7 +5548,7 @@ type AuthUser struct {
 
 func (x *AuthUser) Reset() {
 	*x = AuthUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5470,7 +5560,7 @@ func (x *AuthUser) String() string {
 func (*AuthUser) ProtoMessage() {}
 
 func (x *AuthUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5483,7 +5573,7 @@ func (x *AuthUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthUser.ProtoReflect.Descriptor instead.
 func (*AuthUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{51}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AuthUser) GetId() uint64 {
@@ -5538,7 +5628,7 @@ type AuthHeldRole struct {
 
 func (x *AuthHeldRole) Reset() {
 	*x = AuthHeldRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5550,7 +5640,7 @@ func (x *AuthHeldRole) String() string {
 func (*AuthHeldRole) ProtoMessage() {}
 
 func (x *AuthHeldRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5563,7 +5653,7 @@ func (x *AuthHeldRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthHeldRole.ProtoReflect.Descriptor instead.
 func (*AuthHeldRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{52}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AuthHeldRole) GetName() string {
@@ -5592,7 +5682,7 @@ type AuthRole struct {
 
 func (x *AuthRole) Reset() {
 	*x = AuthRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5604,7 +5694,7 @@ func (x *AuthRole) String() string {
 func (*AuthRole) ProtoMessage() {}
 
 func (x *AuthRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5617,7 +5707,7 @@ func (x *AuthRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRole.ProtoReflect.Descriptor instead.
 func (*AuthRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{53}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AuthRole) GetId() uint64 {
@@ -5648,7 +5738,7 @@ type AuthPermission struct {
 
 func (x *AuthPermission) Reset() {
 	*x = AuthPermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5660,7 +5750,7 @@ func (x *AuthPermission) String() string {
 func (*AuthPermission) ProtoMessage() {}
 
 func (x *AuthPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5673,7 +5763,7 @@ func (x *AuthPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthPermission.ProtoReflect.Descriptor instead.
 func (*AuthPermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{54}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AuthPermission) GetRoleId() uint64 {
@@ -5717,7 +5807,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5729,7 +5819,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5742,7 +5832,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{55}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Alarm) GetKind() int32 {
@@ -5769,7 +5859,7 @@ type AlarmList struct {
 
 func (x *AlarmList) Reset() {
 	*x = AlarmList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5781,7 +5871,7 @@ func (x *AlarmList) String() string {
 func (*AlarmList) ProtoMessage() {}
 
 func (x *AlarmList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5794,7 +5884,7 @@ func (x *AlarmList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmList.ProtoReflect.Descriptor instead.
 func (*AlarmList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{56}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AlarmList) GetAlarms() []*Alarm {
@@ -5816,7 +5906,7 @@ type AlarmRequest struct {
 
 func (x *AlarmRequest) Reset() {
 	*x = AlarmRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5828,7 +5918,7 @@ func (x *AlarmRequest) String() string {
 func (*AlarmRequest) ProtoMessage() {}
 
 func (x *AlarmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5841,7 +5931,7 @@ func (x *AlarmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmRequest.ProtoReflect.Descriptor instead.
 func (*AlarmRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{57}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AlarmRequest) GetId() uint64 {
@@ -5881,7 +5971,7 @@ type AlarmResult struct {
 
 func (x *AlarmResult) Reset() {
 	*x = AlarmResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5893,7 +5983,7 @@ func (x *AlarmResult) String() string {
 func (*AlarmResult) ProtoMessage() {}
 
 func (x *AlarmResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5906,7 +5996,7 @@ func (x *AlarmResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmResult.ProtoReflect.Descriptor instead.
 func (*AlarmResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{58}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AlarmResult) GetId() uint64 {
@@ -5955,7 +6045,7 @@ type AlarmChange struct {
 
 func (x *AlarmChange) Reset() {
 	*x = AlarmChange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5967,7 +6057,7 @@ func (x *AlarmChange) String() string {
 func (*AlarmChange) ProtoMessage() {}
 
 func (x *AlarmChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5980,7 +6070,7 @@ func (x *AlarmChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmChange.ProtoReflect.Descriptor instead.
 func (*AlarmChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{59}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *AlarmChange) GetAlarm() *Alarm {
@@ -6031,7 +6121,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6043,7 +6133,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6056,7 +6146,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{60}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Node) GetNodeId() uint64 {
@@ -6155,7 +6245,7 @@ type NodeList struct {
 
 func (x *NodeList) Reset() {
 	*x = NodeList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6167,7 +6257,7 @@ func (x *NodeList) String() string {
 func (*NodeList) ProtoMessage() {}
 
 func (x *NodeList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6180,7 +6270,7 @@ func (x *NodeList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeList.ProtoReflect.Descriptor instead.
 func (*NodeList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{61}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *NodeList) GetNodes() []*Node {
@@ -6215,7 +6305,7 @@ type MembershipHeader struct {
 
 func (x *MembershipHeader) Reset() {
 	*x = MembershipHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6227,7 +6317,7 @@ func (x *MembershipHeader) String() string {
 func (*MembershipHeader) ProtoMessage() {}
 
 func (x *MembershipHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6240,7 +6330,7 @@ func (x *MembershipHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipHeader.ProtoReflect.Descriptor instead.
 func (*MembershipHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *MembershipHeader) GetGeneration() uint64 {
@@ -6289,7 +6379,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6301,7 +6391,7 @@ func (x *Configuration) String() string {
 func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6314,7 +6404,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Configuration) GetSettings() *Settings {
@@ -6355,7 +6445,7 @@ type PlacementResult struct {
 
 func (x *PlacementResult) Reset() {
 	*x = PlacementResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6367,7 +6457,7 @@ func (x *PlacementResult) String() string {
 func (*PlacementResult) ProtoMessage() {}
 
 func (x *PlacementResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6380,7 +6470,7 @@ func (x *PlacementResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementResult.ProtoReflect.Descriptor instead.
 func (*PlacementResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PlacementResult) GetId() uint64 {
@@ -6468,7 +6558,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6480,7 +6570,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6493,7 +6583,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *MemberRequest) GetId() uint64 {
@@ -6572,7 +6662,7 @@ type MemberResult struct {
 
 func (x *MemberResult) Reset() {
 	*x = MemberResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6584,7 +6674,7 @@ func (x *MemberResult) String() string {
 func (*MemberResult) ProtoMessage() {}
 
 func (x *MemberResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6597,7 +6687,7 @@ func (x *MemberResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberResult.ProtoReflect.Descriptor instead.
 func (*MemberResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *MemberResult) GetId() uint64 {
@@ -6673,7 +6763,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6685,7 +6775,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6698,7 +6788,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *Job) GetKind() Job_Kind {
@@ -6758,7 +6848,7 @@ type ReplicaIntent struct {
 
 func (x *ReplicaIntent) Reset() {
 	*x = ReplicaIntent{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6770,7 +6860,7 @@ func (x *ReplicaIntent) String() string {
 func (*ReplicaIntent) ProtoMessage() {}
 
 func (x *ReplicaIntent) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6783,7 +6873,7 @@ func (x *ReplicaIntent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaIntent.ProtoReflect.Descriptor instead.
 func (*ReplicaIntent) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *ReplicaIntent) GetRangeId() uint64 {
@@ -6818,7 +6908,7 @@ type ReplicaPoll struct {
 
 func (x *ReplicaPoll) Reset() {
 	*x = ReplicaPoll{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6830,7 +6920,7 @@ func (x *ReplicaPoll) String() string {
 func (*ReplicaPoll) ProtoMessage() {}
 
 func (x *ReplicaPoll) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6843,7 +6933,7 @@ func (x *ReplicaPoll) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPoll.ProtoReflect.Descriptor instead.
 func (*ReplicaPoll) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReplicaPoll) GetRangeId() uint64 {
@@ -6871,7 +6961,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6883,7 +6973,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6896,7 +6986,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReplicaReport) GetDesc() *rangepb.RangeDescriptor {
@@ -6925,7 +7015,7 @@ type ChangeReplicas struct {
 
 func (x *ChangeReplicas) Reset() {
 	*x = ChangeReplicas{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6937,7 +7027,7 @@ func (x *ChangeReplicas) String() string {
 func (*ChangeReplicas) ProtoMessage() {}
 
 func (x *ChangeReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6950,7 +7040,7 @@ func (x *ChangeReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicas.ProtoReflect.Descriptor instead.
 func (*ChangeReplicas) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ChangeReplicas) GetEnded() []*rangepb.RangeDescriptor {
@@ -6979,7 +7069,7 @@ type NodeRegister struct {
 
 func (x *NodeRegister) Reset() {
 	*x = NodeRegister{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6991,7 +7081,7 @@ func (x *NodeRegister) String() string {
 func (*NodeRegister) ProtoMessage() {}
 
 func (x *NodeRegister) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7004,7 +7094,7 @@ func (x *NodeRegister) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRegister.ProtoReflect.Descriptor instead.
 func (*NodeRegister) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *NodeRegister) GetId() uint64 {
@@ -7036,7 +7126,7 @@ type NodeResult struct {
 
 func (x *NodeResult) Reset() {
 	*x = NodeResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7048,7 +7138,7 @@ func (x *NodeResult) String() string {
 func (*NodeResult) ProtoMessage() {}
 
 func (x *NodeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7061,7 +7151,7 @@ func (x *NodeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResult.ProtoReflect.Descriptor instead.
 func (*NodeResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *NodeResult) GetId() uint64 {
@@ -7107,7 +7197,7 @@ type LeaseGrant struct {
 
 func (x *LeaseGrant) Reset() {
 	*x = LeaseGrant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7119,7 +7209,7 @@ func (x *LeaseGrant) String() string {
 func (*LeaseGrant) ProtoMessage() {}
 
 func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7132,7 +7222,7 @@ func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseGrant.ProtoReflect.Descriptor instead.
 func (*LeaseGrant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *LeaseGrant) GetId() uint64 {
@@ -7174,7 +7264,7 @@ type LeaseKeepAlive struct {
 
 func (x *LeaseKeepAlive) Reset() {
 	*x = LeaseKeepAlive{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7186,7 +7276,7 @@ func (x *LeaseKeepAlive) String() string {
 func (*LeaseKeepAlive) ProtoMessage() {}
 
 func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7199,7 +7289,7 @@ func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeepAlive.ProtoReflect.Descriptor instead.
 func (*LeaseKeepAlive) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LeaseKeepAlive) GetId() uint64 {
@@ -7227,7 +7317,7 @@ type LeaseQuery struct {
 
 func (x *LeaseQuery) Reset() {
 	*x = LeaseQuery{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7239,7 +7329,7 @@ func (x *LeaseQuery) String() string {
 func (*LeaseQuery) ProtoMessage() {}
 
 func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7252,7 +7342,7 @@ func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseQuery.ProtoReflect.Descriptor instead.
 func (*LeaseQuery) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *LeaseQuery) GetId() uint64 {
@@ -7279,7 +7369,7 @@ type LeaseList struct {
 
 func (x *LeaseList) Reset() {
 	*x = LeaseList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7291,7 +7381,7 @@ func (x *LeaseList) String() string {
 func (*LeaseList) ProtoMessage() {}
 
 func (x *LeaseList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7304,7 +7394,7 @@ func (x *LeaseList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseList.ProtoReflect.Descriptor instead.
 func (*LeaseList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LeaseList) GetId() uint64 {
@@ -7331,7 +7421,7 @@ type LeaseClose struct {
 
 func (x *LeaseClose) Reset() {
 	*x = LeaseClose{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7343,7 +7433,7 @@ func (x *LeaseClose) String() string {
 func (*LeaseClose) ProtoMessage() {}
 
 func (x *LeaseClose) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7356,7 +7446,7 @@ func (x *LeaseClose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseClose.ProtoReflect.Descriptor instead.
 func (*LeaseClose) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LeaseClose) GetId() uint64 {
@@ -7398,7 +7488,7 @@ type LeaseOpen struct {
 
 func (x *LeaseOpen) Reset() {
 	*x = LeaseOpen{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7410,7 +7500,7 @@ func (x *LeaseOpen) String() string {
 func (*LeaseOpen) ProtoMessage() {}
 
 func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7423,7 +7513,7 @@ func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseOpen.ProtoReflect.Descriptor instead.
 func (*LeaseOpen) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LeaseOpen) GetLeases() []int64 {
@@ -7463,7 +7553,7 @@ type LeaseAnswer struct {
 
 func (x *LeaseAnswer) Reset() {
 	*x = LeaseAnswer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7475,7 +7565,7 @@ func (x *LeaseAnswer) String() string {
 func (*LeaseAnswer) ProtoMessage() {}
 
 func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7488,7 +7578,7 @@ func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseAnswer.ProtoReflect.Descriptor instead.
 func (*LeaseAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LeaseAnswer) GetId() uint64 {
@@ -7558,7 +7648,7 @@ type LeaseSpan struct {
 
 func (x *LeaseSpan) Reset() {
 	*x = LeaseSpan{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7570,7 +7660,7 @@ func (x *LeaseSpan) String() string {
 func (*LeaseSpan) ProtoMessage() {}
 
 func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7583,7 +7673,7 @@ func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseSpan.ProtoReflect.Descriptor instead.
 func (*LeaseSpan) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *LeaseSpan) GetStart() []byte {
@@ -7613,7 +7703,7 @@ type LeaseListed struct {
 
 func (x *LeaseListed) Reset() {
 	*x = LeaseListed{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7625,7 +7715,7 @@ func (x *LeaseListed) String() string {
 func (*LeaseListed) ProtoMessage() {}
 
 func (x *LeaseListed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7638,7 +7728,7 @@ func (x *LeaseListed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseListed.ProtoReflect.Descriptor instead.
 func (*LeaseListed) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *LeaseListed) GetId() uint64 {
@@ -7679,7 +7769,7 @@ type LeaseExpired struct {
 
 func (x *LeaseExpired) Reset() {
 	*x = LeaseExpired{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7691,7 +7781,7 @@ func (x *LeaseExpired) String() string {
 func (*LeaseExpired) ProtoMessage() {}
 
 func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7704,7 +7794,7 @@ func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseExpired.ProtoReflect.Descriptor instead.
 func (*LeaseExpired) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *LeaseExpired) GetLeases() []int64 {
@@ -7729,7 +7819,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7741,7 +7831,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7754,7 +7844,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *FollowRequest) GetId() uint64 {
@@ -7812,7 +7902,7 @@ type Ingest struct {
 
 func (x *Ingest) Reset() {
 	*x = Ingest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7824,7 +7914,7 @@ func (x *Ingest) String() string {
 func (*Ingest) ProtoMessage() {}
 
 func (x *Ingest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7837,7 +7927,7 @@ func (x *Ingest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ingest.ProtoReflect.Descriptor instead.
 func (*Ingest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Ingest) GetWriter() uint64 {
@@ -7938,7 +8028,7 @@ type FollowResult struct {
 
 func (x *FollowResult) Reset() {
 	*x = FollowResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7950,7 +8040,7 @@ func (x *FollowResult) String() string {
 func (*FollowResult) ProtoMessage() {}
 
 func (x *FollowResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7963,7 +8053,7 @@ func (x *FollowResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResult.ProtoReflect.Descriptor instead.
 func (*FollowResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *FollowResult) GetId() uint64 {
@@ -8048,7 +8138,7 @@ type FollowCommand struct {
 
 func (x *FollowCommand) Reset() {
 	*x = FollowCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8060,7 +8150,7 @@ func (x *FollowCommand) String() string {
 func (*FollowCommand) ProtoMessage() {}
 
 func (x *FollowCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8073,7 +8163,7 @@ func (x *FollowCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommand.ProtoReflect.Descriptor instead.
 func (*FollowCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *FollowCommand) GetState() *FollowState {
@@ -8167,7 +8257,7 @@ type MetaCommand struct {
 
 func (x *MetaCommand) Reset() {
 	*x = MetaCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8179,7 +8269,7 @@ func (x *MetaCommand) String() string {
 func (*MetaCommand) ProtoMessage() {}
 
 func (x *MetaCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8192,7 +8282,7 @@ func (x *MetaCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaCommand.ProtoReflect.Descriptor instead.
 func (*MetaCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *MetaCommand) GetFormat() uint32 {
@@ -8612,7 +8702,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8624,7 +8714,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8637,7 +8727,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Bootstrap) GetClusterId() uint64 {
@@ -8671,7 +8761,7 @@ type RaiseBound struct {
 
 func (x *RaiseBound) Reset() {
 	*x = RaiseBound{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8683,7 +8773,7 @@ func (x *RaiseBound) String() string {
 func (*RaiseBound) ProtoMessage() {}
 
 func (x *RaiseBound) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8696,7 +8786,7 @@ func (x *RaiseBound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseBound.ProtoReflect.Descriptor instead.
 func (*RaiseBound) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RaiseBound) GetBound() int64 {
@@ -8716,7 +8806,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8728,7 +8818,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8741,7 +8831,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *HandOver) GetLast() int64 {
@@ -8761,7 +8851,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8773,7 +8863,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8786,7 +8876,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Activate) GetRangeIds() []uint64 {
@@ -8807,7 +8897,7 @@ type DeactivateRange struct {
 
 func (x *DeactivateRange) Reset() {
 	*x = DeactivateRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8819,7 +8909,7 @@ func (x *DeactivateRange) String() string {
 func (*DeactivateRange) ProtoMessage() {}
 
 func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8832,7 +8922,7 @@ func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeactivateRange.ProtoReflect.Descriptor instead.
 func (*DeactivateRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *DeactivateRange) GetRangeId() uint64 {
@@ -8866,7 +8956,7 @@ type Transaction struct {
 
 func (x *Transaction) Reset() {
 	*x = Transaction{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8878,7 +8968,7 @@ func (x *Transaction) String() string {
 func (*Transaction) ProtoMessage() {}
 
 func (x *Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8891,7 +8981,7 @@ func (x *Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transaction.ProtoReflect.Descriptor instead.
 func (*Transaction) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Transaction) GetOwner() *TxnID {
@@ -8935,7 +9025,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8947,7 +9037,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8960,7 +9050,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Split) GetLeft() *rangepb.RangeDescriptor {
@@ -8995,7 +9085,7 @@ type Reported struct {
 
 func (x *Reported) Reset() {
 	*x = Reported{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9007,7 +9097,7 @@ func (x *Reported) String() string {
 func (*Reported) ProtoMessage() {}
 
 func (x *Reported) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9020,7 +9110,7 @@ func (x *Reported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reported.ProtoReflect.Descriptor instead.
 func (*Reported) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Reported) GetRangeId() uint64 {
@@ -9047,7 +9137,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9059,7 +9149,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9072,7 +9162,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Compact) GetRevision() int64 {
@@ -9092,7 +9182,7 @@ type GrantLeases struct {
 
 func (x *GrantLeases) Reset() {
 	*x = GrantLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9104,7 +9194,7 @@ func (x *GrantLeases) String() string {
 func (*GrantLeases) ProtoMessage() {}
 
 func (x *GrantLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9117,7 +9207,7 @@ func (x *GrantLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeases.ProtoReflect.Descriptor instead.
 func (*GrantLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *GrantLeases) GetLeases() []*MetaLease {
@@ -9137,7 +9227,7 @@ type RecordLeases struct {
 
 func (x *RecordLeases) Reset() {
 	*x = RecordLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9149,7 +9239,7 @@ func (x *RecordLeases) String() string {
 func (*RecordLeases) ProtoMessage() {}
 
 func (x *RecordLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9162,7 +9252,7 @@ func (x *RecordLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLeases.ProtoReflect.Descriptor instead.
 func (*RecordLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RecordLeases) GetPairs() []*MetaLeasePair {
@@ -9182,7 +9272,7 @@ type CheckpointLeases struct {
 
 func (x *CheckpointLeases) Reset() {
 	*x = CheckpointLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9194,7 +9284,7 @@ func (x *CheckpointLeases) String() string {
 func (*CheckpointLeases) ProtoMessage() {}
 
 func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9207,7 +9297,7 @@ func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeases.ProtoReflect.Descriptor instead.
 func (*CheckpointLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *CheckpointLeases) GetLeases() []*LeaseCheckpoint {
@@ -9228,7 +9318,7 @@ type LeaseCheckpoint struct {
 
 func (x *LeaseCheckpoint) Reset() {
 	*x = LeaseCheckpoint{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9240,7 +9330,7 @@ func (x *LeaseCheckpoint) String() string {
 func (*LeaseCheckpoint) ProtoMessage() {}
 
 func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9253,7 +9343,7 @@ func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseCheckpoint.ProtoReflect.Descriptor instead.
 func (*LeaseCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *LeaseCheckpoint) GetLease() int64 {
@@ -9285,7 +9375,7 @@ type MetaLease struct {
 
 func (x *MetaLease) Reset() {
 	*x = MetaLease{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9297,7 +9387,7 @@ func (x *MetaLease) String() string {
 func (*MetaLease) ProtoMessage() {}
 
 func (x *MetaLease) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9310,7 +9400,7 @@ func (x *MetaLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLease.ProtoReflect.Descriptor instead.
 func (*MetaLease) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *MetaLease) GetLease() int64 {
@@ -9354,7 +9444,7 @@ type MetaLeasePair struct {
 
 func (x *MetaLeasePair) Reset() {
 	*x = MetaLeasePair{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9366,7 +9456,7 @@ func (x *MetaLeasePair) String() string {
 func (*MetaLeasePair) ProtoMessage() {}
 
 func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9379,7 +9469,7 @@ func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLeasePair.ProtoReflect.Descriptor instead.
 func (*MetaLeasePair) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{103}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *MetaLeasePair) GetLease() int64 {
@@ -9416,7 +9506,7 @@ type MetaFormerEnd struct {
 
 func (x *MetaFormerEnd) Reset() {
 	*x = MetaFormerEnd{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9428,7 +9518,7 @@ func (x *MetaFormerEnd) String() string {
 func (*MetaFormerEnd) ProtoMessage() {}
 
 func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9441,7 +9531,7 @@ func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaFormerEnd.ProtoReflect.Descriptor instead.
 func (*MetaFormerEnd) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{104}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *MetaFormerEnd) GetRangeId() uint64 {
@@ -9481,7 +9571,7 @@ type MetaRange struct {
 
 func (x *MetaRange) Reset() {
 	*x = MetaRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9493,7 +9583,7 @@ func (x *MetaRange) String() string {
 func (*MetaRange) ProtoMessage() {}
 
 func (x *MetaRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9506,7 +9596,7 @@ func (x *MetaRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaRange.ProtoReflect.Descriptor instead.
 func (*MetaRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{105}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *MetaRange) GetDesc() *rangepb.RangeDescriptor {
@@ -9558,7 +9648,7 @@ type MetaHeader struct {
 
 func (x *MetaHeader) Reset() {
 	*x = MetaHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9570,7 +9660,7 @@ func (x *MetaHeader) String() string {
 func (*MetaHeader) ProtoMessage() {}
 
 func (x *MetaHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9583,7 +9673,7 @@ func (x *MetaHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaHeader.ProtoReflect.Descriptor instead.
 func (*MetaHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{106}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *MetaHeader) GetFormat() uint32 {
@@ -9640,7 +9730,7 @@ type Founding struct {
 
 func (x *Founding) Reset() {
 	*x = Founding{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9652,7 +9742,7 @@ func (x *Founding) String() string {
 func (*Founding) ProtoMessage() {}
 
 func (x *Founding) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9665,7 +9755,7 @@ func (x *Founding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founding.ProtoReflect.Descriptor instead.
 func (*Founding) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{107}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *Founding) GetMembers() []*FoundingMember {
@@ -9709,7 +9799,7 @@ type FoundingAgreement struct {
 
 func (x *FoundingAgreement) Reset() {
 	*x = FoundingAgreement{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9721,7 +9811,7 @@ func (x *FoundingAgreement) String() string {
 func (*FoundingAgreement) ProtoMessage() {}
 
 func (x *FoundingAgreement) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9734,7 +9824,7 @@ func (x *FoundingAgreement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingAgreement.ProtoReflect.Descriptor instead.
 func (*FoundingAgreement) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{108}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *FoundingAgreement) GetClusterId() uint64 {
@@ -9763,7 +9853,7 @@ type FoundingMember struct {
 
 func (x *FoundingMember) Reset() {
 	*x = FoundingMember{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9775,7 +9865,7 @@ func (x *FoundingMember) String() string {
 func (*FoundingMember) ProtoMessage() {}
 
 func (x *FoundingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9788,7 +9878,7 @@ func (x *FoundingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingMember.ProtoReflect.Descriptor instead.
 func (*FoundingMember) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{109}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *FoundingMember) GetNodeId() uint64 {
@@ -9816,7 +9906,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\x87\x11\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xc4\x11\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -9858,7 +9948,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\tplacement\x18P \x01(\v2$.hawser.placementpb.PlacementRequestH\x00R\tplacement\x12D\n" +
 	"\fstore_report\x18Q \x01(\v2\x1f.hawser.placementpb.StoreReportH\x00R\vstoreReport\x128\n" +
 	"\bcut_pace\x18n \x01(\v2\x1b.hawser.placementpb.CutPaceH\x00R\acutPace\x12G\n" +
-	"\rheartbeat_ack\x18o \x01(\v2 .hawser.placementpb.HeartbeatAckH\x00R\fheartbeatAck\x12H\n" +
+	"\rheartbeat_ack\x18o \x01(\v2 .hawser.placementpb.HeartbeatAckH\x00R\fheartbeatAck\x12;\n" +
+	"\tcut_scope\x18p \x01(\v2\x1c.hawser.placementpb.CutScopeH\x00R\bcutScope\x12H\n" +
 	"\fmerge_report\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\vmergeReport\x125\n" +
 	"\awitness\x18\x0f \x01(\v2\x19.hawser.placementpb.ProbeH\x00R\awitness\x12B\n" +
 	"\ffence_report\x18x \x01(\v2\x1d.hawser.placementpb.RangeTermH\x00R\vfenceReport\x12H\n" +
@@ -9911,7 +10002,10 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x06follow\x18\xa0\x01 \x01(\v2 .hawser.placementpb.FollowResultH\x00R\x06followB\x06\n" +
 	"\x04body\"#\n" +
 	"\aCutPace\x12\x18\n" +
-	"\arelaxed\x18\x01 \x01(\bR\arelaxed\"\xd5\x01\n" +
+	"\arelaxed\x18\x01 \x01(\bR\arelaxed\"<\n" +
+	"\bCutScope\x12\x18\n" +
+	"\apartial\x18\x01 \x01(\bR\apartial\x12\x16\n" +
+	"\x06ranges\x18\x02 \x03(\x04R\x06ranges\"\xd5\x01\n" +
 	"\tSubscribe\x12%\n" +
 	"\x0erevokes_leases\x18\x01 \x01(\bR\rrevokesLeases\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\fR\vincarnation\x12!\n" +
@@ -9919,14 +10013,16 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12\x14\n" +
-	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xab\x06\n" +
+	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xf9\x06\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12.\n" +
 	"\x05marks\x18\x02 \x03(\v2\x18.hawser.placementpb.MarkR\x05marks\x12A\n" +
 	"\vdescriptors\x18\x03 \x03(\v2\x1f.hawser.rangepb.RangeDescriptorR\vdescriptors\x12\x18\n" +
 	"\aremoved\x18\x04 \x03(\x04R\aremoved\x12\x1c\n" +
 	"\tcompacted\x18\x05 \x01(\x03R\tcompacted\x12\x14\n" +
-	"\x05first\x18\x06 \x01(\bR\x05first\x124\n" +
+	"\x05first\x18\x06 \x01(\bR\x05first\x12\x18\n" +
+	"\apartial\x18\a \x01(\bR\apartial\x122\n" +
+	"\x05scope\x18\b \x01(\v2\x1c.hawser.placementpb.CutScopeR\x05scope\x124\n" +
 	"\x04auth\x18\x14 \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12A\n" +
 	"\fauth_changes\x18\x15 \x03(\v2\x1e.hawser.placementpb.AuthChangeR\vauthChanges\x12K\n" +
 	"\x0fcluster_version\x18\x16 \x01(\v2\".hawser.placementpb.ClusterVersionR\x0eclusterVersion\x129\n" +
@@ -10603,7 +10699,7 @@ func file_proto_placementpb_placement_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_placement_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
+var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
 var file_proto_placementpb_placement_proto_goTypes = []any{
 	(RefusalReason)(0),              // 0: hawser.placementpb.RefusalReason
 	(AuthRefusal)(0),                // 1: hawser.placementpb.AuthRefusal
@@ -10616,372 +10712,375 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*ToSequencer)(nil),             // 8: hawser.placementpb.ToSequencer
 	(*FromSequencer)(nil),           // 9: hawser.placementpb.FromSequencer
 	(*CutPace)(nil),                 // 10: hawser.placementpb.CutPace
-	(*Subscribe)(nil),               // 11: hawser.placementpb.Subscribe
-	(*Cut)(nil),                     // 12: hawser.placementpb.Cut
-	(*Mark)(nil),                    // 13: hawser.placementpb.Mark
-	(*RangeEpoch)(nil),              // 14: hawser.placementpb.RangeEpoch
-	(*Register)(nil),                // 15: hawser.placementpb.Register
-	(*Registered)(nil),              // 16: hawser.placementpb.Registered
-	(*GrantRequest)(nil),            // 17: hawser.placementpb.GrantRequest
-	(*Grant)(nil),                   // 18: hawser.placementpb.Grant
-	(*WriteRefusal)(nil),            // 19: hawser.placementpb.WriteRefusal
-	(*Query)(nil),                   // 20: hawser.placementpb.Query
-	(*QueryAnswer)(nil),             // 21: hawser.placementpb.QueryAnswer
-	(*Participant)(nil),             // 22: hawser.placementpb.Participant
-	(*Step)(nil),                    // 23: hawser.placementpb.Step
-	(*TxnID)(nil),                   // 24: hawser.placementpb.TxnID
-	(*TxnCommit)(nil),               // 25: hawser.placementpb.TxnCommit
-	(*TxnAbort)(nil),                // 26: hawser.placementpb.TxnAbort
-	(*TxnResult)(nil),               // 27: hawser.placementpb.TxnResult
-	(*Decided)(nil),                 // 28: hawser.placementpb.Decided
-	(*DecidedTxn)(nil),              // 29: hawser.placementpb.DecidedTxn
-	(*DecidedSplit)(nil),            // 30: hawser.placementpb.DecidedSplit
-	(*Unlatch)(nil),                 // 31: hawser.placementpb.Unlatch
-	(*Report)(nil),                  // 32: hawser.placementpb.Report
-	(*Deactivate)(nil),              // 33: hawser.placementpb.Deactivate
-	(*Deactivated)(nil),             // 34: hawser.placementpb.Deactivated
-	(*Wake)(nil),                    // 35: hawser.placementpb.Wake
-	(*SplitRequest)(nil),            // 36: hawser.placementpb.SplitRequest
-	(*SplitResult)(nil),             // 37: hawser.placementpb.SplitResult
-	(*CompactRequest)(nil),          // 38: hawser.placementpb.CompactRequest
-	(*CompactResult)(nil),           // 39: hawser.placementpb.CompactResult
-	(*UpgradeRequest)(nil),          // 40: hawser.placementpb.UpgradeRequest
-	(*UpgradeResult)(nil),           // 41: hawser.placementpb.UpgradeResult
-	(*AuthRequest)(nil),             // 42: hawser.placementpb.AuthRequest
-	(*AuthResult)(nil),              // 43: hawser.placementpb.AuthResult
-	(*AuthChange)(nil),              // 44: hawser.placementpb.AuthChange
-	(*AuthEnable)(nil),              // 45: hawser.placementpb.AuthEnable
-	(*AuthDisable)(nil),             // 46: hawser.placementpb.AuthDisable
-	(*AuthAddUser)(nil),             // 47: hawser.placementpb.AuthAddUser
-	(*AuthDeleteUser)(nil),          // 48: hawser.placementpb.AuthDeleteUser
-	(*AuthSetPassword)(nil),         // 49: hawser.placementpb.AuthSetPassword
-	(*AuthGrantRole)(nil),           // 50: hawser.placementpb.AuthGrantRole
-	(*AuthRevokeRole)(nil),          // 51: hawser.placementpb.AuthRevokeRole
-	(*AuthAddRole)(nil),             // 52: hawser.placementpb.AuthAddRole
-	(*AuthDeleteRole)(nil),          // 53: hawser.placementpb.AuthDeleteRole
-	(*AuthGrantPermission)(nil),     // 54: hawser.placementpb.AuthGrantPermission
-	(*AuthRevokePermission)(nil),    // 55: hawser.placementpb.AuthRevokePermission
-	(*AuthInterval)(nil),            // 56: hawser.placementpb.AuthInterval
-	(*AuthSnapshot)(nil),            // 57: hawser.placementpb.AuthSnapshot
-	(*AuthHeader)(nil),              // 58: hawser.placementpb.AuthHeader
-	(*AuthUser)(nil),                // 59: hawser.placementpb.AuthUser
-	(*AuthHeldRole)(nil),            // 60: hawser.placementpb.AuthHeldRole
-	(*AuthRole)(nil),                // 61: hawser.placementpb.AuthRole
-	(*AuthPermission)(nil),          // 62: hawser.placementpb.AuthPermission
-	(*Alarm)(nil),                   // 63: hawser.placementpb.Alarm
-	(*AlarmList)(nil),               // 64: hawser.placementpb.AlarmList
-	(*AlarmRequest)(nil),            // 65: hawser.placementpb.AlarmRequest
-	(*AlarmResult)(nil),             // 66: hawser.placementpb.AlarmResult
-	(*AlarmChange)(nil),             // 67: hawser.placementpb.AlarmChange
-	(*Node)(nil),                    // 68: hawser.placementpb.Node
-	(*NodeList)(nil),                // 69: hawser.placementpb.NodeList
-	(*MembershipHeader)(nil),        // 70: hawser.placementpb.MembershipHeader
-	(*Configuration)(nil),           // 71: hawser.placementpb.Configuration
-	(*PlacementResult)(nil),         // 72: hawser.placementpb.PlacementResult
-	(*MemberRequest)(nil),           // 73: hawser.placementpb.MemberRequest
-	(*MemberResult)(nil),            // 74: hawser.placementpb.MemberResult
-	(*Job)(nil),                     // 75: hawser.placementpb.Job
-	(*ReplicaIntent)(nil),           // 76: hawser.placementpb.ReplicaIntent
-	(*ReplicaPoll)(nil),             // 77: hawser.placementpb.ReplicaPoll
-	(*ReplicaReport)(nil),           // 78: hawser.placementpb.ReplicaReport
-	(*ChangeReplicas)(nil),          // 79: hawser.placementpb.ChangeReplicas
-	(*NodeRegister)(nil),            // 80: hawser.placementpb.NodeRegister
-	(*NodeResult)(nil),              // 81: hawser.placementpb.NodeResult
-	(*LeaseGrant)(nil),              // 82: hawser.placementpb.LeaseGrant
-	(*LeaseKeepAlive)(nil),          // 83: hawser.placementpb.LeaseKeepAlive
-	(*LeaseQuery)(nil),              // 84: hawser.placementpb.LeaseQuery
-	(*LeaseList)(nil),               // 85: hawser.placementpb.LeaseList
-	(*LeaseClose)(nil),              // 86: hawser.placementpb.LeaseClose
-	(*LeaseOpen)(nil),               // 87: hawser.placementpb.LeaseOpen
-	(*LeaseAnswer)(nil),             // 88: hawser.placementpb.LeaseAnswer
-	(*LeaseSpan)(nil),               // 89: hawser.placementpb.LeaseSpan
-	(*LeaseListed)(nil),             // 90: hawser.placementpb.LeaseListed
-	(*LeaseExpired)(nil),            // 91: hawser.placementpb.LeaseExpired
-	(*FollowRequest)(nil),           // 92: hawser.placementpb.FollowRequest
-	(*Ingest)(nil),                  // 93: hawser.placementpb.Ingest
-	(*FollowResult)(nil),            // 94: hawser.placementpb.FollowResult
-	(*FollowCommand)(nil),           // 95: hawser.placementpb.FollowCommand
-	(*MetaCommand)(nil),             // 96: hawser.placementpb.MetaCommand
-	(*Bootstrap)(nil),               // 97: hawser.placementpb.Bootstrap
-	(*RaiseBound)(nil),              // 98: hawser.placementpb.RaiseBound
-	(*HandOver)(nil),                // 99: hawser.placementpb.HandOver
-	(*Activate)(nil),                // 100: hawser.placementpb.Activate
-	(*DeactivateRange)(nil),         // 101: hawser.placementpb.DeactivateRange
-	(*Transaction)(nil),             // 102: hawser.placementpb.Transaction
-	(*Split)(nil),                   // 103: hawser.placementpb.Split
-	(*Reported)(nil),                // 104: hawser.placementpb.Reported
-	(*Compact)(nil),                 // 105: hawser.placementpb.Compact
-	(*GrantLeases)(nil),             // 106: hawser.placementpb.GrantLeases
-	(*RecordLeases)(nil),            // 107: hawser.placementpb.RecordLeases
-	(*CheckpointLeases)(nil),        // 108: hawser.placementpb.CheckpointLeases
-	(*LeaseCheckpoint)(nil),         // 109: hawser.placementpb.LeaseCheckpoint
-	(*MetaLease)(nil),               // 110: hawser.placementpb.MetaLease
-	(*MetaLeasePair)(nil),           // 111: hawser.placementpb.MetaLeasePair
-	(*MetaFormerEnd)(nil),           // 112: hawser.placementpb.MetaFormerEnd
-	(*MetaRange)(nil),               // 113: hawser.placementpb.MetaRange
-	(*MetaHeader)(nil),              // 114: hawser.placementpb.MetaHeader
-	(*Founding)(nil),                // 115: hawser.placementpb.Founding
-	(*FoundingAgreement)(nil),       // 116: hawser.placementpb.FoundingAgreement
-	(*FoundingMember)(nil),          // 117: hawser.placementpb.FoundingMember
-	(*VersionReport)(nil),           // 118: hawser.placementpb.VersionReport
-	(*PlacementRequest)(nil),        // 119: hawser.placementpb.PlacementRequest
-	(*StoreReport)(nil),             // 120: hawser.placementpb.StoreReport
-	(*HeartbeatAck)(nil),            // 121: hawser.placementpb.HeartbeatAck
-	(*ReplicaPosition)(nil),         // 122: hawser.placementpb.ReplicaPosition
-	(*Probe)(nil),                   // 123: hawser.placementpb.Probe
-	(*RangeTerm)(nil),               // 124: hawser.placementpb.RangeTerm
-	(*BackupReport)(nil),            // 125: hawser.placementpb.BackupReport
-	(*Quorum)(nil),                  // 126: hawser.placementpb.Quorum
-	(*SplitOrder)(nil),              // 127: hawser.placementpb.SplitOrder
-	(*Witness)(nil),                 // 128: hawser.placementpb.Witness
-	(*Confirmed)(nil),               // 129: hawser.placementpb.Confirmed
-	(*Heartbeat)(nil),               // 130: hawser.placementpb.Heartbeat
-	(*rangepb.RangeDescriptor)(nil), // 131: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 132: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 133: hawser.placementpb.UpgradeStep
-	(*BackupState)(nil),             // 134: hawser.placementpb.BackupState
-	(*Policy)(nil),                  // 135: hawser.placementpb.Policy
-	(*Floor)(nil),                   // 136: hawser.placementpb.Floor
-	(*FollowState)(nil),             // 137: hawser.placementpb.FollowState
-	(*Merge)(nil),                   // 138: hawser.placementpb.Merge
-	(*RaiseFloors)(nil),             // 139: hawser.placementpb.RaiseFloors
-	(*UpgradeBlocker)(nil),          // 140: hawser.placementpb.UpgradeBlocker
-	(*TenantChange)(nil),            // 141: hawser.placementpb.TenantChange
-	(*Tenant)(nil),                  // 142: hawser.placementpb.Tenant
-	(*Settings)(nil),                // 143: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 144: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 145: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 146: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 147: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 148: hawser.rangepb.ReplicaProgress
-	(*FollowChange)(nil),            // 149: hawser.placementpb.FollowChange
-	(*PinBoundary)(nil),             // 150: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 151: hawser.placementpb.FastRanges
-	(*PolicyChange)(nil),            // 152: hawser.placementpb.PolicyChange
+	(*CutScope)(nil),                // 11: hawser.placementpb.CutScope
+	(*Subscribe)(nil),               // 12: hawser.placementpb.Subscribe
+	(*Cut)(nil),                     // 13: hawser.placementpb.Cut
+	(*Mark)(nil),                    // 14: hawser.placementpb.Mark
+	(*RangeEpoch)(nil),              // 15: hawser.placementpb.RangeEpoch
+	(*Register)(nil),                // 16: hawser.placementpb.Register
+	(*Registered)(nil),              // 17: hawser.placementpb.Registered
+	(*GrantRequest)(nil),            // 18: hawser.placementpb.GrantRequest
+	(*Grant)(nil),                   // 19: hawser.placementpb.Grant
+	(*WriteRefusal)(nil),            // 20: hawser.placementpb.WriteRefusal
+	(*Query)(nil),                   // 21: hawser.placementpb.Query
+	(*QueryAnswer)(nil),             // 22: hawser.placementpb.QueryAnswer
+	(*Participant)(nil),             // 23: hawser.placementpb.Participant
+	(*Step)(nil),                    // 24: hawser.placementpb.Step
+	(*TxnID)(nil),                   // 25: hawser.placementpb.TxnID
+	(*TxnCommit)(nil),               // 26: hawser.placementpb.TxnCommit
+	(*TxnAbort)(nil),                // 27: hawser.placementpb.TxnAbort
+	(*TxnResult)(nil),               // 28: hawser.placementpb.TxnResult
+	(*Decided)(nil),                 // 29: hawser.placementpb.Decided
+	(*DecidedTxn)(nil),              // 30: hawser.placementpb.DecidedTxn
+	(*DecidedSplit)(nil),            // 31: hawser.placementpb.DecidedSplit
+	(*Unlatch)(nil),                 // 32: hawser.placementpb.Unlatch
+	(*Report)(nil),                  // 33: hawser.placementpb.Report
+	(*Deactivate)(nil),              // 34: hawser.placementpb.Deactivate
+	(*Deactivated)(nil),             // 35: hawser.placementpb.Deactivated
+	(*Wake)(nil),                    // 36: hawser.placementpb.Wake
+	(*SplitRequest)(nil),            // 37: hawser.placementpb.SplitRequest
+	(*SplitResult)(nil),             // 38: hawser.placementpb.SplitResult
+	(*CompactRequest)(nil),          // 39: hawser.placementpb.CompactRequest
+	(*CompactResult)(nil),           // 40: hawser.placementpb.CompactResult
+	(*UpgradeRequest)(nil),          // 41: hawser.placementpb.UpgradeRequest
+	(*UpgradeResult)(nil),           // 42: hawser.placementpb.UpgradeResult
+	(*AuthRequest)(nil),             // 43: hawser.placementpb.AuthRequest
+	(*AuthResult)(nil),              // 44: hawser.placementpb.AuthResult
+	(*AuthChange)(nil),              // 45: hawser.placementpb.AuthChange
+	(*AuthEnable)(nil),              // 46: hawser.placementpb.AuthEnable
+	(*AuthDisable)(nil),             // 47: hawser.placementpb.AuthDisable
+	(*AuthAddUser)(nil),             // 48: hawser.placementpb.AuthAddUser
+	(*AuthDeleteUser)(nil),          // 49: hawser.placementpb.AuthDeleteUser
+	(*AuthSetPassword)(nil),         // 50: hawser.placementpb.AuthSetPassword
+	(*AuthGrantRole)(nil),           // 51: hawser.placementpb.AuthGrantRole
+	(*AuthRevokeRole)(nil),          // 52: hawser.placementpb.AuthRevokeRole
+	(*AuthAddRole)(nil),             // 53: hawser.placementpb.AuthAddRole
+	(*AuthDeleteRole)(nil),          // 54: hawser.placementpb.AuthDeleteRole
+	(*AuthGrantPermission)(nil),     // 55: hawser.placementpb.AuthGrantPermission
+	(*AuthRevokePermission)(nil),    // 56: hawser.placementpb.AuthRevokePermission
+	(*AuthInterval)(nil),            // 57: hawser.placementpb.AuthInterval
+	(*AuthSnapshot)(nil),            // 58: hawser.placementpb.AuthSnapshot
+	(*AuthHeader)(nil),              // 59: hawser.placementpb.AuthHeader
+	(*AuthUser)(nil),                // 60: hawser.placementpb.AuthUser
+	(*AuthHeldRole)(nil),            // 61: hawser.placementpb.AuthHeldRole
+	(*AuthRole)(nil),                // 62: hawser.placementpb.AuthRole
+	(*AuthPermission)(nil),          // 63: hawser.placementpb.AuthPermission
+	(*Alarm)(nil),                   // 64: hawser.placementpb.Alarm
+	(*AlarmList)(nil),               // 65: hawser.placementpb.AlarmList
+	(*AlarmRequest)(nil),            // 66: hawser.placementpb.AlarmRequest
+	(*AlarmResult)(nil),             // 67: hawser.placementpb.AlarmResult
+	(*AlarmChange)(nil),             // 68: hawser.placementpb.AlarmChange
+	(*Node)(nil),                    // 69: hawser.placementpb.Node
+	(*NodeList)(nil),                // 70: hawser.placementpb.NodeList
+	(*MembershipHeader)(nil),        // 71: hawser.placementpb.MembershipHeader
+	(*Configuration)(nil),           // 72: hawser.placementpb.Configuration
+	(*PlacementResult)(nil),         // 73: hawser.placementpb.PlacementResult
+	(*MemberRequest)(nil),           // 74: hawser.placementpb.MemberRequest
+	(*MemberResult)(nil),            // 75: hawser.placementpb.MemberResult
+	(*Job)(nil),                     // 76: hawser.placementpb.Job
+	(*ReplicaIntent)(nil),           // 77: hawser.placementpb.ReplicaIntent
+	(*ReplicaPoll)(nil),             // 78: hawser.placementpb.ReplicaPoll
+	(*ReplicaReport)(nil),           // 79: hawser.placementpb.ReplicaReport
+	(*ChangeReplicas)(nil),          // 80: hawser.placementpb.ChangeReplicas
+	(*NodeRegister)(nil),            // 81: hawser.placementpb.NodeRegister
+	(*NodeResult)(nil),              // 82: hawser.placementpb.NodeResult
+	(*LeaseGrant)(nil),              // 83: hawser.placementpb.LeaseGrant
+	(*LeaseKeepAlive)(nil),          // 84: hawser.placementpb.LeaseKeepAlive
+	(*LeaseQuery)(nil),              // 85: hawser.placementpb.LeaseQuery
+	(*LeaseList)(nil),               // 86: hawser.placementpb.LeaseList
+	(*LeaseClose)(nil),              // 87: hawser.placementpb.LeaseClose
+	(*LeaseOpen)(nil),               // 88: hawser.placementpb.LeaseOpen
+	(*LeaseAnswer)(nil),             // 89: hawser.placementpb.LeaseAnswer
+	(*LeaseSpan)(nil),               // 90: hawser.placementpb.LeaseSpan
+	(*LeaseListed)(nil),             // 91: hawser.placementpb.LeaseListed
+	(*LeaseExpired)(nil),            // 92: hawser.placementpb.LeaseExpired
+	(*FollowRequest)(nil),           // 93: hawser.placementpb.FollowRequest
+	(*Ingest)(nil),                  // 94: hawser.placementpb.Ingest
+	(*FollowResult)(nil),            // 95: hawser.placementpb.FollowResult
+	(*FollowCommand)(nil),           // 96: hawser.placementpb.FollowCommand
+	(*MetaCommand)(nil),             // 97: hawser.placementpb.MetaCommand
+	(*Bootstrap)(nil),               // 98: hawser.placementpb.Bootstrap
+	(*RaiseBound)(nil),              // 99: hawser.placementpb.RaiseBound
+	(*HandOver)(nil),                // 100: hawser.placementpb.HandOver
+	(*Activate)(nil),                // 101: hawser.placementpb.Activate
+	(*DeactivateRange)(nil),         // 102: hawser.placementpb.DeactivateRange
+	(*Transaction)(nil),             // 103: hawser.placementpb.Transaction
+	(*Split)(nil),                   // 104: hawser.placementpb.Split
+	(*Reported)(nil),                // 105: hawser.placementpb.Reported
+	(*Compact)(nil),                 // 106: hawser.placementpb.Compact
+	(*GrantLeases)(nil),             // 107: hawser.placementpb.GrantLeases
+	(*RecordLeases)(nil),            // 108: hawser.placementpb.RecordLeases
+	(*CheckpointLeases)(nil),        // 109: hawser.placementpb.CheckpointLeases
+	(*LeaseCheckpoint)(nil),         // 110: hawser.placementpb.LeaseCheckpoint
+	(*MetaLease)(nil),               // 111: hawser.placementpb.MetaLease
+	(*MetaLeasePair)(nil),           // 112: hawser.placementpb.MetaLeasePair
+	(*MetaFormerEnd)(nil),           // 113: hawser.placementpb.MetaFormerEnd
+	(*MetaRange)(nil),               // 114: hawser.placementpb.MetaRange
+	(*MetaHeader)(nil),              // 115: hawser.placementpb.MetaHeader
+	(*Founding)(nil),                // 116: hawser.placementpb.Founding
+	(*FoundingAgreement)(nil),       // 117: hawser.placementpb.FoundingAgreement
+	(*FoundingMember)(nil),          // 118: hawser.placementpb.FoundingMember
+	(*VersionReport)(nil),           // 119: hawser.placementpb.VersionReport
+	(*PlacementRequest)(nil),        // 120: hawser.placementpb.PlacementRequest
+	(*StoreReport)(nil),             // 121: hawser.placementpb.StoreReport
+	(*HeartbeatAck)(nil),            // 122: hawser.placementpb.HeartbeatAck
+	(*ReplicaPosition)(nil),         // 123: hawser.placementpb.ReplicaPosition
+	(*Probe)(nil),                   // 124: hawser.placementpb.Probe
+	(*RangeTerm)(nil),               // 125: hawser.placementpb.RangeTerm
+	(*BackupReport)(nil),            // 126: hawser.placementpb.BackupReport
+	(*Quorum)(nil),                  // 127: hawser.placementpb.Quorum
+	(*SplitOrder)(nil),              // 128: hawser.placementpb.SplitOrder
+	(*Witness)(nil),                 // 129: hawser.placementpb.Witness
+	(*Confirmed)(nil),               // 130: hawser.placementpb.Confirmed
+	(*Heartbeat)(nil),               // 131: hawser.placementpb.Heartbeat
+	(*rangepb.RangeDescriptor)(nil), // 132: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 133: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 134: hawser.placementpb.UpgradeStep
+	(*BackupState)(nil),             // 135: hawser.placementpb.BackupState
+	(*Policy)(nil),                  // 136: hawser.placementpb.Policy
+	(*Floor)(nil),                   // 137: hawser.placementpb.Floor
+	(*FollowState)(nil),             // 138: hawser.placementpb.FollowState
+	(*Merge)(nil),                   // 139: hawser.placementpb.Merge
+	(*RaiseFloors)(nil),             // 140: hawser.placementpb.RaiseFloors
+	(*UpgradeBlocker)(nil),          // 141: hawser.placementpb.UpgradeBlocker
+	(*TenantChange)(nil),            // 142: hawser.placementpb.TenantChange
+	(*Tenant)(nil),                  // 143: hawser.placementpb.Tenant
+	(*Settings)(nil),                // 144: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 145: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 146: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 147: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 148: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 149: hawser.rangepb.ReplicaProgress
+	(*FollowChange)(nil),            // 150: hawser.placementpb.FollowChange
+	(*PinBoundary)(nil),             // 151: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 152: hawser.placementpb.FastRanges
+	(*PolicyChange)(nil),            // 153: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
-	11,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
-	15,  // 1: hawser.placementpb.ToSequencer.register:type_name -> hawser.placementpb.Register
-	17,  // 2: hawser.placementpb.ToSequencer.grant:type_name -> hawser.placementpb.GrantRequest
-	20,  // 3: hawser.placementpb.ToSequencer.query:type_name -> hawser.placementpb.Query
-	25,  // 4: hawser.placementpb.ToSequencer.txn_commit:type_name -> hawser.placementpb.TxnCommit
-	26,  // 5: hawser.placementpb.ToSequencer.txn_abort:type_name -> hawser.placementpb.TxnAbort
-	32,  // 6: hawser.placementpb.ToSequencer.report:type_name -> hawser.placementpb.Report
-	33,  // 7: hawser.placementpb.ToSequencer.deactivate:type_name -> hawser.placementpb.Deactivate
-	36,  // 8: hawser.placementpb.ToSequencer.split:type_name -> hawser.placementpb.SplitRequest
-	38,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
-	42,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
-	40,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
-	118, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
-	65,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
-	82,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
-	83,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
-	84,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
-	85,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
-	86,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
-	87,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
-	80,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
-	73,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
-	78,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
-	119, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
-	120, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
+	12,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
+	16,  // 1: hawser.placementpb.ToSequencer.register:type_name -> hawser.placementpb.Register
+	18,  // 2: hawser.placementpb.ToSequencer.grant:type_name -> hawser.placementpb.GrantRequest
+	21,  // 3: hawser.placementpb.ToSequencer.query:type_name -> hawser.placementpb.Query
+	26,  // 4: hawser.placementpb.ToSequencer.txn_commit:type_name -> hawser.placementpb.TxnCommit
+	27,  // 5: hawser.placementpb.ToSequencer.txn_abort:type_name -> hawser.placementpb.TxnAbort
+	33,  // 6: hawser.placementpb.ToSequencer.report:type_name -> hawser.placementpb.Report
+	34,  // 7: hawser.placementpb.ToSequencer.deactivate:type_name -> hawser.placementpb.Deactivate
+	37,  // 8: hawser.placementpb.ToSequencer.split:type_name -> hawser.placementpb.SplitRequest
+	39,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
+	43,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
+	41,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
+	119, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
+	66,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
+	83,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
+	84,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
+	85,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
+	86,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
+	87,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
+	88,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
+	81,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
+	74,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
+	79,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
+	120, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
+	121, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
 	10,  // 25: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
-	121, // 26: hawser.placementpb.ToSequencer.heartbeat_ack:type_name -> hawser.placementpb.HeartbeatAck
-	122, // 27: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
-	123, // 28: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
-	124, // 29: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
-	125, // 30: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
-	92,  // 31: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
-	126, // 32: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
-	12,  // 33: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	16,  // 34: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	18,  // 35: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	21,  // 36: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	27,  // 37: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	28,  // 38: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	31,  // 39: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	34,  // 40: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	35,  // 41: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	37,  // 42: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	39,  // 43: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	43,  // 44: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	41,  // 45: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	66,  // 46: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	88,  // 47: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	90,  // 48: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	91,  // 49: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	81,  // 50: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	74,  // 51: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	77,  // 52: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	72,  // 53: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	127, // 54: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	122, // 55: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	128, // 56: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
-	129, // 57: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
-	130, // 58: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
-	124, // 59: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
-	94,  // 60: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
-	13,  // 61: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	131, // 62: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	57,  // 63: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	44,  // 64: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	132, // 65: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	133, // 66: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	64,  // 67: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	69,  // 68: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	134, // 69: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
-	135, // 70: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
-	136, // 71: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
-	137, // 72: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
-	28,  // 73: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 74: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	19,  // 75: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 76: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	14,  // 77: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 78: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	131, // 79: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	23,  // 80: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	24,  // 81: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 82: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	24,  // 83: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 84: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 85: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	29,  // 86: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	30,  // 87: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	138, // 88: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	24,  // 89: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 90: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	131, // 91: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	131, // 92: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	24,  // 93: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 94: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	131, // 95: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	131, // 96: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	139, // 97: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
-	0,   // 98: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 99: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	140, // 100: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	44,  // 101: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 102: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 103: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	45,  // 104: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	46,  // 105: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	47,  // 106: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	48,  // 107: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	49,  // 108: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	50,  // 109: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	51,  // 110: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	52,  // 111: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	53,  // 112: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	54,  // 113: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	55,  // 114: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	141, // 115: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
-	56,  // 116: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 117: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	56,  // 118: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	58,  // 119: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	61,  // 120: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	62,  // 121: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	59,  // 122: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	142, // 123: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
-	71,  // 124: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	60,  // 125: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	56,  // 126: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 127: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	63,  // 128: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 129: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	63,  // 130: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 131: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	64,  // 132: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	63,  // 133: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 134: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	68,  // 135: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	70,  // 136: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	143, // 137: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	143, // 138: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	135, // 139: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 140: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	140, // 141: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	144, // 142: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	145, // 143: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	145, // 144: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	146, // 145: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 146: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 147: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 148: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	75,  // 149: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	140, // 150: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 151: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	147, // 152: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	76,  // 153: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	131, // 154: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	148, // 155: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	131, // 156: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	76,  // 157: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	68,  // 158: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 159: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	69,  // 160: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	24,  // 161: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 162: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 163: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	89,  // 164: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 165: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	149, // 166: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	93,  // 167: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	22,  // 168: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	110, // 169: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	57,  // 170: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	0,   // 171: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	140, // 172: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	137, // 173: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	137, // 174: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	102, // 175: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	110, // 176: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	57,  // 177: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	97,  // 178: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	98,  // 179: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	99,  // 180: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	100, // 181: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	101, // 182: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	102, // 183: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	103, // 184: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	104, // 185: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	105, // 186: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	44,  // 187: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	132, // 188: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	67,  // 189: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	106, // 190: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	107, // 191: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	108, // 192: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	68,  // 193: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	69,  // 194: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	79,  // 195: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	138, // 196: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	150, // 197: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	151, // 198: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	134, // 199: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	152, // 200: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	95,  // 201: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	139, // 202: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	131, // 203: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	68,  // 204: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	24,  // 205: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	22,  // 206: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	131, // 207: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	131, // 208: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	110, // 209: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	111, // 210: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	109, // 211: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	131, // 212: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	76,  // 213: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	117, // 214: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	69,  // 215: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	116, // 216: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	217, // [217:217] is the sub-list for method output_type
-	217, // [217:217] is the sub-list for method input_type
-	217, // [217:217] is the sub-list for extension type_name
-	217, // [217:217] is the sub-list for extension extendee
-	0,   // [0:217] is the sub-list for field type_name
+	122, // 26: hawser.placementpb.ToSequencer.heartbeat_ack:type_name -> hawser.placementpb.HeartbeatAck
+	11,  // 27: hawser.placementpb.ToSequencer.cut_scope:type_name -> hawser.placementpb.CutScope
+	123, // 28: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
+	124, // 29: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
+	125, // 30: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
+	126, // 31: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
+	93,  // 32: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
+	127, // 33: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
+	13,  // 34: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	17,  // 35: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	19,  // 36: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	22,  // 37: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	28,  // 38: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	29,  // 39: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	32,  // 40: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	35,  // 41: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	36,  // 42: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	38,  // 43: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	40,  // 44: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	44,  // 45: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	42,  // 46: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	67,  // 47: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	89,  // 48: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	91,  // 49: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	92,  // 50: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	82,  // 51: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	75,  // 52: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	78,  // 53: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	73,  // 54: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	128, // 55: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	123, // 56: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	129, // 57: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
+	130, // 58: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
+	131, // 59: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
+	125, // 60: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
+	95,  // 61: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
+	14,  // 62: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	132, // 63: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	11,  // 64: hawser.placementpb.Cut.scope:type_name -> hawser.placementpb.CutScope
+	58,  // 65: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	45,  // 66: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	133, // 67: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	134, // 68: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	65,  // 69: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	70,  // 70: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	135, // 71: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
+	136, // 72: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
+	137, // 73: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
+	138, // 74: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
+	29,  // 75: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 76: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	20,  // 77: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 78: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	15,  // 79: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 80: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	132, // 81: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	24,  // 82: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	25,  // 83: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 84: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	25,  // 85: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	25,  // 86: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 87: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	30,  // 88: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	31,  // 89: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	139, // 90: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	25,  // 91: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 92: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	132, // 93: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	132, // 94: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	25,  // 95: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 96: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	132, // 97: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	132, // 98: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	140, // 99: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
+	0,   // 100: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 101: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	141, // 102: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	45,  // 103: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 104: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 105: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	46,  // 106: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	47,  // 107: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	48,  // 108: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	49,  // 109: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	50,  // 110: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	51,  // 111: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	52,  // 112: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	53,  // 113: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	54,  // 114: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	55,  // 115: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	56,  // 116: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	142, // 117: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
+	57,  // 118: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 119: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	57,  // 120: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	59,  // 121: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	62,  // 122: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	63,  // 123: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	60,  // 124: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	143, // 125: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
+	72,  // 126: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	61,  // 127: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	57,  // 128: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 129: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	64,  // 130: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 131: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	64,  // 132: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 133: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	65,  // 134: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	64,  // 135: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 136: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	69,  // 137: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	71,  // 138: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	144, // 139: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	144, // 140: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	136, // 141: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 142: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	141, // 143: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	145, // 144: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	146, // 145: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	146, // 146: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	147, // 147: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 148: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 149: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	70,  // 150: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	76,  // 151: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	141, // 152: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 153: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	148, // 154: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	77,  // 155: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	132, // 156: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	149, // 157: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	132, // 158: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	77,  // 159: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	69,  // 160: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 161: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	70,  // 162: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	25,  // 163: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	25,  // 164: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 165: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	90,  // 166: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 167: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	150, // 168: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	94,  // 169: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	23,  // 170: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	111, // 171: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	58,  // 172: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	0,   // 173: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	141, // 174: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	138, // 175: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	138, // 176: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	103, // 177: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	111, // 178: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	58,  // 179: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	98,  // 180: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	99,  // 181: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	100, // 182: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	101, // 183: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	102, // 184: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	103, // 185: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	104, // 186: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	105, // 187: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	106, // 188: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	45,  // 189: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	133, // 190: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	68,  // 191: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	107, // 192: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	108, // 193: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	109, // 194: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	69,  // 195: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	70,  // 196: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	80,  // 197: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	139, // 198: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	151, // 199: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	152, // 200: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	135, // 201: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	153, // 202: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	96,  // 203: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	140, // 204: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	132, // 205: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	69,  // 206: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	25,  // 207: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 208: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	132, // 209: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	132, // 210: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	111, // 211: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	112, // 212: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	110, // 213: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	132, // 214: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	77,  // 215: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	118, // 216: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	70,  // 217: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	117, // 218: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	219, // [219:219] is the sub-list for method output_type
+	219, // [219:219] is the sub-list for method input_type
+	219, // [219:219] is the sub-list for extension type_name
+	219, // [219:219] is the sub-list for extension extendee
+	0,   // [0:219] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -11026,6 +11125,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_StoreReport)(nil),
 		(*ToSequencer_CutPace)(nil),
 		(*ToSequencer_HeartbeatAck)(nil),
+		(*ToSequencer_CutScope)(nil),
 		(*ToSequencer_MergeReport)(nil),
 		(*ToSequencer_Witness)(nil),
 		(*ToSequencer_FenceReport)(nil),
@@ -11062,12 +11162,12 @@ func file_proto_placementpb_placement_proto_init() {
 		(*FromSequencer_FencePoll)(nil),
 		(*FromSequencer_Follow)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[20].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[21].OneofWrappers = []any{
 		(*Decided_Txn)(nil),
 		(*Decided_Split)(nil),
 		(*Decided_Merge)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[36].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[37].OneofWrappers = []any{
 		(*AuthChange_Enable)(nil),
 		(*AuthChange_Disable)(nil),
 		(*AuthChange_AddUser)(nil),
@@ -11081,7 +11181,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*AuthChange_RevokePermission)(nil),
 		(*AuthChange_Tenant)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[88].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[89].OneofWrappers = []any{
 		(*MetaCommand_Bootstrap)(nil),
 		(*MetaCommand_RaiseBound)(nil),
 		(*MetaCommand_HandOver)(nil),
@@ -11114,7 +11214,7 @@ func file_proto_placementpb_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_placement_proto_rawDesc), len(file_proto_placementpb_placement_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   110,
+			NumMessages:   111,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

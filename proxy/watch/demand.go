@@ -112,7 +112,7 @@ func (f *Frontier) CompleteAt(rangeID uint64, resolved int64) int64 {
 	case x == nil:
 		return resolved
 	case resolved >= x.m:
-		return max(resolved, f.mu.revision)
+		return max(resolved, f.mu.horizon.of(x.start, x.end))
 	case resolved >= x.quietM:
 		return max(resolved, x.quietR)
 	}
@@ -155,6 +155,8 @@ func (f *Frontier) follow(s rangepb.Span) (ids []uint64, skipped int64) {
 	for x := d.firstUnfollowed(s); x != nil; x = d.firstUnfollowed(s) {
 		d.remove(x)
 		d.followed[x.id] = x
+		f.mu.scope.demandChanges++
+		f.mu.scope.lacking = f.mu.scope.lacking || f.mu.scope.ranges != nil && !f.mu.scope.ranges[x.id]
 		ids = append(ids, x.id)
 	}
 	return ids, d.skipped
@@ -221,7 +223,8 @@ func (f *Frontier) release(marks []*mark) (ids []uint64) {
 	for _, x := range marks {
 		if f.mu.demand.followed[x.id] == x {
 			f.mu.demand.unfollow(x)
-			f.settleLocked(x, f.mu.revision)
+			f.mu.scope.demandChanges++
+			f.settleLocked(x, f.mu.horizon.of(x.start, x.end))
 			ids = append(ids, x.id)
 		}
 	}

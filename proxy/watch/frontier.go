@@ -32,8 +32,9 @@ import (
 type Frontier struct {
 	mu struct {
 		sync.RWMutex
-		// revision is the R of the newest cut; 0 before the first.
-		revision int64
+		// horizon has the R of the newest cut; 0 before the first.
+		horizon horizon
+		scope   scope
 		// compacted revision, -1 while nothing was compacted.
 		compacted int64
 		byID      map[uint64]*mark
@@ -90,38 +91,45 @@ func NewFrontier() *Frontier {
 func (f *Frontier) Cut(c *placementpb.Cut) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	before := f.mu.revision
-	if c.Revision < before {
+	before := f.mu.horizon
+	if c.Revision < before.revision {
 		// A new sequencer starts above everything that was handed out (R2), and a node
 		// never turns back to an older one.
-		panic(fmt.Sprintf("watch: cut at revision %d after one at %d", c.Revision, before))
+		panic(fmt.Sprintf("watch: cut at revision %d after one at %d", c.Revision, before.revision))
 	}
-	f.mu.revision = c.Revision
+	if f.mu.horizon.revision = c.Revision; !c.Partial {
+		f.mu.horizon.whole = c.Revision
+	}
 	if c.Compacted > f.mu.compacted {
 		f.mu.compacted = c.Compacted
 	}
 	if c.First || len(c.Descriptors) > 0 || len(c.Removed) > 0 {
-		f.changeLayoutLocked(c, before)
+		f.changeLayoutLocked(c, &before)
+		f.mu.scope.demandChanges++
+		f.rescopeLocked(c)
+	} else if c.Scope != nil {
+		f.rescopeLocked(c)
 	}
 	for _, cm := range c.Marks {
 		x, ok := f.mu.byID[cm.RangeId]
 		if !ok {
 			continue // removed in the same cut
 		}
+		known := before.of(x.start, x.end)
 		if cm.Revision > x.m {
-			f.mu.demand.raising(x, before)
+			f.mu.demand.raising(x, known)
 		}
 		if cm.Revision > x.m || c.First {
 			x.m = cm.Revision
 		}
-		f.settleLocked(x, before)
+		f.settleLocked(x, known)
 	}
 }
 
-// changeLayoutLocked takes the descriptors of a cut. before is the revision of
+// changeLayoutLocked takes the descriptors of a cut. before is the horizon of
 // the cut before it, up to which every range that is not pending is complete. Its
 // cost follows the ranges that the cut names.
-func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before int64) {
+func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before *horizon) {
 	ms := make(map[uint64]int64, len(c.Marks))
 	for _, cm := range c.Marks {
 		ms[cm.RangeId] = cm.Revision
@@ -131,7 +139,7 @@ func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before int64) {
 	for i, d := range c.Descriptors {
 		x := &mark{id: d.RangeId, start: d.Start, end: d.End}
 		// The keys of the span stay complete up to where they were.
-		x.complete = f.completeLocked(x.start, x.end, before)
+		x.complete = f.completeLocked(x.start, x.end, before.of(x.start, x.end))
 		if prior := f.mu.byID[x.id]; prior != nil && !c.First {
 			x.m = prior.m
 		}
@@ -140,7 +148,7 @@ func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before int64) {
 		}
 		if prior := f.mu.byID[x.id]; prior != nil && sameSpan(prior.span(), x.span()) {
 			if x.m > prior.m {
-				f.mu.demand.raising(prior, before)
+				f.mu.demand.raising(prior, before.of(x.start, x.end))
 			}
 			x.quietR, x.quietM, x.changed = prior.quietR, prior.quietM, prior.changed
 		}
@@ -172,7 +180,7 @@ func (f *Frontier) changeLayoutLocked(c *placementpb.Cut, before int64) {
 		f.mu.byID[x.id] = x
 		f.mu.news.layout = append(f.mu.news.layout, layoutNews{id: x.id, start: x.start, end: x.end})
 		f.waitLocked(x)
-		f.settleLocked(x, before)
+		f.settleLocked(x, x.complete)
 	}
 	if len(f.mu.news.layout) > 2*len(f.mu.byID)+1024 {
 		// The hub has not asked for long: to name the whole keyspace takes less room than
@@ -248,7 +256,7 @@ func (f *Frontier) settleLocked(x *mark, before int64) {
 // waitLocked makes a range pending with what it has, and the newest cut its oldest
 // unsatisfied one.
 func (f *Frontier) waitLocked(x *mark) {
-	x.oldestR, x.oldestM = f.mu.revision, x.m
+	x.oldestR, x.oldestM = f.mu.horizon.of(x.start, x.end), x.m
 	x.patience, x.stalled = patience{}, 0
 	f.mu.pending[x.id] = x
 	f.setLocked(x, x.complete)
@@ -329,7 +337,7 @@ func (f *Frontier) coveredLocked(x *mark) (moved bool) {
 		return false
 	}
 	complete := x.complete
-	f.settleLocked(x, f.mu.revision)
+	f.settleLocked(x, complete)
 	_, still := f.mu.pending[x.id]
 	return !still || x.complete > complete
 }
@@ -340,7 +348,7 @@ func (f *Frontier) coveredLocked(x *mark) (moved bool) {
 func (f *Frontier) Complete(start, end []byte) int64 {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.completeLocked(start, end, f.mu.revision)
+	return f.completeLocked(start, end, f.mu.horizon.of(start, end))
 }
 
 // completeLocked is the minimum of what the pending ranges of a span have and
@@ -353,7 +361,7 @@ func (f *Frontier) completeLocked(start, end []byte, revision int64) int64 {
 func (f *Frontier) Revision() (revision, compacted int64) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	return f.mu.revision, f.mu.compacted
+	return f.mu.horizon.revision, f.mu.compacted
 }
 
 // Compacted tells of a compaction that the node learned of before its cut.

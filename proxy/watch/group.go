@@ -244,8 +244,12 @@ func (h *Hub) block(g *group) {
 		return
 	}
 	g.threshold = threshold
-	g.blocked = &h.view.ahead
-	if h.view.revision >= threshold {
+	switch {
+	case h.view.horizon.revision < threshold:
+		g.blocked = &h.view.ahead
+	case h.view.horizon.of(g.start, g.end) < threshold:
+		g.blocked = &h.view.unscoped
+	default:
 		g.blocked = &h.view.tiles.least(g.start, g.end).Item.blocked
 	}
 	heap.Push(g.blocked, g)

@@ -231,7 +231,7 @@ func (h *Hub) Step() {
 	clear(h.visits)
 	h.visits = h.visits[:0]
 	h.eachTouched(h.emit)
-	h.buffer.trim(h.view.complete(nil, nil) + 1)
+	h.buffer.trim(h.view.fed() + 1)
 	if h.Buffered() > h.limits.BufferBytes {
 		h.shed(h.buffer.half())
 	}

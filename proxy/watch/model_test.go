@@ -391,7 +391,7 @@ func TestCompleteIsNeverAheadAndNeverGoesBack(t *testing.T) {
 
 // completeByScan is Complete, the plain way.
 func (f *Frontier) completeByScan(start, end []byte) int64 {
-	least := f.mu.revision
+	least := f.mu.horizon.revision
 	for _, x := range f.mu.pending {
 		if (len(x.end) == 0 || bytes.Compare(start, x.end) < 0) && (len(end) == 0 || bytes.Compare(x.start, end) < 0) {
 			least = min(least, x.complete)

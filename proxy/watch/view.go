@@ -25,7 +25,8 @@ func (n *frontierNews) reset() {
 
 // viewNews is the same for the hub, which reads it without the frontier's lock.
 type viewNews struct {
-	revision int64
+	horizon  horizon
+	followed int64
 	whole    bool
 	layout   []layoutNews
 	moved    []movedRange
@@ -40,7 +41,7 @@ type movedRange struct {
 func (f *Frontier) takeNews() viewNews {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	news := viewNews{revision: f.mu.revision, whole: f.mu.news.whole, layout: f.mu.news.layout}
+	news := viewNews{horizon: f.mu.horizon, followed: f.followedHorizonLocked(), whole: f.mu.news.whole, layout: f.mu.news.layout}
 	for _, x := range f.mu.news.moved {
 		x.told = false
 		if f.mu.byID[x.id] == x {
@@ -55,11 +56,13 @@ func (f *Frontier) takeNews() viewNews {
 // view is what a hub knows of its frontier: how it was before the events were taken
 // out of the inbox. What the view calls complete has been in the inbox by then.
 type view struct {
-	revision int64
+	horizon horizon
+	// followed is the horizon of the ranges that bring events.
+	followed int64
 	tiles    tiling
 	byID     map[uint64]*spans.Node[tile]
-	// ahead are the groups that wait for a newer revision.
-	ahead blockedGroups
+	// ahead are the groups that wait for a newer revision, and unscoped those that wait for a whole cut.
+	ahead, unscoped blockedGroups
 	// version counts the changes.
 	version uint64
 }
@@ -67,13 +70,21 @@ type view struct {
 func newView() view { return view{tiles: newTiling(), byID: make(map[uint64]*spans.Node[tile])} }
 
 // complete returns the revision up to which [start, end) is complete.
-func (v *view) complete(start, end []byte) int64 { return v.tiles.complete(start, end, v.revision) }
+func (v *view) complete(start, end []byte) int64 {
+	return v.tiles.complete(start, end, v.horizon.of(start, end))
+}
+
+// fed returns the revision up to which no feed brings a further event.
+func (v *view) fed() int64 { return v.tiles.complete(nil, nil, v.followed) }
 
 // learn takes news. It calls release for every group whose wait has an end.
 func (v *view) learn(news viewNews, release func(*group)) {
 	v.version++
-	v.revision = news.revision
-	v.ahead.release(v.revision, release)
+	if news.horizon.whole > v.horizon.whole {
+		v.unscoped.releaseAll(release)
+	}
+	v.horizon, v.followed = news.horizon, news.followed
+	v.ahead.release(v.horizon.revision, release)
 	if news.whole {
 		v.tiles.tiles.Each(func(t *tile) { t.blocked.releaseAll(release) })
 		v.tiles, v.byID = newTiling(), make(map[uint64]*spans.Node[tile], len(news.layout))

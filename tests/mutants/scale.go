@@ -1,6 +1,6 @@
 package main
 
-// scaleMutants break what lets most members of a large cluster do without the meta group's log.
+// scaleMutants break what lets most members of a large cluster do without the meta log and whole cuts.
 var scaleMutants = []mutant{
 	{
 		name: "outsider-never-votes", rule: "R12",
@@ -21,5 +21,23 @@ var scaleMutants = []mutant{
 		name: "outsider-stores-nothing", rule: "promise 1",
 		change: "A member outside the meta group does not store the members.",
 		edits:  []edit{{"placement/membership/record.go", "r.due.Notify()", "_ = r"}},
+	},
+	{
+		name: "partial-cut-taken-as-whole", rule: "R6",
+		change: "A node takes the ranges that a partial cut leaves out as unchanged.",
+		edits:  []edit{{"proxy/watch/frontier.go", "c.Revision; !c.Partial {", "c.Revision; true {"}},
+	},
+	{
+		name: "whole-cut-skips-changes", rule: "R6",
+		change: "A whole cut names only what changed since the last partial one.",
+		edits:  []edit{{"placement/sequencer/cutscope.go", "recent.fill(cut, sc.whole)", "recent.fill(cut, n.cut)"}},
+	},
+	{
+		name: "scope-widens-without-whole-cut", rule: "R6",
+		change: "The sequencer confirms a wider scope in a partial cut.",
+		edits: []edit{
+			{"placement/sequencer/cutscope.go", "sc.wholeDue || n.cut < c.urgent", "sc.wholeDue && !sc.unechoed || n.cut < c.urgent"},
+			{"placement/sequencer/cutscope.go", "cut.Partial = true", "if cut.Partial = true; sc.unechoed { cut.Scope, sc.owed, sc.unechoed, sc.wholeDue = sc.asked, true, false, false }"},
+		},
 	},
 }

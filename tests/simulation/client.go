@@ -122,7 +122,7 @@ func (c *simClient) request() {
 		if rng.IntN(4) == 0 && c.w.stats.Steps > 100 {
 			op.Range.Revision = max(1, c.lastRevision()-rng.Int64N(20))
 		}
-		op.Range.Serializable = rng.IntN(5) == 0
+		op.Range.Serializable = rng.IntN(5) == 0 && (!c.w.opt.PartialCuts || rng.IntN(20) == 0)
 	case n < 68:
 		op.Delete = c.requests.Delete()
 	default:

@@ -187,6 +187,7 @@ func (d drawing) cluster(o *Options) {
 		o.Nodes, o.Replicas = 5, 3
 	case d.has(manyNodes):
 		o.Nodes, o.Replicas = oneOf(d.Case, "many nodes", 6, 7), 3
+		o.PartialCuts = oneOf(d.Case, "partial cuts", true, true, true, false)
 	case d.has(spareNodes):
 		o.Nodes, o.Replicas = oneOf(d.Case, "nodes with spares", 4, 5, 5, 5), 3
 	case d.has(memberChanges):

@@ -32,6 +32,8 @@ type Options struct {
 	LateFounder bool
 	// KeepRemoved has the operator leave a removed member running, until it stops by itself.
 	KeepRemoved bool
+	// PartialCuts makes serializable reads rare, because each brings its node whole cuts for seconds.
+	PartialCuts bool
 	// Proxies is the number of standalone proxies of a cluster. Clients use them half the time.
 	Proxies int
 	// Moves is how many moves, drains, repairs and the like are asked for at most. It needs Replicas.
