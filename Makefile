@@ -112,10 +112,13 @@ race-unit: ## the tests beside the code under the race detector, without the lon
 
 # Neither these nor their tests start a goroutine, and they take minutes under the race detector.
 SEQUENTIAL := $(addprefix $(MODULE)/,mvcc/spans placement/planner placement/sequencer range/peernet/route range/raftgroup range/snapshot range/stats)
+# The same holds for mvcc, but for this test.
+CONCURRENT_MVCC_TEST := TestListsOverLongHistoriesEqualTheModel
 
 .PHONY: race-concurrent
 race-concurrent: ## race-unit without the slow packages that start no goroutine
-	go test -race -short -count=1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(filter-out $(SEQUENTIAL),$(UNIT_TESTS))
+	go test -race -short -count=1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(filter-out $(SEQUENTIAL) $(MODULE)/mvcc,$(UNIT_TESTS))
+	go test -race -short -count=1 -timeout $(TEST_TIMEOUT) -run '^$(CONCURRENT_MVCC_TEST)$$' $(TESTFLAGS) ./mvcc
 
 .PHONY: race-cluster
 race-cluster: ## concurrent clients of three nodes, during splits and leader transfers, under the race detector

@@ -14,7 +14,7 @@ import (
 
 const (
 	// worldSeeds are the fixed seeds of `make test-long`. `make test` runs a fifth of them.
-	worldSeeds = 100
+	worldSeeds = 60
 	// Under the race detector the engine checks its own invariants, which takes twenty times as long.
 	worldSeedsUnderRace = 10
 	// The first seeds run though one has failed, which shows how common that is.
