@@ -153,10 +153,10 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 		return toGRPC(err)
 	}
 	storage, ok := s.storage.(Snapshotter)
-	if id := c.space.ID(); id != 0 {
+	if c.space.ID() != 0 {
 		var tenants TenantSnapshotter
 		tenants, ok = s.storage.(TenantSnapshotter)
-		storage = tenantSnapshots{tenants, id}
+		storage = tenantSnapshots{tenants, s.guard, c}
 	}
 	if !ok {
 		return errSnapshot

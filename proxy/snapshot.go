@@ -34,14 +34,21 @@ type TenantSnapshotter interface {
 	SaveTenantSnapshot(ctx context.Context, tenant uint64, pause func()) (SnapshotFile, error)
 }
 
-// tenantSnapshots is the Snapshotter of one tenant.
+// tenantSnapshots is the Snapshotter of a tenant's user.
 type tenantSnapshots struct {
 	storage TenantSnapshotter
-	tenant  uint64
+	guard   *Guard
+	user    caller
 }
 
+// SaveSnapshot fails if the user has left meanwhile, because the file may have later writes.
 func (s tenantSnapshots) SaveSnapshot(ctx context.Context, pause func()) (SnapshotFile, error) {
-	return s.storage.SaveTenantSnapshot(ctx, s.tenant, pause)
+	file, err := s.storage.SaveTenantSnapshot(ctx, s.user.space.ID(), pause)
+	if err == nil && s.guard.moved(&s.user) {
+		_ = file.Close() // it is temporary
+		return nil, errLeftTenant
+	}
+	return file, err
 }
 
 // serveSnapshot builds a snapshot and sends it, followed by its SHA-256 (etcd/MA5).

@@ -19,13 +19,18 @@ type boundStream struct {
 	owner atomic.Pointer[caller]
 }
 
-// bind takes the caller of a watcher that is about to be created. Only the receiving goroutine calls it.
+// bind takes the caller of a watcher that is about to be created. An owner from before authentication
+// stays, because its watcher was never checked. Only the receiving goroutine calls it.
 func (s *boundStream) bind(c caller) error {
-	if owner := s.owner.Load(); owner != nil && owner.space.ID() != c.space.ID() {
+	owner := s.owner.Load()
+	if owner != nil && owner.space.ID() != c.space.ID() {
 		return errLeftTenant
 	}
-	s.owner.Store(&c)
-	if s.guard.moved(&c) { // the stream's goroutine may have seen that change without an owner
+	if owner == nil || owner.view.Enabled() {
+		owner = &c
+		s.owner.Store(owner)
+	}
+	if s.guard.moved(owner) { // the stream's goroutine may have seen that change without an owner
 		return errLeftTenant
 	}
 	return nil

@@ -60,11 +60,16 @@ func ratesOf(l *userlimit.Limiter, c *caller) (all rates) {
 }
 
 // of returns the caller's rate limits, or nil. The handler rejects a token that is invalid.
+// A compaction is administration, unless a tenant asks for it.
 func (u userRates) of(ctx context.Context, method string) rates {
-	if !u.limiter.LimitsRates() || !rateLimited(method) {
+	compacts := method == pb.KV_Compact_FullMethodName
+	if !u.limiter.LimitsRates() || !rateLimited(method) && !compacts {
 		return nil
 	}
 	c, _ := u.guard.who(ctx)
+	if compacts && c.space.ID() == 0 {
+		return nil
+	}
 	return ratesOf(u.limiter, &c)
 }
 

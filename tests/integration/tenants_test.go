@@ -417,6 +417,9 @@ func TestTenantLimitsQuotaAndAuditLog(t *testing.T) {
 	o.of(a.Put(ctx, "k", strings.Repeat("v", 10_000))).is(nil)
 	o.of(u.Get(ctx, "k")).is(rpctypes.ErrTooManyRequests)
 	o.of(b.Get(ctx, "k")).is(nil)
+	newest := revisionOfPut(t, n.root, "outside")
+	o.of(a.Compact(ctx, newest)).is(rpctypes.ErrTooManyRequests)
+	o.of(b.Compact(ctx, newest)).is(nil)
 
 	n.Close()
 	records, err := os.ReadFile(log)
