@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"regexp"
@@ -27,7 +28,7 @@ type result struct {
 	cpu time.Duration
 	// catch is nil unless a seed fails with the mutant and passes without it.
 	catch *failure
-	// faults are the seeds that fail without the mutant too.
+	// faults are the seeds that fail without the mutant too, with the error that they have then.
 	faults []failure
 	// err says why the hunt did not take place or end.
 	err error
@@ -54,7 +55,7 @@ func hunt(m mutant, budget time.Duration, mutated, unmutated explorer) result {
 			r.catch = f
 			break
 		}
-		r.faults = append(r.faults, *f)
+		r.faults = append(r.faults, failure{f.seed, replayError(e)})
 	}
 	return r
 }
@@ -90,6 +91,14 @@ func failureOf(e exit) (*failure, error) {
 		after = line
 	}
 	return &failure{seed, firstLine(after)}, nil
+}
+
+// replayError returns the first line of a failed replay's error, which follows its features and statistics.
+func replayError(e exit) string {
+	if lines := strings.SplitN(e.stdout, "\n", 3); len(lines) == 3 {
+		return firstLine(lines[2])
+	}
+	return cmp.Or(deathLine.FindString(e.stderr), firstLine(e.stderr))
 }
 
 func firstLine(text string) string {

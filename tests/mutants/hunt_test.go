@@ -15,7 +15,7 @@ func TestHunt(t *testing.T) {
 		return exit{code: 1, stdout: `{"seeds":3,"failure":{"seed":` + seed + `,"error":"stale read\nhistory"}}`, cpu: 4 * time.Minute}
 	}
 	dies := func(stderr string) exit { return exit{code: 2, stderr: stderr, cpu: time.Minute} }
-	nothing, passes, fails := exit{stdout: `{"seeds":9}`, cpu: 6 * time.Minute}, exit{}, exit{code: 1}
+	nothing, passes, fails := exit{stdout: `{"seeds":9}`, cpu: 6 * time.Minute}, exit{}, exit{code: 1, stdout: "features: splits\n9 steps\nlost write\nhistory"}
 	for name, c := range map[string]struct {
 		// mutated and unmutated have the outcome for each command line. Any other is killed.
 		mutated, unmutated map[string]exit
@@ -39,12 +39,12 @@ func TestHunt(t *testing.T) {
 		"a fault, then a catch": {
 			mutated:   map[string]exit{whole: reports("7"), rest: reports("8")},
 			unmutated: map[string]exit{"-seed 7": fails, "-seed 8": passes},
-			want:      result{cpu: 8 * time.Minute, catch: &failure{"8", "stale read"}, faults: []failure{{"7", "stale read"}}},
+			want:      result{cpu: 8 * time.Minute, catch: &failure{"8", "stale read"}, faults: []failure{{"7", "lost write"}}},
 		},
 		"faults spend the budget": {
 			mutated:   map[string]exit{whole: reports("7"), rest: reports("8"), "-cpu 2m0s -workers 1 -json": reports("7")},
 			unmutated: map[string]exit{"-seed 7": fails, "-seed 8": dies("panic: bad")},
-			want:      result{cpu: 12 * time.Minute, faults: []failure{{"7", "stale read"}, {"8", "stale read"}, {"7", "stale read"}}},
+			want:      result{cpu: 12 * time.Minute, faults: []failure{{"7", "lost write"}, {"8", "panic: bad"}, {"7", "lost write"}}},
 		},
 		"a death before any seed":  {mutated: map[string]exit{whole: dies("flag provided but not defined")}, want: result{cpu: time.Minute}, wantErr: true},
 		"success without a report": {mutated: map[string]exit{whole: {stderr: "running seed 7\n"}}, wantErr: true},
