@@ -69,7 +69,7 @@ func (p *promises) said(n *simNode, group uint64, m *raftpb.Message) error {
 			return p.promised(group, m, m.GetTo(), 0)
 		}
 	case raftpb.MsgAppResp:
-		if !m.GetReject() {
+		if !m.GetReject() && m.GetIndex() > 0 { // index 0 only tells an older leader of the term
 			return p.promised(group, m, 0, m.GetIndex())
 		}
 	}

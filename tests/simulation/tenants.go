@@ -79,10 +79,10 @@ func (l *landlord) change(n *simNode, c *placementpb.TenantChange) {
 func (l *landlord) compact(n *simNode, t *placementpb.Tenant, permit uint64) {
 	revision := l.w.clients[0].lastRevision() - l.w.rng.Int64N(40)
 	l.asked[t.Id] = max(l.asked[t.Id], revision)
-	answered := n.asks()
+	answered, life := n.asks(), n.life
 	n.front().Router.StartCompactTenants(&placementpb.CompactRequest{Tenant: t.Id, Revision: revision, Permit: permit}, func(res *placementpb.CompactResult, err error) {
 		answered()
-		if err != nil || res.Refused && res.Reason != placementpb.RefusalReason_REFUSAL_REASON_COMPACTED {
+		if err != nil || n.life != life || res.Refused && res.Reason != placementpb.RefusalReason_REFUSAL_REASON_COMPACTED {
 			return
 		}
 		l.acknowledged[t.Id] = max(l.acknowledged[t.Id], revision)
