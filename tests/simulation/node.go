@@ -5,27 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
-	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/node"
-	"github.com/hawser-kv/hawser/placement"
-	"github.com/hawser-kv/hawser/placement/client"
 	"github.com/hawser-kv/hawser/placement/join"
-	"github.com/hawser-kv/hawser/placement/sequencer"
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proxy"
-	"github.com/hawser-kv/hawser/proxy/router"
-	"github.com/hawser-kv/hawser/proxy/watch"
-	"github.com/hawser-kv/hawser/range/compactor"
-	"github.com/hawser-kv/hawser/range/engine"
-	"github.com/hawser-kv/hawser/range/materialiser"
-	"github.com/hawser-kv/hawser/range/replica"
-	"github.com/hawser-kv/hawser/range/store"
 	"github.com/hawser-kv/hawser/range/transport"
 )
 
@@ -175,122 +162,6 @@ func (n *simNode) id() uint64 {
 	return cmp.Or(n.nodeID, uint64(n.index+1))
 }
 
-// newIDs gives the nodes of a cluster their ids, and one that is alone any.
-func (n *simNode) newIDs() func() (clusterID, nodeID uint64) {
-	if n.w.clustered() {
-		return func() (uint64, uint64) { return n.w.opt.Seed | 1, n.id() }
-	}
-	ids := rand.New(rand.NewPCG(n.w.opt.Seed, uint64(1+n.index)))
-	return func() (uint64, uint64) { return ids.Uint64()>>1 | 1, ids.Uint64()>>1 | 1 }
-}
-
-// founding is the cluster that the nodes of a world make, nil if there is one node.
-func (n *simNode) founding() *placementpb.Founding {
-	if n.peers == nil {
-		return nil
-	}
-	if n.joined != nil {
-		return &placementpb.Founding{Joined: n.joined}
-	}
-	f := &placementpb.Founding{Replicas: uint32(min(n.w.replicas(), n.w.opt.Nodes))}
-	for _, other := range n.w.nodes[:n.w.opt.Nodes] {
-		f.Members = append(f.Members, &placementpb.FoundingMember{NodeId: other.id(), PeerUrls: []string{peerURL(other.id())}})
-	}
-	return f
-}
-
-// connect says how the node reaches the others.
-func (n *simNode) connect(*node.Core) (*node.Peers, error) {
-	return &node.Peers{
-		Transport: link{n}, SendSnapshot: n.sendSnapshot, Background: n.background,
-		Forget: func(rangeID uint64) {
-			if n.addresses != nil {
-				n.addresses.Forget(rangeID)
-			}
-		},
-		Sequencer: func(*placement.Service) client.Link { return n.peers },
-		Followed:  n.peers.followed,
-		TuneKeyspace: func(c *proxy.KeyspaceConfig) {
-			p := n.peers
-			c.Ranges.Dial, c.Ranges.Sequential, c.History.LaterPause = p.dial, true, -1
-			c.Ranges.ChunkBytes = 200 // a few rows
-			c.WrapRanges = func(r router.Ranges) router.Ranges { return plantedRanges{r, p} }
-		},
-	}, nil
-}
-
-func (n *simNode) config() node.CoreConfig {
-	w, life := n.w, n.life
-	return node.CoreConfig{
-		CorruptCheckTime: w.diverger.rest(),
-		Backups:          w.backups.access(n),
-		Follow:           w.following.options(n),
-
-		Seed:   w.opt.Seed,
-		Logger: zap.New(reports{n, n.life}),
-		Random: rand.NewChaCha8([32]byte{byte(w.opt.Seed), byte(n.index), byte(n.life)}),
-		Engine: engine.Config{
-			// The memtables count towards the cache: a smaller one would keep no block.
-			FS: n.disk.fs(), Dir: "data", CacheBytes: 32 << 20,
-			NewIDs: n.newIDs(),
-			Tune: func(o *pebble.Options) {
-				// What the engine does by itself must not depend on its own goroutines'
-				// timing: the world calls for its flushes and compactions (compactEngine).
-				o.DisableAutomaticCompactions = true
-				// Reclaiming and the quota read table statistics, which Pebble would load concurrently.
-				o.DisableTableStats = true
-				o.MemTableSize = 4 << 20
-			},
-		},
-		Sequencer:     sequencer.Config{MinBoundStep: w.opt.BoundStep, MinRangeMaxBytes: smallRangeBytes, SeparateLeaseTicks: true, Leases: node.LeaseConfig(10 * tickInterval)},
-		PlanningDelay: w.planningDelay,
-		Store: store.Config{
-			ManualSync: true, Shards: w.opt.Shards, MetaShard: true, TickInterval: tickInterval,
-			FreeBytes: func() (uint64, error) {
-				if n.full {
-					return 0, nil
-				}
-				return 1 << 40, nil
-			},
-			BeforeCommit: func(shard int, b *pebble.Batch, _ bool) error {
-				if n.life == life {
-					if err := n.interleave(shard); err != nil {
-						return err
-					}
-				}
-				w.merger.committing(n, b)
-				w.sizer.committing(n, b)
-				if n.crashAfter > 0 {
-					if n.crashAfter--; n.crashAfter == 0 {
-						n.crashed = true
-						return errCrash
-					}
-				}
-				return errors.Join(w.beforeCommit(b), n.committingHeads(b), n.cpu.charge(shard, b), n.makeRoom(b))
-			},
-		},
-		// Deletes of few keys are large ones here.
-		Limits: replica.Limits{IdleTicks: cmp.Or(w.opt.IdleTicks, 40), SilentTicks: 30, RetryTicks: 5, MaxDeletedKeys: 1},
-		Watch:  watch.Config{Limits: watch.Limits{StreamBytes: 4 << 10, CatchUpRevisions: 10, BufferBytes: 16 << 10}},
-		Router: router.Config{SpanKeys: 1, After: func(d time.Duration, f func()) func() {
-			return n.afterIn(life, d, f)
-		}, Go: func(f func()) { n.afterIn(life, 0, f) }},
-		Requests:    n.admissionConfig(),
-		KeepEntries: w.opt.KeepEntries, MaxLogBytes: w.opt.MaxLogBytes,
-		Leaders:        w.leaderPlan(),
-		ProbeDisk:      n.probeDisk,
-		QuotaBytes:     w.opt.QuotaBytes,
-		Founding:       n.founding(),
-		Replicas:       w.opt.Replicas,
-		MaxVersion:     w.maxVersion(n),
-		Boundaries:     w.opt.Boundaries,
-		Connect:        n.connect,
-		Compactor:      compactor.Config{BatchLimit: w.compactorBatch()},
-		Materialiser:   materialiser.Config{StepKeys: 1, Pause: 50 * time.Millisecond},
-		AutoCompaction: w.compactionPolicy(),
-	}
-}
-
 // after calls f when d has passed on the node's clock, if it lives until then.
 func (n *simNode) after(d time.Duration, f func()) (stop func()) { return n.afterIn(n.life, d, f) }
 
@@ -417,75 +288,6 @@ func (n *simNode) faulted(err error) error {
 	}
 	n.w.stats.CommitCrashes++
 	return n.crash()
-}
-
-// worker draws one of the store's workers.
-func (n *simNode) worker() int { return n.w.rng.IntN(n.core.Store.Workers()) }
-
-// round has some workers do a round each.
-func (n *simNode) round() error {
-	for range 1 + n.w.rng.IntN(n.core.Store.Workers()) {
-		if _, err := n.runRound(n.worker()); err != nil {
-			return n.faulted(err)
-		}
-	}
-	return nil
-}
-
-// runRound has a worker do a round, whose Raft messages then leave.
-func (n *simNode) runRound(shard int) (bool, error) {
-	outermost := len(n.committing) == 0
-	if outermost {
-		n.w.auditor.verify(n)
-	}
-	worked, err := n.core.Store.RunRound(shard)
-	if outermost && err == nil {
-		n.w.auditor.verify(n)
-	}
-	if err == nil && len(n.mistakes.owed) > 0 {
-		err = n.answerEarly()
-	}
-	n.sendFrames()
-	return worked, err
-}
-
-// interleave has, now and then, others act between what a shard has staged and its
-// commit, as on several cores: another worker does a round, the materialiser or the
-// compactor a step, and the disk takes what was committed so far, so that a crash leaves
-// just that.
-func (n *simNode) interleave(shard int) error {
-	w := n.w
-	n.committing[shard] = true
-	defer delete(n.committing, shard)
-	if other := n.worker(); w.rng.IntN(3) == 0 && !n.committing[other] {
-		if _, err := n.runRound(other); err != nil {
-			return err
-		}
-		w.stats.Interleaved++
-	}
-	if w.rng.IntN(4) == 0 {
-		if err := n.materialise(); err != nil {
-			return err
-		}
-	}
-	if w.rng.IntN(8) == 0 {
-		if _, err := n.core.Compactor.Step(); err != nil {
-			return err
-		}
-	}
-	if w.rng.IntN(8) == 0 {
-		return n.core.Store.SyncLog()
-	}
-	return nil
-}
-
-// materialise writes out some of a large deletion.
-func (n *simNode) materialise() error {
-	if n.core.MVCC.Pending() > 0 {
-		n.w.stats.Written++
-	}
-	_, err := n.core.Materialiser.Step()
-	return err
 }
 
 // lastPrefix is the highest first byte of the engine's keys (range/keys).
