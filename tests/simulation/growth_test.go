@@ -18,6 +18,9 @@ import (
 func readsStaleAfterGrowth(t *testing.T, seed uint64, founders int, oldQuorum bool) bool {
 	t.Helper()
 	w := quiet(t, Options{Seed: seed, Nodes: founders, Shards: 1, MemberChanges: 1})
+	if oldQuorum {
+		w.auditor = nil // as with every planted bug: the read must show it
+	}
 	w.operator.left = 0
 	w.pass(t, 3*time.Second)
 	for range 2 {
