@@ -88,8 +88,8 @@ func (z *sizer) resize(small bool) {
 		n.core.Client.Placement(&placementpb.PlacementRequest{
 			Action: placementpb.PlacementRequest_ACTION_SET, Permit: placementpb.Unchecked,
 			Settings: &placementpb.Settings{RangeMaxBytes: new(uint64(size)), MergeAfterMs: new(uint64(mergeAfter.Milliseconds()))},
-		}, func(res *placementpb.PlacementResult, _ error) {
-			done = res.GetOutcome() == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE
+		}, func(res *placementpb.PlacementResult, err error) {
+			done = err == nil && !res.Refused && res.Outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE
 		})
 	}
 	w.time.after(mergeAfter, func() {

@@ -109,8 +109,8 @@ func (w *world) set(req *placementpb.PlacementRequest, done func()) {
 	if n := w.pick(); n != nil && n.up() {
 		req = proto.CloneOf(req)
 		req.Permit = placementpb.Unchecked
-		n.core.Client.Placement(req, func(res *placementpb.PlacementResult, _ error) {
-			if res.GetOutcome() == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE {
+		n.core.Client.Placement(req, func(res *placementpb.PlacementResult, err error) {
+			if err == nil && !res.Refused && res.Outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE {
 				done()
 			}
 		})

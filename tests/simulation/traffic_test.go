@@ -132,7 +132,7 @@ func newRing(t *testing.T, nodes int) ring {
 	r.await("a planner that is off", func() bool {
 		r.request(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET, Settings: &placementpb.Settings{PlannerOff: proto.Bool(true)}},
 			func(res *placementpb.PlacementResult) {
-				off = res.GetOutcome() == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE
+				off = res != nil && !res.Refused && res.Outcome == placementpb.PlacementOutcome_PLACEMENT_OUTCOME_DONE
 			})
 		return off
 	})
