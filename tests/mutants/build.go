@@ -16,8 +16,8 @@ type workshop struct{ root, dir string }
 // build builds the explorer into a directory of that name. overlay may be empty.
 func (w workshop) build(ctx context.Context, name, overlay string) (explorer, error) {
 	binary := filepath.Join(w.dir, name, "explore")
-	cmd := exec.CommandContext(ctx, "go", "build", "-overlay="+overlay, "-ldflags=-w", "-o", binary, "./tests/simulation/explore")
-	cmd.Dir = w.root
+	cmd := exec.CommandContext(ctx, "go", "build", "-overlay="+overlay, "-ldflags=-s -w", "-o", binary, "./tests/simulation/explore")
+	cmd.Dir, cmd.Env = w.root, append(os.Environ(), "GOGC=400") // the compiler collects less garbage
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return nil, fmt.Errorf("go build: %w\n%s", err, out)
 	}

@@ -46,10 +46,14 @@ func (w *world) clusterStep() error {
 	return nil
 }
 
-// clientStep has a client act, unless all rest.
+// clientStep has a client act, unless all rest. The phases that last for a given virtual time would
+// take tens of thousands of requests in a fast world, so clients slow down once they have had enough answers.
 func (w *world) clientStep() {
 	if w.restsUntil > w.time.now {
 		return
+	}
+	if w.opt.Answers > 0 && w.stats.Answered > ampleAnswers {
+		w.restsUntil = w.time.now + w.upTo(2*pacedStep)
 	}
 	if w.opt.Rests && w.rng.IntN(restRate) == 0 {
 		w.restsUntil = w.time.now + w.upTo(maxRest)
@@ -61,6 +65,12 @@ func (w *world) clientStep() {
 const (
 	restRate = 800
 	maxRest  = 8 * time.Second
+)
+
+// After ampleAnswers, a client acts every pacedStep on average.
+const (
+	ampleAnswers = 2 * drawnAnswers
+	pacedStep    = 4 * time.Millisecond
 )
 
 // turn has some nodes work and some disks sync, and lets the next timer fire.
@@ -84,7 +94,7 @@ func (w *world) turn() error {
 			}
 		}
 	}
-	for range 1 + w.rng.IntN(maxTimers) {
+	for range 1 + w.rng.IntN(maxTimers*w.timerScale()) {
 		w.fire()
 	}
 	return w.checkNow()
@@ -96,6 +106,10 @@ const (
 	maxRounds = 4
 	maxTimers = 3
 )
+
+// timerScale is how many times more timers fire in a step of a large world. Its nodes have that many
+// more between them, so time passes as in a small one.
+func (w *world) timerScale() int { return max(1, w.opt.Nodes/4) }
 
 // work has a worker that has something to do do a round.
 func (n *simNode) work() (worked bool, err error) {

@@ -3,6 +3,7 @@ package simulation
 import (
 	"fmt"
 	"hash/fnv"
+	"io"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -20,6 +21,8 @@ type Case struct {
 	// With and Without overrule the draw. With Only, no further features are drawn.
 	With, Without []Feature
 	Only          bool
+	// Log is Options.Log.
+	Log io.Writer
 }
 
 const (
@@ -101,7 +104,7 @@ func (c Case) Options() (Options, error) {
 	}
 	d := drawing{c, features}
 	o := Options{
-		Seed: c.Seed, Variant: c.Variant, Steps: drawnSteps, Answers: drawnAnswers, Patience: 2000, Drift: 50,
+		Seed: c.Seed, Variant: c.Variant, Steps: drawnSteps, Answers: drawnAnswers, Patience: 2000, Drift: 50, Log: c.Log,
 		Shards: oneOf(c, "workers", 1, 4), Registers: !d.has(singleNode), BoundStep: oneOf[int64](c, "bound step", 0, 0, 1, 1000),
 	}
 	d.workload(&o)
@@ -187,6 +190,11 @@ func (d drawing) cluster(o *Options) {
 		o.Nodes, o.Replicas = 5, 3
 	case d.has(manyNodes):
 		o.Nodes, o.Replicas = oneOf(d.Case, "many nodes", 6, 7), 3
+		if d.has(nineNodes) {
+			o.Nodes, o.Scatter = 9, true
+		} else if d.has(thirtyNodes) {
+			o.Nodes, o.Scatter = 30, true
+		}
 		o.PartialCuts = oneOf(d.Case, "partial cuts", true, true, true, false)
 	case d.has(spareNodes):
 		o.Nodes, o.Replicas = oneOf(d.Case, "nodes with spares", 4, 5, 5, 5), 3
@@ -199,6 +207,8 @@ func (d drawing) cluster(o *Options) {
 		ranges := oneOf(d.Case, "first ranges", 1, 2, 3, 6)
 		if d.has(lostRanges) {
 			ranges = max(ranges, 3)
+		} else if o.Scatter {
+			ranges = min(o.Keys, o.Nodes/2)
 		}
 		for i := 1; i < ranges; i++ {
 			o.Boundaries = append(o.Boundaries, keyAt(i*o.Keys/ranges))

@@ -25,6 +25,8 @@ const (
 	upgrade        Feature = "upgrade"
 	spareNodes     Feature = "spare-nodes"
 	manyNodes      Feature = "many-nodes"
+	nineNodes      Feature = "nine-nodes"
+	thirtyNodes    Feature = "thirty-nodes"
 	proxies        Feature = "proxies"
 	splits         Feature = "splits"
 	merges         Feature = "merges"
@@ -98,6 +100,8 @@ var featureRules = []featureRule{
 	{feature: upgrade, percent: 8, needs: []Feature{oldVersion}},
 	{feature: spareNodes, percent: 35},
 	{feature: manyNodes, percent: 12, needs: []Feature{spareNodes}, excludes: []Feature{joins, recoveries, wipes, lostRanges}},
+	{feature: nineNodes, percent: 5, needs: []Feature{manyNodes, moves, splits}, excludes: []Feature{longOutage}},
+	{feature: thirtyNodes, percent: 1, needs: []Feature{manyNodes, moves, splits}, excludes: []Feature{longOutage, nineNodes, followSource}},
 	{feature: proxies, percent: 35},
 	{feature: splits, percent: 90, local: true},
 	{feature: merges, percent: 35, needs: []Feature{splits}},

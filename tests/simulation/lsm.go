@@ -95,7 +95,7 @@ func (n *simNode) relieve() error {
 		return nil
 	}
 	if !n.behind() {
-		return n.core.DB.Compact(context.Background(), []byte{0}, []byte{lastPrefix + 1}, false)
+		return n.compactAll()
 	}
 	if pressure == engine.MaxPressure {
 		w.stats.Writes[highestPressure]++
@@ -107,6 +107,11 @@ func (n *simNode) relieve() error {
 		n.after(tickInterval*9/10, n.countThrottled) // each tick brings a new allowance
 	}
 	return nil
+}
+
+// compactAll moves all rows of the engine to its last level.
+func (n *simNode) compactAll() error {
+	return n.core.DB.Compact(context.Background(), []byte{0}, []byte{lastPrefix + 1}, false)
 }
 
 func (n *simNode) countThrottled() {

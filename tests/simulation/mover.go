@@ -70,7 +70,13 @@ func newMover(w *world) *mover {
 	w.time.after(w.upTo(time.Second), func() {
 		m.run(&placementpb.PlacementRequest{
 			Action: placementpb.PlacementRequest_ACTION_SET, Settings: &placementpb.Settings{RepairAfterMs: proto.Uint64(uint64(repairAfter.Milliseconds()))},
-		}, true, func(bool) { m.next() })
+		}, true, func(bool) {
+			if w.opt.Scatter {
+				m.scatter()
+			} else {
+				m.next()
+			}
+		})
 	})
 	return m
 }

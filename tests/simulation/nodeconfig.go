@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
-	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/placement"
@@ -76,7 +75,7 @@ func (n *simNode) config() node.CoreConfig {
 		Follow:           w.following.options(n),
 
 		Seed:   w.opt.Seed,
-		Logger: zap.New(reports{n, n.life}),
+		Logger: n.logger(),
 		Random: rand.NewChaCha8([32]byte{byte(w.opt.Seed), byte(n.index), byte(n.life)}),
 		Engine: engine.Config{
 			// The memtables count towards the cache: a smaller one would keep no block.

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"io"
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -38,6 +39,8 @@ type Options struct {
 	Proxies int
 	// Moves is how many moves, drains, repairs and the like are asked for at most. It needs Replicas.
 	Moves int
+	// Scatter first moves all replicas to random nodes. It needs Moves.
+	Scatter bool
 	// Balance has the balancer plan every second. Without, it plans once a day.
 	Balance bool
 	// QuotaBytes is the quota of each node; 0: none.
@@ -129,4 +132,6 @@ type Options struct {
 	BoundStep int64
 	// Plant is a bug to be found by the checkers.
 	Plant Plant
+	// Log receives the logs of all members. It may be nil.
+	Log io.Writer
 }

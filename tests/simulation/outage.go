@@ -249,6 +249,11 @@ func (o *outage) endure() error {
 		return nil
 	}
 	for end := w.time.now + w.opt.OutageLasts; w.time.now < end; {
+		for _, n := range w.remaining() {
+			if n.up() { // tables would pile up, and make each report of a node's size slow
+				w.failedIf(n.compactAll())
+			}
+		}
 		until := min(end, w.time.now+restWithin/4)
 		if err := w.quiesce(func() bool { return w.time.now >= until }); err != nil {
 			return err

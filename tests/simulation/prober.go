@@ -1,7 +1,6 @@
 package simulation
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -141,10 +140,8 @@ func (p *prober) watchFor(op *history.Op) {
 	revision := op.Answer.(*pb.PutResponse).Header.Revision
 	stream := p.client.server.front().Watch.Open()
 	stream.Create(watch.CreateRequest{Start: op.Put.Key, StartRevision: revision, Current: revision})
-	ended, cancel := context.WithCancel(context.Background())
-	cancel() // so that Next does not block
 	p.await("event", 0, func() bool {
-		out, _ := stream.Next(ended) // an error leaves the deadline to report it
+		out, _ := stream.Next(noWait) // an error leaves the deadline to report it
 		for _, r := range out {
 			if resp, err := r.WatchResponse(nil); err == nil && (len(resp.Events) > 0 || resp.CompactRevision > 0) {
 				stream.Close()

@@ -22,7 +22,9 @@ func (w *world) quiesce(done func() bool) error {
 			if w.time.now-began > restWithin {
 				break
 			}
-			w.fire()
+			for range w.timerScale() {
+				w.fire()
+			}
 		} else if i%8 == 6 {
 			w.fire()
 		}

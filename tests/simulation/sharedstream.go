@@ -81,9 +81,7 @@ func (s *sharedStream) create(revision, compacted int64) {
 // take records the responses, and reports whether all watchers go on.
 func (s *sharedStream) take() bool {
 	w := s.client.w
-	ended, cancel := context.WithCancel(context.Background())
-	cancel() // so that Next does not block
-	out, err := s.conn.Next(ended)
+	out, err := s.conn.Next(noWait)
 	if err != nil && !errors.Is(err, context.Canceled) {
 		w.failed(fmt.Errorf("shared stream: %w", err))
 		return false

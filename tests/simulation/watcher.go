@@ -15,6 +15,13 @@ import (
 	"github.com/hawser-kv/hawser/tests/history"
 )
 
+// noWait has ended, so a stream's Next returns what it has without blocking.
+var noWait = func() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}()
+
 // simWatch is one watcher on a stream of its own, resumed after crashes.
 type simWatch struct {
 	*history.Watch
@@ -156,9 +163,7 @@ func (wt *simWatch) take() {
 		wt.disconnect()
 		return
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	cancel()
-	out, err := wt.conn.Next(ctx)
+	out, err := wt.conn.Next(noWait)
 	if errors.Is(err, watch.ErrStalled) && !w.checker.calm || isReadError(err) {
 		w.stats.Stalled++
 		wt.disconnect()
@@ -166,6 +171,9 @@ func (wt *simWatch) take() {
 	}
 	if err != nil && !errors.Is(err, context.Canceled) {
 		w.fail = fmt.Errorf("watch %s: %w", wt.Name, err)
+		return
+	}
+	if len(out) == 0 {
 		return
 	}
 	h := wt.node.front().Keyspace.History

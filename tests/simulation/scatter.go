@@ -1,0 +1,38 @@
+package simulation
+
+import (
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// scatter moves the replicas of all ranges to random nodes, and then begins the mover's other work.
+// Ranges start on the first nodes and have too little data for the planner to spread them, so most
+// nodes of a large world would otherwise hold none.
+func (m *mover) scatter() {
+	all := m.ranges()
+	if len(all) == 0 {
+		m.until("a directory", func() bool { return len(m.ranges()) > 0 }, m.scatter)
+		return
+	}
+	left := len(all)
+	for _, d := range all {
+		m.moveAway(d.RangeId, d.Replicas, func() {
+			if left--; left == 0 {
+				m.next()
+			}
+		})
+	}
+}
+
+// moveAway moves some replicas of a range, one after the other. It passes over a move that is refused.
+func (m *mover) moveAway(rangeID uint64, replicas []*rangepb.Replica, then func()) {
+	if len(replicas) == 0 {
+		then()
+		return
+	}
+	members := m.w.remaining()
+	m.run(&placementpb.PlacementRequest{
+		Action: placementpb.PlacementRequest_ACTION_MOVE, RangeId: rangeID,
+		NodeId: replicas[0].NodeId, TargetNodeId: members[m.w.rng.IntN(len(members))].id(),
+	}, true, func(bool) { m.moveAway(rangeID, replicas[1:], then) })
+}
