@@ -220,7 +220,8 @@ func (s *Sleep) tick() (still bool) {
 	return true
 }
 
-// heard takes a message of another replica. It reports whether it is not for raft.
+// heard takes a message of another replica. It reports whether it is not for raft. A request for a
+// pre-vote does not make its sender count as up, because one that receives nothing keeps sending them.
 func (s *Sleep) heard(m *raftpb.Message) (ours bool) {
 	if s.g.state != raft.StateLeader {
 		s.told = false
@@ -230,7 +231,7 @@ func (s *Sleep) heard(m *raftpb.Message) (ours bool) {
 		}
 		return false
 	}
-	if !s.knows(m.GetFrom()) {
+	if !s.knows(m.GetFrom()) || m.GetType() == raftpb.MsgPreVote {
 		return false
 	}
 	o := s.other(m.GetFrom())

@@ -79,20 +79,32 @@ func (e *election) maybeAbdicate(tick uint64) {
 	if e.group.SoleVoter() || tick < e.reachedAt+uint64(e.abdicateTicks) {
 		return
 	}
-	e.reachedAt = tick // else to the one after it
 	if e.group.AwaitsSnapshot() {
+		e.reachedAt = tick
 		return
 	}
-	voters := e.replicas()
-	e.heirs++
-	heir := voters[(e.position()+e.heirs)%len(voters)]
-	if heir.NodeId == e.nodeID {
+	heir := e.nextHeir()
+	if heir == 0 {
 		return
 	}
-	e.log.Warn("cannot reach the sequencer; transferring range leadership", zap.Uint64("to", heir.ReplicaId))
-	if err := e.group.TransferLeader(heir.ReplicaId); err != nil {
+	e.reachedAt = tick // if this transfer fails, the voter after it is next
+	e.log.Warn("cannot reach the sequencer; transferring range leadership", zap.Uint64("to", heir))
+	if err := e.group.TransferLeader(heir); err != nil {
 		e.log.Warn("failed to transfer range leadership", zap.Error(err))
 	}
+}
+
+// nextHeir returns the next voter in turn that answers and keeps up with the log, or 0. A transfer
+// to any other would only make the range reject proposals for an election timeout.
+func (e *election) nextHeir() (replicaID uint64) {
+	voters := e.replicas()
+	for range voters {
+		e.heirs++
+		if heir, near, _ := e.group.Heir(voters[(e.position()+e.heirs)%len(voters)].ReplicaId); near {
+			return heir
+		}
+	}
+	return 0
 }
 
 // level is the log level of what elections decide. A sole voter leads

@@ -5,7 +5,7 @@ import "testing"
 // faultFinders are the cases that have found a fault of the product. A change may give a seed another
 // course, so each fault also has a test beside its code.
 var faultFinders = map[string]Case{
-	"counts of a snapshot with a lower floor": {
+	"counts of a snapshot with a lower floor; abdication to a deaf voter": {
 		Seed: 703672152327, With: []Feature{lastingOutage, spareNodes, moves, shortLogs, sharedStreams}, Without: []Feature{longOutage},
 	},
 	"merged replica that keeps its span":       {Seed: 554484231776},
