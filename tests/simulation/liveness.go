@@ -8,6 +8,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/history"
 )
 
@@ -59,6 +60,9 @@ func (l *liveness) check() {
 	if n := l.o.slow; n != nil && (n.down || n.core.Meta.Leader() == n.id() || len(n.core.Ranges.Leads()) > 0) {
 		l.slowLeader = true
 	}
+	if l.metaAwaitsSnapshot() {
+		l.excused[[2]string{}] = w.time.now
+	}
 	for _, d := range l.o.directory() {
 		if !l.available(d) {
 			l.excused[[2]string{string(d.Start), string(d.End)}] = w.time.now
@@ -71,6 +75,15 @@ func (l *liveness) check() {
 		}
 	}
 	w.failedIf(l.checkLeases())
+}
+
+// metaAwaitsSnapshot reports whether the meta group's quorum waits for a snapshot, and all keys with it.
+func (l *liveness) metaAwaitsSnapshot() bool {
+	return slices.ContainsFunc(l.o.w.nodes, func(from *simNode) bool {
+		return !l.o.isLost(from) && slices.ContainsFunc(from.transfers, func(t *transfer) bool {
+			return t.out.Group == keys.MetaGroupID && t.alive() && t.chunks > 0 && t.out.IsUrgent()
+		})
+	})
 }
 
 // available reports whether a range has a quorum that waits for no snapshot.

@@ -14,6 +14,9 @@ import (
 func (o *outage) operate() error {
 	w := o.w
 	w.opt.SnapshotRate = 0
+	if o.slow != nil { // Under load it may never reach a short log, and is then right to report that.
+		w.restsUntil = w.time.now + time.Hour
+	}
 	var wrong error
 	if err := w.stepUntil("reporting the outage", maxSnapshotTime+3*promisedWithin, func() bool {
 		if w.stats.Steps%50 == 0 {
