@@ -89,17 +89,20 @@ func (all following) rates() string {
 			text += fmt.Sprintf("| %s | %s | %.0f µs | %s |\n", label, whole(s.rate()), s.ServerMicros, rest)
 		}
 	}
-	lag := func(s followStep) string {
-		return fmt.Sprintf("%s ms | %s ms | %s ms", whole(s.P50Millis), whole(s.P99Millis), whole(s.MaxMillis))
+	followed := func(label string, s followStep) {
+		row(label, s, fmt.Sprintf("%s | %s | %s ms | %s ms | %s ms", ratioText(divide(s.ServerMicros, etcd.ServerMicros)),
+			ratioText(divide(s.ServerMicros, hawser.ServerMicros)), whole(s.P50Millis), whole(s.P99Millis), whole(s.MaxMillis)))
 	}
 	row("Puts to etcd alone, at its highest rate", etcd, "- | - | - | - | -")
 	row("Puts to the promoted follower alone, at its highest rate", hawser, "- | - | - | - | -")
-	full, half := all.of("full", "follower"), all.of("half", "follower")
-	row("Following etcd at full load", full, fmt.Sprintf("%s | %s | %s",
-		against(full.ServerMicros, etcd.ServerMicros, 1, false), against(full.ServerMicros, hawser.ServerMicros, 1, false), lag(full)))
-	row("Following etcd at half of its highest rate", half, fmt.Sprintf("%s | %s | %s (under 1 s%s)",
-		against(half.ServerMicros, etcd.ServerMicros, 1, false), against(half.ServerMicros, hawser.ServerMicros, 1, false), lag(half), missedIf(half.MaxMillis >= maxLagMillis)))
+	followed("Following etcd at full load", all.of("full", "follower"))
+	followed("Following etcd at half of its highest rate", all.of("half", "follower"))
 	return text
+}
+
+// memoryGrowth is the peak memory of a work on the large store, relative to the small one.
+func (all following) memoryGrowth(work string) float64 {
+	return divide(all.of(work+"-large", "follower").PeakMiB, all.of(work+"-small", "follower").PeakMiB)
 }
 
 func (all following) memory() string {
@@ -111,11 +114,8 @@ func (all following) memory() string {
 		return fmt.Sprintf("%.0f MiB (%s keys in %.0f s)", s.PeakMiB, whole(s.Operations), s.Seconds)
 	}
 	for _, work := range [][2]string{{"load", "During the load"}, {"delete", "During a delete of all keys"}} {
-		small, large, ratio := all.of(work[0]+"-small", "follower"), all.of(work[0]+"-large", "follower"), notMeasured
-		if large.Operations > 0 {
-			ratio = against(large.PeakMiB, small.PeakMiB, levelMemory, false)
-		}
-		text += fmt.Sprintf("\n| %s | %s | %s | %s |", work[1], cell(small), cell(large), ratio)
+		small, large := all.of(work[0]+"-small", "follower"), all.of(work[0]+"-large", "follower")
+		text += fmt.Sprintf("\n| %s | %s | %s | %s |", work[1], cell(small), cell(large), ratioText(all.memoryGrowth(work[0])))
 	}
 	return text
 }

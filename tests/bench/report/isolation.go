@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 )
@@ -97,33 +99,55 @@ func (s scenario) rate() float64 {
 	return divide(s.Loads[0].Operations, s.Seconds)
 }
 
-// cells renders a load's throughput, rejections and other errors.
+// cells renders a load's throughput, rejections and other errors, the latter by cause.
 func (n neighbour) cells(seconds float64) string {
 	throughput := fmt.Sprintf("%.1f MB/s", n.Bytes/1e6/seconds)
-	switch n.Name {
-	case "storm":
+	switch {
+	case n.Operations == 0:
+		throughput = fmt.Sprintf("no call succeeded in %.0f s", seconds)
+	case n.Name == "storm":
 		throughput = fmt.Sprintf("%.0f watchers/s", n.Operations/seconds)
-	case "compact":
+	case n.Name == "compact":
 		throughput = fmt.Sprintf("%.0f in total", n.Operations)
 	}
-	var rejections, others int
+	rejections, causes := 0, map[string]int{}
 	for message, count := range n.Failures {
-		if strings.Contains(message, "too many requests") {
+		switch {
+		case strings.Contains(message, "too many requests"):
 			rejections += count
-		} else {
-			others += count
+		case strings.Contains(message, "timed out"):
+			causes["timed out"] += count
+		case strings.Contains(message, "larger than max"):
+			causes["too large"] += count
+		default:
+			causes["unclassified"] += count
 		}
 	}
-	return fmt.Sprintf("%s | %d | %d", throughput, rejections, others)
+	var others []string
+	for _, cause := range slices.Sorted(maps.Keys(causes)) {
+		others = append(others, fmt.Sprint(causes[cause], " ", cause))
+	}
+	return fmt.Sprintf("%s | %d | %s", throughput, rejections, cmp.Or(strings.Join(others, ", "), "0"))
 }
 
-// against renders value/base with its target, which is a lower bound if higher is set.
-func against(value, base, target float64, higher bool) string {
-	if base == 0 {
-		return notMeasured
+// slowdown is the quiet client's p50 on Hawser, relative to that without a neighbour.
+func (all *isolation) slowdown(work string) float64 {
+	return divide(all.of(work, "hawser").P50Millis, all.of("alone", "hawser").P50Millis)
+}
+
+// p99Ratio is the quiet client's p99, relative to etcd.
+func (all *isolation) p99Ratio(work string) float64 {
+	return divide(all.of(work, "hawser").P99Millis, all.of(work, "etcd").P99Millis)
+}
+
+// throughputRatio is the neighbour's rate, relative to the baseline. A starved neighbour's is just
+// above 0, which would mean that it was not measured.
+func (all *isolation) throughputRatio(work string) float64 {
+	s := all.of(work, "hawser")
+	if s.Seconds == 0 {
+		return 0
 	}
-	c := cell{column: column{quantity{higher: higher}, target}, figure: figure{base, value, max(value/base, 1e-9)}}
-	return fmt.Sprintf("%s (%s)", c.plainRatio(), c.goal())
+	return divide(max(s.rate(), 1e-9), all.of(work, "baseline").rate())
 }
 
 // Isolation renders the figures of each scenario and target, and Hawser's ratios.
@@ -145,28 +169,20 @@ func (p *page) Isolation() string {
 			if len(s.Loads) > 0 {
 				load = s.Loads[0].cells(s.Seconds)
 			}
-			text += fmt.Sprintf("| %s | %s | %.1f ms | %.1f ms | %d | %d%s | %s | %.0f MiB |\n", neighbourLabels[work], strings.Replace(target, "hawser", "Hawser", 1),
-				s.P50Millis, s.P99Millis, s.Errors, s.LeasesLost, missedIf(target == "hawser" && s.LeasesLost > 0), load, s.PeakMiB)
+			text += fmt.Sprintf("| %s | %s | %.1f ms | %.1f ms | %d | %d | %s | %.0f MiB |\n", neighbourLabels[work], strings.Replace(target, "hawser", "Hawser", 1),
+				s.P50Millis, s.P99Millis, s.Errors, s.LeasesLost, load, s.PeakMiB)
 		}
-		s := all.of(work, "hawser")
-		if len(s.Loads) == 0 {
-			continue
+		if len(all.of(work, "hawser").Loads) > 0 {
+			ratios += fmt.Sprintf("| %s | %s | %s | %s |\n", neighbourLabels[work],
+				ratioText(all.slowdown(work)), ratioText(all.p99Ratio(work)), ratioText(all.throughputRatio(work)))
 		}
-		base, throughput := all.of(work, "baseline").rate(), notMeasured
-		if strings.HasPrefix(work, "bulk") {
-			throughput = against(s.rate(), base, 0.7, true)
-		} else if base > 0 {
-			throughput = fmt.Sprintf("%.2fx", s.rate()/base)
-		}
-		ratios += fmt.Sprintf("| %s | %s | %s | %s |\n", neighbourLabels[work],
-			against(s.P50Millis, all.of("alone", "hawser").P50Millis, 10, false), against(s.P99Millis, all.of(work, "etcd").P99Millis, 0.2, false), throughput)
 	}
 	puts, base, cost := all.of("puts", "hawser"), all.of("puts", "baseline"), notMeasured
 	if puts.ServerMicros > 0 && base.ServerMicros > 0 {
 		cost = fmt.Sprintf("%.0f µs against %.0f µs, or %s, at %.0f puts/s against %.0f",
-			puts.ServerMicros, base.ServerMicros, against(puts.ServerMicros, base.ServerMicros, 1.03, false), puts.rate(), base.rate())
+			puts.ServerMicros, base.ServerMicros, ratioText(puts.ServerMicros/base.ServerMicros), puts.rate(), base.rate())
 	}
-	return text + "\nHawser's ratios, with their targets:\n\n" + ratios + "\nCPU per put of 256 B from 64 clients, relative to the baseline: " + cost + "."
+	return text + "\nHawser's ratios:\n\n" + ratios + "\nCPU per put of 256 B from 64 clients, relative to the baseline: " + cost + "."
 }
 
 // MemoryLimit renders the run of all loads under a memory limit.
@@ -177,8 +193,8 @@ func (p *page) MemoryLimit() string {
 	if s.Seconds == 0 {
 		return text + "This is not measured yet."
 	}
-	text += fmt.Sprintf("In %.0f s, the peak resident memory of a node was %.0f MiB (under %.0f MiB%s). The quiet client's puts had a p50 of %.1f ms and a p99 of %.1f ms. Failed puts: %d. Leases lost: %d%s.\n\n",
-		s.Seconds, s.PeakMiB, all.LimitMiB, missedIf(s.PeakMiB >= all.LimitMiB), s.P50Millis, s.P99Millis, s.Errors, s.LeasesLost, missedIf(s.LeasesLost > 0))
+	text += fmt.Sprintf("In %.0f s, the peak resident memory of a node was %.0f MiB, with a limit of %.0f MiB. The quiet client's puts had a p50 of %.1f ms and a p99 of %.1f ms. Failed puts: %d. Leases lost: %d.\n\n",
+		s.Seconds, s.PeakMiB, all.LimitMiB, s.P50Millis, s.P99Millis, s.Errors, s.LeasesLost)
 	text += "| Neighbour | Throughput | Rejected | Other errors |\n|---|---|---|---|"
 	for _, n := range s.Loads {
 		text += fmt.Sprintf("\n| %s | %s |", neighbourLabels[n.Name], n.cells(s.Seconds))

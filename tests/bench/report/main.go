@@ -26,6 +26,7 @@ import (
 const (
 	pageFile    = "benchmarks.md"
 	resultsFile = "benchmarks/results.json"
+	targetsFile = "internals/targets.md"
 	readmeFile  = "../README.md"
 )
 
@@ -122,7 +123,8 @@ func (o *options) save(r *record) error {
 	}
 	files, err := generate(o.docs, all)
 	for name, text := range files {
-		err = errors.Join(err, os.WriteFile(filepath.Join(o.out, name), []byte(text), 0o644))
+		name = filepath.Join(o.out, name)
+		err = errors.Join(err, os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, []byte(text), 0o644))
 	}
 	return err
 }

@@ -31,7 +31,7 @@ type page struct {
 	files   map[string]string
 }
 
-// generate returns the page, its charts and the README. It writes nothing.
+// generate returns the page, its charts, the targets and the README. It writes nothing.
 func generate(docs string, all results) (map[string]string, error) {
 	readme, err := os.ReadFile(filepath.Join(docs, readmeFile))
 	if err != nil {
@@ -47,11 +47,12 @@ func generate(docs string, all results) (map[string]string, error) {
 		return nil, err
 	}
 	p := &page{all, map[string]string{}}
-	var text, headlines strings.Builder
-	if err := cmp.Or(t.ExecuteTemplate(&text, "page.tmpl", p), t.ExecuteTemplate(&headlines, "readme.tmpl", p)); err != nil {
+	var text, headlines, targets strings.Builder
+	if err := cmp.Or(t.ExecuteTemplate(&text, "page.tmpl", p), t.ExecuteTemplate(&headlines, "readme.tmpl", p), t.ExecuteTemplate(&targets, "targets.tmpl", p)); err != nil {
 		return nil, err
 	}
 	p.files[pageFile], p.files[readmeFile] = text.String(), before+readmeBegin+headlines.String()+readmeEnd+after
+	p.files[targetsFile] = targets.String()
 	return p.files, nil
 }
 
@@ -73,18 +74,11 @@ func (c cell) disadvantage() float64 {
 	return c.Ratio
 }
 
-func (c cell) missed() bool {
-	return c.measured() && c.target > 0 && (c.higher && c.Ratio < c.target || !c.higher && c.Ratio > c.target)
-}
-
 func (c cell) plainRatio() string {
 	if c.Value == 0 && c.Base > 0 {
 		return "0x"
 	}
-	if c.Ratio >= 10 {
-		return fmt.Sprintf("%.0fx", c.Ratio)
-	}
-	return fmt.Sprintf("%.2fx", c.Ratio)
+	return ratioText(c.Ratio)
 }
 
 // ratio is bold for a loss.
@@ -108,19 +102,15 @@ func (c cell) amount(v float64) string {
 	return humanize.Comma(int64(math.Round(v))) + c.unit
 }
 
-func (c cell) goal() string {
-	bound := "≤"
-	if c.higher {
-		bound = "≥"
+// ratioText renders a ratio, which is 0 if it was not measured.
+func ratioText(ratio float64) string {
+	switch {
+	case ratio == 0:
+		return notMeasured
+	case ratio >= 10:
+		return fmt.Sprintf("%.0fx", ratio)
 	}
-	return fmt.Sprintf("%s %gx%s", bound, c.target, missedIf(c.missed()))
-}
-
-func missedIf(missed bool) string {
-	if missed {
-		return " **missed**"
-	}
-	return ""
+	return fmt.Sprintf("%.2fx", ratio)
 }
 
 // title says what a cell is outside its table.
@@ -147,35 +137,25 @@ func (p *page) rows(id string) (rows [][]cell) {
 // Has reports whether a section has been run.
 func (p *page) Has(id string) bool { return p.results.of(id).ID != "" }
 
-// Table renders a section's command, figures and caveats.
-func (p *page) Table(id string) string {
+// Table renders a section that compares Hawser with etcd.
+func (p *page) Table(id string) string { return p.Comparison(id, "etcd", "Hawser") }
+
+// Comparison renders a section's command, figures and caveats, under the given column names.
+func (p *page) Comparison(id, base, subject string) string {
 	rows := p.rows(id)
-	header := []string{"", "etcd", "Hawser", "Ratio"}
+	header := []string{"", base, subject, "Ratio"}
 	for _, c := range rows[0][1:] {
 		header = append(header, c.name)
-	}
-	hasTargets := slices.ContainsFunc(slices.Concat(rows...), func(c cell) bool { return c.target > 0 })
-	if hasTargets {
-		header = append(header, "Target")
 	}
 	text := fmt.Sprintf("`%s`%s\n\n| %s |\n|%s", p.Command(id), p.Notes(id),
 		strings.Join(header, " | "), strings.Repeat("---|", len(header)))
 	for _, cells := range rows {
 		first := cells[0]
 		line := []string{first.row.label, first.amount(first.Base), first.amount(first.Value)}
-		var goals []string
 		for _, c := range cells {
 			line = append(line, c.ratio())
-			if c.target > 0 && len(cells) > 1 {
-				goals = append(goals, c.name+" "+c.goal())
-			} else if c.target > 0 {
-				goals = append(goals, c.goal())
-			}
 		}
 		line = append(line, make([]string, len(rows[0])-len(cells))...)
-		if hasTargets {
-			line = append(line, strings.Join(goals, ", "))
-		}
 		text += "\n| " + strings.Join(line, " | ") + " |"
 	}
 	return text
@@ -217,38 +197,6 @@ func (p *page) Build() string {
 // Machine is nil if it is unknown.
 func (p *page) Machine() *harness.Machine { return p.main().Machine }
 
-// Headline renders a row's first figure for the README.
-func (p *page) Headline(id string, row int) string {
-	c := p.rows(id)[row][0]
-	if !c.measured() {
-		return notMeasured
-	}
-	text := fmt.Sprintf("%s (%s against %s)", c.ratio(), c.amount(c.Value), c.amount(c.Base))
-	if c.missed() {
-		text += ", target " + c.goal()
-	}
-	return text
-}
-
-// WorstLoss describes the figure in which Hawser is furthest behind etcd in `make bench`.
-func (p *page) WorstLoss() string {
-	var worst cell
-	for _, s := range sections {
-		for _, c := range slices.Concat(p.rows(s.id)...) {
-			if !s.optional && c.disadvantage() > worst.disadvantage() {
-				worst = c
-			}
-		}
-	}
-	switch {
-	case !worst.measured():
-		return notMeasured
-	case worst.disadvantage() <= 1:
-		return "none among the measured figures"
-	}
-	return fmt.Sprintf("%s (%s against %s). %s", worst.ratio(), worst.amount(worst.Value), worst.amount(worst.Base), worst.title())
-}
-
 // Gaps names the sections of `make bench` that failed or were not run, in a paragraph. It is empty
 // if there are none.
 func (p *page) Gaps() string {
@@ -274,38 +222,25 @@ func (p *page) Command(id string) string {
 	return cmp.Or(p.results.of(id).Command, s.command(s.args))
 }
 
-// SixMembers renders the line of that run.
-func (p *page) SixMembers() string {
-	const id = "six-members"
-	rows := p.rows(id)
-	text := func(c cell) string {
-		if !c.measured() {
-			return notMeasured
-		}
-		return fmt.Sprintf("%s (%s against %s)", c.ratio(), c.amount(c.Value), c.amount(c.Base))
-	}
-	return fmt.Sprintf("%s; target %s. CPU of all nodes: %s. p99 of writes: %s.%s",
-		text(rows[0][0]), rows[0][0].goal(), text(rows[1][0]), text(rows[2][0]), p.Notes(id))
-}
-
-// Soak renders the line of that run.
+// Soak renders the tables of that run.
 func (p *page) Soak() string {
 	s := p.results.of(soakID).Soak
+	text := fmt.Sprintf("`%s`%s\n\n", p.Command(soakID), p.Notes(soakID))
 	if s == nil {
-		return notMeasured + ". Targets: no error, every period sustained, memory under 1 GiB, a restart under 2 s, and rate, p99, memory and disk level off." + p.Notes(soakID)
+		return text + "This is not measured yet."
 	}
 	restart := notMeasured
 	if s.RestartSeconds > 0 {
 		restart = fmt.Sprintf("%.2f s", s.RestartSeconds)
 	}
-	var drift []string
+	text += "| Errors | Periods not sustained | Peak memory | Restart |\n|---|---|---|---|\n"
+	text += fmt.Sprintf("| %d | %d | %s MiB | %s |\n\n", s.Errors, s.Unsustained, whole(s.PeakMiB), restart)
+	text += "| Median | Middle third | Last third | Ratio |\n|---|---|---|---|"
 	for _, col := range drifting {
 		c := cell{column: col, figure: s.Drift[col.name]}
-		drift = append(drift, fmt.Sprintf("%s %s, %+d%s, %s (%s)", c.name, c.amount(c.Value), int64(math.Round(c.Value-c.Base)), c.unit, c.plainRatio(), c.goal()))
+		text += fmt.Sprintf("\n| %s | %s | %s | %s |", c.name, c.amount(c.Base), c.amount(c.Value), c.ratio())
 	}
-	return fmt.Sprintf("%d errors (target 0%s); %d periods not sustained (target 0%s); peak memory %.0f MiB (under 1 GiB%s); restart %s (under 2 s%s). In the last third, and relative to the middle third: %s.%s",
-		s.Errors, missedIf(s.Errors > 0), s.Unsustained, missedIf(s.Unsustained > 0),
-		s.PeakMiB, missedIf(s.PeakMiB >= 1024), restart, missedIf(s.RestartSeconds >= 2), strings.Join(drift, "; "), p.Notes(soakID))
+	return text
 }
 
 // Earlier returns the figures of earlier builds.

@@ -27,7 +27,7 @@ func TestGeneratedFilesAreCurrent(t *testing.T) {
 	}
 }
 
-// render extracts a section from measurements, and returns the page and the README.
+// render extracts a section from measurements, and returns the page, the targets and the README.
 func render(t *testing.T, id string, measured ...measurement) string {
 	t.Helper()
 	s, r, out := sectionNamed(id), record{ID: id}, output{Results: measured}
@@ -37,7 +37,7 @@ func render(t *testing.T, id string, measured ...measurement) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return files[pageFile] + files[readmeFile]
+	return files[pageFile] + files[targetsFile] + files[readmeFile]
 }
 
 func expect(t *testing.T, text string, parts ...string) {
@@ -58,10 +58,11 @@ func TestLossesMissedTargetsAndGapsAreMarked(t *testing.T) {
 			measurement{Work: "obj-put", Target: "hawser-1", Round: round, Operations: rates[1], Seconds: 1, ServerMicros: 60, P99Millis: 21, WrittenBytes: 105})
 	}
 	expect(t, render(t, "large-values", measured...),
-		"| 4 KB put | 2,000/s | 3,600/s | **0.90x** | 0.60x | **1.05x** | **1.05x** | rate ≥ 1.1x **missed**, CPU ≤ 0.95x |",
-		"| 4 KB get | - | - | not measured | not measured | not measured |  |  |", "The run failed",
+		"| 4 KB put | 2,000/s | 3,600/s | **0.90x** | 0.60x | **1.05x** | **1.05x** |\n",
+		"4 KB put (rate) | ≥ 1.1x | missed |", "4 KB put (CPU) | ≤ 0.95x | met |", "disk space | ≤ 0.5x | not measured |",
+		"| 4 KB get | - | - | not measured | not measured | not measured |  |\n", "The run failed",
 		"`kubernetes` was not run, `large-values` failed",
-		"`make bench` | **0.90x** (3,600/s against 2,000/s). Three nodes, 4 KB values: 4 KB put (rate) |")
+		"`make bench`. Three nodes, 4 KB values: 4 KB put (rate) | 2,000/s | **3,600/s** |")
 }
 
 func TestAnUnsustainedFixedRateIsNoted(t *testing.T) {
@@ -70,14 +71,14 @@ func TestAnUnsustainedFixedRateIsNoted(t *testing.T) {
 
 func TestAHighestRateOfZeroIsALoss(t *testing.T) {
 	etcd, hawser := measurement{Work: "kube", Target: "etcd", HighestRate: 500}, measurement{Work: "kube", Target: "hawser", Steps: []period{{}}}
-	expect(t, render(t, "kubernetes", etcd, hawser), "| 500/s | 0.0/s | **0x** | ≥ 1.5x **missed** |", "`make bench` | **0x**")
+	expect(t, render(t, "kubernetes", etcd, hawser), "| 500/s | 0.0/s | **0x** |", "≥ 1.5x | missed |", "highest write rate | 500/s | **0.0/s** |")
 	hawser.HighestRate, etcd.Failure = 1000, "broken"
 	expect(t, render(t, "kubernetes", etcd, hawser), "The search on etcd ended early")
 }
 
 func TestOptionalSectionsAreNotTheWorstLoss(t *testing.T) {
 	expect(t, render(t, "three-nodes", measurement{Work: "get", Target: "etcd", P99Millis: 1}, measurement{Work: "get", Target: "hawser-1", P99Millis: 2}),
-		"**2.00x**", "`make bench` | not measured |")
+		"**2.00x**", "`make bench`. None among")
 }
 
 func TestAFailedRerunWithFewerFiguresIsNotKept(t *testing.T) {
@@ -92,9 +93,8 @@ func TestASoakThatDoesNotLevelOffMissesItsTarget(t *testing.T) {
 	for _, mib := range []float64{100, 800, 1200} {
 		m.Soak = append(m.Soak, period{Sustained: mib < 1000, Writes: 500, Seconds: 1, WriteP99Millis: 9, DiskBytes: 1e9 + mib*1e5, ResidentBytes: mib * mebibyte, PeakResidentBytes: mib * mebibyte})
 	}
-	expect(t, render(t, soakID, m), "peak memory 1200 MiB (under 1 GiB **missed**); restart 0.50 s (under 2 s)",
-		"1 periods not sustained (target 0 **missed**)",
-		"memory 1,200 MiB, +400 MiB, 1.50x (≤ 1.1x **missed**); disk 1,120 MB, +40 MB, 1.04x (≤ 1.03x **missed**)")
+	expect(t, render(t, soakID, m), "| 0 | 1 | 1,200 MiB | 0.50 s |", "| memory | 800 MiB | 1,200 MiB | **1.50x** |",
+		"not sustained | 0 | missed |", "under 1 GiB | missed |", "under 2 s | met |", "middle one | ≤ 1.1x | missed |", "middle one | ≤ 1.03x | missed |")
 }
 
 func TestAFailedSectionLosesNothingAndTheOthersRun(t *testing.T) {
