@@ -101,7 +101,7 @@ func (s *Sequencer) raiseFloors(n *node, c *placementpb.CompactRequest) {
 		}
 	}
 	// The cluster follows at the pace of the retention task: each of its compactions costs every node
-	// a hash and a checkpoint.
+	// a checkpoint.
 	tenants := s.authentication.proposed.Tenants()
 	if c.Retention != nil || tenants.Len() == 0 {
 		if lowest := s.floors.proposed.Lowest(tenants); lowest > s.compaction.proposed {

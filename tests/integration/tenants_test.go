@@ -272,6 +272,9 @@ func TestTenantsCompactAlone(t *testing.T) {
 		func() bool { return store.Forgotten() == second && store.Removed() > 0 })
 	o.of(b.Get(ctx, "k", clientv3.WithRev(second))).is(rpctypes.ErrCompacted)
 	o.of(n.root.Get(ctx, "/c", clientv3.WithRev(second))).is(nil)
+	if hash, _ := store.CompactionHashes.Get(second); hash != nil {
+		t.Error("the node has hashed all keys in order to follow the floors")
+	}
 
 	// Without tenants, a compaction is the cluster's again.
 	n.removeTenant("a", false)
@@ -279,6 +282,9 @@ func TestTenantsCompactAlone(t *testing.T) {
 	must(t)(n.root.Compact(ctx, last, clientv3.WithCompactPhysical()))
 	if store.Forgotten() != last {
 		t.Errorf("the GC threshold is %d, want %d", store.Forgotten(), last)
+	}
+	if hash, _ := store.CompactionHashes.Get(last); hash == nil {
+		t.Error("a compaction without tenants has no hash")
 	}
 }
 
