@@ -37,6 +37,7 @@ type maintenanceServer struct {
 	clusterVersion VersionGate
 	admission      *admission.Controller
 	gate           gate
+	snapshotTurns  snapshotTurns
 	// inspector and policy may be nil.
 	inspector *inspect.Inspector
 	policy    Policy
@@ -156,7 +157,7 @@ func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenanc
 	if c.space.ID() != 0 {
 		var tenants TenantSnapshotter
 		tenants, ok = s.storage.(TenantSnapshotter)
-		storage = tenantSnapshots{tenants, s.guard, c}
+		storage = tenantSnapshots{tenants, &s.snapshotTurns, s.guard, c}
 	}
 	if !ok {
 		return errSnapshot

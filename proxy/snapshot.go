@@ -28,29 +28,6 @@ type Snapshotter interface {
 	SaveSnapshot(ctx context.Context, pause func()) (SnapshotFile, error)
 }
 
-// TenantSnapshotter is a Storage that serves the Snapshot stream to the users of tenants.
-type TenantSnapshotter interface {
-	// SaveTenantSnapshot is SaveSnapshot for the keys and leases of one tenant, as it sees them.
-	SaveTenantSnapshot(ctx context.Context, tenant uint64, pause func()) (SnapshotFile, error)
-}
-
-// tenantSnapshots is the Snapshotter of a tenant's user.
-type tenantSnapshots struct {
-	storage TenantSnapshotter
-	guard   *Guard
-	user    caller
-}
-
-// SaveSnapshot fails if the user has left meanwhile, because the file may have later writes.
-func (s tenantSnapshots) SaveSnapshot(ctx context.Context, pause func()) (SnapshotFile, error) {
-	file, err := s.storage.SaveTenantSnapshot(ctx, s.user.space.ID(), pause)
-	if err == nil && s.guard.moved(&s.user) {
-		_ = file.Close() // it is temporary
-		return nil, errLeftTenant
-	}
-	return file, err
-}
-
 // serveSnapshot builds a snapshot and sends it, followed by its SHA-256 (etcd/MA5).
 func serveSnapshot(storage Snapshotter, stream pb.Maintenance_SnapshotServer, pace *bulkPacer, logger *zap.Logger) error {
 	start := time.Now()

@@ -4,6 +4,12 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/auth"
@@ -75,9 +81,69 @@ func TestUserWhoLeavesGetsNoSnapshot(t *testing.T) {
 	for member, want := range map[string]error{"a": nil, "successor": errLeftTenant} {
 		state := &states{view: &tenancyView{tenant: someTenant, member: "a"}}
 		storage := &snapshotAfter{during: func() { state.view = &tenancyView{tenant: someTenant, member: member} }}
-		_, err := tenantSnapshots{storage, &Guard{auth: state}, state.caller("a")}.SaveSnapshot(t.Context(), nil)
+		_, err := tenantSnapshots{storage, &snapshotTurns{}, &Guard{auth: state}, state.caller("a")}.SaveSnapshot(t.Context(), nil)
 		if !errors.Is(err, want) || storage.closed != (want != nil) {
 			t.Errorf("the tenant's user becomes %s: %v, file closed: %v", member, err, storage.closed)
 		}
+	}
+}
+
+// A file takes disk space until its client has read it, which may be never.
+func TestTenantHoldsOneSnapshotAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var turns snapshotTurns
+		built := 0
+		save := func(ctx context.Context, tenant uint64) (SnapshotFile, error) {
+			state := &states{view: &tenancyView{tenant: &placementpb.Tenant{Id: tenant}, member: "a"}}
+			return tenantSnapshots{&snapshotAfter{during: func() { built++ }}, &turns, &Guard{auth: state}, state.caller("a")}.SaveSnapshot(ctx, nil)
+		}
+		unread, err := save(t.Context(), 1)
+		if _, neighbour := save(t.Context(), 2); errors.Join(err, neighbour) != nil {
+			t.Fatal(err, neighbour)
+		}
+		impatient, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if _, err := save(impatient, 1); !errors.Is(err, context.DeadlineExceeded) || built != 2 {
+			t.Fatalf("beside an unread snapshot: %v, and %d files for two tenants", err, built)
+		}
+		time.AfterFunc(time.Minute, func() { unread.Close() })
+		if _, err := save(t.Context(), 1); err != nil {
+			t.Errorf("after the first was closed: %v", err)
+		}
+	})
+}
+
+// acceptingStream takes every packed response.
+type acceptingStream struct{ pb.Watch_WatchServer }
+
+func (acceptingStream) SendMsg(any) error { return nil }
+
+func TestPackedEventsOfATenantNeedACurrentPermission(t *testing.T) {
+	for _, c := range []struct {
+		user, key string
+		want      error
+	}{{"u", "/a/k", errLostPermission}, {"u", "/a", nil}, {"u", "/b", nil}, {"/", "/a/k", nil}, {"root", "/a/k", nil}} {
+		state := &states{view: &tenancyView{}}
+		stream := &boundStream{Watch_WatchServer: acceptingStream{}, guard: &Guard{auth: state}}
+		events, err := proto.Marshal(&pb.WatchResponse{Events: []*mvccpb.Event{{Kv: &mvccpb.KeyValue{Key: []byte(c.key)}}}})
+		if err := errors.Join(err, stream.bind(state.caller(c.user))); err != nil {
+			t.Fatal(err)
+		}
+		state.view = &tenancyView{onView: onView{revision: 2}, tenant: someTenant, member: "a"}
+		if err := stream.SendMsg(&packedResponse{events: [][]byte{events}}); !errors.Is(err, c.want) {
+			t.Errorf("an event of %s for user %s: %v, want %v", c.key, c.user, err, c.want)
+		}
+	}
+}
+
+func TestUsersOfATenantShareOnePrincipal(t *testing.T) {
+	of := func(user string, tenant *placementpb.Tenant) string {
+		c := (&states{view: &tenancyView{tenant: tenant, member: user}}).caller(user)
+		return clientOf(t.Context(), c.principal()).Principal
+	}
+	first, second := of("u", someTenant), of("v", someTenant)
+	neighbour, namesake := of("w", &placementpb.Tenant{Id: 2, Name: "b"}), of(someTenant.Name, nil)
+	if first != second || first == neighbour || first == namesake {
+		t.Errorf("a tenant's users are %q and %q, a neighbour's is %q, and a user with its name is %q", first, second, neighbour, namesake)
 	}
 }

@@ -5,10 +5,16 @@ import (
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
+
+// errLostPermission ends a stream, like errLeftTenant.
+var errLostPermission = status.Error(codes.PermissionDenied, "hawser: the user may no longer read a key that it watches: etcdserver: permission denied")
 
 // boundStream is a Watch stream that belongs to the tenant, or to no tenant, that its user had at its
 // first watcher. It translates the events, and ends when the user's tenant changes (R15).
@@ -51,6 +57,11 @@ func (s *boundStream) Send(r *pb.WatchResponse) error {
 		if s.guard.moved(owner) {
 			return errLeftTenant
 		}
+		if v := s.guard.auth.View(); isOutsider(v, owner) {
+			if err := mayReadTenants(v, owner.User, r); err != nil {
+				return err
+			}
+		}
 		if err := owner.space.Events(r); err != nil {
 			return err
 		}
@@ -64,6 +75,17 @@ func (s *boundStream) SendMsg(m any) (err error) {
 	if owner != nil && s.guard.moved(owner) {
 		return errLeftTenant
 	}
+	if v := s.guard.auth.View(); owner != nil && isOutsider(v, owner) {
+		for _, encoded := range m.(*packedResponse).events {
+			var r pb.WatchResponse
+			if err := proto.Unmarshal(encoded, &r); err != nil {
+				return err
+			}
+			if err := mayReadTenants(v, owner.User, &r); err != nil {
+				return err
+			}
+		}
+	}
 	if owner != nil && owner.space.ID() != 0 {
 		events := m.(*packedResponse).events
 		for i := range events {
@@ -73,6 +95,25 @@ func (s *boundStream) SendMsg(m any) (err error) {
 		}
 	}
 	return s.Watch_WatchServer.SendMsg(m)
+}
+
+// isOutsider reports whether there are tenants, and the caller is neither root nor a user of one.
+func isOutsider(v AuthView, c *caller) bool {
+	return c.space.ID() == 0 && tenantsOf(v) != nil && v.Admin(c.User) != nil
+}
+
+// mayReadTenants checks the events of tenants' keys against a user's current roles. For other keys, a
+// watcher outlives its permission (etcd/W20).
+func mayReadTenants(v AuthView, user string, r *pb.WatchResponse) error {
+	tenants := tenantsOf(v)
+	for _, e := range r.Events {
+		key := e.Kv.GetKey()
+		from := tenants.Overlapping(key, nil)
+		if len(from) > 0 && from[0].Covers(key, nil) && v.Allows(user, v.Revision(), key, nil, false) != nil {
+			return errLostPermission
+		}
+	}
+	return nil
 }
 
 // confineWatcher translates a watcher's request, and applies the floors of its keys.

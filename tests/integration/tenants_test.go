@@ -489,3 +489,26 @@ func TestOldJWTDoesNotReachTheTenantOfANamesake(t *testing.T) {
 		}
 	}
 }
+
+// As in etcd, a watcher outlives its permission. That must not show it a tenant.
+func TestWatcherWithoutPermissionGetsNoEventOfATenant(t *testing.T) {
+	t.Parallel()
+	n, ctx := startForTenants(t, testcluster.Options{FS: vfs.NewMem()}), t.Context()
+	n.permit(clientv3.PermRead, "/", "0")
+	watch := n.as("u").Watch(ctx, "/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	deadline.Receive(t, watch)
+	wantEvent := func(revision int64) {
+		t.Helper()
+		if r := deadline.Receive(t, watch); len(r.Events) != 1 || r.Events[0].Kv.ModRevision != revision {
+			t.Fatalf("got %v, %v; want the event of revision %d", r.Events, r.Err(), revision)
+		}
+	}
+	wantEvent(revisionOfPut(t, n.addTenant("a", "/a/"), "permitted"))
+	must(t)(n.root.UserDelete(ctx, "u"))
+	b := n.addTenant("b", "/b/")
+	wantEvent(revisionOfPut(t, n.root, "/a"))
+	revisionOfPut(t, b, "secret")
+	if r := deadline.Receive(t, watch); len(r.Events) > 0 || r.Err() == nil {
+		t.Errorf("a deleted user's watcher got %v, %v", r.Events, r.Err())
+	}
+}
