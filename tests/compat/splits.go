@@ -2,6 +2,9 @@ package compat
 
 import "slices"
 
+// maxBoundaryBytes is the longest key with which a range can begin.
+const maxBoundaryBytes = 4096
+
 // splitPlan says before which steps which keys become boundaries of ranges.
 type splitPlan struct {
 	// step counts the steps made, splits included.
@@ -18,7 +21,7 @@ func (g *Generator) planSplits(steps, ranges int) splitPlan {
 		candidates = append(candidates, denseKey(n), denseKey(n)+"/sub", denseKey(n)+"~")
 	}
 	// The lowest key begins the first range already, and a range begins with a key of no more than 4 KiB.
-	candidates = slices.DeleteFunc(candidates, func(key string) bool { return key == "\x00" || len(key) > 4096 })
+	candidates = slices.DeleteFunc(candidates, func(key string) bool { return key == "\x00" || len(key) > maxBoundaryBytes })
 	g.rng.Shuffle(len(candidates), func(i, j int) { candidates[i], candidates[j] = candidates[j], candidates[i] })
 	plan := splitPlan{at: make(map[int][][]byte)}
 	for n, key := range candidates[:ranges-1] {

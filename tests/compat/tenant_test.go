@@ -144,6 +144,7 @@ func (s *tenantServer) Start(t testing.TB) Server {
 func (s *tenantServer) Split(ctx context.Context, keys [][]byte) error {
 	var stored [][]byte
 	for _, key := range keys {
+		key = key[max(len(tenantPrefix)+len(key)-maxBoundaryBytes, 0):] // the longest keys differ at their ends
 		stored = append(stored, append([]byte(tenantPrefix), key...))
 	}
 	return hawserServer{admin: adminpb.NewAdminClient(s.root.ActiveConnection())}.Split(ctx, stored)
