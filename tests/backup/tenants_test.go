@@ -122,12 +122,15 @@ func TestOneTenantIsRestoredBesideAnother(t *testing.T) {
 	t.Parallel()
 	ctx, dir, w := t.Context(), t.TempDir(), startWithTenants(t)
 	want := tenantView(t, w.a)
+	point := must(w.a.Get(ctx, "key"))(t).Header.Revision
 	w.backUp(dir)
 	must(w.a.Revoke(ctx, must(w.a.Leases(ctx))(t).Leases[0].ID))(t)
 	must(w.a.Put(ctx, "mistake", "v"))(t)
 	must(w.b.Put(ctx, "later", "v"))(t)
+	w.backUp(dir)
+	must(w.b.Put(ctx, "after the backup", "v"))(t)
 	other := tenantView(t, w.b)
-	must(online.RestorePrefix(ctx, w.cluster(), find(t, dir, archive.Selector{}), online.PrefixOptions{
+	must(online.RestorePrefix(ctx, w.cluster(), find(t, dir, archive.Selector{Revision: point}), online.PrefixOptions{
 		Prefix: []byte("/a/"), Existing: online.Replace, Space: scratch.Temporary(t.TempDir()),
 	}))(t)
 	wantSame(t, "the restored tenant", tenantView(t, w.a), want)
