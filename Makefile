@@ -299,6 +299,10 @@ bench-catchup: build ## write pauses in a rolling restart where each member miss
 bench-leases: build ## 100,000 leases that expire at once, and a failover with a million (BENCHFLAGS=-h)
 	go run ./tests/bench/leases $(BENCHFLAGS)
 
+.PHONY: bench-tenants
+bench-tenants: build ## 1,000 tenants beside ten etcd clusters, the removal of a large one, and the CPU of a put (BENCHFLAGS=-h)
+	go run ./tests/bench/tenants $(BENCHFLAGS)
+
 .PHONY: bench-overload
 bench-overload: build ## one node under more writes than it can take (BENCHFLAGS=-h)
 	go run ./tests/bench/overload -duration 4m -interval 1m $(BENCHFLAGS)

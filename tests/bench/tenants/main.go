@@ -1,0 +1,68 @@
+// Command tenants measures what a tenant costs beside a private etcd, what its neighbours notice of
+// its removal, and the CPU of its puts. docs/tenants.md has the method and the figures.
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/hawser-kv/hawser/tests/bench/harness"
+)
+
+type options struct {
+	hawser, dir                      string
+	tenants, etcds, keys, valueBytes int
+	removedKeys, rate, turns, puts   int
+	period                           time.Duration
+}
+
+// parts each start their own servers.
+var parts = map[string]func(context.Context, options) error{
+	"etcd": footprintOfEtcds, "hawser": footprintOfTenants, "removal": measureRemoval, "put": measurePuts,
+}
+
+func main() { harness.Main("tenants", run) }
+
+func run(ctx context.Context, args []string) error {
+	var o options
+	flags := flag.NewFlagSet("tenants", flag.ContinueOnError)
+	list := flags.String("parts", "etcd,hawser,removal,put", "what to measure")
+	flags.StringVar(&o.hawser, "hawser", "bin/hawser", "the server's binary")
+	flags.StringVar(&o.dir, "dir", "bin/bench", "directory for the data, on a disk; what is made there is removed")
+	flags.IntVar(&o.tenants, "tenants", 1000, "tenants of the Hawser cluster")
+	flags.IntVar(&o.etcds, "etcds", 10, "etcd clusters, each with one client")
+	flags.IntVar(&o.keys, "keys", 1000, "keys of each tenant and each etcd; a tenth of it beside the removal")
+	flags.IntVar(&o.valueBytes, "value-bytes", 256, "size of a value, which is random")
+	flags.DurationVar(&o.period, "period", 20*time.Second, "interval of a client's renewals and compactions, and length of a measurement")
+	flags.IntVar(&o.removedKeys, "removed-keys", 1_000_000, "keys of the tenant that is removed")
+	flags.IntVar(&o.rate, "rate", 400, "requests per second of its neighbours together")
+	flags.IntVar(&o.turns, "turns", 30, "pairs of turns in which puts are compared")
+	flags.IntVar(&o.puts, "puts", 2000, "puts in a turn")
+	if err := flags.Parse(args); err != nil {
+		return err
+	}
+	if flags.NArg() > 0 || min(o.tenants, o.etcds, o.keys, o.valueBytes, o.removedKeys, o.rate, o.turns, o.puts) < 1 || o.period < 2*time.Second {
+		return errors.New("give only flags, positive numbers, and a period of at least 2s")
+	}
+	names := strings.Split(*list, ",")
+	for _, name := range names {
+		if parts[name] == nil {
+			return fmt.Errorf("-parts: unknown part %q", name)
+		}
+	}
+	machine, err := harness.DescribeMachine(o.dir)
+	if err != nil {
+		return err
+	}
+	fmt.Printf("%+v\n", machine)
+	for _, name := range names {
+		if err := parts[name](ctx, o); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return nil
+}
