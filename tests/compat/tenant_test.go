@@ -23,7 +23,7 @@ import (
 
 // TestTenantEqualsEtcd is the same promise for a tenant whose neighbour writes and compacts after each
 // of its writes. So etcd's revision r is the tenant's 2r - 2, and the client converts. The run leaves
-// out what docs/tenants.md lists: hashes, and lease IDs outside a tenant's bounds.
+// out what docs/tenants.md lists: hashes, changes of alarms, and lease IDs outside a tenant's bounds.
 func TestTenantEqualsEtcd(t *testing.T) {
 	t.Parallel()
 	settings := ReadSettings(t)
@@ -37,7 +37,7 @@ func TestTenantEqualsEtcd(t *testing.T) {
 	generator, made := NewGenerator(c.Seed, c.Steps, c.Ranges), 0
 	_, difference, met := c.run(t, func(r *Runner) (Op, bool) {
 		op := generator.Next(&r.State, r.Watchers())
-		for op.Kind == HashKV {
+		for needsRoot(op) {
 			op = generator.Next(&r.State, r.Watchers())
 		}
 		if op.Request != nil {
@@ -49,6 +49,11 @@ func TestTenantEqualsEtcd(t *testing.T) {
 	if t.Log(met); difference != nil {
 		t.Fatalf("seed %d: %s", c.Seed, difference)
 	}
+}
+
+func needsRoot(op Op) bool {
+	alarm, _ := op.Request.(*pb.AlarmRequest)
+	return op.Kind == HashKV || alarm.GetAction() != pb.AlarmRequest_GET
 }
 
 func tenantLeaseID(id int64) int64 {
