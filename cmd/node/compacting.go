@@ -33,3 +33,15 @@ func (s compacting) CompactStep(maxEvents int) (done bool, err error) {
 	})
 	return done, err
 }
+
+// deferrable reports whether the pending deletions are those of one revision, so that no backlog
+// grows, and whether neither the disk nor another server may need them soon.
+func (s compacting) deferrable() bool {
+	pending := s.c.MVCC.PendingIn(nil, nil)
+	for _, p := range pending {
+		if p.Revision != pending[0].Revision {
+			return false
+		}
+	}
+	return !s.c.reclaimer.Urgent() && !s.c.Remote.FeedsHavePending()
+}

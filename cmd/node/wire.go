@@ -222,6 +222,7 @@ func (c *Core) wireCompaction() {
 	mc.Awaited = func() bool {
 		return c.Compactor.Awaited() || c.Ranges.HashAwaited() >= c.MVCC.PendingFrom() || c.Watch.AwaitsHistory()
 	}
+	mc.Deferrable = compacting{c}.deferrable
 	c.Materialiser = materialiser.New(mc)
 }
 

@@ -42,7 +42,10 @@ type Config struct {
 	// Awaited says that somebody waits for what is pending: then a pause is a quarter of
 	// the step before it. May be nil.
 	Awaited func() bool
-	Logger  *zap.Logger
+	// Deferrable says that slow progress harms nobody. Unless the work is awaited, it then gets an
+	// eighth of the time. May be nil.
+	Deferrable func() bool
+	Logger     *zap.Logger
 }
 
 // Materialiser is a state machine in small steps. Run drives it. Kick is safe for concurrent use.
@@ -107,6 +110,9 @@ func (m *Materialiser) Step() (more bool, err error) {
 	return !did.Done, nil
 }
 
+// maxDeferral bounds the pause of deferrable work, because somebody may begin to wait during it.
+const maxDeferral = 500 * time.Millisecond
+
 // pause is how long to rest after a step that took so long.
 func (m *Materialiser) pause(took time.Duration) time.Duration {
 	switch {
@@ -114,6 +120,8 @@ func (m *Materialiser) pause(took time.Duration) time.Duration {
 		return 0
 	case m.cfg.Awaited != nil && m.cfg.Awaited():
 		return took / 4
+	case m.cfg.Deferrable != nil && m.cfg.Deferrable():
+		return max(m.cfg.Pause, took, min(7*took, maxDeferral))
 	}
 	return max(m.cfg.Pause, took)
 }

@@ -130,3 +130,13 @@ func TestPauses(t *testing.T) {
 		t.Errorf("a pause of %s where none is wanted", got)
 	}
 }
+
+func TestDeferrableWorkYieldsUnlessAwaited(t *testing.T) {
+	awaited := false
+	m := New(Config{Store: &store{}, Awaited: func() bool { return awaited }, Deferrable: func() bool { return true }})
+	short, long := m.pause(8*time.Millisecond), m.pause(200*time.Millisecond)
+	awaited = true
+	if urgent := m.pause(8 * time.Millisecond); short != 56*time.Millisecond || long != maxDeferral || urgent != 2*time.Millisecond {
+		t.Errorf("the pauses are %s, %s after a slow step, and %s when awaited", short, long, urgent)
+	}
+}

@@ -105,6 +105,24 @@ func (s *Server) Applied(chunk rangepb.FeedChunk, events []mvcc.Event) {
 	}
 }
 
+// FeedsHavePending reports whether another server follows a range with a pending deletion. Its
+// watchers may then wait for HistoryGrew.
+func (s *Server) FeedsHavePending() bool {
+	s.feeds.mu.Lock()
+	defer s.feeds.mu.Unlock()
+	return slices.ContainsFunc(s.feeds.mu.streams, func(st *feedStream) bool {
+		st.mu.Lock()
+		defer st.mu.Unlock()
+		// In any order: one is enough.
+		for _, f := range st.mu.feeds {
+			if f.pending {
+				return true
+			}
+		}
+		return false
+	})
+}
+
 // HistoryGrew says that deletions that were pending are written out.
 func (s *Server) HistoryGrew() {
 	if s.feeds.open.Load() == 0 {
