@@ -58,7 +58,7 @@ var protocolMutants = []mutant{
 	{
 		name: "frontier-takes-newest-cut", rule: "R6",
 		change: "A range that satisfies its oldest cut counts as complete up to the newest.",
-		edits:  []edit{{"proxy/watch/frontier.go", "max(x.complete, x.oldestR)", "max(x.complete, f.mu.revision)"}},
+		edits:  []edit{{"proxy/watch/frontier.go", "max(x.complete, x.oldestR)", "max(x.complete, f.mu.horizon.revision)"}},
 	},
 	{
 		name: "progress-below-an-event", rule: "R6",
