@@ -230,7 +230,7 @@ func (d drawing) operations(o *Options) {
 		o.Moves = 30
 	}
 	if d.has(lostRanges) { // The outage needs a mover, and answers many requests itself.
-		o.Moves, o.Answers = max(o.Moves, 1), drawnAnswers/5
+		o.Moves, o.Answers = max(o.Moves, 1), drawnAnswers/2
 	}
 	if d.has(memberChanges) {
 		o.MemberChanges, o.KeepRemoved = 8, oneOf(d.Case, "removed members run on", false, false, true)

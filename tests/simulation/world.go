@@ -331,6 +331,9 @@ func (w *world) play() error {
 		return err
 	}
 	for i := 0; i < w.opt.Steps || i < maxStretch*w.opt.Steps && w.stats.Answered < w.opt.Answers; i++ {
+		if i == maxStretch/2*w.opt.Steps { // the faults have left the clients too little time
+			w.opt.Rare *= 8
+		}
 		if err := w.step(); err != nil {
 			return err
 		}
