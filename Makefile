@@ -165,6 +165,11 @@ upgrade-latest: build bin/releases/$(lastword $(RELEASES))/hawser ## one rolling
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
 		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestRollingUpgrade$$/^$(lastword $(RELEASES))-3$$' $(TESTFLAGS) ./tests/upgrade
 
+.PHONY: many-members
+many-members: build bin/releases/483ed28/hawser ## under load: grow to thirty members, kill two and shrink; upgrade and roll back twelve
+	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases HAWSER_MANY_MEMBERS=1 \
+		go test -count=1 -v -p 1 -timeout $(LONG_TIMEOUT) -run '^Test(Thirty|Twelve)Members' $(TESTFLAGS) ./tests/bench/kube ./tests/upgrade
+
 REQUIRE_RELEASE = git cat-file -e '$*^{commit}' 2>/dev/null || { \
 	echo "Release $* is not in this checkout's history. Use a full clone, or run 'git fetch --unshallow'." >&2; exit 1; }
 
@@ -283,6 +288,10 @@ bench-cluster: build ## the same load on three members of etcd and of bin/hawser
 bench-roundtrips: build ## latencies and rates with 10 ms between members, on etcd and on bin/hawser (BENCHFLAGS=-h)
 	go run ./tests/bench/roundtrips $(BENCHFLAGS)
 
+.PHONY: bench-traffic
+bench-traffic: build ## packets, bytes and idle CPU of each member, at several cluster sizes (needs iproute2; BENCHFLAGS=-h)
+	go run ./tests/bench/traffic $(BENCHFLAGS)
+
 .PHONY: bench-kube
 bench-kube: build ## the load of a large Kubernetes cluster on etcd and on bin/hawser in turn (under ten minutes; BENCHFLAGS=-h)
 	go run ./tests/bench/kube $(BENCHFLAGS)
@@ -369,7 +378,7 @@ dist-test: dist ## unpack this platform's packages and image outside the checkou
 api: bin/releases/$(lastword $(RELEASES))/src ## check that the latest release's exported Go names still work
 	cd .ci/tools && go test ./apicheck && go run ./apicheck $(CURDIR)/$< $(CURDIR)
 
-RELEASE_SUITES ?= ci api sim mutants compat crash limits upgrade fuzz kube kube-churn kube-lists kube-quota \
+RELEASE_SUITES ?= ci api sim mutants compat crash limits upgrade many-members fuzz kube kube-churn kube-lists kube-quota \
 	kube-tenants kube-migration kube-follow follow follow-old-etcd s3 helm dist-test
 
 .PHONY: release-check

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -28,6 +29,8 @@ type load struct {
 	stop               atomic.Bool
 	writing, following sync.WaitGroup
 	lease              clientv3.LeaseID
+	// pause is the time between two writes of a writer.
+	pause atomic.Int64
 
 	mu sync.Mutex
 	// acknowledged and watched are the revisions of keys.
@@ -59,6 +62,7 @@ func startLoad(t *testing.T, endpoints []string) *load {
 		l.writing.Go(func() {
 			for i := 0; !l.stop.Load() && ctx.Err() == nil; i++ {
 				l.write(ctx, w, i)
+				time.Sleep(time.Duration(l.pause.Load()))
 			}
 		})
 	}

@@ -51,11 +51,11 @@ type rolling struct {
 	load      *load
 }
 
-func startRolling(t *testing.T, binary string, members int) *rolling {
+func startRolling(t *testing.T, binary string, members int, flags ...string) *rolling {
 	dir := testcluster.Dir(t)
 	r := &rolling{t: t, link: filepath.Join(dir, "hawser")}
 	r.install(binary)
-	r.Cluster = processes.Run(t, processes.Options{Binary: r.link, Dir: dir, Members: members, Flags: []string{"--bcrypt-cost", "4"}})
+	r.Cluster = processes.Run(t, processes.Options{Binary: r.link, Dir: dir, Members: members, Flags: append(flags, "--bcrypt-cost", "4")})
 	for _, m := range r.Members {
 		r.endpoints = append(r.endpoints, m.ClientURL())
 	}

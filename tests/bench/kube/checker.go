@@ -166,6 +166,13 @@ func (c *checker) progressed(apiserver int, revision int64) {
 	c.progress[apiserver] = max(c.progress[apiserver], revision)
 }
 
+// seen returns the revision up to which an apiserver has the events of a resource.
+func (c *checker) seen(apiserver, resource int) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return max(c.progress[apiserver], c.last[apiserver][resource].revision)
+}
+
 // reached reports whether all apiservers were told that they have everything up to a revision.
 func (c *checker) reached(revision int64) bool {
 	c.mu.Lock()

@@ -28,6 +28,7 @@ var prefixes = func() []string {
 }()
 
 // watch passes an apiserver's events after a revision to the checker, until it fails or ctx ends.
+// Another call resumes there.
 func watch(ctx context.Context, conn *grpc.ClientConn, apiserver int, after int64, c *checker) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -37,7 +38,7 @@ func watch(ctx context.Context, conn *grpc.ClientConn, apiserver int, after int6
 	}
 	for i, p := range prefixes {
 		// The ID 0 would let the server choose.
-		create := &pb.WatchCreateRequest{WatchId: int64(i + 1), Key: []byte(p), RangeEnd: end(p), StartRevision: after + 1, PrevKv: true, ProgressNotify: true}
+		create := &pb.WatchCreateRequest{WatchId: int64(i + 1), Key: []byte(p), RangeEnd: end(p), StartRevision: max(after, c.seen(apiserver, i)) + 1, PrevKv: true, ProgressNotify: true}
 		if err := stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}); err != nil {
 			return err
 		}

@@ -1,0 +1,38 @@
+package upgrade
+
+import (
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/hawser-kv/hawser/tests/compat"
+)
+
+// Cluster version 4 takes the meta replicas from seven of twelve members. Until it is raised, each
+// member can return to the earlier release. Afterwards each must start without its replica.
+func TestTwelveMembersUpgradeAfterARollback(t *testing.T) {
+	if os.Getenv("HAWSER_MANY_MEMBERS") == "" {
+		t.Skip("make many-members runs it")
+	}
+	old, current := releasedBinary(t, version3Release.commit), compat.HawserBinary(t)
+	r := startRolling(t, old, 12, "--replicas", "3")
+	r.load.pause.Store(int64(60 * time.Millisecond))
+	r.expect(0, "", "rebalance")
+	for _, m := range r.Members {
+		r.replace(m, current)
+	}
+	r.expect(0, "The cluster version is 3. Run", "upgrade", "status")
+	for _, m := range slices.Backward(r.Members) {
+		r.replace(m, old)
+	}
+	for _, m := range r.Members {
+		r.replace(m, current)
+	}
+	r.expect(0, raisedFrom(version3Release.version), "upgrade", "finish")
+	r.load.progress()
+	for _, m := range r.Members {
+		r.replace(m, current)
+	}
+	r.load.verify(r.endpoints)
+}
