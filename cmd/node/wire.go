@@ -132,7 +132,11 @@ func (c *Core) wirePlacement() (err error) {
 		MetaReplica: c.founding.MetaReplica(c.NodeID), MetaTerm: c.Meta.Term,
 		Range:      func(id uint64, m *placementpb.FromSequencer) { c.Ranges.FromSequencer(id, m) },
 		NewSession: func(_, _ uint64) { c.Ranges.SessionBegan() },
-		Cut:        c.takeCut, SplitOrdered: c.Statistics.SplitOrdered, Heartbeat: c.record.Heartbeat,
+		Cut:        c.takeCut, SplitOrdered: c.Statistics.SplitOrdered,
+		Heartbeat: func(epoch uint64, h *placementpb.Heartbeat) {
+			c.record.Heartbeat(epoch, h)
+			c.Keyspace.Ranges.RollCall(c.Meta.Leader(), h.Absent)
+		},
 		// Called for what S says to this node, which it does when the router is there.
 		LeasesExpired: func(leases []int64) { c.expirer.Expired(leases) },
 	})

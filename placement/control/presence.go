@@ -14,8 +14,8 @@ type Presence struct {
 	view *view
 	// last is the newest sign of each member that has given one in this term.
 	last map[uint64]sign
-	// next is when heartbeats are due.
-	next planner.Millis
+	// sent is when the last heartbeats left, and next when more are due.
+	sent, next planner.Millis
 }
 
 type sign struct {
@@ -45,6 +45,17 @@ func (p *Presence) of(nodeID uint64) (heard, down bool) {
 	return ok && !down, down
 }
 
+// absent returns the members that have given no sign since the last heartbeats. The others ping
+// only these, so that no write is sent to a node that has long been silent.
+func (p *Presence) absent() (ids []uint64) {
+	for _, m := range p.view.members {
+		if last, ok := p.last[m.NodeID]; !ok || last.disconnected || last.at < p.sent {
+			ids = append(ids, m.NodeID)
+		}
+	}
+	return ids
+}
+
 // Heartbeats calls send for each member, if heartbeats are due. metaIndex is the applied index of
 // the meta group as of the last Reconcile.
 func (p *Presence) Heartbeats(metaIndex uint64, send func(nodeID uint64, h *placementpb.Heartbeat)) {
@@ -53,8 +64,9 @@ func (p *Presence) Heartbeats(metaIndex uint64, send func(nodeID uint64, h *plac
 		return
 	}
 	tick := planner.Millis(v.cfg.TickMillis)
-	p.next = v.now + p.timeout()/heartbeatsPerTimeout/tick*tick
-	inside, outside := &placementpb.Heartbeat{}, &placementpb.Heartbeat{MetaIndex: metaIndex}
+	absent := p.absent()
+	p.sent, p.next = v.now, v.now+p.timeout()/heartbeatsPerTimeout/tick*tick
+	inside, outside := &placementpb.Heartbeat{Absent: absent}, &placementpb.Heartbeat{Absent: absent, MetaIndex: metaIndex}
 	outside.MetaVoters, _ = v.meta.Desc.ReplicaIDs()
 	for _, m := range v.members {
 		if v.meta.Desc.ReplicaOn(m.NodeID) != nil {

@@ -24,13 +24,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Heartbeat asks a member for a HeartbeatAck. It is empty if the member is in the meta group.
+// Heartbeat asks a member for a HeartbeatAck. A member of the meta group gets only absent.
 type Heartbeat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// meta_index is an applied index of the meta log at which the member has no replica.
 	MetaIndex uint64 `protobuf:"varint,1,opt,name=meta_index,json=metaIndex,proto3" json:"meta_index,omitempty"`
 	// meta_voters are the ids of the replicas that vote at that index.
-	MetaVoters    []uint64 `protobuf:"varint,2,rep,packed,name=meta_voters,json=metaVoters,proto3" json:"meta_voters,omitempty"`
+	MetaVoters []uint64 `protobuf:"varint,2,rep,packed,name=meta_voters,json=metaVoters,proto3" json:"meta_voters,omitempty"`
+	// absent are the members that have not answered the previous heartbeat.
+	Absent        []uint64 `protobuf:"fixed64,3,rep,packed,name=absent,proto3" json:"absent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -79,6 +81,13 @@ func (x *Heartbeat) GetMetaVoters() []uint64 {
 	return nil
 }
 
+func (x *Heartbeat) GetAbsent() []uint64 {
+	if x != nil {
+		return x.Absent
+	}
+	return nil
+}
+
 // HeartbeatAck shows that a member is alive and hears the sequencer.
 type HeartbeatAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -120,12 +129,13 @@ var File_proto_placementpb_heartbeat_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_heartbeat_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/heartbeat.proto\x12\x12hawser.placementpb\"K\n" +
+	"!proto/placementpb/heartbeat.proto\x12\x12hawser.placementpb\"c\n" +
 	"\tHeartbeat\x12\x1d\n" +
 	"\n" +
 	"meta_index\x18\x01 \x01(\x04R\tmetaIndex\x12\x1f\n" +
 	"\vmeta_voters\x18\x02 \x03(\x04R\n" +
-	"metaVoters\"\x0e\n" +
+	"metaVoters\x12\x16\n" +
+	"\x06absent\x18\x03 \x03(\x06R\x06absent\"\x0e\n" +
 	"\fHeartbeatAckB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
 var (

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -31,6 +32,9 @@ type contacts struct {
 	byNode  map[uint64]*contact
 	members []uint64
 	closed  bool
+	// all are the contacts in the order in which they began. It only grows.
+	all  []*contact
+	roll rollCall
 }
 
 // get returns the contact of a node.
@@ -48,8 +52,32 @@ func (cs *contacts) get(node uint64) *contact {
 			return &contact{r: cs.r, node: node, down: errClosed}
 		}
 		cs.byNode[node] = newContact(cs.r, node)
+		if cs.all = append(cs.all, cs.byNode[node]); len(cs.all) == 1 {
+			cs.tickLater()
+		}
 	}
 	return cs.byNode[node]
+}
+
+func (cs *contacts) tickLater() {
+	if cfg := &cs.r.cfg; cfg.SilentAfter > 0 {
+		cfg.After(cfg.SilentAfter/silentTicks, cs.tick)
+	}
+}
+
+// tick serves all contacts with one timer.
+func (cs *contacts) tick() {
+	cs.mu.Lock()
+	all, roll, closed := cs.all, cs.roll, cs.closed
+	cs.roll.tick()
+	cs.mu.Unlock()
+	if closed {
+		return
+	}
+	for _, c := range all {
+		c.tick(roll.vouchesFor(c.node))
+	}
+	cs.tickLater()
 }
 
 // setMembers ends the contacts of the nodes that have left the member list. They stay as
@@ -89,12 +117,15 @@ func (cs *contacts) close() {
 
 // contact is the endpoint of another node, and tracks whether the node answers. A node that is
 // paused or cut off closes no connection, and gRPC notices that only after many seconds. So the
-// node is pinged. When a ping has no answer for SilentAfter, the calls in flight fail, and new
+// node is pinged, unless the roll call vouches for it and no call waits.
+// When a ping has no answer for SilentAfter, the calls in flight fail, and new
 // ones fail without being sent, until a ping is answered.
 type contact struct {
 	r           *Ranges
 	node        uint64
 	leaderCalls leaderCalls
+	// calls counts those in flight. A feed is none: one that lags moves to another replica.
+	calls atomic.Int64
 
 	mu   sync.Mutex
 	link Peer
@@ -112,15 +143,11 @@ type contact struct {
 const silentTicks = 4
 
 func newContact(r *Ranges, node uint64) *contact {
-	c := &contact{r: r, node: node, link: r.cfg.Dial(node), leaderCalls: leaderCalls{r: r, node: node}}
-	if r.cfg.SilentAfter > 0 {
-		r.cfg.After(r.cfg.SilentAfter/silentTicks, c.tick)
-	}
-	return c
+	return &contact{r: r, node: node, link: r.cfg.Dial(node), leaderCalls: leaderCalls{r: r, node: node}}
 }
 
 // Silent reports whether a node has left a ping unanswered for Config.SilentAfter, or is no longer
-// a member. It does not block. A member that was not pinged so far is from now on. A standalone
+// a member. It does not block. A member that was not tracked so far is from now on. A standalone
 // proxy never is: nobody can dial it, and its contact would outlive it.
 func (r *Ranges) Silent(nodeID uint64) bool {
 	if r.contacts.isStranger(nodeID) {
@@ -168,7 +195,7 @@ func (c *contact) overdue() bool {
 }
 
 // tick sends a ping, or counts how long the last one has waited.
-func (c *contact) tick() {
+func (c *contact) tick(vouchedFor bool) {
 	var silent Peer
 	c.mu.Lock()
 	if c.link == nil {
@@ -181,16 +208,16 @@ func (c *contact) tick() {
 			c.link, c.down, c.pinged = c.r.cfg.Dial(c.node), errSilent, nil
 		}
 	}
-	link, idle := c.link, c.pinged == nil
-	if idle {
+	inDoubt := !vouchedFor || c.down != nil || c.refused || c.calls.Load() > 0
+	link, due := c.link, c.pinged == nil && inDoubt
+	if due {
 		c.pinged, c.waited = link, 0
 	}
 	c.mu.Unlock()
-	c.r.cfg.After(c.r.cfg.SilentAfter/silentTicks, c.tick)
 	if silent != nil {
 		silent.Close()
 	}
-	if idle {
+	if due {
 		link.Call(rangepb.Ranges_Ping_FullMethodName, &rangepb.PingRequest{}, &rangepb.PingResponse{}, func(err error) { c.pong(link, err) })
 	}
 }

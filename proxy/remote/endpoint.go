@@ -93,7 +93,9 @@ func (c *contact) send(m *rangepb.WriteRequest, timing *stages.Record, done func
 	}
 	call := &leaderCall{rangeID: m.RangeId}
 	timing.Forwarded(c.node)
+	c.calls.Add(1)
 	pending := peer.Write(m, func(out *rangepb.WriteResponse, err error) {
+		c.calls.Add(-1)
 		timing.Answered(out.GetStages())
 		done(out, c.leaderCalls.end(call, err))
 	})
@@ -127,7 +129,9 @@ func (c *contact) latch(rangeID, epoch uint64, owner *placementpb.TxnID, spans [
 		Owner: rangewire.OwnerOf(owner), Spans: rangewire.LatchSpansOf(spans),
 	}
 	call := &leaderCall{rangeID: rangeID}
+	c.calls.Add(1)
 	cancel := peer.Latch(m, func(out *rangepb.LatchResponse, err error) {
+		c.calls.Add(-1)
 		switch err = c.leaderCalls.end(call, err); {
 		case err == nil:
 			err = rangewire.ErrorOf(out.GetFailure())
@@ -180,7 +184,9 @@ func (c *contact) call(method string, in, out proto.Message, timeout time.Durati
 	}
 	var call cancellation
 	stop := c.r.cfg.After(timeout, call.cancel)
+	c.calls.Add(1)
 	call.set(0, peer.Call(method, in, out, func(err error) {
+		c.calls.Add(-1)
 		stop()
 		done(err)
 	}))
@@ -195,17 +201,23 @@ func (r *Ranges) Call(node uint64, method string, in, out proto.Message, timeout
 
 // client returns the blocking calls of another node, for reads.
 func (r *Ranges) client(node uint64) (rangepb.RangesClient, error) {
-	peer, err := r.contacts.get(node).peer()
+	c := r.contacts.get(node)
+	peer, err := c.peer()
 	if err != nil {
 		return nil, err
 	}
-	return rangepb.NewRangesClient(unaryConn{peer}), nil
+	return rangepb.NewRangesClient(unaryConn{c, peer}), nil
 }
 
 // unaryConn lets the generated client use Peer.Invoke.
-type unaryConn struct{ peer Peer }
+type unaryConn struct {
+	contact *contact
+	peer    Peer
+}
 
 func (u unaryConn) Invoke(ctx context.Context, method string, in, out any, _ ...grpc.CallOption) error {
+	u.contact.calls.Add(1)
+	defer u.contact.calls.Add(-1)
 	return u.peer.Invoke(ctx, method, in.(proto.Message), out.(proto.Message))
 }
 

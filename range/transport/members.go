@@ -99,11 +99,11 @@ func (t *Transport) changePeers(change func(peers map[uint64][]string)) error {
 }
 
 func (t *Transport) addPeerLocked(node uint64) error {
-	conn, err := t.dial(node)
+	conn, err := t.dial(node, keepalive.ClientParameters{Time: keepaliveAmong(len(t.mu.urls)), Timeout: keepaliveTimeout, PermitWithoutStream: true})
 	if err != nil {
 		return err
 	}
-	snapshots, err := t.dial(node)
+	snapshots, err := t.dial(node, keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout})
 	if err != nil {
 		return errors.Join(err, conn.Close())
 	}
@@ -116,6 +116,13 @@ func (t *Transport) addPeerLocked(node uint64) error {
 		}
 	})
 	return nil
+}
+
+// keepaliveAmong returns the time between pings on an idle connection to one of so many peers. All
+// of them together cost no more than keepalivePeers do.
+func keepaliveAmong(peers int) time.Duration {
+	const keepalivePeers = 8
+	return keepaliveTime * time.Duration(max(peers, keepalivePeers)) / keepalivePeers
 }
 
 var errRemoved = errors.New("the node was removed from the cluster")
@@ -143,7 +150,7 @@ func (t *Transport) urlsOf(node uint64) []string {
 
 // dial returns a client connection, which connects on first use. Name resolution, proxies and
 // TLS are left to package peernet.
-func (t *Transport) dial(node uint64) (_ *memberConn, err error) {
+func (t *Transport) dial(node uint64, pings keepalive.ClientParameters) (_ *memberConn, err error) {
 	c := new(memberConn)
 	c.ClientConn, err = grpc.NewClient(fmt.Sprintf("passthrough:///%x", node), append([]grpc.DialOption{
 		c.dialWith(func(ctx context.Context) (net.Conn, error) {
@@ -161,7 +168,7 @@ func (t *Transport) dial(node uint64) (_ *memberConn, err error) {
 			Backoff:           backoff.Config{BaseDelay: t.cfg.MinBackoff, Multiplier: 1.6, Jitter: 0.2, MaxDelay: t.cfg.MaxBackoff},
 			MinConnectTimeout: t.network.DialTimeout(),
 		}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true}),
+		grpc.WithKeepaliveParams(pings),
 		grpc.WithDefaultCallOptions(grpc.MaxCallSendMsgSize(MaxFrameBytes)),
 		grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow),
 	}, t.cfg.DialOptions...)...)

@@ -1,0 +1,56 @@
+package remote
+
+import (
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// pingCounter answers pings and nothing else.
+type pingCounter struct {
+	Peer
+	pings int
+}
+
+func (p *pingCounter) Call(method string, _, _ proto.Message, done func(error)) func() {
+	if method != rangepb.Ranges_Ping_FullMethodName {
+		return func() { done(ErrNotSent) }
+	}
+	p.pings++
+	done(nil)
+	return nothing
+}
+
+func TestOnlyNodesInDoubtArePinged(t *testing.T) {
+	const sequencer, other = 2, 3
+	peers := map[uint64]*pingCounter{sequencer: {}, other: {}}
+	r := New(Config{
+		NodeID: 1, SilentAfter: time.Second, Dial: func(node uint64) Peer { return peers[node] },
+		After: func(time.Duration, func()) func() { return nothing },
+	})
+	r.Silent(sequencer)
+	r.Silent(other)
+	expect := func(when string, ticks, toSequencer, toOther int) {
+		t.Helper()
+		peers[sequencer].pings, peers[other].pings = 0, 0
+		for range ticks {
+			r.contacts.tick()
+		}
+		if a, b := peers[sequencer].pings, peers[other].pings; a != toSequencer || b != toOther {
+			t.Errorf("%s: %d and %d pings, want %d and %d", when, a, b, toSequencer, toOther)
+		}
+	}
+	expect("without a roll call", 2, 2, 2)
+	r.RollCall(sequencer, []uint64{other})
+	expect("one is absent", 2, 0, 2)
+	r.RollCall(sequencer, nil)
+	cancel := r.Call(other, "slow", nil, nil, time.Hour, func(error) {})
+	expect("a call waits", 1, 0, 1)
+	cancel()
+	expect("all is well", 1, 0, 0)
+	expect("heartbeats are overdue", rollCallTicks-overdueTicks, rollCallTicks-overdueTicks, 0)
+	expect("heartbeats have ended", 2, 2, 2)
+}
