@@ -126,6 +126,8 @@ type Client struct {
 		lastOwner   uint64
 		lastProbe   uint64
 		quorum      quorum
+		// version is the highest cluster version that a cut has named.
+		version placementpb.Version
 		// dismissed is the last session that S ended for a hand-over, 0 for none.
 		dismissed uint64
 		// calls that wait: by number, in the order made.
@@ -345,6 +347,7 @@ func (c *Client) handle(m *placementpb.FromSequencer) {
 	c.mu.epoch = m.Epoch
 	current := m.Session == c.mu.session
 	cut := m.GetCut()
+	c.mu.version = max(c.mu.version, cut.GetClusterVersion().Number())
 	switch {
 	case m.GetNode() != nil && m.GetNode().Id == 0:
 		c.mu.Unlock()

@@ -19,6 +19,7 @@ type Prober interface {
 type quorum struct {
 	// voters is whom to probe, as the sequencer last said; nil if it confirms by itself.
 	voters *placementpb.Quorum
+	panel  panel
 	// witnessed is the highest probe that each voter has answered.
 	witnessed map[uint64]uint64
 	// confirmed is the highest probe that a round of the sequencer covers.
@@ -50,6 +51,9 @@ func (q *quorum) confirms(m *placementpb.FromSequencer) bool {
 // take takes a message of the current session, and reports whether it may be handled at once.
 func (q *quorum) take(m *placementpb.FromSequencer) (now bool) {
 	if c := m.GetConfirmed(); c != nil {
+		if len(q.held) > 0 && q.held[0].Probe <= c.Probe {
+			q.panel = panel{} // the round has overtaken a witness, which may be down
+		}
 		q.confirmed = max(q.confirmed, c.Probe)
 		return false
 	}
@@ -93,13 +97,17 @@ func (c *Client) probe(m *placementpb.ToSequencer) {
 		return
 	}
 	c.mu.Lock()
-	voters := c.mu.quorum.voters
-	if voters != nil {
+	q := &c.mu.quorum
+	voters := q.voters.GetNodes()
+	if q.voters != nil {
 		c.mu.lastProbe++
 		m.Probe = c.mu.lastProbe
+		if c.mu.version >= placementpb.Version4 {
+			voters = q.panel.choose(q.voters, c.cfg.NodeID, m.Probe)
+		}
 	}
 	c.mu.Unlock()
-	for _, id := range voters.GetNodes() {
+	for _, id := range voters {
 		if id != c.cfg.NodeID {
 			link.Probe(id, &placementpb.ToSequencer{ClusterId: m.ClusterId, NodeId: m.NodeId, Session: m.Session, Probe: m.Probe,
 				Body: &placementpb.ToSequencer_Witness{Witness: &placementpb.Probe{}}})
@@ -137,6 +145,7 @@ func (c *Client) Deliver(m *placementpb.FromSequencer) {
 	case w != nil:
 		if current && w.Epoch == c.mu.epoch {
 			q.witness(w.NodeId, w.Probe)
+			q.panel.answered(w.NodeId, w.Probe)
 		}
 	case !current || m.Epoch != c.mu.epoch:
 		now = true // it is dropped, or begins another session
