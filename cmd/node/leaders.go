@@ -5,6 +5,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/placement/leaders"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/range/stats"
@@ -33,6 +34,12 @@ func wireLeaders(c *Core) {
 		Voters:            func(rangeID uint64) []*rangepb.Replica { return c.Cluster.Descriptor(rangeID).Voters() },
 		Sequencer:         c.Meta.Leader,
 		TransferSequencer: func(done func(error)) { c.Placement.Transfer(0, done) },
+		FastOn: func() []uint64 {
+			if c.Version.Current() < placementpb.Version4 {
+				return nil
+			}
+			return c.Meta.VoterNodes()
+		},
 		Utilization: func(window time.Duration) (percent int, ok bool) {
 			usage := (&monitoredNode{c: c}).Usage()
 			if usage.Elapsed != 0 && usage.Elapsed-since.Elapsed < window {

@@ -38,6 +38,8 @@ type Config struct {
 	Voters func(rangeID uint64) []*rangepb.Replica
 	// Sequencer returns the id of the sequencer's node.
 	Sequencer func() uint64
+	// FastOn returns the argument of planner.Leaders.GatherOnlyFast. It may be nil.
+	FastOn func() []uint64
 	// TransferSequencer moves the sequencer to any other node, if it is here.
 	TransferSequencer func(done func(error))
 	// Utilization returns how busy the node has been since its last result, in percent. It has no

@@ -28,6 +28,9 @@ func (b *Balancer) followPlan(t *background.Task, moved func(error)) {
 		if percent, ok := cfg.Utilization(cfg.Plan.Interval / 2); ok {
 			plan.ObserveSequencer(now, cfg.NodeID, percent)
 		}
+		if cfg.FastOn != nil {
+			plan.GatherOnlyFast(cfg.FastOn())
+		}
 		loads, ok := cfg.Survey.await(t)
 		if !ok {
 			return

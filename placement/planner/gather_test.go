@@ -53,3 +53,19 @@ func TestLeadersGatherWhereTheyCan(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyFastRangesGather(t *testing.T) {
+	for fast, want := range map[uint64]string{0: "[3 3 3 3]", 6: "[2 6 2 2]"} {
+		c := newCluster(0, 12, 0, 0)
+		for id := range uint64(12) {
+			if c.replicas[id+1] = []uint64{1, 2, 3, 4}; id < fast {
+				c.replicas[id+1] = []uint64{1, 2, 3}
+			}
+		}
+		c.plan.GatherOnlyFast([]uint64{1, 2, 3})
+		c.look(0)
+		if got := c.rest(t, time.Minute, 0); got != want {
+			t.Errorf("%d fast ranges: %s, want %s", fast, got, want)
+		}
+	}
+}

@@ -95,8 +95,11 @@ func (l *Leaders) Observe(now time.Time, loads map[uint64]*placementpb.NodeLoad,
 		return Move{}, false
 	}
 	led := ledBy(nodes, loads)
-	if l.gathers(led) {
+	if l.gathers(led, replicas) {
 		if m, ok = l.nextToHome(led, replicas); ok {
+			return m, true
+		}
+		if m, ok = l.nextFromHome(led, replicas); ok {
 			return m, true
 		}
 		led = l.withoutHome(led, replicas)

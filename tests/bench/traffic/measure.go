@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -24,7 +25,9 @@ const (
 	// A range is quiesced after 30 s without a write. Writes are at most two spans apart.
 	quiescedAfter = 35 * time.Second
 	maxSpan       = 10 * time.Second
-	setupLimit    = 5 * time.Minute
+	// Leaders move once the same nodes have answered for 30 s.
+	leadersPlacedAfter = 50 * time.Second
+	setupLimit         = 5 * time.Minute
 )
 
 // usage is what one member has used in a second, or for a call.
@@ -124,6 +127,12 @@ func (b bench) prepare(ctx context.Context, hasRanges bool) error {
 	if hasRanges {
 		if err := b.rebalance(ctx); err != nil {
 			return fmt.Errorf("rebalance: %w", err)
+		}
+		// Only active ranges have leaders that can be placed.
+		for range leadersPlacedAfter / maxSpan {
+			if err := errors.Join(puts(b.ranges), harness.Pause(ctx, maxSpan)); err != nil {
+				return err
+			}
 		}
 	}
 	if err := puts(b.ranges * len(b.Members)); err != nil {
