@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -34,6 +35,8 @@ const (
 type usage struct {
 	volume
 	cpuMillis float64
+	// calls are those of the whole cluster. They fall short of the rate, since reading the counters takes time.
+	calls float64
 }
 
 func packetsOf(u usage) float64 { return u.packets }
@@ -84,7 +87,7 @@ func (o options) measure(ctx context.Context, system string, members int) (colum
 			return c, fmt.Errorf("%s: %w", load.name, err)
 		}
 		for i, u := range used {
-			used[i].volume = volume{(u.packets - idle[i].packets) / float64(o.rate), (u.bytes - idle[i].bytes) / float64(o.rate)}
+			used[i].volume = volume{(u.packets - idle[i].packets) / u.calls, (u.bytes - idle[i].bytes) / u.calls}
 		}
 		c.add(load.name+": packets", used, packetsOf)
 		c.add(load.name+": bytes", used, bytesOf)
@@ -173,21 +176,23 @@ func (b bench) rebalance(ctx context.Context) error {
 
 // window returns what each member uses per second, with calls at the rate. do may be nil.
 func (b bench) window(ctx context.Context, do call) ([]usage, error) {
-	cpuBefore, err := b.Usages()
-	if err != nil {
-		return nil, err
-	}
 	before, err := readCounters(ctx, b.Members)
 	if err != nil {
 		return nil, err
 	}
 	began := time.Now()
+	cpuBefore, err := b.Usages()
+	if err != nil {
+		return nil, err
+	}
+	var made atomic.Int64
 	calls, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	span, cancel := context.WithTimeout(calls, b.span)
 	defer cancel()
 	if do != nil {
 		harness.AtRate(span, b.rate, func(i int, _ time.Time) {
+			made.Add(1)
 			if err := do(calls, i); err != nil {
 				fail(err)
 			}
@@ -206,7 +211,7 @@ func (b bench) window(ctx context.Context, do call) ([]usage, error) {
 	used := make([]usage, len(b.Members))
 	for i, m := range b.Members {
 		v := byPid[m.Pid()]
-		used[i] = usage{volume{v.packets / seconds, v.bytes / seconds}, 1000 * (cpu[i].CPU - cpuBefore[i].CPU).Seconds() / seconds}
+		used[i] = usage{volume{v.packets / seconds, v.bytes / seconds}, 1000 * (cpu[i].CPU - cpuBefore[i].CPU).Seconds() / seconds, float64(made.Load()) / seconds}
 	}
 	return used, err
 }
