@@ -110,8 +110,8 @@ func scaleBootstrap() *placementpb.Bootstrap {
 type scaleGroup struct{ *clusterNode }
 
 func (scaleGroup) Progress() (all []*rangepb.ReplicaProgress) {
-	for i := range scaleNodes {
-		all = append(all, &rangepb.ReplicaProgress{ReplicaId: uint64(i + 1), Leader: i == 0, Learner: i >= scaleVoters, Heard: true, CaughtUp: true})
+	for i := range scaleVoters {
+		all = append(all, &rangepb.ReplicaProgress{ReplicaId: uint64(i + 1), Leader: i == 0, Heard: true, CaughtUp: true})
 	}
 	return all
 }

@@ -154,6 +154,11 @@ func (n *scaleNode) prepare() {
 	<-granted
 	watches := n.index%nodesPerWatcher == 0
 	n.client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_CutPace{CutPace: &placementpb.CutPace{Relaxed: !watches}}})
+	scope := &placementpb.CutScope{Partial: true}
+	for i := 0; watches && i < scaleRanges/scaleNodes; i++ {
+		scope.Ranges = append(scope.Ranges, uint64(n.index*scaleRanges/scaleNodes+i+1))
+	}
+	n.client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_CutScope{CutScope: scope}})
 }
 
 // write asks for one revision after the other, each in another of the writer's own ranges.

@@ -1,6 +1,10 @@
 package sequencer
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
 
 // changes are the ledgers in the order of their last change, newest first, so
 // that a cut costs what changed since the node's last one, however many nodes
@@ -24,6 +28,7 @@ type changes struct {
 	ticked     uint64
 	// removals are the ranges that have left the directory and that some node has not heard of.
 	removals []removal
+	round    recentChanges
 }
 
 type removal struct{ rangeID, number uint64 }
@@ -34,6 +39,9 @@ type change struct {
 	ledger     *ledger
 	number     uint64 // of m or descriptor
 	described  uint64 // of the descriptor
+	// bits caches holders for the descriptor bitsOf.
+	bits   uint64
+	bitsOf *rangepb.RangeDescriptor
 }
 
 func (c *changes) init() { c.root.prev, c.root.next = &c.root, &c.root }

@@ -13,7 +13,7 @@ import (
 
 func describeCut(c *changes, after uint64) string {
 	cut := &placementpb.Cut{}
-	new(c.recent()).fill(cut, after)
+	c.recent().fill(cut, after)
 	var words []string
 	for _, m := range cut.Marks {
 		words = append(words, fmt.Sprintf("m(r%d)=%d", m.RangeId, m.Revision))
@@ -89,7 +89,7 @@ func TestChangesAgainstAMap(t *testing.T) {
 		}
 		slices.SortFunc(want, func(a, b uint64) int { return int(last[b]) - int(last[a]) })
 		cut := &placementpb.Cut{}
-		new(c.recent()).fill(cut, after)
+		c.recent().fill(cut, after)
 		var got []uint64
 		for _, m := range cut.Marks {
 			got = append(got, m.RangeId)

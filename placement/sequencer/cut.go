@@ -17,17 +17,38 @@ func (s *Sequencer) flushCuts() {
 		c.now = false
 		return
 	}
+	if c.now || s.sessions.unbegun {
+		s.sendCuts()
+	}
+	switch {
+	case c.now:
+		c.sent, c.now = c.newest, false
+	case s.sessions.lagging(c):
+		s.out.CutsDue = true
+	default:
+		c.sent = c.newest
+	}
+	s.authentication.forget(c.sent)
+	s.floors.forget(c.sent)
+	c.forgetSent()
+}
+
+// sendCuts visits every node, so a single request must not cause it.
+func (s *Sequencer) sendCuts() {
+	c := &s.changes
 	recent := c.recent()
+	s.sessions.unbegun = false
 	for _, n := range s.sessions.order {
 		switch {
 		case n.session == 0 || n.ended:
 		case !n.began:
 			s.firstCut(n)
 		case c.now && n.mayNeedCut(c):
-			cut := &placementpb.Cut{Revision: s.bound.revision(), Compacted: s.compaction.committed}
-			if !n.fillMarks(cut, &recent) {
+			cut := n.nextCut(recent)
+			if cut == nil {
 				continue
 			}
+			cut.Revision, cut.Compacted = s.bound.revision(), s.compaction.committed
 			s.authentication.fill(cut, n.cut)
 			s.version.fill(cut, n.cut, s.control.Upgrade.Step())
 			s.alarms.fill(cut, n.cut)
@@ -41,17 +62,6 @@ func (s *Sequencer) flushCuts() {
 			n.pace.sent++
 		}
 	}
-	switch {
-	case c.now:
-		c.sent, c.now = c.newest, false
-	case s.sessions.lagging(c):
-		s.out.CutsDue = true
-	default:
-		c.sent = c.newest
-	}
-	s.authentication.forget(c.sent)
-	s.floors.forget(c.sent)
-	c.forgetSent()
 }
 
 // firstCut begins a subscription: R, the directory, m of all ranges and

@@ -14,7 +14,11 @@ type cutPace struct {
 // deferred reports whether the node's next cut waits for a tick. urgent is the number of the
 // newest change to anything but R and m.
 func (n *node) deferred(urgent uint64) bool {
-	return n.pace.relaxed && n.pace.sent >= relaxedCuts && n.cut >= urgent
+	limit := relaxedCuts
+	if n.scope.partial {
+		limit = 1 // there may be a hundred such nodes
+	}
+	return n.pace.relaxed && n.pace.sent >= limit && n.cut >= urgent
 }
 
 // paceCuts takes a node's wish.

@@ -21,7 +21,15 @@ type cutScope struct {
 	wholeDue, owed bool
 	// examined is the number of the newest change that was compared with the scope.
 	examined uint64
+	// filter has ranges, too. Every change is compared with every scope, and few match.
+	filter rangeFilter
 }
+
+// rangeFilter is a set of range ids with false positives.
+type rangeFilter [128]uint64
+
+func (f *rangeFilter) add(id uint64)          { f[id/64%uint64(len(f))] |= 1 << (id % 64) }
+func (f *rangeFilter) mayHave(id uint64) bool { return f[id/64%uint64(len(f))]&(1<<(id%64)) != 0 }
 
 // includes reports whether partial cuts name a range.
 func (n *node) includes(x *ledger) bool {
@@ -35,35 +43,44 @@ func (n *node) mayNeedCut(c *changes) bool {
 	return sc.wholeDue || n.cut < c.newest && !n.deferred(c.urgent) && (!sc.partial || sc.owed || sc.examined < c.newest)
 }
 
-// fillMarks puts the changes of ranges into a node's next cut, and reports whether that is worth
+// nextCut returns a cut with the changes of ranges that are new to the node, or nil if none is worth
 // sending.
-func (n *node) fillMarks(cut *placementpb.Cut, recent *recentChanges) bool {
+func (n *node) nextCut(recent *recentChanges) *placementpb.Cut {
 	sc, c := &n.scope, recent.changes
 	if !sc.partial || sc.wholeDue || n.cut < c.urgent {
+		cut := &placementpb.Cut{}
 		recent.fill(cut, sc.whole)
 		if sc.unechoed {
 			cut.Scope = sc.asked
 		}
 		sc.whole, sc.examined, sc.age = c.newest, c.newest, 0
 		sc.unechoed, sc.wholeDue, sc.owed = false, false, false
-		return true
+		return cut
 	}
-	cut.Partial = true
-	for i := range recent.since(sc.examined) {
-		if n.includes(recent.ledgers[i]) {
-			cut.Marks = append(cut.Marks, recent.marks[i])
+	var marks []*placementpb.Mark
+	changed, bit := recent.since(sc.examined), nodeBit(n.id)
+	for i := range changed {
+		if e := &changed[i]; (e.holders&bit != 0 || sc.filter.mayHave(e.rangeID)) && n.includes(e.ledger) {
+			marks = append(marks, recent.mark(e))
 		}
 	}
-	send := sc.owed || len(cut.Marks) > 0
+	send := sc.owed || len(marks) > 0
 	sc.examined, sc.owed = c.newest, false
-	return send
+	if !send {
+		return nil
+	}
+	cut := &placementpb.Cut{Marks: marks}
+	cut.Partial = true
+	return cut
 }
 
 // scopeCuts takes a node's subscription. The next cut is whole, and repeats it.
 func (s *Sequencer) scopeCuts(n *node, asked *placementpb.CutScope) {
 	sc := &n.scope
 	sc.asked, sc.unechoed, sc.ranges = asked, true, make(map[uint64]struct{}, len(asked.Ranges))
+	sc.filter = rangeFilter{}
 	for _, id := range asked.Ranges {
+		sc.filter.add(id)
 		sc.ranges[id] = struct{}{}
 	}
 	sc.partial = s.takesPartialCuts(n)

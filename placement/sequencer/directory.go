@@ -120,14 +120,19 @@ func (d *directory) marks(ranges []*placementpb.RangeEpoch, marks []int64) place
 
 // fill puts the committed directory, with m of every range, into a first cut.
 func (d *directory) fill(cut *placementpb.Cut) {
+	// After a failover this runs for every node, under the lock.
+	marks := make([]placementpb.Mark, 0, d.len())
+	cut.Descriptors, cut.Marks = make([]*rangepb.RangeDescriptor, 0, d.len()), make([]*placementpb.Mark, 0, d.len())
+	add := func(x *ledger) {
+		marks = append(marks, placementpb.Mark{RangeId: x.id, Revision: x.last})
+		cut.Descriptors, cut.Marks = append(cut.Descriptors, x.committed), append(cut.Marks, &marks[len(marks)-1])
+	}
 	d.all(func(x *ledger) {
 		if x.committed != nil {
-			cut.Descriptors = append(cut.Descriptors, x.committed)
-			cut.Marks = append(cut.Marks, &placementpb.Mark{RangeId: x.id, Revision: x.last})
+			add(x)
 		}
 		if y := x.absorbed(); y != nil {
-			cut.Descriptors = append(cut.Descriptors, y.committed)
-			cut.Marks = append(cut.Marks, &placementpb.Mark{RangeId: y.id, Revision: y.last})
+			add(y)
 		}
 	})
 }

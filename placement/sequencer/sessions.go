@@ -21,6 +21,8 @@ type sessions struct {
 	maxAborted int
 	// partners are the replicas of the meta group that are a majority together with S's.
 	partners []uint64
+	// unbegun: some session may wait for its first cut.
+	unbegun bool
 }
 
 // node is a node with a session in this term; before its first, with session 0.
@@ -133,6 +135,7 @@ func (t *sessions) begin(id, session uint64) (n *node, newer bool) {
 		return n, false
 	}
 	n.session, n.ended, n.began, n.cut = session, false, false, 0
+	t.unbegun = true
 	n.pace, n.scope, n.unconfirmed = cutPace{}, cutScope{}, 0
 	n.forgetPast()
 	return n, true

@@ -28,6 +28,26 @@ var scaleMutants = []mutant{
 		edits:  []edit{{"proxy/watch/frontier.go", "c.Revision; !c.Partial {", "c.Revision; true {"}},
 	},
 	{
+		name: "scope-filter-stays-empty", rule: "R6",
+		change: "A partial cut leaves out the ranges that a node watches but does not store.",
+		edits:  []edit{{"placement/sequencer/cutscope.go", "sc.filter.add(id)", ""}},
+	},
+	{
+		name: "failed-witness-awaited", rule: "R1",
+		change: "A node keeps its witnesses when one of them fails, and ignores the sequencer's round.",
+		edits: []edit{
+			{"placement/client/quorum.go", "q.panel = panel{}", "return false"},
+		},
+	},
+	{
+		name: "silent-node-never-pinged", rule: "promise 1",
+		change: "A member that gets heartbeats pings neither an absent node nor one for which a call waits.",
+		edits: []edit{
+			{"proxy/remote/rollcall.go", "slices.Contains(c.absent, node)", "slices.Contains(c.absent, 0)"},
+			{"proxy/remote/contacts.go", " || c.calls.Load() > 0", ""},
+		},
+	},
+	{
 		name: "whole-cut-skips-changes", rule: "R6",
 		change: "A whole cut names only what changed since the last partial one.",
 		edits:  []edit{{"placement/sequencer/cutscope.go", "recent.fill(cut, sc.whole)", "recent.fill(cut, n.cut)"}},
