@@ -313,3 +313,36 @@ func (r ring) putLeased(i int, done func(error)) {
 		r.time.after(0, func() { r.call(i, putOf(string(r.key(i+1))+"/leased", lease), done) })
 	})
 }
+
+// Members do not ping an idle peer, but must know that it is silent before they send it a write.
+func TestSilenceOfAnIdlePeerIsNoticed(t *testing.T) {
+	w := sixNodes(t)
+	silent := func() bool { return w.nodes[4].core.Keyspace.Ranges.Unreachable(w.nodes[5].id()) }
+	silent()
+	w.pass(t, time.Second)
+	w.net.isolate(5, 0, 1, 2, 3, 4)
+	w.until(t, 2500*time.Millisecond, "the silence", silent)
+	w.net.heal()
+	w.until(t, 5*time.Second, "an answer", func() bool { return !silent() })
+}
+
+// A node probes only two voters. Whichever fails, it soon reads in one round trip again.
+func TestFailedWitnessIsReplaced(t *testing.T) {
+	w := sixNodes(t)
+	w.net.opt.MinDelay, w.net.opt.MaxDelay = time.Millisecond, time.Millisecond
+	query := func() time.Duration {
+		began, done := w.time.now, false
+		w.nodes[5].core.Client.Query(placementpb.Unchecked, nil, func(*placementpb.QueryAnswer, error) { done = true })
+		w.until(t, 2*tickInterval, "an answer", func() bool { return done })
+		return w.time.now - began
+	}
+	for voter := 1; voter <= 4; voter++ {
+		w.pass(t, time.Second)
+		w.net.block(voter, 5)
+		query()
+		if took := query(); took > 3*time.Millisecond {
+			t.Errorf("without voter %d, the second query takes %v", voter, took)
+		}
+		w.net.heal()
+	}
+}
