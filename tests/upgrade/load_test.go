@@ -29,8 +29,8 @@ type load struct {
 	stop               atomic.Bool
 	writing, following sync.WaitGroup
 	lease              clientv3.LeaseID
-	// pause is the time between two writes of a writer.
-	pause atomic.Int64
+	// pace, if set, allows one write per tick.
+	pace atomic.Pointer[time.Ticker]
 
 	mu sync.Mutex
 	// acknowledged and watched are the revisions of keys.
@@ -62,7 +62,9 @@ func startLoad(t *testing.T, endpoints []string) *load {
 		l.writing.Go(func() {
 			for i := 0; !l.stop.Load() && ctx.Err() == nil; i++ {
 				l.write(ctx, w, i)
-				time.Sleep(time.Duration(l.pause.Load()))
+				if pace := l.pace.Load(); pace != nil {
+					<-pace.C
+				}
 			}
 		})
 	}

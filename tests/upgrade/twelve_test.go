@@ -15,9 +15,10 @@ func TestTwelveMembersUpgradeAfterARollback(t *testing.T) {
 	if os.Getenv("HAWSER_MANY_MEMBERS") == "" {
 		t.Skip("make many-members runs it")
 	}
+	t.Setenv("GOMAXPROCS", "1") // for the members, which share a few cores
 	old, current := releasedBinary(t, version3Release.commit), compat.HawserBinary(t)
 	r := startRolling(t, old, 12, "--replicas", "3")
-	r.load.pause.Store(int64(60 * time.Millisecond))
+	r.load.pace.Store(time.NewTicker(time.Second / 50))
 	r.expect(0, "", "rebalance")
 	for _, m := range r.Members {
 		r.replace(m, current)

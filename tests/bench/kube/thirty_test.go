@@ -38,6 +38,7 @@ func TestThirtyMembers(t *testing.T) {
 	if os.Getenv("HAWSER_MANY_MEMBERS") == "" {
 		t.Skip("make many-members runs it")
 	}
+	t.Setenv("GOMAXPROCS", "1") // for the members, which share a few cores
 	e := startElastic(t)
 	for len(e.cluster.Members) < manyMembers {
 		e.add()
