@@ -86,6 +86,7 @@ const maxTick = 500 * time.Millisecond
 
 // Network is one node's view of its peers. It is safe for concurrent use.
 type Network struct {
+	lag                  lag
 	cfg                  Config
 	tick                 time.Duration
 	clientTLS, serverTLS func() (*tls.Config, error)

@@ -27,14 +27,20 @@ func (n *Network) keepRoutes() {
 	relayed := make(map[uint64]bool) // since the last direct route
 	var excused time.Duration        // for how long the table has had no tick
 	for {
+		var due time.Time
 		select {
 		case <-n.ctx.Done():
 			return
-		case <-ticker.C:
+		case due = <-ticker.C:
 		}
 		n.mu.Lock()
+		n.lag.observe(time.Since(due), n.tick, len(n.peers))
+		if excused += n.tick; excused <= n.lag.extra() {
+			n.mu.Unlock()
+			continue
+		}
 		var changes []route.Change
-		if excused += n.tick; excused > n.cfg.Slack() { // bounded, also if large writes never end
+		if excused > n.cfg.Slack() { // bounded, also if large writes never end
 			n.table.Quiet = n.cfg.Quiet()
 			for id, p := range n.peers {
 				n.table.Observe(id, p.activity.take())
@@ -133,7 +139,7 @@ func (n *Network) probe(ctx context.Context, p *peer, conn net.Conn) {
 	sending.Go(func() {
 		for ctx.Err() == nil {
 			if !waiting.Swap(true) {
-				_ = conn.SetReadDeadline(time.Now().Add(route.TicksPerElection*n.tick + n.cfg.Slack())) // fails only if reading does
+				_ = conn.SetReadDeadline(time.Now().Add(route.TicksPerElection*(n.tick+n.lag.extra()) + n.cfg.Slack())) // fails only if reading does
 			}
 			n.mu.Lock()
 			sought := n.table.Sought()
