@@ -23,6 +23,8 @@ type MonitorConfig struct {
 	Sequencer func() (node uint64, serving bool)
 	// HasPeers reports whether there are other nodes that this server may call.
 	HasPeers func() bool
+	// Restraint returns by what factor this server surveys less often without a sequencer. It may be nil.
+	Restraint func() int
 	// Impaired reports whether some member is unreachable or has a corrupt replica.
 	Impaired func() bool
 	// Waiting reports whether some range has kept this server waiting for an election timeout.
@@ -80,6 +82,9 @@ func (m *Monitor) Start(g *background.Group) {
 			case sequencer == m.cfg.NodeID:
 				m.besideSequencer(t)
 			default:
+				if m.cfg.Restraint != nil && m.cfg.Restraint() > 1 {
+					m.surveyed = t.Now() // so that a short outage brings no survey at all
+				}
 				m.publish(t, nil, nil, clusterReasons)
 			}
 			m.learn(t, sequencer, serving)
@@ -89,7 +94,11 @@ func (m *Monitor) Start(g *background.Group) {
 
 func (m *Monitor) withoutSequencer(t *background.Task) {
 	// Every server is in this state at once, so they survey less often.
-	if !m.cfg.HasPeers() || t.Now().Sub(m.surveyed) < 2*m.cfg.ElectionTimeout {
+	pause := 2 * m.cfg.ElectionTimeout
+	if m.cfg.Restraint != nil {
+		pause *= time.Duration(m.cfg.Restraint())
+	}
+	if !m.cfg.HasPeers() || t.Now().Sub(m.surveyed) < pause {
 		return
 	}
 	if r, ok := m.survey(t, false); ok {

@@ -24,6 +24,13 @@ func monitorConfig(f *Frontend) availability.MonitorConfig {
 		NodeID: f.NodeID, ElectionTimeout: f.cfg.electionTimeout(), Logger: f.log,
 		Sequencer: func() (uint64, bool) { return f.Meta.Leader(), hearsSequencer(f) },
 		HasPeers:  func() bool { return true },
+		// Only the meta voters survey a large cluster at the full rate.
+		Restraint: func() int {
+			if _, votes := f.Meta.ReplicaOf(f.NodeID); votes {
+				return 1
+			}
+			return max(1, len(f.Members.Known())/placementpb.MaxMetaVoters)
+		},
 		Impaired: func() bool {
 			return slices.ContainsFunc(f.Alarms.Raised(), func(a *pb.AlarmMember) bool { return a.Alarm == pb.AlarmType_CORRUPT }) ||
 				slices.ContainsFunc(f.Members.Known(), func(n *placementpb.Node) bool { return n.NodeId != f.NodeID && f.Keyspace.Ranges.Unreachable(n.NodeId) })

@@ -47,9 +47,17 @@ func (p *Presence) of(nodeID uint64) (heard, down bool) {
 
 // absent returns the members that have given no sign since the last heartbeats. The others ping
 // only these, so that no write is sent to a node that has long been silent.
-func (p *Presence) absent() (ids []uint64) {
+func (p *Presence) absent() []uint64 {
+	if ids := p.silentSince(p.sent); 2*len(ids) <= len(p.view.members) {
+		return ids
+	}
+	// The sequencer is probably new or slow itself, and pings between all members would add to the load.
+	return p.silentSince(p.view.now - 2*p.timeout())
+}
+
+func (p *Presence) silentSince(since planner.Millis) (ids []uint64) {
 	for _, m := range p.view.members {
-		if last, ok := p.last[m.NodeID]; !ok || last.disconnected || last.at < p.sent {
+		if last := p.last[m.NodeID]; last.disconnected || last.at < since {
 			ids = append(ids, m.NodeID)
 		}
 	}

@@ -89,7 +89,7 @@ func (cs *contacts) setMembers(nodes []*placementpb.Node) {
 	}
 	cs.mu.Lock()
 	before := cs.members
-	cs.members = ids
+	cs.members, cs.roll.outdated = ids, true
 	cs.mu.Unlock()
 	for _, id := range before {
 		if !slices.Contains(ids, id) {

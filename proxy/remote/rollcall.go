@@ -5,9 +5,10 @@ import "slices"
 const (
 	// overdueTicks after a heartbeat, the next one should have come.
 	overdueTicks = 2
-	// rollCallTicks is how long a heartbeat counts. That outlasts a failover of the sequencer, which
-	// would otherwise make all members ping each other.
-	rollCallTicks = 5 * silentTicks
+	// rollCallTicks is how long a heartbeat counts once the members have changed, since a small
+	// cluster has none. Otherwise it counts until the next: an overloaded cluster that has lost its
+	// sequencer would not recover if all members began to ping each other.
+	rollCallTicks = 3 * silentTicks
 )
 
 // rollCall is the sequencer's last word on which members answer it. It stands in for pings to those
@@ -15,22 +16,23 @@ const (
 type rollCall struct {
 	sequencer uint64
 	absent    []uint64
-	// left is for how many more ticks it counts.
-	left int
+	// taken: there has been one, age ticks ago. outdated: the members have changed since.
+	taken, outdated bool
+	age             int
 }
 
-func (c *rollCall) tick() { c.left = max(c.left-1, 0) }
+func (c *rollCall) tick() { c.age++ }
 
 func (c *rollCall) vouchesFor(node uint64) bool {
 	if node == c.sequencer {
-		return rollCallTicks-c.left < overdueTicks
+		return c.age < overdueTicks
 	}
-	return c.left > 0 && !slices.Contains(c.absent, node)
+	return c.taken && (!c.outdated || c.age < rollCallTicks) && !slices.Contains(c.absent, node)
 }
 
 // RollCall takes a heartbeat from the sequencer's node, with the members that do not answer it.
 func (r *Ranges) RollCall(sequencer uint64, absent []uint64) {
 	r.contacts.mu.Lock()
 	defer r.contacts.mu.Unlock()
-	r.contacts.roll = rollCall{sequencer, absent, rollCallTicks}
+	r.contacts.roll = rollCall{sequencer: sequencer, absent: absent, taken: true}
 }

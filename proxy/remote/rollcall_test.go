@@ -51,6 +51,7 @@ func TestOnlyNodesInDoubtArePinged(t *testing.T) {
 	expect("a call waits", 1, 0, 1)
 	cancel()
 	expect("all is well", 1, 0, 0)
-	expect("heartbeats are overdue", rollCallTicks-overdueTicks, rollCallTicks-overdueTicks, 0)
+	expect("heartbeats are overdue", 100, 100, 0)
+	r.contacts.setMembers(nil)
 	expect("heartbeats have ended", 2, 2, 2)
 }
