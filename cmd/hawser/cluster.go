@@ -24,14 +24,16 @@ func (a *app) clusterCommand() *cobra.Command {
 	conn := &connection{environ: a.environ}
 	conn.addFlags(cmd)
 	var format outputFormat
+	var all bool
 	status := &cobra.Command{
 		Use:   "status",
 		Short: "Show nodes, size, balance and problems",
 		Long:  `The command needs no quorum. It exits with 0 whenever a server answers; scripts read "health" in the JSON.`,
 		Args:  cobra.NoArgs,
-		RunE:  func(cmd *cobra.Command, _ []string) error { return a.clusterStatus(cmd.Context(), conn, format) },
+		RunE:  func(cmd *cobra.Command, _ []string) error { return a.clusterStatus(cmd.Context(), conn, format, all) },
 	}
 	format.addFlag(status)
+	status.Flags().BoolVar(&all, "all", false, "list every node and problem of a large cluster")
 	cmd.AddCommand(status, a.clusterGetCommand(conn), a.clusterSetCommand(conn))
 	return cmd
 }
@@ -94,7 +96,7 @@ type (
 	}
 )
 
-func (a *app) clusterStatus(ctx context.Context, conn *connection, format outputFormat) error {
+func (a *app) clusterStatus(ctx context.Context, conn *connection, format outputFormat, all bool) error {
 	srv, err := conn.open(ctx)
 	if err != nil {
 		return err
@@ -107,7 +109,7 @@ func (a *app) clusterStatus(ctx context.Context, conn *connection, format output
 	if format == outputJSON {
 		return writeJSON(a.stdout, clusterStatusOf(resp))
 	}
-	return writeClusterStatus(a.stdout, clusterStatusOf(resp))
+	return writeClusterStatus(a.stdout, clusterStatusOf(resp), all)
 }
 
 func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
@@ -154,17 +156,23 @@ func nodeState(role string, draining bool, replicas uint64) string {
 	return orDash(role)
 }
 
-func writeClusterStatus(w io.Writer, st clusterStatusJSON) error {
+func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 	names, up := make(map[uint64]string), 0
 	for _, n := range st.Nodes {
 		names[n.ID] = n.Name
+		if n.Alive {
+			up++
+		}
+	}
+	listed, problems, note := st.Nodes, st.Problems, ""
+	if !all {
+		listed, problems, note = st.abridged()
 	}
 	var nodes [][]string
-	for _, n := range st.Nodes {
+	for _, n := range listed {
 		alive := "down"
 		if n.Alive {
 			alive = "up"
-			up++
 		}
 		if n.CatchingUp {
 			alive = "catching-up"
@@ -210,8 +218,11 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON) error {
 	if len(st.Problems) > 0 {
 		b.WriteString("\nProblems:\n")
 	}
-	for _, p := range st.Problems {
+	for _, p := range problems {
 		fmt.Fprintf(&b, "- %s\n    %s\n", printable(p.Message), printable(p.Command))
+	}
+	if note != "" {
+		fmt.Fprintf(&b, "\n%s\n", note)
 	}
 	if len(st.Unknown) > 0 {
 		b.WriteByte('\n')

@@ -78,6 +78,15 @@ function showProblems(problems) {
     el('div', p.critical ? 'problem critical' : 'problem', el('p', p.critical ? 'bad' : '', p.message), el('code', '', p.command))));
 }
 
+const nodesInView = 10;
+
+// ordered sorts the nodes by name. In a table that scrolls, those that need attention come first.
+function ordered({ nodes, problems, sequencerNodeId }) {
+  const rank = (n) => (nodes.length <= nodesInView ? 0 :
+    [n.nodeId === sequencerNodeId, !n.alive, problems.some((p) => p.nodeId === n.nodeId), n.draining, true].indexOf(true));
+  return [...nodes].sort((a, b) => rank(a) - rank(b) || byName(a, b));
+}
+
 function showNodes(status) {
   const name = (n) => {
     const tags = [n.nodeId === status.sequencerNodeId && 'sequencer', n.role !== 'voter' && n.role, n.draining && 'draining', n.zone];
@@ -103,7 +112,7 @@ function showNodes(status) {
     ['Disk used', (n) => size(n.diskUsed), 'number'],
     ['Free', (n) => size(n.diskFree), 'number'],
     ['', disk],
-  ], [...status.nodes].sort(byName), (n) => (n.alive ? '' : 'down')));
+  ], ordered(status), (n) => (n.alive ? '' : 'down')));
 }
 
 const maxJobs = 50;

@@ -4,7 +4,8 @@ import { $, clear, color, explain, label } from './dom.js';
 import { byName, count, hexID, plain, plural, rate, size, startText } from './text.js';
 
 const left = 90;
-const rowHeight = 22;
+const labelHeight = 14;
+const namedNodes = 8;
 const sizeHeight = 26;
 const axisLabelWidth = 130;
 
@@ -17,6 +18,9 @@ export function showRangeMap({ nodeIds, columns }, status) {
     .map((nodeId, index) => ({ nodeId, alive: true, ...status.nodes.find((n) => n.nodeId === nodeId), index }))
     .sort(byName);
   const name = (n) => plain(n.name || hexID(n.nodeId));
+  // Many nodes get thin rows, of which only some have a label.
+  const rowHeight = Math.max(6, Math.min(22, Math.floor(600 / nodes.length)));
+  const labelEvery = Math.ceil(labelHeight / rowHeight);
   const sizeTop = nodes.length * rowHeight + 8;
   const [context, width] = clear($('#ranges canvas'), sizeTop + sizeHeight + 18);
   const step = (width - left) / columns.length;
@@ -33,7 +37,9 @@ export function showRangeMap({ nodeIds, columns }, status) {
     const row = node.index;
     const top = place * rowHeight;
     const height = rowHeight - 2;
-    label(context, name(node), 0, top + height / 2, left - 8, node.alive ? colors.text : colors.bad);
+    if (place % labelEvery === Math.floor(labelEvery / 2)) {
+      label(context, name(node), 0, top + height / 2, left - 8, node.alive ? colors.text : colors.bad);
+    }
     columns.forEach((c, i) => {
       fill(i, top, height, 'track');
       const shares = node.alive
@@ -68,7 +74,10 @@ export function showRangeMap({ nodeIds, columns }, status) {
     const i = Math.floor((x - left) / step);
     const c = columns[i];
     if (!c) return '';
-    const on = (counts) => nodes.filter((n) => counts[n.index]).map(name).join(', ');
+    const on = (counts) => {
+      const holders = nodes.filter((n) => counts[n.index]);
+      return holders.length > namedNodes ? plural(holders.length, 'node') : holders.map(name).join(', ');
+    };
     return [
       c.ranges === 1 ? `Range ${c.firstRangeId}` : `${plural(c.ranges, 'range')} from range ${c.firstRangeId}`,
       `${startText(c.start)} to ${columns[i + 1] ? startText(columns[i + 1].start) : '(end)'}`,

@@ -1,0 +1,37 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+)
+
+const (
+	// listedNodes is the most nodes in the table of `cluster status`.
+	listedNodes = 20
+	// listedProblems is the most problems of one kind that it prints for a larger cluster.
+	listedProblems = 3
+)
+
+// abridged returns the nodes and problems of a large cluster that an operator should see first, and
+// a sentence about the rest. A small cluster is returned whole.
+func (st clusterStatusJSON) abridged() (nodes []nodeStatusJSON, problems []problemJSON, note string) {
+	if len(st.Nodes) <= listedNodes {
+		return st.Nodes, st.Problems, ""
+	}
+	rank := func(n nodeStatusJSON) int {
+		troubled := slices.ContainsFunc(st.Problems, func(p problemJSON) bool { return p.NodeID == n.ID })
+		return slices.Index([]bool{n.ID == st.SequencerNodeID, !n.Alive, troubled, n.Draining || n.Role != "voter", true}, true)
+	}
+	nodes = slices.SortedStableFunc(slices.Values(st.Nodes), func(a, b nodeStatusJSON) int { return rank(a) - rank(b) })[:listedNodes]
+	ofKind := map[string]int{}
+	for _, p := range st.Problems {
+		if ofKind[p.Kind]++; p.Critical || ofKind[p.Kind] <= listedProblems {
+			problems = append(problems, p)
+		}
+	}
+	rest := counted(uint64(len(st.Nodes)-listedNodes), "more node")
+	if more := len(st.Problems) - len(problems); more > 0 {
+		rest += " and " + counted(uint64(more), "similar problem")
+	}
+	return nodes, problems, fmt.Sprintf("--all shows %s.", rest)
+}

@@ -1,0 +1,34 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestStatusOfAHundredNodesFitsAScreen(t *testing.T) {
+	st := clusterStatusJSON{Quorum: true, SequencerNodeID: 50}
+	for id := uint64(1); id <= 100; id++ {
+		st.Nodes = append(st.Nodes, nodeStatusJSON{ID: id, Name: fmt.Sprint("n", id), Role: "voter", Alive: id <= 90})
+		if id > 90 {
+			st.Problems = append(st.Problems, problemJSON{Kind: "node-down", NodeID: id})
+		}
+	}
+	st.Problems = append(st.Problems, problemJSON{Kind: "disk-low", NodeID: 70, Message: "low on space"})
+	text := func(all bool) string {
+		var b strings.Builder
+		if err := writeClusterStatus(&b, st, all); err != nil {
+			t.Fatal(err)
+		}
+		return b.String()
+	}
+	short := text(false)
+	for _, want := range []string{"90 of 100 up", "\nn50 ", "\nn100 ", "\nn70 ", "low on space", "80 more nodes and 7 similar problems"} {
+		if !strings.Contains(short, want) || strings.Count(short, "\n") > 45 {
+			t.Fatalf("want %q within 45 lines:\n%s", want, short)
+		}
+	}
+	if all := text(true); strings.Count(all, "\nn") != 100 || strings.Count(all, "\n- ") != 11 {
+		t.Errorf("--all leaves something out:\n%s", all)
+	}
+}
