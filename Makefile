@@ -166,9 +166,9 @@ upgrade-latest: build bin/releases/$(lastword $(RELEASES))/hawser ## one rolling
 		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestRollingUpgrade$$/^$(lastword $(RELEASES))-3$$' $(TESTFLAGS) ./tests/upgrade
 
 .PHONY: many-members
-many-members: build bin/releases/483ed28/hawser ## under load: grow to thirty members, kill two and shrink; upgrade and roll back twelve
+many-members: build bin/releases/483ed28/hawser ## under load: grow to thirty members, kill two and shrink; upgrade and roll back twelve; 100,000 watchers (needs iproute2)
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases HAWSER_MANY_MEMBERS=1 \
-		go test -count=1 -v -p 1 -timeout $(LONG_TIMEOUT) -run '^Test(Thirty|Twelve)Members' $(TESTFLAGS) ./tests/bench/kube ./tests/upgrade
+		go test -count=1 -v -p 1 -timeout $(LONG_TIMEOUT) -run '^Test(ThirtyMembers|TwelveMembers|ManyWatchers)' $(TESTFLAGS) ./tests/bench/{kube,traffic} ./tests/upgrade
 
 REQUIRE_RELEASE = git cat-file -e '$*^{commit}' 2>/dev/null || { \
 	echo "Release $* is not in this checkout's history. Use a full clone, or run 'git fetch --unshallow'." >&2; exit 1; }

@@ -17,7 +17,7 @@ func TestTwelveMembersUpgradeAfterARollback(t *testing.T) {
 	}
 	t.Setenv("GOMAXPROCS", "1") // for the members, which share a few cores
 	old, current := releasedBinary(t, version3Release.commit), compat.HawserBinary(t)
-	r := startRolling(t, old, 12, "--replicas", "3")
+	r := startRolling(t, old, 12, "--replicas", "3", "--heartbeat-interval", "200", "--election-timeout", "2000")
 	r.load.pace.Store(time.NewTicker(time.Second / 50))
 	r.expect(0, "", "rebalance")
 	for _, m := range r.Members {

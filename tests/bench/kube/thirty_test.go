@@ -26,6 +26,8 @@ const (
 	fewMembers, manyMembers = 3, 30
 	// modestRate leaves thirty members on two cores the time to move their data.
 	modestRate = 30
+	// slowTimers suit members that each get a few percent of a core.
+	slowTimers = "--heartbeat-interval 400 --election-timeout 4000"
 	// The workload verifies its events, and takes up new members, after each lap.
 	lap = 5 * time.Second
 	// stepLimit bounds each step of the operator.
@@ -80,7 +82,7 @@ type elastic struct {
 func startElastic(t *testing.T) *elastic {
 	ctx, abort := context.WithCancelCause(t.Context())
 	e := &elastic{t: t, ctx: ctx, began: time.Now(), conns: map[*processes.Member]*grpc.ClientConn{}}
-	o, err := parse([]string{"-hawser", os.Getenv("HAWSER_BINARY"), "-dir", os.TempDir(), "-replicas", "3", "-delay", "0",
+	o, err := parse([]string{"-hawser", os.Getenv("HAWSER_BINARY"), "-dir", os.TempDir(), "-replicas", "3", "-delay", "0", "-hawser-flags", slowTimers,
 		"-size", "12MB", "-range-max", "512KiB", "-clients", "50", "-event-ttl", "20s", "-list-every", "4s", "-compact-every", "1h"})
 	e.check(err)
 	c, err := startCluster(ctx, o, o.targets[0])
