@@ -27,6 +27,9 @@ type auditor struct {
 	moment int64
 	// stated is the highest R that any sequencer has sent.
 	stated int64
+	// serving is the highest epoch with a cut, and heardEpochs the highest that each server has heard.
+	serving     uint64
+	heardEpochs map[uint64]uint64
 	// questions are the grant requests and queries without an answer.
 	questions map[questionID]question
 	// registrations has the first answer to each registration.
@@ -35,6 +38,8 @@ type auditor struct {
 	reported map[[2]uint64]int64
 	// paired has the leases whose first grant is checked.
 	paired map[int64]bool
+	// lostLatches has the commits that must be rejected, each with a range that is the reason.
+	lostLatches map[ownerID]uint64
 }
 
 // questionID has the range, term and sequence number of a grant request, or only the id of a query.
@@ -66,6 +71,8 @@ type auditTrail struct {
 	heartbeat, answered int64
 	// published has the newest epoch of each range in its sequencer's cuts.
 	published map[uint64]publication
+	// opened has the newest registration that its sequencer has answered for each range.
+	opened map[uint64]registrationID
 	// smallEpoch is the last epoch in which its sequencer had fewer than three voters.
 	smallEpoch uint64
 	// claims must hold in the committed meta state. They wait for the end of the round that applies it.
@@ -78,7 +85,7 @@ type publication struct {
 }
 
 func newAuditTrail() auditTrail {
-	return auditTrail{heardAt: map[int]int{}, published: map[uint64]publication{}}
+	return auditTrail{heardAt: map[int]int{}, published: map[uint64]publication{}, opened: map[uint64]registrationID{}}
 }
 
 // newAuditor returns nil for a world with a planted bug, which the other checkers must find.
@@ -88,7 +95,7 @@ func newAuditor(w *world) *auditor {
 	}
 	return &auditor{
 		w: w, questions: map[questionID]question{}, registrations: map[registrationID]registration{},
-		reported: map[[2]uint64]int64{}, paired: map[int64]bool{},
+		reported: map[[2]uint64]int64{}, paired: map[int64]bool{}, lostLatches: map[ownerID]uint64{}, heardEpochs: map[uint64]uint64{},
 	}
 }
 
@@ -128,8 +135,12 @@ func silentVoter(p *peers, rangeID uint64) *simNode {
 
 // heard takes a message that a server gets from a sequencer.
 func (a *auditor) heard(p *peers, m *placementpb.FromSequencer) {
+	if a == nil {
+		return
+	}
+	a.heardEpochs[p.n.id()] = max(a.heardEpochs[p.n.id()], m.Epoch)
 	r := m.GetRegistered()
-	if a == nil || r == nil || r.Refused || r.Inactive {
+	if r == nil || r.Refused || r.Inactive {
 		return
 	}
 	if id := (registrationID{r.RangeId, r.Term, m.Session}); a.registrations[id].leader == nil {
@@ -157,6 +168,10 @@ func (a *auditor) sent(s *peers, to uint64, m *placementpb.FromSequencer) {
 	switch body := m.Body.(type) {
 	case *placementpb.FromSequencer_Cut:
 		a.stated = max(a.stated, body.Cut.Revision)
+		if m.Epoch > a.serving {
+			a.serving = m.Epoch
+			a.checkFence(s, m.Epoch)
+		}
 		for _, d := range body.Cut.Descriptors {
 			if d.Epoch > s.audit.published[d.RangeId].epoch {
 				s.audit.published[d.RangeId] = publication{d.Epoch, a.now()}
@@ -173,7 +188,9 @@ func (a *auditor) sent(s *peers, to uint64, m *placementpb.FromSequencer) {
 			a.checkGrant(s, q, m)
 		}
 	case *placementpb.FromSequencer_Registered:
-		a.checkRegistered(s, body.Registered)
+		a.checkRegistered(s, body.Registered, m.Session)
+	case *placementpb.FromSequencer_Txn:
+		a.checkResult(body.Txn)
 	case *placementpb.FromSequencer_Decided:
 		a.checkDecided(body.Decided)
 	}
@@ -252,10 +269,12 @@ func checkFast(state *meta.State, g *placementpb.Grant, silentVoter *simNode) er
 	return nil
 }
 
-func (a *auditor) checkRegistered(s *peers, r *placementpb.Registered) {
+// checkRegistered notes the registration that opens a range, which must rest on committed entries.
+func (a *auditor) checkRegistered(s *peers, r *placementpb.Registered, session uint64) {
 	if r.Refused || r.Inactive {
 		return
 	}
+	s.audit.opened[r.RangeId] = registrationID{r.RangeId, r.Term, session}
 	s.audit.claim(func(state *meta.State) error {
 		if x := state.Range(r.RangeId); x != nil && !x.Active {
 			return fmt.Errorf("range %d is opened before its activation is committed (R10)", r.RangeId)

@@ -66,6 +66,7 @@ const (
 	brokenStreams Feature = "broken-streams"
 	silentStreams Feature = "silent-streams"
 	deposals      Feature = "deposals"
+	lateCommits   Feature = "late-commits"
 )
 
 // featureRule says how often a feature is drawn, and what it goes with.
@@ -141,6 +142,7 @@ var featureRules = []featureRule{
 	{feature: brokenStreams, percent: 50, fault: true},
 	{feature: silentStreams, percent: 40, fault: true},
 	{feature: deposals, percent: 50, fault: true},
+	{feature: lateCommits, percent: 40, fault: true},
 }
 
 // Features lists all features.

@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -26,4 +27,22 @@ func (w *world) checkNoMarksWithout(absent *simNode) error {
 		}
 	}
 	return nil
+}
+
+// checkFence takes the first cut of a sequencer. For each mark that it has inherited, the mark's node must
+// have heard of its epoch, or the range must have had a later leader (R13).
+func (a *auditor) checkFence(s *peers, epoch uint64) {
+	heard, leaders := maps.Clone(a.heardEpochs), maps.Clone(a.w.sightings.leaders)
+	s.audit.claim(func(state *meta.State) error {
+		holder := state.FastRanges().GetNodeId()
+		if holder == s.n.id() || heard[holder] >= epoch {
+			return nil
+		}
+		for _, mark := range state.FastRanges().GetRanges() {
+			if r := state.Range(mark.RangeId); r != nil && r.Active && leaders[mark.RangeId].term <= mark.Term {
+				return fmt.Errorf("the sequencer of epoch %d serves while range %d may still commit its predecessor's grants (R13)", epoch, mark.RangeId)
+			}
+		}
+		return nil
+	})
 }

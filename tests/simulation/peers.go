@@ -136,13 +136,16 @@ func (p *peers) Receive(m *placementpb.ToSequencer) {
 	switch {
 	case !p.alive() || p.sequencer < 0 || !p.corruptAsked(&m):
 	case p.sequencer == from:
+		w.auditor.commitArrives(p, m.GetTxnCommit())
 		p.n.core.Placement.Receive(m)
 	default:
 		to := w.nodes[p.sequencer]
 		m = proto.CloneOf(m)
 		w.net.traffic.message(from, to.index, m)
+		w.delayCommit(p.n, to, m.GetTxnCommit())
 		w.stream(from, to.index).send(from, func() {
 			if !to.down {
+				w.auditor.commitArrives(to.peers, m.GetTxnCommit())
 				to.core.Placement.Receive(m)
 			}
 		})

@@ -107,7 +107,7 @@ func simulate(t *testing.T, options func(seed uint64) Options, short, underRace 
 
 // TestSeedReplaysExactly: the whole run is a function of the seed, with every feature.
 func TestSeedReplaysExactly(t *testing.T) {
-	faults := []Feature{crashes, pauses, partitions, lossyNetwork, silentStreams, deposals}
+	faults := []Feature{crashes, pauses, partitions, lossyNetwork, silentStreams, deposals, lateCommits}
 	worlds := [][]Feature{
 		{singleNode, crashes, splits, leaseUse, authUse, largeValues, writePressure, crowd, lowMemory, lsmCompactions, idleNodes},
 		append(faults, lastingOutage, moves, merges, proxies, leaseUse, shortLogs, slowSnapshots, transfers, readErrors),
