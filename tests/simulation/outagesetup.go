@@ -47,6 +47,10 @@ func (o *outage) prepare() error {
 	if err := o.recover(); err != nil || spare <= 0 || o.absent == nil && w.rng.IntN(4) == 0 {
 		return err
 	}
+	// A repair takes the absent member's meta vote before another gets it. Two of the four that are left are no minority.
+	if known > placementpb.MaxMetaVoters && (o.absent != nil && w.mover != nil || len(w.sequencer().core.Meta.Voters()) < placementpb.MaxMetaVoters) {
+		spare = 1
+	}
 	nodes = slices.DeleteFunc(nodes, func(n *simNode) bool { return n == o.absent })
 	// The best minority takes the quorum of some ranges, and leaves that of others.
 	for range 10 {
