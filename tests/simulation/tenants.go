@@ -58,7 +58,7 @@ func (l *landlord) act() {
 	case draw < 3:
 		users := [][]string{nil, {"u"}, {"v"}}[w.rng.IntN(3)]
 		l.change(n, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_SET, Tenant: t, Users: users, SetUsers: true})
-	case draw < 6:
+	case draw < 6 || l.acknowledged[t.Id] <= t.Created && draw < 20:
 		l.compact(n, t, view.Permit())
 	case draw < 8 && wanted == simTenants[0]:
 		l.intrude(n, t)
@@ -77,7 +77,7 @@ func (l *landlord) change(n *simNode, c *placementpb.TenantChange) {
 }
 
 func (l *landlord) compact(n *simNode, t *placementpb.Tenant, permit uint64) {
-	revision := l.w.clients[0].lastRevision() - l.w.rng.Int64N(40)
+	revision := l.w.clients[0].lastRevision() - l.w.rng.Int64N(1+l.w.rng.Int64N(40))
 	l.asked[t.Id] = max(l.asked[t.Id], revision)
 	answered, life := n.asks(), n.life
 	n.front().Router.StartCompactTenants(&placementpb.CompactRequest{Tenant: t.Id, Revision: revision, Permit: permit}, func(res *placementpb.CompactResult, err error) {
@@ -130,6 +130,9 @@ func (l *landlord) read(n *simNode, t *placementpb.Tenant) {
 	n.front().Client.Query(req.Permit, nil, func(a *placementpb.QueryAnswer, err error) {
 		if answered(); err != nil || a.Refused || n.life != life {
 			return
+		}
+		if floor := max(a.Compacted, n.front().Floors.All().Of(t)); floor < before && n.front().Auth.View() == view {
+			w.failed(fmt.Errorf("after a query, server %d has the floor %d for tenant %s, which has compacted at %d (R15)", n.index, floor, t.Name, before))
 		}
 		floored, err := translation.AboveFloors(req, func(start, end []byte) int64 { return n.front().Floors.Floor(view.Tenants(), start, end) })
 		if err != nil || n.front().Auth.View() != view { // a removal has dropped the floor, and the permit is stale
