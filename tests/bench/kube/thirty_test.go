@@ -83,7 +83,7 @@ func startElastic(t *testing.T) *elastic {
 	ctx, abort := context.WithCancelCause(t.Context())
 	e := &elastic{t: t, ctx: ctx, began: time.Now(), conns: map[*processes.Member]*grpc.ClientConn{}}
 	o, err := parse([]string{"-hawser", os.Getenv("HAWSER_BINARY"), "-dir", os.TempDir(), "-replicas", "3", "-delay", "0", "-hawser-flags", slowTimers,
-		"-size", "12MB", "-range-max", "512KiB", "-clients", "50", "-event-ttl", "20s", "-list-every", "4s", "-compact-every", "1h"})
+		"-size", "6MB", "-range-max", "256KiB", "-clients", "50", "-event-ttl", "20s", "-list-every", lap.String(), "-compact-every", "1h"})
 	e.check(err)
 	c, err := startCluster(ctx, o, o.targets[0])
 	e.check(err)
@@ -162,6 +162,8 @@ func (e *elastic) follow(apiserver int, after int64) {
 	for turn := 0; harness.Pause(e.ctx, progressEvery) == nil; turn++ {
 		serving := *e.serving.Load()
 		ctx, cancel := context.WithTimeout(e.ctx, stay)
+		// A watch that resumes after the newest revision gets no progress until the next write (etcd/W5).
+		_, _ = pb.NewKVClient(serving[0]).Put(ctx, &pb.PutRequest{Key: []byte("/resumed")}) // or the next turn's
 		err := watch(ctx, serving[len(serving)-1-turn%len(serving)], apiserver, after, e.checker)
 		cancel()
 		if _, ofStream := status.FromError(err); !ofStream && !errors.Is(err, io.EOF) {
