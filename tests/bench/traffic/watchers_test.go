@@ -18,7 +18,7 @@ func TestManyWatchersCostOneEventPerProxy(t *testing.T) {
 	if os.Getenv("HAWSER_MANY_MEMBERS") == "" {
 		t.Skip("make many-members runs it")
 	}
-	const keys, watchers = 250, 25_000
+	const keys, clients = 250, 100
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -33,37 +33,34 @@ func TestManyWatchersCostOneEventPerProxy(t *testing.T) {
 	check(c.AwaitVersion(ctx))
 	check(c.Split(ctx, [][]byte{[]byte("written")}))
 	prefixes := []string{"written", "written", "written", "idle"}
-	var streams []pb.Watch_WatchClient
-	for p, prefix := range prefixes {
+	for range prefixes {
 		_, err := c.StartProxy(ctx)
 		check(err)
-		conns, err := c.Connect(c.Proxies[p:], 1)
-		check(err)
-		stream, err := pb.NewWatchClient(conns[0]).Watch(ctx)
-		check(err)
-		streams = append(streams, stream)
-		for range watchers / keys {
-			for i := range keys {
-				create := &pb.WatchCreateRequest{Key: fmt.Append(nil, prefix, i)}
-				check(stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}))
-			}
-			for range keys {
-				if resp, err := stream.Recv(); !resp.GetCreated() || resp.Canceled {
-					t.Fatal(resp, err)
-				}
+	}
+	conns, err := c.Connect(c.Proxies, len(prefixes))
+	check(err)
+	streams := make([]pb.Watch_WatchClient, len(prefixes)*clients)
+	check(harness.Together(ctx, len(streams), func(_ context.Context, s int) (err error) {
+		if streams[s], err = pb.NewWatchClient(conns[s/clients]).Watch(ctx); err != nil {
+			return err
+		}
+		for i := range keys {
+			create := &pb.WatchCreateRequest{Key: fmt.Append(nil, prefixes[s/clients], i)}
+			_ = streams[s].Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}) // Recv reports a failure
+			if resp, err := streams[s].Recv(); !resp.GetCreated() || resp.Canceled {
+				return fmt.Errorf("no watcher: %v, %v", resp, err)
 			}
 		}
-	}
+		return nil
+	}))
 	before, err := readCounters(ctx, c.Members)
 	check(err)
 	for i := range keys {
 		put, err := pb.NewKVClient(c.Conns[0]).Put(ctx, &pb.PutRequest{Key: fmt.Append(nil, "written", i), Value: value()})
 		check(err)
-		for _, stream := range streams[:3] {
-			for range watchers / keys {
-				if resp, err := stream.Recv(); len(resp.GetEvents()) != 1 || resp.Events[0].Kv.ModRevision != put.Header.Revision {
-					t.Fatal(resp, err)
-				}
+		for _, stream := range streams[:3*clients] {
+			if resp, err := stream.Recv(); len(resp.GetEvents()) != 1 || resp.Events[0].Kv.ModRevision != put.Header.Revision {
+				t.Fatal(resp, err)
 			}
 		}
 	}
