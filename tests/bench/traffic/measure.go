@@ -88,9 +88,11 @@ func (o options) measure(ctx context.Context, system string, members int) (colum
 		}
 		for i, u := range used {
 			used[i].volume = volume{(u.packets - idle[i].packets) / u.calls, (u.bytes - idle[i].bytes) / u.calls}
+			used[i].cpuMillis = (u.cpuMillis - idle[i].cpuMillis) / u.calls
 		}
 		c.add(load.name+": packets", used, packetsOf)
 		c.add(load.name+": bytes", used, bytesOf)
+		c.add(load.name+": CPU µs", used, func(u usage) float64 { return 1000 * u.cpuMillis })
 	}
 	if system == "hawser" {
 		if err := harness.Pause(ctx, quiescedAfter); err != nil {
