@@ -24,5 +24,4 @@ func TestPanelsOfAHundredNodesFitTheWindow(t *testing.T) {
 	p.await(shows("#nodes", "n1"))
 	p.await(hundredNodes)
 	p.await(`window.drawn.first === 'n50,n100,n1' && window.drawn.height <= innerHeight`)
-	p.screenshot("hundred-nodes")
 }
