@@ -220,9 +220,11 @@ func (r *Ranges) learnResolved(rangeID, node, epoch uint64, resolved int64) {
 	k.epoch, k.resolved = max(k.epoch, epoch), max(k.resolved, resolved)
 }
 
-// passOver has reads of a range begin with another node.
+// passOver has reads of a range begin with the node that has the next id. The order of nodes would
+// not do: it begins with the current reader, so two failed nodes would pass the reads to each other.
 func (r *Ranges) passOver(rangeID, node uint64) {
 	nodes := r.nodes(rangeID, false)
+	slices.Sort(nodes)
 	i := slices.Index(nodes, node)
 	if i < 0 || len(nodes) < 2 {
 		return

@@ -13,6 +13,7 @@ var faultFinders = map[string]Case{
 	"recovery during a change of replicas":     {Seed: 953937568827},
 	"alarm of a merged corrupt replica":        {Seed: 40, Without: []Feature{longOutage}},
 	"error at a deposed leader's registration": {Seed: 351688997582},
+	"history from two lost replicas in turn":   {Seed: 839055527068},
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {
