@@ -8,7 +8,7 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// logger returns the log of a member's current life. Its errors fail the run. Options.Log gets all of
+// logger returns the log of a server's current life. Its errors fail the run. Options.Log gets all of
 // it, with the world's time and the server's index.
 func (n *simNode) logger() *zap.Logger {
 	checked := reports{n, n.life}

@@ -132,6 +132,6 @@ type Options struct {
 	BoundStep int64
 	// Plant is a bug to be found by the checkers.
 	Plant Plant
-	// Log receives the logs of all members. It may be nil.
+	// Log receives the logs of all servers. It may be nil.
 	Log io.Writer
 }

@@ -17,7 +17,8 @@ import (
 // fast-ranges=off it must serve.
 func (o *outage) stallBusyRange() error {
 	w := o.w
-	if w.stats.Wiped > 0 || w.rng.IntN(4) > 0 {
+	canBeFast := w.replicas() >= len(w.remaining())
+	if w.stats.Wiped > 0 || !canBeFast && w.rng.IntN(8) > 0 {
 		return nil
 	}
 	if err := w.finishOperations(); err != nil || len(w.remaining()) < 3 {
@@ -37,6 +38,9 @@ func (o *outage) stallBusyRange() error {
 	old, busy, err := w.busyRangeOnSequencer()
 	if err != nil || old != w.sequencer() {
 		return err
+	}
+	if fast := old.core.Placement.FastRanges(); off && len(fast) > 0 {
+		return fmt.Errorf("range %d is fast in spite of fast-ranges=off", fast[0].RangeId)
 	}
 	w.stalledGroup = busy
 	if err := old.holdDown(); err != nil {

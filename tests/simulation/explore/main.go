@@ -67,7 +67,7 @@ func run(args []string, stdout, stderr io.Writer, sim simulator) int {
 	flags.BoolVar(&s.first.Only, "only", false, "draw no features beyond -with")
 	seed := flags.Uint64("seed", 0, "replay this seed")
 	shrinks := flags.Bool("shrink", false, "with -seed: shrink its failure")
-	logs := flags.Bool("log", false, "with -seed: print the members' logs to stderr")
+	logs := flags.Bool("log", false, "with -seed: print the servers' logs to stderr")
 	asJSON := flags.Bool("json", false, "print only the result as JSON, and each seed to stderr when it begins")
 	if flags.Parse(args) != nil {
 		return exitUsage
