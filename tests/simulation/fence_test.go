@@ -88,7 +88,9 @@ func TestDeposedSequencerKeepsGranting(t *testing.T) {
 				w := newMeter(t, layout{nodes: 3, replicas: 3, leaders: []int{0, 1, 1}}).w
 				old, other := w.nodes[0], w.nodes[1]
 				w.put(t, old, keyIn(0, "marks the range"))
-				w.opt.Plant = plant
+				if w.opt.Plant = plant; plant != NoPlant {
+					w.auditor = nil // It would end the run before a client sees the harm.
+				}
 				heal := w.deposeUnaware(t, old)
 
 				shown := other.core.Router.LocalRevision
