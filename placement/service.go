@@ -217,6 +217,13 @@ func (s *Service) Stats() sequencer.Stats {
 	return s.mu.seq.Stats()
 }
 
+// UnderHeavyLoad reports whether other servers keep this node's sequencer busy.
+func (s *Service) UnderHeavyLoad() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.seq.UnderHeavyLoad()
+}
+
 // Leases says how the leases stand, as S has them; all 0 where S does not lead.
 func (s *Service) Leases() sequencer.LeaseStats {
 	s.mu.Lock()

@@ -33,6 +33,7 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Quota.Poll()
 	c.Members.Learn(c.Placement.Members())
 	c.backupHold.Tick()
+	c.Cluster.Admission.GiveWay(c.Placement.UnderHeavyLoad())
 	// Feeds of other nodes move the frontier, too, and do not tell the compactor.
 	c.Compactor.Tick()
 	for _, id := range c.catchUp.Tick() {

@@ -17,7 +17,7 @@ type Prober interface {
 // sends a numbered probe to the other voters. It accepts the answer once enough of them have
 // witnessed that probe or a later one. All of it belongs to one session.
 type quorum struct {
-	// voters is whom to probe, as the sequencer last said; nil if it confirms by itself.
+	// voters is whom to probe, as the sequencer last said; nil or empty if it confirms by itself.
 	voters *placementpb.Quorum
 	panel  panel
 	// witnessed is the highest probe that each voter has answered.
@@ -99,7 +99,7 @@ func (c *Client) probe(m *placementpb.ToSequencer) {
 	c.mu.Lock()
 	q := &c.mu.quorum
 	voters := q.voters.GetNodes()
-	if q.voters != nil {
+	if len(voters) > 0 {
 		c.mu.lastProbe++
 		m.Probe = c.mu.lastProbe
 		if c.mu.version >= placementpb.Version4 {

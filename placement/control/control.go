@@ -115,6 +115,9 @@ func (c *Controller) Tick() {
 // Down reports whether a node is a member that was down at the last Reconcile.
 func (c *Controller) Down(nodeID uint64) bool { return c.view.member(nodeID).Down }
 
+// CompactMeta reports whether the meta group is compact, as of the last Reconcile.
+func (c *Controller) CompactMeta() bool { return c.view.compactMeta }
+
 // OutsideMeta reports whether the meta group is compact and has no replica on a node or proxy, as of
 // the last Reconcile.
 func (c *Controller) OutsideMeta(nodeID uint64) bool {

@@ -18,6 +18,7 @@ type speech struct {
 
 	rounds rounds
 	voters metaVoters
+	load   load
 	// applied is the number of the newest proposal that is applied.
 	applied uint64
 
@@ -72,13 +73,19 @@ func (p *speech) holdsBack() bool {
 //
 // A node that has a majority of the meta group together with S confirms by itself: S has not
 // voted for another when it judges, or it had stepped down; and the node takes m only if it
-// has not by then. So no other S was elected when this one judged.
+// has not by then. So no other S was elected when this one judged. Any other node collects
+// witnesses, unless the load is heavy.
 func (p *speech) confirmation(n *node, m *placementpb.FromSequencer) uint64 {
 	if n.partner && !p.rounds.sole {
 		m.CheckTerm = true
 		return 0
 	}
-	if p.voters.leaveToRequester(n, m) {
+	if n.id != p.voters.self {
+		p.load.requests++
+	}
+	if p.load.heavy() {
+		m.Quorum = noWitnesses
+	} else if p.voters.leaveToRequester(n, m) {
 		return 0
 	}
 	return p.rounds.needed()

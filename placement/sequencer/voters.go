@@ -18,6 +18,9 @@ type metaVoters struct {
 	quorum *placementpb.Quorum
 }
 
+// noWitnesses tells a node to stop probing. It is immutable.
+var noWitnesses = &placementpb.Quorum{}
+
 func metaVotersOf(members *placementpb.NodeList, progress []*rangepb.ReplicaProgress) (v metaVoters) {
 	var others []uint64
 	for _, p := range progress {

@@ -56,6 +56,8 @@ type Controller struct {
 	lanes   [laneCount]lane
 	memory  memory
 	ticking bool
+	// givingWay is the last argument of GiveWay.
+	givingWay bool
 	// contendedUntil and repairingUntil are when background work stops yielding for these reasons.
 	contendedUntil, repairingUntil time.Duration
 }
@@ -78,7 +80,8 @@ func New(cfg Config) *Controller {
 	c.memory.limit = cfg.MaxBytes
 	open := func(l Lane, lowest int64, slack, stuck time.Duration) {
 		lowest = cmp.Or(cfg.Window, lowest)
-		c.lanes[l].window = window{limit: lowest, lowest: lowest, highest: max(cfg.MaxBytes/8, lowest), slack: slack}
+		bounds := windowBounds{lowest, slack}
+		c.lanes[l].window = window{limit: lowest, highest: max(cfg.MaxBytes/8, lowest), windowBounds: bounds, usual: bounds}
 		c.lanes[l].stuckAfter = stuck
 	}
 	// Small requests are cheap only in batches, so they may queue for longer.

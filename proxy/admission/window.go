@@ -19,9 +19,10 @@ const (
 // of them are answered almost as fast as under light load. It shrinks when none is, because they
 // then wait in a queue further on, where no fairness applies.
 type window struct {
-	limit, lowest, highest int64
-	// slack is the standing delay that the window may cause.
-	slack     time.Duration
+	limit, highest int64
+	// The bounds are the usual ones unless the node gives way.
+	windowBounds
+	usual     windowBounds
 	baselines [classCount]baseline
 	cautious  int
 
@@ -34,6 +35,12 @@ type window struct {
 	// for the baseline and keep adding to them.
 	probed  time.Duration
 	probing bool
+}
+
+type windowBounds struct {
+	lowest int64
+	// slack is the standing delay that the window may cause. It is 0 for a fixed window.
+	slack time.Duration
 }
 
 // baseline is the lowest latency of a class under light load.

@@ -40,6 +40,11 @@ var scaleMutants = []mutant{
 		},
 	},
 	{
+		name: "heavy-load-skips-round", rule: "R1",
+		change: "Under heavy load, the sequencer stops the probes but runs no round.",
+		edits:  []edit{{"placement/sequencer/speech.go", "m.Quorum = noWitnesses", "m.Quorum = noWitnesses; return 0"}},
+	},
+	{
 		name: "silent-node-never-pinged", rule: "promise 1",
 		change: "A member that gets heartbeats pings neither an absent node nor one for which a call waits.",
 		edits: []edit{

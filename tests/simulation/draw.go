@@ -196,6 +196,7 @@ func (d drawing) cluster(o *Options) {
 			o.Nodes, o.Scatter = 30, true
 		}
 		o.PartialCuts = oneOf(d.Case, "partial cuts", true, true, true, false)
+		o.HeavyRate = oneOf[int64](d.Case, "heavy rate", 0, 0, 40, 150)
 	case d.has(spareNodes):
 		o.Nodes, o.Replicas = oneOf(d.Case, "nodes with spares", 4, 5, 5, 5), 3
 	case d.has(memberChanges):

@@ -90,7 +90,10 @@ func (n *simNode) config() node.CoreConfig {
 				o.MemTableSize = 4 << 20
 			},
 		},
-		Sequencer:     sequencer.Config{MinBoundStep: w.opt.BoundStep, MinRangeMaxBytes: smallRangeBytes, SeparateLeaseTicks: true, Leases: node.LeaseConfig(10 * tickInterval)},
+		Sequencer: sequencer.Config{
+			MinBoundStep: w.opt.BoundStep, HeavyRate: w.opt.HeavyRate, MinRangeMaxBytes: smallRangeBytes,
+			SeparateLeaseTicks: true, Leases: node.LeaseConfig(10 * tickInterval),
+		},
 		PlanningDelay: w.planningDelay,
 		Store: store.Config{
 			ManualSync: true, Shards: w.opt.Shards, MetaShard: true, TickInterval: tickInterval,

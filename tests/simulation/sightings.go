@@ -55,6 +55,8 @@ const (
 	promotionInOutage
 	compactedTenant
 	removedTenant
+	heavyLoad
+	silentCut
 	sightingCount
 )
 
@@ -71,7 +73,7 @@ var sightingNames = [sightingCount]string{
 	"member replaced by --join", "second process at one address", "return of a founder that never registered",
 	"progress response for several watchers", "transactions that retry on a healthy key and a lost one", "fence that a stalled range keeps",
 	"put refused by a prefix quota", "snapshot whose sender falls silent", "promotion beside a lost range",
-	"read below a tenant's floor", "removal of a tenant",
+	"read below a tenant's floor", "removal of a tenant", "round in place of witnesses", "lasting cut that closes no connection",
 }
 
 // sightings watches the messages between nodes for rare states. It changes nothing.
@@ -130,6 +132,7 @@ func (s *sightings) sent(m *placementpb.FromSequencer) {
 	deposed := m.Epoch < s.leaders[keys.MetaGroupID].term
 	s.count(deposedGrant, deposed && m.GetGrant() != nil && !m.GetGrant().Refused)
 	s.count(deposedAnswer, deposed && m.GetQuery() != nil && !m.GetQuery().Refused)
+	s.count(heavyLoad, m.Quorum != nil && len(m.Quorum.Nodes) == 0)
 	if m.GetCut() != nil && m.Epoch > s.epoch {
 		s.epoch, s.epochBegan = m.Epoch, s.w.time.now
 	}
