@@ -158,7 +158,7 @@ func (c *simClient) begin(op *history.Op) {
 }
 
 func (c *simClient) answered(res *mvcc.Result, err error) {
-	if err == nil && !res.Changes() && (c.mode == standby.Loading || c.node.front().Standby.Complete() != nil) {
+	if err == nil && !res.Changes() && (c.mode == standby.Loading || c.node.front().Standby.CompleteAt(res.Response().GetHeader().GetRevision()) != nil) {
 		err = standby.ErrLoading
 	}
 	if err != nil {

@@ -120,7 +120,7 @@ func (t *transfer) next() {
 		}
 		if err := t.take(chunk); err != nil {
 			t.giveUp()
-			s.send(t.to.index, func() { t.end(err) })
+			t.answer(err)
 			return
 		}
 		t.chunks++
@@ -140,9 +140,17 @@ func (t *transfer) next() {
 				t.w.stats.Taken++
 				t.w.stats.Chunks += t.chunks
 			}
-			s.send(t.to.index, func() { t.end(err) })
+			t.answer(err)
 		})
 	})
+}
+
+// answer sends the receiver's result. An error arrives as text, as it does over gRPC.
+func (t *transfer) answer(err error) {
+	if err != nil {
+		err = errors.New(err.Error())
+	}
+	t.w.stream(t.from.index, t.to.index).send(t.to.index, func() { t.end(err) })
 }
 
 // cutOff ends a transfer of which some rows have arrived: one of the nodes crashes, their
