@@ -77,6 +77,7 @@ type auditTrail struct {
 	smallEpoch uint64
 	// claims must hold in the committed meta state. They wait for the end of the round that applies it.
 	claims []func(*meta.State) error
+	cuts   cutAudit
 }
 
 type publication struct {
@@ -165,6 +166,7 @@ func (a *auditor) sent(s *peers, to uint64, m *placementpb.FromSequencer) {
 	if a == nil || !s.alive() {
 		return
 	}
+	a.w.failedIf(s.audit.cuts.sent(to, m))
 	switch body := m.Body.(type) {
 	case *placementpb.FromSequencer_Cut:
 		a.stated = max(a.stated, body.Cut.Revision)

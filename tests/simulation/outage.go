@@ -21,6 +21,10 @@ const (
 	minAbsence = 3 * time.Second
 	// slowLinkDelay is how late a slow minority gets Raft's messages.
 	slowLinkDelay = 300 * time.Millisecond
+	// keepaliveNotices is within what time gRPC ends a connection that has fallen silent.
+	keepaliveNotices = 15 * time.Second
+	// busyPace separates the writes that keep a range ahead of the slow node.
+	busyPace = slowLinkDelay / 6
 	// herdLeases exceeds the expirations that the sequencer has under way.
 	herdLeases = 150
 )
@@ -40,6 +44,8 @@ type outage struct {
 	// herdKey is in the available range of the herd of leases, or nil. slow is the slow node, or nil.
 	herdKey []byte
 	slow    *simNode
+	// busyKey is written all the time while a slow node is probed.
+	busyKey []byte
 	// nextCompaction is when a client may compact again beside the slow node.
 	nextCompaction time.Duration
 }
@@ -209,6 +215,11 @@ func (o *outage) fail(n *simNode) error {
 	if w.rng.IntN(3) == 0 {
 		others = slices.Concat(w.nodes, w.proxies)
 	}
+	noticed := breakNoticed
+	if bothWays && w.rng.IntN(2) == 0 {
+		w.stats.Sightings[silentCut]++
+		noticed, w.troubledUntil = keepaliveNotices, w.time.now+keepaliveNotices+reconnectWithin
+	}
 	for _, other := range others {
 		if other == n {
 			continue
@@ -216,7 +227,7 @@ func (o *outage) fail(n *simNode) error {
 		if w.net.block(other.index, n.index); bothWays {
 			w.net.block(n.index, other.index)
 		}
-		w.stream(n.index, other.index).breakOff()
+		w.stream(n.index, other.index).breakWithin(noticed)
 	}
 	return nil
 }
@@ -230,10 +241,11 @@ func (o *outage) probe() error {
 			probers = append(probers, newProber(o, n))
 		}
 	}
-	last := w.time.now + probingLasts
+	last, keepBusy := w.time.now+probingLasts, o.busyWriter()
 	defer func() { o.siege = nil }()
 	return w.stepUntil("probing", 3*time.Minute, func() bool {
 		o.live.check()
+		keepBusy()
 		idle := true
 		for _, p := range probers {
 			idle = p.step(w.time.now < last) && idle

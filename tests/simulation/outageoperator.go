@@ -41,7 +41,7 @@ func (o *outage) operate() error {
 // promote adds a learner while ranges are lost. Its promotion may wait a minute for them.
 func (o *outage) promote() error {
 	w, op := o.w, o.w.operator
-	if _, lost := o.divideKeys(); len(lost) == 0 || op == nil || op.doing != "" || w.pods != nil || len(w.remaining()) >= maxMembers || w.rng.IntN(2) == 0 {
+	if _, lost := o.divideKeys(); len(lost) == 0 || op == nil || op.doing != "" || w.pods != nil || len(w.remaining()) >= maxMembers {
 		return nil
 	}
 	w.stats.Sightings[promotionInOutage]++

@@ -145,6 +145,21 @@ func (o *outage) slowDown(n *simNode) {
 	w.stats.Sightings[slowMinority]++
 }
 
+// busyWriter returns the step of a client that never lets the slow node catch up with one range.
+func (o *outage) busyWriter() (step func()) {
+	if o.slow == nil {
+		return func() {}
+	}
+	w, c := o.w, o.w.addClient()
+	c.server = slices.DeleteFunc(w.remaining(), func(n *simNode) bool { return n == o.slow })[0]
+	o.busyKey = fmt.Appendf(c.key(), "/busy")
+	return func() {
+		if c.op == nil && c.server.up() && w.time.now >= c.began+busyPace {
+			c.begin(&history.Op{Client: c.id, Put: &pb.PutRequest{Key: o.busyKey, Value: c.value()}})
+		}
+	}
+}
+
 // silenceSenders may bring the absent survivor back early. If a node of the minority begins to send it a
 // snapshot, the outage begins then, and the survivor never hears that the transfer has ended.
 func (o *outage) silenceSenders() error {

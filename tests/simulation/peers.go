@@ -72,6 +72,7 @@ func (p *peers) attach(peer int) {
 	if other.proxy == nil {
 		n.core.Ranges.NodeBack(other.id())
 	}
+	delete(p.audit.cuts.subscriptions, other.id()) // Its session has ended with the last connection.
 	p.detach[peer] = n.core.Placement.Attach(other.id(), func(m *placementpb.FromSequencer) {
 		m = proto.CloneOf(m)
 		n.w.sightings.sent(m)

@@ -77,8 +77,8 @@ func (p *prober) begin() {
 	if p.o.herdKey != nil && kind >= 9 {
 		first = fmt.Appendf(slices.Clip(p.o.herdKey), "/%d", c.id)
 	}
-	if p.client.server == p.o.slow && kind > 5 { // it is behind the latches that it obtains
-		kind = 0
+	if p.client.server == p.o.slow && kind > 2 { // it is behind the latches that it obtains, and behind each cut
+		first, kind = fmt.Appendf(slices.Clip(p.o.busyKey), "/%d", c.id), []int{0, 0, 4, 11}[kind%4]
 	}
 	if p.spans = []rangepb.Span{keySpan(first)}; kind < 2 {
 		p.spans = append(p.spans, keySpan(second))
@@ -90,7 +90,9 @@ func (p *prober) begin() {
 	switch kind {
 	case 0, 1:
 		p.request("transaction", func() *history.Op {
-			return &history.Op{Txn: &pb.TxnRequest{Success: []*pb.RequestOp{putRequest(first, c.value(), 0), putRequest(second, c.value(), 0)}}}
+			return &history.Op{Txn: &pb.TxnRequest{
+				Success: []*pb.RequestOp{putRequest(first, c.value(), 0), putRequest(second, c.value(), 0)}, Failure: p.quotaCharge(first),
+			}}
 		}, nil)
 	case 2, 3:
 		p.request("put", put, nil)
@@ -100,6 +102,8 @@ func (p *prober) begin() {
 		p.request("put", put, p.watchFor)
 	case 8:
 		p.compact()
+	case 11:
+		p.watchProgress(first)
 	default:
 		p.expire(put())
 	}
@@ -144,6 +148,36 @@ func (p *prober) watchFor(op *history.Op) {
 		out, _ := stream.Next(noWait) // an error leaves the deadline to report it
 		for _, r := range out {
 			if resp, err := r.WatchResponse(nil); err == nil && (len(resp.Events) > 0 || resp.CompactRevision > 0) {
+				stream.Close()
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// quotaCharge returns puts for a branch that is not taken. They soon use up what a server admits to
+// a prefix with a quota before it must measure again.
+func (p *prober) quotaCharge(key []byte) (puts []*pb.RequestOp) {
+	for i := range p.o.w.opt.PrefixKeys / prefixquota.Share / 3 {
+		puts = append(puts, putRequest(fmt.Appendf(slices.Clip(key), "\x01%d", i), p.client.value(), 0))
+	}
+	return puts
+}
+
+// watchProgress requests progress on every tick, as Kubernetes does, and waits for one response.
+func (p *prober) watchProgress(key []byte) {
+	w, front := p.o.w, p.client.server.front()
+	stream, again := front.Watch.Open(), w.time.now
+	stream.Create(watch.CreateRequest{Start: key, Current: front.Router.LocalRevision()})
+	p.await("progress", 0, func() bool {
+		if w.time.now >= again {
+			again = w.time.now + tickInterval
+			stream.RequestProgress(front.Router.LocalRevision())
+		}
+		out, _ := stream.Next(noWait) // an error leaves the deadline to report it
+		for _, r := range out {
+			if resp, err := r.WatchResponse(nil); err == nil && !resp.Created {
 				stream.Close()
 				return true
 			}
