@@ -1,6 +1,8 @@
 package proxy
 
 import (
+	"slices"
+
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -209,6 +211,27 @@ func (f routerFrontier) Confirm(rev int64, pieces []rangepb.Piece) (int64, error
 		return 0, err
 	}
 	return rev, nil
+}
+
+// Advance asks the replicas of pieces outside the scope of the cuts, for a read without a sequencer.
+// It returns rev, or a later revision with the pieces set to it.
+func (f routerFrontier) Advance(rev int64, pieces []rangepb.Piece) int64 {
+	if !slices.ContainsFunc(pieces, func(p rangepb.Piece) bool { return f.Outdated(p.Start, p.End) }) {
+		return rev
+	}
+	newest, _ := f.Frontier.Revision()
+	asked := slices.Clone(pieces)
+	later, err := f.Confirm(newest, asked)
+	for _, p := range asked {
+		if p.Resolve == 0 { // a local replica
+			later = min(later, f.Frontier.Complete(p.Start, p.End))
+		}
+	}
+	if err != nil || later <= rev {
+		return rev
+	}
+	copy(pieces, asked)
+	return later
 }
 
 // Complete implements router.Frontier. Outside the scope of the cuts, the frontier may be seconds

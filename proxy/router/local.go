@@ -201,7 +201,7 @@ func (o *localRead) tryHere() {
 }
 
 // evaluate serves the read; errAskAgain when this node cannot. With c it reads an older state if
-// remote replicas are behind the frontier.
+// remote replicas are behind the frontier. Without it, a newer one if they are ahead.
 func (o *localRead) evaluate(c Confirmer) error {
 	o.plan.timing.Enter(stages.Read)
 	p, ok := o.r.localPoint(o.plan.spans)
@@ -215,6 +215,8 @@ func (o *localRead) evaluate(c Confirmer) error {
 		if p.Revision, err = c.Confirm(p.Revision, pieces); err != nil || p.Revision < max(p.Compacted, 1) {
 			return errAskAgain
 		}
+	} else if a, ok := o.r.cfg.Frontier.(advancer); ok && p.Revision < o.r.answered.Load() {
+		p.Revision = a.Advance(p.Revision, pieces)
 	}
 	if p.At, err = p.resolve(o.plan.rev); err != nil {
 		return err
@@ -231,6 +233,13 @@ func (o *localRead) evaluate(c Confirmer) error {
 		o.r.sawRevision(p.Revision)
 	}
 	return err
+}
+
+// advancer is a Frontier that may be far behind the replicas on other nodes.
+type advancer interface {
+	// Advance returns rev, or a later revision at which those replicas can serve the pieces. It then
+	// sets what each remote piece must have resolved. It may block.
+	Advance(rev int64, pieces []rangepb.Piece) int64
 }
 
 // localPoint returns the newest revision complete on this node for all spans.

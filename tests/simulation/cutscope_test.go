@@ -42,3 +42,11 @@ func TestWholeCutFollowsAPauseInWrites(t *testing.T) {
 	w, n, revision := scopedOutsider(t)
 	w.until(t, electionTimeout+tickInterval, "a whole cut", func() bool { return n.core.Frontier.Complete(nil, nil) == revision })
 }
+
+func TestSerializableReadOutsideTheScopeNeedsNoSequencer(t *testing.T) {
+	w, n, _ := scopedOutsider(t)
+	n.peers.sequencer = -1 // What the node asks is lost.
+	if res := w.ask(t, n, &mvcc.Request{Range: &pb.RangeRequest{Key: []byte("k"), Serializable: true}}); len(res.Range.Kvs) != 1 {
+		t.Errorf("the read misses the put: %v", res.Range)
+	}
+}
