@@ -13,7 +13,12 @@ var ErrNotLoaded = errors.New("the cluster is a follower, and this data is from 
 
 // checkFollower rejects an unfinished load, and warns that the new cluster accepts writes.
 func (p *Plan) checkFollower(warn func(string, ...any)) error {
-	switch state := p.evidence.meta.state.Follow(); {
+	g := p.evidence.meta
+	state := g.state.Follow()
+	if g.former && g.recordedFollow.GetVersion() > state.GetVersion() {
+		state = g.recordedFollow
+	}
+	switch {
 	case state.GetIncompleteUntil() != 0, p.Revision < min(state.GetLoadedTo(), p.Newest):
 		return ErrNotLoaded
 	case state.GetMode() == placementpb.FollowMode_FOLLOW_MODE_FENCED:

@@ -24,6 +24,8 @@ type metaGroup struct {
 	holders []uint64
 	// former: the replica was removed from the group, any time ago.
 	former bool
+	// recordedFollow is the newest follow state of the survivors outside the group, or nil.
+	recordedFollow *placementpb.FollowState
 
 	// The fields below are set by replay.
 
@@ -57,6 +59,9 @@ func newestMeta(survivors []*survivor, warn func(string, ...any)) (*metaGroup, e
 		case err != nil:
 			warn("%s: the replica of the meta group cannot be read and is not used: %v", s.Dir, err)
 			continue
+		}
+		if record.GetFollow().GetVersion() > g.recordedFollow.GetVersion() {
+			g.recordedFollow = record.Follow
 		}
 		g.holders = append(g.holders, s.NodeID)
 		index, term := lastPosition(log)

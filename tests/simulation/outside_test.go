@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/keys"
 )
@@ -141,6 +142,24 @@ func TestRecoveryFromAFormerMetaVoterNeedsConsent(t *testing.T) {
 	}
 	must(t, check(recovery.Options{AllowOldMeta: true}, "former"))
 	must(t, check(recovery.Options{}, "former", "voter"))
+}
+
+func TestRecoveryFromAFormerMetaVoterSeesALaterLoad(t *testing.T) {
+	w := sixNodes(t)
+	former := w.nodes[4]
+	w.drain(t, former)
+	w.awaitMetaVoters(t, 1, 2, 3, 4, 6)
+	w.pass(t, time.Second)
+	record, err := meta.ReadRecord(former.core.DB)
+	must(t, err)
+	record.Follow = &placementpb.FollowState{Version: 1, Mode: placementpb.FollowMode_FOLLOW_MODE_LOADING, IncompleteUntil: 100}
+	must(t, meta.WriteRecord(former.core.DB, record))
+	fs := vfs.NewMem()
+	must(t, former.copyDisk(fs, "former"))
+	_, err = datadir.PlanRecoveryOn(context.Background(), fs, []string{"former"}, recovery.Options{AllowEmptySpans: true, AllowOldMeta: true})
+	if !errors.Is(err, recovery.ErrNotLoaded) {
+		t.Errorf("a recovery in the middle of a load: %v", err)
+	}
 }
 
 // Servers listen for a sequencer on a later founder only once the members have changed.
