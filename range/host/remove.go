@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/replica"
+	"github.com/hawser-kv/hawser/range/snapshot"
 	"github.com/hawser-kv/hawser/range/store"
 )
 
@@ -139,6 +140,9 @@ func (r *removal) erase() error {
 	}
 	in.ExciseGroup = exciseGroup
 	err = s.cfg.Engine.Fault.Write(func() error { return in.Remove(h.cfg.DB, h.cfg.MVCC, r.tombstone, span) })
+	if span != nil && errors.Is(err, snapshot.ErrPending) {
+		s.hurryDeletions(r.tombstone.RangeID, *span)
+	}
 	if err == nil && span != nil && h.Damaged.Has(r.tombstone.RangeID) {
 		if err := h.Eraser.sweeper.sweepNow(*span); err != nil {
 			h.log.Warn("failed to remove the index rows of a corrupt replica", zap.Uint64("range", r.tombstone.RangeID), zap.Error(err))

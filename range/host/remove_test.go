@@ -187,6 +187,9 @@ func TestRefusedRemovalLeavesTheReplica(t *testing.T) {
 	if err := r.await(r.remove(d, 2)); !errors.Is(err, snapshot.ErrPending) || !r.votes(1, 2, 3, 7) {
 		t.Errorf("with a pending deletion: %v, and it said %v", err, r.said)
 	}
+	if got := r.HashAwaited(); got != 6 {
+		t.Errorf("the removal hurries the deletions up to revision %d", got)
+	}
 	must(t, r.Check([]rangepb.Piece{{RangeID: 1}}))
 
 	r.Store.Stop()
