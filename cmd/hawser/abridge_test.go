@@ -7,7 +7,7 @@ import (
 )
 
 func TestStatusOfAHundredNodesFitsAScreen(t *testing.T) {
-	st := clusterStatusJSON{Quorum: true, SequencerNodeID: 50}
+	st := clusterStatusJSON{Quorum: true, SequencerNodeID: 50, MetaVoters: []uint64{7, 31, 50, 62, 88}}
 	for id := uint64(1); id <= 100; id++ {
 		st.Nodes = append(st.Nodes, nodeStatusJSON{ID: id, Name: fmt.Sprint("n", id), Role: "voter", Alive: id <= 90})
 		if id > 90 {
@@ -23,7 +23,7 @@ func TestStatusOfAHundredNodesFitsAScreen(t *testing.T) {
 		return b.String()
 	}
 	short := text(false)
-	for _, want := range []string{"90 of 100 up", "\nn50 ", "\nn100 ", "\nn70 ", "low on space", "80 more nodes and 7 similar problems"} {
+	for _, want := range []string{"90 of 100 up", "n7, n31, n50, n62, n88\n", "\nn50 ", "\nn100 ", "\nn70 ", "low on space", "80 more nodes and 7 similar problems"} {
 		if !strings.Contains(short, want) || strings.Count(short, "\n") > 45 {
 			t.Fatalf("want %q within 45 lines:\n%s", want, short)
 		}

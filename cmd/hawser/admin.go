@@ -190,7 +190,7 @@ func (a *admin) explain(err error) error {
 	s := status.Convert(err)
 	switch rpctypes.Error(err) {
 	case rpctypes.ErrAuthFailed, rpctypes.ErrUserEmpty, rpctypes.ErrPermissionDenied:
-		return failf(exitFailed, "%s: %s; give --user NAME:PASSWORD of a user with the role root", a.endpoint, s.Message())
+		return failf(exitFailed, "%s: %s; give --user NAME:PASSWORD of a user with the role root, or that user's --cert and --key", a.endpoint, s.Message())
 	}
 	switch s.Code() {
 	case codes.Unimplemented:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hawser-kv/hawser/availability"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 func (a *app) clusterCommand() *cobra.Command {
@@ -46,6 +47,7 @@ type (
 		ClusterVersion        uint32           `json:"cluster_version"`
 		Quorum                bool             `json:"quorum"`
 		SequencerNodeID       uint64           `json:"sequencer_node_id"`
+		MetaVoters            []uint64         `json:"meta_voters"`
 		Nodes                 []nodeStatusJSON `json:"nodes"`
 		Ranges                uint64           `json:"ranges"`
 		UnavailableRanges     uint64           `json:"unavailable_ranges"`
@@ -118,7 +120,7 @@ func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 		Ranges: r.Ranges, UnavailableRanges: r.UnavailableRanges, UnderReplicatedRanges: r.UnderReplicatedRanges,
 		FailuresSurvived: r.FailuresSurvived, Bytes: r.Bytes, Imbalance: r.Imbalance, Jobs: r.Jobs, Settings: settingsOf(r.Settings),
 		Nodes: []nodeStatusJSON{}, Problems: []problemJSON{}, Unknown: orEmpty(r.Unknown), Backup: backupStatusOf(r.Backup),
-		Follow: clusterFollowOf(r.Follow),
+		Follow: clusterFollowOf(r.Follow), MetaVoters: r.MetaVoters,
 	}
 	for _, n := range r.Nodes {
 		st.Nodes = append(st.Nodes, nodeStatusJSON{
@@ -206,6 +208,13 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 		{"Balance", known(st.Imbalance, "unknown", func(f float64) string { return fmt.Sprintf("every node within %.0f%% of the mean", 100*f) })},
 		{"Jobs", known(st.Jobs, "unknown", decimal)},
 		{"Backup", known(st.Backup, "off", backupStatusJSON.text)},
+	}
+	if len(st.MetaVoters) > 0 && len(st.Nodes) > placementpb.MaxMetaVoters {
+		var voters []string
+		for _, id := range st.MetaVoters {
+			voters = append(voters, printable(nodeOrDash(id, names)))
+		}
+		summary = slices.Insert(summary, 1, []string{"Meta voters", strings.Join(voters, ", ")})
 	}
 	if st.Follow != nil {
 		summary = append(summary, []string{"Follow", st.Follow.text()})

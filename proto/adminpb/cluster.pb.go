@@ -1075,6 +1075,8 @@ type ClusterStatusResponse struct {
 	Unknown []string `protobuf:"bytes,16,rep,name=unknown,proto3" json:"unknown,omitempty"`
 	// fence is set while a new sequencer is elected but does not serve yet. quorum is then false.
 	Fence *FenceStatus `protobuf:"bytes,17,opt,name=fence,proto3" json:"fence,omitempty"`
+	// meta_voters are the nodes that vote in the meta group. It is empty if they are unknown.
+	MetaVoters []uint64 `protobuf:"varint,18,rep,packed,name=meta_voters,json=metaVoters,proto3" json:"meta_voters,omitempty"`
 	// backup is absent while scheduled backups are off.
 	Backup *BackupStatus `protobuf:"bytes,30,opt,name=backup,proto3" json:"backup,omitempty"`
 	// follow is absent unless the cluster is a follower or is fenced.
@@ -1228,6 +1230,13 @@ func (x *ClusterStatusResponse) GetUnknown() []string {
 func (x *ClusterStatusResponse) GetFence() *FenceStatus {
 	if x != nil {
 		return x.Fence
+	}
+	return nil
+}
+
+func (x *ClusterStatusResponse) GetMetaVoters() []uint64 {
+	if x != nil {
+		return x.MetaVoters
 	}
 	return nil
 }
@@ -1654,7 +1663,7 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x10CancelJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
 	"\x11CancelJobResponse\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xbc\x06\n" +
+	"\x14ClusterStatusRequest\"\xdd\x06\n" +
 	"\x15ClusterStatusResponse\x12\x16\n" +
 	"\x06health\x18\x01 \x01(\tR\x06health\x12\x1d\n" +
 	"\n" +
@@ -1674,7 +1683,9 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x04jobs\x18\x0e \x01(\x04H\x02R\x04jobs\x88\x01\x01\x123\n" +
 	"\bproblems\x18\x0f \x03(\v2\x17.hawser.adminpb.ProblemR\bproblems\x12\x18\n" +
 	"\aunknown\x18\x10 \x03(\tR\aunknown\x121\n" +
-	"\x05fence\x18\x11 \x01(\v2\x1b.hawser.adminpb.FenceStatusR\x05fence\x124\n" +
+	"\x05fence\x18\x11 \x01(\v2\x1b.hawser.adminpb.FenceStatusR\x05fence\x12\x1f\n" +
+	"\vmeta_voters\x18\x12 \x03(\x04R\n" +
+	"metaVoters\x124\n" +
 	"\x06backup\x18\x1e \x01(\v2\x1c.hawser.adminpb.BackupStatusR\x06backup\x124\n" +
 	"\x06follow\x18\x1f \x01(\v2\x1c.hawser.adminpb.FollowStatusR\x06followB\b\n" +
 	"\x06_bytesB\f\n" +
