@@ -101,7 +101,7 @@ func (o *outage) beAbsent() error {
 // The other clients rest, because their deletes would take these keys away.
 func (o *outage) attachHerd(kept, lost [][]byte) error {
 	w := o.w
-	if !w.opt.Leases || w.rng.IntN(2) > 0 || o.absent != nil && w.mover != nil && w.mover.target < 3 { // a range may have no quorum yet
+	if !w.opt.Leases || w.rng.IntN(4) == 0 || o.absent != nil && w.mover != nil && w.mover.target < 3 { // a range may have no quorum yet
 		return nil
 	}
 	w.restsUntil = w.time.now + 30*time.Second
