@@ -148,6 +148,14 @@ func (l *liveness) deadline(began time.Duration, spans ...rangepb.Span) time.Dur
 	return began + promisedWithin
 }
 
+// quotaWait is how much longer a request may take because a prefix's quota waits for an unavailable range.
+func (l *liveness) quotaWait() time.Duration {
+	if l.o.w.opt.PrefixKeys == 0 || len(l.excused) == 0 {
+		return 0
+	}
+	return 3 * time.Second
+}
+
 // waitsRightly reports whether one of the spans is unavailable now.
 func (l *liveness) waitsRightly(spans ...rangepb.Span) bool {
 	return l.deadline(0, spans...) > max(l.since, l.o.w.time.now-4*livenessPace)+promisedWithin
@@ -173,7 +181,7 @@ func (l *liveness) covers(c *simClient) bool {
 // checkRequest fails if a request that the promise covers is overdue.
 func (l *liveness) checkRequest(c *simClient) error {
 	w := l.o.w
-	if c.op == nil || l.slowLeader || w.time.now < c.began+promisedWithin || !l.covers(c) || w.time.now <= l.deadline(c.began, spansOf(c.op)...) {
+	if c.op == nil || l.slowLeader || w.time.now < c.began+promisedWithin || !l.covers(c) || w.time.now <= l.deadline(c.began, spansOf(c.op)...)+l.quotaWait() {
 		return nil
 	}
 	return l.overdue(c.node, fmt.Sprint("answer to ", c.op))

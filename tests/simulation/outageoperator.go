@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -47,6 +48,12 @@ func (o *outage) promote() error {
 	w.stats.Sightings[promotionInOutage]++
 	defer func(lenient bool) { op.lenient = lenient }(op.lenient)
 	op.lenient, w.restsUntil = true, w.time.now+time.Hour // as in etcd, the strict check rejects additions now
+	if m := w.mover; m != nil && m.target == 3 && w.rng.IntN(2) == 0 { // The lost ranges then need the learner too.
+		m.target++
+		if err := w.setUntilDone(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET, Replicas: uint32(m.target)}); err != nil {
+			return err
+		}
+	}
 	op.add(true)
 	return w.stepUntil("the promotion of a learner", time.Minute+2*promisedWithin, func() bool { return op.doing == "" })
 }

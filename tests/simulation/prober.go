@@ -48,7 +48,7 @@ func (p *prober) step(mayBegin bool) (idle bool) {
 		}
 	case w.time.now > p.since+promisedWithin && live.waitsRightly(p.spans...):
 		p.done = nil
-	case w.time.now > p.since+promisedWithin && w.time.now > live.deadline(p.since, p.spans...) && !live.slowLeader:
+	case w.time.now > p.since+promisedWithin && w.time.now > live.deadline(p.since, p.spans...)+live.quotaWait() && !live.slowLeader:
 		w.failed(live.overdue(p.client.server, fmt.Sprintf("%s of a probe on %v", p.what, p.spans)))
 	default:
 		if p.done = nil; !done() {
@@ -157,10 +157,13 @@ func (p *prober) watchFor(op *history.Op) {
 }
 
 // quotaCharge returns puts for a branch that is not taken. They soon use up what a server admits to
-// a prefix with a quota before it must measure again.
+// a prefix with a quota before it must measure again. A server with little memory would reject them.
 func (p *prober) quotaCharge(key []byte) (puts []*pb.RequestOp) {
+	if p.o.w.opt.Memory > 0 {
+		return nil
+	}
 	for i := range p.o.w.opt.PrefixKeys / prefixquota.Share / 3 {
-		puts = append(puts, putRequest(fmt.Appendf(slices.Clip(key), "\x01%d", i), p.client.value(), 0))
+		puts = append(puts, putRequest(fmt.Appendf(slices.Clip(key), "\x01%d", i), fmt.Append(nil, "unused ", p.o.w.tick()), 0))
 	}
 	return puts
 }
