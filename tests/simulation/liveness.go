@@ -60,7 +60,7 @@ func (l *liveness) check() {
 	if n := l.o.slow; n != nil && (n.down || n.core.Meta.Leader() == n.id() || len(n.core.Ranges.Leads()) > 0) {
 		l.slowLeader = true
 	}
-	if l.metaAwaitsSnapshot() {
+	if l.metaAwaitsSnapshot() || l.metaElects() {
 		l.excused[[2]string{}] = w.time.now
 	}
 	for _, d := range l.o.directory() {
@@ -75,6 +75,14 @@ func (l *liveness) check() {
 		}
 	}
 	w.failedIf(l.checkLeases())
+}
+
+// metaElects reports whether the majority is still electing a meta leader, within the time of a few split votes.
+func (l *liveness) metaElects() bool {
+	w := l.o.w
+	return w.time.now < l.o.began+outageSettled && !slices.ContainsFunc(w.nodes, func(n *simNode) bool {
+		return !n.down && !l.o.isLost(n) && n.core.Meta.Leader() == n.id()
+	})
 }
 
 // metaAwaitsSnapshot reports whether the meta group's quorum waits for a snapshot, and all keys with it.

@@ -72,11 +72,13 @@ func (p *peers) attach(peer int) {
 	if other.proxy == nil {
 		n.core.Ranges.NodeBack(other.id())
 	}
-	delete(p.audit.cuts.subscriptions, other.id()) // Its session has ended with the last connection.
-	p.detach[peer] = n.core.Placement.Attach(other.id(), func(m *placementpb.FromSequencer) {
+	id := other.id() // A proxy has another in each life.
+	// Its session has ended with the last connection.
+	delete(p.audit.cuts.subscriptions, id)
+	p.detach[peer] = n.core.Placement.Attach(id, func(m *placementpb.FromSequencer) {
 		m = proto.CloneOf(m)
 		n.w.sightings.sent(m)
-		n.w.auditor.sent(p, other.id(), m)
+		n.w.auditor.sent(p, id, m)
 		s, grants := n.w.stream(n.index, peer), 0
 		if m.GetGrant() != nil && s.up {
 			grants = 1
