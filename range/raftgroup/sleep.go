@@ -50,7 +50,12 @@ type sleeper struct {
 	has    uint64 // is applied there, durably
 	asked  bool   // in this tick
 	asleep bool
+	// recalled is for how many more ticks its answer to End is awaited.
+	recalled int
 }
+
+// recallTicks bounds the wait for a replica that was told to sleep, and then called again.
+const recallTicks = 2
 
 // aloneTimeouts is after how many election timeouts without a leader a replica that nobody
 // needs may as well sleep: it is cut off, or the others sleep.
@@ -110,11 +115,20 @@ func (s *Sleep) End() {
 		return
 	}
 	s.begun = false
+	for i := range s.others {
+		s.others[i].recalled = recallTicks
+	}
 	if !s.g.soleVoter {
 		// A round of ReadIndex begins with heartbeats, at once. If this replica leads no
 		// more, nobody is to be called.
 		_ = s.g.ReadIndex([]byte("wake"))
 	}
+}
+
+// Recalling reports whether a live replica has not yet answered End. It may have unloaded and begun
+// an election, which would make the result of any new proposal ambiguous.
+func (s *Sleep) Recalling() bool {
+	return slices.ContainsFunc(s.others, func(o sleeper) bool { return o.recalled > 0 && s.up(&o) })
 }
 
 // Busy says that the replica has something to do before it can sleep.
@@ -211,6 +225,7 @@ func (s *Sleep) tick() (still bool) {
 	for i := range s.others {
 		s.others[i].silent++
 		s.others[i].asked = false
+		s.others[i].recalled = max(s.others[i].recalled-1, 0)
 	}
 	if !s.begun {
 		return false
@@ -240,6 +255,9 @@ func (s *Sleep) heard(m *raftpb.Message) (ours bool) {
 		return false
 	}
 	o.has = max(o.has, m.GetIndex())
+	if len(m.GetContext()) > 0 { // it answers a round of ReadIndex
+		o.recalled = 0
+	}
 	if s.begun && m.GetLogTerm() != 0 {
 		o.asleep = true
 	}

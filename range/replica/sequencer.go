@@ -34,7 +34,7 @@ func (l *leader) lookAtSession() {
 	if l.reg.phase == regInactive && l.sleep.wanted {
 		l.reg.phase = regNone
 	}
-	if l.reg.phase == regNone && !l.sleep.asleep && l.tick >= l.reg.notBefore {
+	if l.reg.phase == regNone && !l.sleep.asleep && l.tick >= l.reg.notBefore && !l.group.Sleep.Recalling() {
 		l.reg.register(l.logDescriptor().Epoch, !l.sleep.wanted)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -157,5 +158,35 @@ func TestSleepingRangesDoNotMindANodeThatDies(t *testing.T) {
 	w.put(t, w.nodes[0], "00001")
 	if got := w.loads() - before; got != 3 {
 		t.Errorf("a write to one range woke %d replicas", got)
+	}
+}
+
+// TestWriteAtTheMomentOfQuiescence: the followers have unloaded, and one campaigns when it is woken.
+// The leader has not, and must not propose a write whose result that election would make ambiguous.
+func TestWriteAtTheMomentOfQuiescence(t *testing.T) {
+	w := quiet(t, Options{Seed: 1, Nodes: 3, Shards: 1, IdleTicks: 11})
+	unloaded := func(n *simNode) bool { return len(n.core.Ranges.Loaded()) == 0 }
+	w.put(t, w.nodes[0], "k")
+	for range 20 {
+		leader := w.nodes[slices.IndexFunc(w.nodes, func(n *simNode) bool { return len(n.core.Ranges.Leads()) > 0 })]
+		w.until(t, 10*time.Second, "a quiesced follower", func() bool { return slices.ContainsFunc(w.nodes, unloaded) })
+		follower := w.nodes[slices.IndexFunc(w.nodes, unloaded)]
+		deliver := w.net.deliver
+		w.net.deliver = func(from, to int, msg any) { // The leader's calls come too late to prevent the election.
+			all := msg.(*frame).messages
+			late := func(m groupMessage) bool {
+				return m.group == 1 && from == leader.index && (m.GetLogTerm() == 0 || len(m.GetEntries()) > 0)
+			}
+			if slices.ContainsFunc(all, late) {
+				w.time.after(20*time.Millisecond, func() { deliver(from, to, msg) })
+			} else {
+				deliver(from, to, msg)
+			}
+		}
+		follower.core.Ranges.Wake(1)
+		written := w.start(t, leader, putOf("k", 0))
+		w.until(t, time.Second, "the write", func() bool { return written() > 0 })
+		w.net.deliver = deliver
+		w.pass(t, tickInterval)
 	}
 }
