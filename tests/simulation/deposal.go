@@ -114,7 +114,11 @@ func (d *deposal) separate() {
 // retract tells the majority that the old leader is back, unless a reconnection will.
 func (d *deposal) retract() {
 	for _, n := range d.w.nodes {
-		if !n.down && n != d.old && n.peers.detach[d.old.index] != nil && (d.group == keys.MetaGroupID || slices.Contains(n.core.Ranges.Loaded(), d.group)) {
+		switch {
+		case n.down || n == d.old:
+		case n.peers.detach[d.old.index] == nil: // The two may never have been connected.
+			n.core.Ranges.NodeGone(d.old.id())
+		case d.group == keys.MetaGroupID || slices.Contains(n.core.Ranges.Loaded(), d.group):
 			n.core.Store.Post(d.group, replica.NodeGone{NodeID: d.old.id(), Back: true})
 		}
 	}

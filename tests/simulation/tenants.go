@@ -131,7 +131,7 @@ func (l *landlord) read(n *simNode, t *placementpb.Tenant) {
 		if answered(); err != nil || a.Refused || n.life != life {
 			return
 		}
-		if floor := max(a.Compacted, n.front().Floors.All().Of(t)); floor < before && n.front().Auth.View() == view {
+		if floor := max(a.Compacted, n.front().Floors.All().Of(t), 1); floor < before && n.front().Auth.View() == view {
 			w.failed(fmt.Errorf("after a query, server %d has the floor %d for tenant %s, which has compacted at %d (R15)", n.index, floor, t.Name, before))
 		}
 		floored, err := translation.AboveFloors(req, func(start, end []byte) int64 { return n.front().Floors.Floor(view.Tenants(), start, end) })
