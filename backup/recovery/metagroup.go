@@ -42,14 +42,17 @@ func newestMeta(survivors []*survivor, warn func(string, ...any)) (*metaGroup, e
 	g := &metaGroup{}
 	var bestIndex, bestTerm uint64
 	for _, s := range survivors {
-		log, err := raftlog.Load(s.DB, keys.MetaGroupID)
+		record, err := meta.ReadRecord(s.DB)
+		if record.GetFollow().GetVersion() > g.recordedFollow.GetVersion() {
+			g.recordedFollow = record.Follow
+		}
+		var log *raftlog.Log
 		var state *meta.State
-		var record *placementpb.ClusterRecord
 		if err == nil {
-			state, err = meta.Load(s.DB)
+			log, err = raftlog.Load(s.DB, keys.MetaGroupID)
 		}
 		if err == nil {
-			record, err = meta.ReadRecord(s.DB)
+			state, err = meta.Load(s.DB)
 		}
 		switch {
 		case errors.Is(err, raftlog.ErrNotFound):
@@ -59,9 +62,6 @@ func newestMeta(survivors []*survivor, warn func(string, ...any)) (*metaGroup, e
 		case err != nil:
 			warn("%s: the replica of the meta group cannot be read and is not used: %v", s.Dir, err)
 			continue
-		}
-		if record.GetFollow().GetVersion() > g.recordedFollow.GetVersion() {
-			g.recordedFollow = record.Follow
 		}
 		g.holders = append(g.holders, s.NodeID)
 		index, term := lastPosition(log)
