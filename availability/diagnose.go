@@ -113,10 +113,11 @@ func (s Survey) sequencerOutage() Outage {
 	}
 	down := slices.DeleteFunc(slices.Sorted(slices.Values(voters)), func(node uint64) bool { return s.Loads[node] != nil })
 	o := Outage{Reason: NoQuorum, Nodes: down, What: "This server cannot reach a sequencer, so its writes and linearizable reads fail."}
-	if up := len(voters) - len(down); up > len(voters)/2 || len(down) == 0 {
+	up, guessed := len(voters)-len(down), len(s.MetaVoters) == 0 && len(voters) > placementpb.MaxMetaVoters
+	if guessed && up > placementpb.MaxMetaVoters/2 || up > len(voters)/2 || len(down) == 0 {
 		o.Reason = NoSequencer
 		o.Why = fmt.Sprintf("%d of the meta group's %d voters answer, so they are electing one, or links between the servers are cut.", up, len(voters))
-		if len(s.MetaVoters) == 0 && len(voters) > placementpb.MaxMetaVoters {
+		if guessed {
 			o.Why = fmt.Sprintf("%d of %d members answer. This server does not know which of them are meta voters; ask a member.", up, len(voters))
 		}
 		o.Action = "If this lasts, check the network between the peer ports, and the nodes' disks and logs."

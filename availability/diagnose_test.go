@@ -90,6 +90,8 @@ func TestDiagnosis(t *testing.T) {
 		"nodes without a vote do not make a quorum": {healthy(7), []change{down(1, 2, 3), unserved, func(s *Survey) { s.MetaVoters = []uint64{5, 4, 3, 2, 1} }},
 			"no-quorum[][1 2 3]", "", nil},
 		"a majority without a sequencer": {three(), []change{down(1), unserved}, "no-sequencer[][1]", "2 of the meta group's 3 voters answer", nil},
+		"unknown voters may have a quorum": {healthy(7), []change{down(1, 2, 3, 4), unserved},
+			"no-sequencer[][1 2 3 4]", "3 of 7 members answer", nil},
 		"a fence held by a corrupt replica": {three(), []change{down(1), corrupt(3), fence},
 			"fence[1][1 3] replica-corrupt[1][1 3]", "fast-ranges=off", []uint64{2, 3}},
 		"a fence held by a snapshot": {three(), []change{down(1), stall(2, 2, 7), stall(3, 0, 0), fence},

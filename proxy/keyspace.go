@@ -215,9 +215,9 @@ func (f routerFrontier) Confirm(rev int64, pieces []rangepb.Piece) (int64, error
 
 // Advance asks the replicas of pieces outside the scope of the cuts, for a read without a sequencer.
 // It returns rev, or a later revision with the pieces set to it.
-func (f routerFrontier) Advance(rev int64, pieces []rangepb.Piece) int64 {
+func (f routerFrontier) Advance(rev int64, pieces []rangepb.Piece) (int64, error) {
 	if !slices.ContainsFunc(pieces, func(p rangepb.Piece) bool { return f.Outdated(p.Start, p.End) }) {
-		return rev
+		return rev, nil
 	}
 	newest, _ := f.Frontier.Revision()
 	asked := slices.Clone(pieces)
@@ -228,10 +228,10 @@ func (f routerFrontier) Advance(rev int64, pieces []rangepb.Piece) int64 {
 		}
 	}
 	if err != nil || later <= rev {
-		return rev
+		return rev, err
 	}
 	copy(pieces, asked)
-	return later
+	return later, nil
 }
 
 // Complete implements router.Frontier. Outside the scope of the cuts, the frontier may be seconds

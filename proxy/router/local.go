@@ -216,7 +216,9 @@ func (o *localRead) evaluate(c Confirmer) error {
 			return errAskAgain
 		}
 	} else if a, ok := o.r.cfg.Frontier.(advancer); ok && p.Revision < o.r.answered.Load() {
-		p.Revision = a.Advance(p.Revision, pieces)
+		if p.Revision, err = a.Advance(p.Revision, pieces); err != nil {
+			return errAskAgain
+		}
 	}
 	if p.At, err = p.resolve(o.plan.rev); err != nil {
 		return err
@@ -239,7 +241,7 @@ func (o *localRead) evaluate(c Confirmer) error {
 type advancer interface {
 	// Advance returns rev, or a later revision at which those replicas can serve the pieces. It then
 	// sets what each remote piece must have resolved. It may block.
-	Advance(rev int64, pieces []rangepb.Piece) int64
+	Advance(rev int64, pieces []rangepb.Piece) (int64, error)
 }
 
 // localPoint returns the newest revision complete on this node for all spans.
