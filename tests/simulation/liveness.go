@@ -35,6 +35,8 @@ type liveness struct {
 	// slowLeader: the slow node has led a group. Transactions that conflict then each wait for the slow
 	// commits of all before them, so requests have no deadline.
 	slowLeader bool
+	// sawUnavailable: some range has been unavailable.
+	sawUnavailable bool
 }
 
 // watchGoal is a revision that a watcher must reach on its connection.
@@ -65,7 +67,7 @@ func (l *liveness) check() {
 	}
 	for _, d := range l.o.directory() {
 		if !l.available(d) {
-			l.excused[[2]string{string(d.Start), string(d.End)}] = w.time.now
+			l.excused[[2]string{string(d.Start), string(d.End)}], l.sawUnavailable = w.time.now, true
 		}
 	}
 	for _, c := range w.clients {
@@ -77,11 +79,11 @@ func (l *liveness) check() {
 	w.failedIf(l.checkLeases())
 }
 
-// metaElects reports whether the majority is still electing a meta leader, within the time of a few split votes.
+// metaElects reports whether the majority has voted in the meta group without a result, within the time of a few split votes.
 func (l *liveness) metaElects() bool {
 	w := l.o.w
-	return w.time.now < l.o.began+outageSettled && !slices.ContainsFunc(w.nodes, func(n *simNode) bool {
-		return !n.down && !l.o.isLost(n) && n.core.Meta.Leader() == n.id()
+	return w.time.now < l.o.began+outageSettled && slices.ContainsFunc(w.nodes, func(n *simNode) bool {
+		return !n.down && !l.o.isLost(n) && n.core.Meta.Term() > w.sightings.leaders[keys.MetaGroupID].term
 	})
 }
 
@@ -157,8 +159,9 @@ func (l *liveness) deadline(began time.Duration, spans ...rangepb.Span) time.Dur
 }
 
 // quotaWait is how much longer a request may take because a prefix's quota waits for an unavailable range.
-func (l *liveness) quotaWait() time.Duration {
-	if l.o.w.opt.PrefixKeys == 0 || len(l.excused) == 0 {
+// op may be nil.
+func (l *liveness) quotaWait(op *history.Op) time.Duration {
+	if l.o.w.opt.PrefixKeys == 0 || !l.sawUnavailable || op == nil || op.Put == nil && op.Txn == nil {
 		return 0
 	}
 	return 3 * time.Second
@@ -189,7 +192,7 @@ func (l *liveness) covers(c *simClient) bool {
 // checkRequest fails if a request that the promise covers is overdue.
 func (l *liveness) checkRequest(c *simClient) error {
 	w := l.o.w
-	if c.op == nil || l.slowLeader || w.time.now < c.began+promisedWithin || !l.covers(c) || w.time.now <= l.deadline(c.began, spansOf(c.op)...)+l.quotaWait() {
+	if c.op == nil || l.slowLeader || w.time.now < c.began+promisedWithin || !l.covers(c) || w.time.now <= l.deadline(c.began, spansOf(c.op)...)+l.quotaWait(c.op) {
 		return nil
 	}
 	return l.overdue(c.node, fmt.Sprint("answer to ", c.op))

@@ -122,15 +122,20 @@ func (o *outage) directory() (all []*rangepb.RangeDescriptor) {
 
 func (o *outage) isLost(n *simNode) bool { return n.wiped || n.gone || slices.Contains(o.lost, n) }
 
-// liveVoters returns the range's voters in the majority, and how many of them it needs. Learners count
+// liveVoters returns the range's voters in the majority, and how many of them it needs. Lost learners count
 // towards the latter, because their promotion may be committed in the range and not reported.
 func (o *outage) liveVoters(d *rangepb.RangeDescriptor) (live []*simNode, quorum int) {
+	votes := len(d.Replicas)
 	for _, n := range o.w.nodes {
-		if d.HasVoterOn(n.id()) && !o.isLost(n) {
+		switch r := d.ReplicaOn(n.id()); {
+		case r == nil || o.isLost(n):
+		case r.Learner:
+			votes--
+		default:
 			live = append(live, n)
 		}
 	}
-	return live, len(d.Replicas)/2 + 1
+	return live, votes/2 + 1
 }
 
 func (o *outage) hasQuorum(d *rangepb.RangeDescriptor) bool {

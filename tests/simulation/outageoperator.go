@@ -47,7 +47,7 @@ func (o *outage) promote() error {
 	}
 	w.stats.Sightings[promotionInOutage]++
 	defer func(lenient bool) { op.lenient = lenient }(op.lenient)
-	op.lenient, w.restsUntil = true, w.time.now+time.Hour // as in etcd, the strict check rejects additions now
+	op.lenient, w.restsUntil = true, w.time.now+time.Hour              // as in etcd, the strict check rejects additions now
 	if m := w.mover; m != nil && m.target == 3 && w.rng.IntN(2) == 0 { // The lost ranges then need the learner too.
 		m.target++
 		if err := w.setUntilDone(&placementpb.PlacementRequest{Action: placementpb.PlacementRequest_ACTION_SET, Replicas: uint32(m.target)}); err != nil {

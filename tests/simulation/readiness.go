@@ -62,7 +62,7 @@ func (n *simNode) checkReadiness() error {
 		ranges = dir.All()
 		lacking = slices.IndexFunc(ranges, func(d *rangepb.RangeDescriptor) bool {
 			return d.HasVoterOn(n.id()) && !c.Ranges.Have(d.Span()) && !c.Ranges.Damaged.Has(d.RangeId) &&
-				(w.outage == nil || w.outage.hasQuorum(d) && !w.outage.live.waitsRightly(rangepb.Span{}))
+				(w.outage == nil || w.outage.hasQuorum(d) && !w.outage.live.waitsRightly(d.Span()) && !n.missedSplitOf(d))
 		})
 	}
 	if n.wronglyReady++; lacking < 0 || c.NodeLoad().CatchingUp {
@@ -72,4 +72,14 @@ func (n *simNode) checkReadiness() error {
 		return fmt.Errorf("node %d has been ready for %d ticks without its replica of %v", n.index, n.wronglyReady, ranges[lacking])
 	}
 	return nil
+}
+
+// missedSplitOf reports whether the node has a range's keys in the replica of an unavailable range.
+func (n *simNode) missedSplitOf(d *rangepb.RangeDescriptor) bool {
+	for id, span := range n.core.Ranges.Readers.Spans() { // in any order
+		if id != d.RangeId && span.Overlaps(d.Span()) && n.w.outage.live.waitsRightly(span) {
+			return true
+		}
+	}
+	return false
 }

@@ -71,7 +71,7 @@ func TestJSONNamesTheFailingSeed(t *testing.T) {
 }
 
 func TestBadArgumentsAreUsageErrors(t *testing.T) {
-	for _, args := range []string{"-with typo", "-with single-node,proxies", "-workers 0", "-time -1s", "-time 1", "stray"} {
+	for _, args := range []string{"-with typo", "-with single-node,proxies", "-workers 0", "-time -1s", "-time 1", "stray", "-seed 0", "-shrink"} {
 		if code, out := explore(passes, args); code != exitUsage || out == "" {
 			t.Errorf("%s: exit code %d, %q", args, code, out)
 		}

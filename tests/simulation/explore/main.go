@@ -4,6 +4,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -69,7 +70,16 @@ func run(args []string, stdout, stderr io.Writer, sim simulator) int {
 	shrinks := flags.Bool("shrink", false, "with -seed: shrink its failure")
 	logs := flags.Bool("log", false, "with -seed: print the servers' logs to stderr")
 	asJSON := flags.Bool("json", false, "print only the result as JSON, and each seed to stderr when it begins")
-	if flags.Parse(args) != nil {
+	switch err := flags.Parse(args); {
+	case errors.Is(err, flag.ErrHelp):
+		return 0
+	case err != nil:
+		return exitUsage
+	}
+	replays := *shrinks || *logs
+	flags.Visit(func(f *flag.Flag) { replays = replays || f.Name == "seed" })
+	if replays && *seed == 0 {
+		fmt.Fprintln(stderr, "explore: a replay needs a -seed above 0")
 		return exitUsage
 	}
 	if _, err := s.first.Features(); err != nil {
