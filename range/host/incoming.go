@@ -17,7 +17,7 @@ import (
 // Received; or Abort. It belongs to one goroutine at a time.
 type IncomingSnapshot struct {
 	// Superseded is called, on any goroutine and perhaps repeatedly, when a leader of a later term
-	// wants to send the range while this one has not ended. Its carrier should then Abort it. It must
+	// is heard, or the range is merged away, before this one has ended. Its carrier should then Abort it. It must
 	// not block. Who carries it may set it before the first Take.
 	Superseded func()
 
@@ -125,13 +125,13 @@ func (s *Snapshots) hurryDeletions(group uint64, span rangepb.Span) bool {
 	return len(pending) > 0
 }
 
-// supersede ends a transfer of the range by an earlier leader. Raft would discard that snapshot, and
+// supersede ends a transfer of the range by a leader before the term. Raft would discard that snapshot, and
 // its sender may be silent or slow.
-func (s *Snapshots) supersede(h *snapshot.Header) {
+func (s *Snapshots) supersede(group, term uint64) {
 	s.mu.Lock()
-	earlier, ok := s.mu.receiving[h.Group]
+	earlier, ok := s.mu.receiving[group]
 	s.mu.Unlock()
-	if ok && earlier.term < h.Message.GetTerm() && earlier.superseded != nil {
+	if ok && earlier.term < term && earlier.superseded != nil {
 		earlier.superseded()
 	}
 }
@@ -144,7 +144,7 @@ func (i *IncomingSnapshot) reserve(h *snapshot.Header) error {
 	if i.s.h.Readers.Retired(h.Group) {
 		return errNotErased
 	}
-	i.s.supersede(h)
+	i.s.supersede(h.Group, h.Message.GetTerm())
 	merges := i.s.h.merges
 	if merges.wider(h) {
 		if h.Epoch == 0 {

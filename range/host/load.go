@@ -85,10 +85,14 @@ func notLoaded(readers *replica.Readers, id uint64, err error) error {
 }
 
 // Receive takes what another node says to a replica of a group: a Raft message, or a
-// snapshot. If the replica has not begun here, a replica.Blank answers.
+// snapshot. If the replica has not begun here, a replica.Blank answers. A leader's heartbeat ends
+// its predecessor's transfer, whose span would block merges, removals and other snapshots.
 func (h *Host) Receive(group, to uint64, ev any) {
 	if group != keys.MetaGroupID {
 		h.roster.call(group, to)
+		if m, ok := ev.(*raftpb.Message); ok && m.GetType() == raftpb.MsgHeartbeat {
+			h.Snapshots.supersede(group, m.GetTerm())
+		}
 	}
 	h.Store.Post(group, ev)
 }

@@ -2,6 +2,7 @@ package host
 
 import (
 	"fmt"
+	"math"
 	"sync"
 
 	"go.uber.org/zap"
@@ -22,6 +23,7 @@ type merges struct {
 	stopping map[uint64]bool
 }
 
+// Stop also ends a transfer of the right range, which the merge would wait for.
 func (m *merges) Stop(left, right uint64) bool {
 	h := m.h
 	m.mu.Lock()
@@ -34,6 +36,7 @@ func (m *merges) Stop(left, right uint64) bool {
 			h.roster.whenUnloaded(right, func() { m.stopped(left, right) })
 		}})
 	}
+	h.Snapshots.supersede(right, math.MaxUint64)
 	// A snapshot that was accepted earlier may still replace the rows. The caller retries.
 	return stopped && !h.Snapshots.spans.Reserved(right) && !h.Snapshots.replaces(right)
 }

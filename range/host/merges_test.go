@@ -204,3 +204,32 @@ func TestReplicaReportsOnlyAPositionThatItHasSynced(t *testing.T) {
 		t.Errorf("reports: %v", link.reports)
 	}
 }
+
+// A replica may catch up from a later leader's log. The span of the half-received snapshot would then
+// block its merge, its removal and the snapshots of its neighbours, for as long as the sender is silent.
+func TestUselessTransferIsEnded(t *testing.T) {
+	for _, by := range []string{"a later leader", "a merge"} {
+		r, left, right := mergeReceiver(t)
+		in, err := r.Snapshots.Take()
+		must(t, err)
+		ended := false
+		in.Superseded = func() { ended = true }
+		must(t, in.Take(stream(t, right, "y")[0]))
+		heartbeat := func(term uint64) {
+			r.Receive(2, 2, &raftpb.Message{Type: raftpb.MsgHeartbeat.Enum(), From: new(uint64(1)), To: new(uint64(2)), Term: &term})
+		}
+		term := in.in.Header().Message.GetTerm()
+		if heartbeat(term); ended {
+			t.Fatal("the sender's own heartbeat ends its transfer")
+		}
+		if by == "a merge" {
+			r.postMerge(left, right, 5)
+		} else {
+			heartbeat(term + 1)
+		}
+		if r.run(); !ended {
+			t.Errorf("%s does not end the transfer", by)
+		}
+		in.Abort()
+	}
+}

@@ -97,7 +97,7 @@ var availabilityMutants = []mutant{
 	{
 		name: "old-snapshot-keeps-span", rule: "promise 2",
 		change: "An earlier leader's snapshot keeps its span reserved against that of the current leader.",
-		edits:  []edit{{"range/host/incoming.go", "i.s.supersede(h)", ""}},
+		edits:  []edit{{"range/host/incoming.go", "earlier.superseded()", ""}},
 	},
 	{
 		name: "lost-range-holds-latches", rule: "promise 3",

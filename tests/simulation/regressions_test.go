@@ -14,6 +14,7 @@ var faultFinders = map[string]Case{
 	"alarm of a merged corrupt replica":        {Seed: 40, Without: []Feature{longOutage}},
 	"error at a deposed leader's registration": {Seed: 351688997582},
 	"history from two lost replicas in turn":   {Seed: 839055527068},
+	"merge behind a silent sender's snapshot":  {Seed: 718756754208},
 	"write at the moment of quiescence":        {Seed: 245197790599},
 }
 
