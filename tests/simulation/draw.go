@@ -230,6 +230,9 @@ func (d drawing) operations(o *Options) {
 	if d.has(moves) {
 		o.Moves = 30
 	}
+	if d.has(hotRange) { // A split by load needs seconds of steady writes under one leader.
+		o.Goal, o.GoalPatience, o.Moves = splitByLoad, 30*time.Second, 1
+	}
 	if d.has(lostRanges) { // The outage needs a mover, and answers many requests itself.
 		o.Moves, o.Answers = max(o.Moves, 1), drawnAnswers/2
 	}

@@ -17,6 +17,7 @@ const (
 	lateFounder    Feature = "late-founder"
 	divergence     Feature = "divergence"
 	autoSplits     Feature = "auto-splits"
+	hotRange       Feature = "hot-range"
 	moves          Feature = "moves"
 	memberChanges  Feature = "member-changes"
 	recoveries     Feature = "recoveries"
@@ -90,6 +91,9 @@ var featureRules = []featureRule{
 		joins, followSource, moves, memberChanges, recoveries, oldVersion, spareNodes, longOutage,
 	}},
 	{feature: divergence, percent: 5, needs: []Feature{moves}, excludes: []Feature{authUse, recoveries, backupSchedule, memberChanges, autoSplits}},
+	{feature: hotRange, percent: 2, needs: []Feature{autoSplits}, excludes: []Feature{
+		followSource, splits, balancer, rests, prefixQuotas, authUse, lowMemory, writePressure, memberChanges, recoveries, oldVersion,
+	}},
 	{feature: lostRanges, percent: 25, needs: []Feature{lastingOutage, spareNodes, splits}, excludes: []Feature{joins, followSource, lateFounder, wipes}},
 	{feature: autoSplits, percent: 12, needs: []Feature{moves}, excludes: []Feature{ballast}},
 	{feature: moves, percent: 30, needs: []Feature{spareNodes}, excludes: []Feature{joins}},

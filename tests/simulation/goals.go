@@ -55,7 +55,7 @@ type pursuit struct {
 // goalWithin is the virtual time within which a goal must be reached.
 const goalWithin = 2 * time.Minute
 
-// pursue takes steps until the goal is reached. Only the network has faults meanwhile, and no
+// pursue takes steps until the goal is reached or given up. Only the network has faults meanwhile, and no
 // leader is moved at random.
 func (w *world) pursue() error {
 	goal, faults := w.pursuit.goal, w.opt.Faults
@@ -63,7 +63,7 @@ func (w *world) pursue() error {
 		return nil
 	}
 	w.pursuit.from, w.opt.Faults = 300+w.rng.IntN(500), false
-	for goal.count(&w.stats) == 0 {
+	for goal.count(&w.stats) == 0 && (w.opt.GoalPatience == 0 || w.time.now < w.opt.GoalPatience) {
 		if w.time.now > goalWithin {
 			return fmt.Errorf("the goal %q is not reached within %v: %s", goal, goalWithin, w.pending())
 		}

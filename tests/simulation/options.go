@@ -130,6 +130,8 @@ type Options struct {
 	Upgrade bool
 	// BoundStep is the least by which the sequencer raises its bound; 0: the default.
 	BoundStep int64
+	// GoalPatience, if set, is when a world gives its goal up. A drawn one may be too slow for it.
+	GoalPatience time.Duration
 	// HeavyRate is that of sequencer.Config.
 	HeavyRate int64
 	// Plant is a bug to be found by the checkers.

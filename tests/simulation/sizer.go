@@ -64,7 +64,7 @@ func newSizer(w *world) *sizer {
 		manual: map[string]bool{}, released: map[string]bool{}, mergedOnRequest: map[uint64]bool{},
 	}
 	// Ranges that split by size leave none busy enough to split by load.
-	if byLoad := w.opt.Goal == splitByLoad || w.opt.Goal == nil && w.opt.Seed%4 == 0; !byLoad {
+	if w.opt.Goal != splitByLoad {
 		w.time.after(0, func() { z.resize(true) })
 	}
 	return z

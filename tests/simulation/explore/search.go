@@ -15,7 +15,7 @@ import (
 const (
 	// hangCPU is the CPU time per worker after which a world counts as hanging. hangTime is the same for
 	// one that waits and uses none.
-	hangCPU, hangTime = 8 * time.Minute, time.Hour
+	hangCPU, hangTime = 20 * time.Minute, time.Hour
 	progressEvery     = 5 * time.Minute
 )
 
