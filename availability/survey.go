@@ -81,11 +81,24 @@ func (s Survey) statesOf(ranges []*rangepb.RangeDescriptor) iter.Seq[RangeState]
 	}
 	return func(yield func(RangeState) bool) {
 		for _, d := range ranges {
-			if !yield(s.stateOf(d, corrupt)) {
+			if !yield(s.stateOf(s.newest(d), corrupt)) {
 				return
 			}
 		}
 	}
+}
+
+// newest returns a descriptor with the latest replica set that a stalled replica has applied.
+func (s Survey) newest(d *rangepb.RangeDescriptor) *rangepb.RangeDescriptor {
+	for _, r := range d.Replicas {
+		if load := s.Loads[r.NodeId]; load != nil {
+			at, _ := stalledAt(load, d.RangeId)
+			if own := at.GetUnreported(); own.GetEpoch() == d.Epoch && own.GetReplicaSetVersion() > d.ReplicaSetVersion {
+				d = own
+			}
+		}
+	}
+	return d
 }
 
 func (s Survey) stateOf(d *rangepb.RangeDescriptor, corrupt map[replicaID]bool) RangeState {

@@ -79,7 +79,11 @@ func stalledReplicas(c *Core) (positions []*placementpb.StalledReplica) {
 	})
 	for _, d := range slices.CompactFunc(ranges, func(a, b *rangepb.RangeDescriptor) bool { return a.RangeId == b.RangeId }) {
 		epoch, resolved := readiness{c}.Replica(d)
-		positions = append(positions, &placementpb.StalledReplica{RangeId: d.RangeId, Epoch: epoch, Resolved: resolved})
+		at := &placementpb.StalledReplica{RangeId: d.RangeId, Epoch: epoch, Resolved: resolved}
+		if own := c.Ranges.Readers.Known(d.RangeId); own.GetEpoch() == d.Epoch && own.GetReplicaSetVersion() > d.ReplicaSetVersion {
+			at.Unreported = own
+		}
+		positions = append(positions, at)
 	}
 	return positions
 }
