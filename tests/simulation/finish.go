@@ -65,35 +65,9 @@ func (w *world) finish() error {
 	if err := w.quiesce(func() bool { return w.time.now >= arrived && w.nothingQueued() }); err != nil {
 		return fmt.Errorf("requests without a client: %w", err)
 	}
-	if err := w.quiesce(func() bool { return len(w.leases.attached) == 0 }); err != nil {
-		return fmt.Errorf("leases that nobody renews do not end: %v: %w", w.leases.attached, err)
-	}
-	if err := w.landlord.finish(); err != nil {
+	last, compacted, err := w.awaitLastRevision()
+	if err != nil {
 		return err
-	}
-	var last, compacted int64
-	asked := false
-	current := func() bool {
-		if n := w.pick(); n != nil && !asked {
-			asked = true
-			n.current(func(rev, c int64) { last, compacted, asked = rev, c, rev > 0 })
-		}
-		return last > 0
-	}
-	if err := w.quiesce(current); err != nil {
-		return fmt.Errorf("the sequencer does not answer: %w", err)
-	}
-	w.stats.Revision, w.run.Revision = last, last
-	reached := func() bool {
-		for _, c := range w.clients {
-			if !c.reached(last) {
-				return false
-			}
-		}
-		return true
-	}
-	if err := w.quiesce(reached); err != nil {
-		return fmt.Errorf("watchers do not reach revision %d: %w", last, err)
 	}
 	for _, c := range w.clients {
 		c.finish(&w.run, last)
@@ -171,4 +145,41 @@ func (n *simNode) finish(last, compacted int64) error {
 		err = fmt.Errorf("%d versions are left by the compaction at %d", left, c.MVCC.Forgotten())
 	}
 	return err
+}
+
+// awaitLastRevision lets all leases end, and all watchers reach the revision after that.
+func (w *world) awaitLastRevision() (last, compacted int64, err error) {
+	if err := w.quiesce(func() bool { return len(w.leases.attached) == 0 }); err != nil {
+		return 0, 0, fmt.Errorf("leases that nobody renews do not end: %v: %w", w.leases.attached, err)
+	}
+	if err := w.landlord.finish(); err != nil {
+		return 0, 0, err
+	}
+	asked := false
+	current := func() bool {
+		if n := w.pick(); n != nil && !asked {
+			asked = true
+			n.current(func(rev, c int64) { last, compacted, asked = rev, c, rev > 0 })
+		}
+		return last > 0
+	}
+	if err := w.quiesce(current); err != nil {
+		return 0, 0, fmt.Errorf("the sequencer does not answer: %w", err)
+	}
+	w.stats.Revision, w.run.Revision = last, last
+	reached := func() bool {
+		for _, c := range w.clients {
+			if !c.reached(last) {
+				return false
+			}
+		}
+		return true
+	}
+	if err := w.quiesce(reached); err != nil {
+		return 0, 0, fmt.Errorf("watchers do not reach revision %d: %w", last, err)
+	}
+	if len(w.leases.attached) > 0 { // The truth had not seen these keys yet.
+		return w.awaitLastRevision()
+	}
+	return last, compacted, nil
 }
