@@ -31,7 +31,8 @@ func (s nodesServer) Introduce(_ context.Context, r *placementpb.IntroduceReques
 
 // awaitAdmitted keeps other nodes from all services but Nodes and Joins until this one takes part.
 func (p *peering) awaitAdmitted(ctx context.Context, method string) error {
-	if strings.HasPrefix(method, "/"+placementpb.Nodes_ServiceDesc.ServiceName+"/") || strings.HasPrefix(method, "/"+placementpb.Joins_ServiceDesc.ServiceName+"/") {
+	if strings.HasPrefix(method, "/"+placementpb.Nodes_ServiceDesc.ServiceName+"/") || strings.HasPrefix(method, "/"+placementpb.Joins_ServiceDesc.ServiceName+"/") ||
+		method == placementpb.Availability_Outages_FullMethodName {
 		return nil
 	}
 	select {

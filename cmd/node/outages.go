@@ -47,7 +47,7 @@ func monitorConfig(f *Frontend) availability.MonitorConfig {
 		},
 		Ask: func(node uint64, timeout time.Duration, done func(*placementpb.OutagesResponse, error)) func() {
 			req, resp := &placementpb.OutagesRequest{ClusterId: f.ClusterID, NodeId: f.NodeID}, &placementpb.OutagesResponse{}
-			return f.Keyspace.Ranges.Call(node, placementpb.Nodes_Outages_FullMethodName, req, resp, timeout, func(err error) { done(resp, err) })
+			return f.Keyspace.Ranges.Call(node, placementpb.Availability_Outages_FullMethodName, req, resp, timeout, func(err error) { done(resp, err) })
 		},
 	}
 }
@@ -102,7 +102,7 @@ func (f *Frontend) ownStall() error {
 	return err
 }
 
-// AnswerOutages serves placementpb.NodesServer's Outages. Its error is a gRPC status.
+// AnswerOutages serves placementpb.AvailabilityServer's Outages. Its error is a gRPC status.
 func (f *Frontend) AnswerOutages(r *placementpb.OutagesRequest) (*placementpb.OutagesResponse, error) {
 	if r.ClusterId != f.ClusterID {
 		return nil, status.Errorf(codes.FailedPrecondition, "this node belongs to cluster %x, not %x", f.ClusterID, r.ClusterId)
@@ -113,8 +113,13 @@ func (f *Frontend) AnswerOutages(r *placementpb.OutagesRequest) (*placementpb.Ou
 	return nil, status.Error(codes.Unavailable, "this node has no recent survey of the members")
 }
 
-// Outages implements placementpb.NodesServer.
-func (s nodesServer) Outages(_ context.Context, r *placementpb.OutagesRequest) (*placementpb.OutagesResponse, error) {
+type availabilityServer struct {
+	placementpb.UnimplementedAvailabilityServer
+	core *Core
+}
+
+// Outages implements placementpb.AvailabilityServer.
+func (s availabilityServer) Outages(_ context.Context, r *placementpb.OutagesRequest) (*placementpb.OutagesResponse, error) {
 	return s.core.AnswerOutages(r)
 }
 

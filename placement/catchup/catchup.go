@@ -54,8 +54,6 @@ type Tracker struct {
 type Node interface {
 	// Replica returns the epoch and the resolved revision of a local replica, zeros if it has no data.
 	Replica(d *rangepb.RangeDescriptor) (epoch uint64, resolved int64)
-	// Span returns the keys of a local replica, if there is one.
-	Span(rangeID uint64) (rangepb.Span, bool)
 	Corrupt(rangeID uint64) bool
 	// MetaIndexes returns the highest index of the meta group that is known to be committed, and
 	// the applied one.

@@ -28,12 +28,22 @@ func (u *Tracker) Excuse(ranges []uint64) {
 	}
 }
 
+// spanner is a Node that knows the keys of its replicas.
+type spanner interface {
+	// Span returns the keys of a local replica, if there is one.
+	Span(rangeID uint64) (rangepb.Span, bool)
+}
+
 // withMissedSplits adds the ranges whose keys are still in the local replica of one of the given
 // ranges. This node cannot get them before that replica has advanced (R11).
 func (u *Tracker) withMissedSplits(lost []uint64) []uint64 {
 	all := slices.Clone(lost)
+	local, ok := u.local.(spanner)
+	if !ok {
+		return all
+	}
 	for _, id := range lost {
-		held, ok := u.local.Span(id)
+		held, ok := local.Span(id)
 		if d := u.descriptor(id); !ok || d == nil || d.Span().Covers(held) {
 			continue
 		}

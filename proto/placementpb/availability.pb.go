@@ -279,7 +279,9 @@ const file_proto_placementpb_availability_proto_rawDesc = "" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"M\n" +
 	"\x0fOutagesResponse\x12 \n" +
 	"\vunavailable\x18\x01 \x03(\x04R\vunavailable\x12\x18\n" +
-	"\aexcused\x18\x02 \x03(\x04R\aexcusedB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
+	"\aexcused\x18\x02 \x03(\x04R\aexcused2b\n" +
+	"\fAvailability\x12R\n" +
+	"\aOutages\x12\".hawser.placementpb.OutagesRequest\x1a#.hawser.placementpb.OutagesResponseB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
 var (
 	file_proto_placementpb_availability_proto_rawDescOnce sync.Once
@@ -304,8 +306,10 @@ var file_proto_placementpb_availability_proto_goTypes = []any{
 var file_proto_placementpb_availability_proto_depIdxs = []int32{
 	4, // 0: hawser.placementpb.StalledReplica.unreported:type_name -> hawser.rangepb.RangeDescriptor
 	4, // 1: hawser.placementpb.SequencerFence.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
+	2, // 2: hawser.placementpb.Availability.Outages:input_type -> hawser.placementpb.OutagesRequest
+	3, // 3: hawser.placementpb.Availability.Outages:output_type -> hawser.placementpb.OutagesResponse
+	3, // [3:4] is the sub-list for method output_type
+	2, // [2:3] is the sub-list for method input_type
 	2, // [2:2] is the sub-list for extension type_name
 	2, // [2:2] is the sub-list for extension extendee
 	0, // [0:2] is the sub-list for field type_name
@@ -324,7 +328,7 @@ func file_proto_placementpb_availability_proto_init() {
 			NumEnums:      0,
 			NumMessages:   4,
 			NumExtensions: 0,
-			NumServices:   0,
+			NumServices:   1,
 		},
 		GoTypes:           file_proto_placementpb_availability_proto_goTypes,
 		DependencyIndexes: file_proto_placementpb_availability_proto_depIdxs,

@@ -701,11 +701,10 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\tcompacted\x18\x03 \x01(\x03R\tcompacted\"H\n" +
 	"\x16CompactionHashResponse\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\rR\x04hash\x12\x1a\n" +
-	"\bprevious\x18\x02 \x01(\x03R\bprevious2\xe5\x05\n" +
+	"\bprevious\x18\x02 \x01(\x03R\bprevious2\x91\x05\n" +
 	"\x05Nodes\x12X\n" +
 	"\tIntroduce\x12$.hawser.placementpb.IntroduceRequest\x1a%.hawser.placementpb.IntroduceResponse\x12E\n" +
-	"\x04Load\x12\x1f.hawser.placementpb.LoadRequest\x1a\x1c.hawser.placementpb.NodeLoad\x12R\n" +
-	"\aOutages\x12\".hawser.placementpb.OutagesRequest\x1a#.hawser.placementpb.OutagesResponse\x12g\n" +
+	"\x04Load\x12\x1f.hawser.placementpb.LoadRequest\x1a\x1c.hawser.placementpb.NodeLoad\x12g\n" +
 	"\x0eReplicaFigures\x12).hawser.placementpb.ReplicaFiguresRequest\x1a*.hawser.placementpb.ReplicaFiguresResponse\x12^\n" +
 	"\vHashReplica\x12&.hawser.placementpb.HashReplicaRequest\x1a'.hawser.placementpb.HashReplicaResponse\x12^\n" +
 	"\vMarkCorrupt\x12&.hawser.placementpb.MarkCorruptRequest\x1a'.hawser.placementpb.MarkCorruptResponse\x12U\n" +
@@ -739,14 +738,12 @@ var file_proto_placementpb_nodes_proto_goTypes = []any{
 	(*StalledReplica)(nil),         // 10: hawser.placementpb.StalledReplica
 	(*ReplicaRef)(nil),             // 11: hawser.placementpb.ReplicaRef
 	(*SequencerFence)(nil),         // 12: hawser.placementpb.SequencerFence
-	(*OutagesRequest)(nil),         // 13: hawser.placementpb.OutagesRequest
-	(*ReplicaFiguresRequest)(nil),  // 14: hawser.placementpb.ReplicaFiguresRequest
-	(*HashReplicaRequest)(nil),     // 15: hawser.placementpb.HashReplicaRequest
-	(*MarkCorruptRequest)(nil),     // 16: hawser.placementpb.MarkCorruptRequest
-	(*OutagesResponse)(nil),        // 17: hawser.placementpb.OutagesResponse
-	(*ReplicaFiguresResponse)(nil), // 18: hawser.placementpb.ReplicaFiguresResponse
-	(*HashReplicaResponse)(nil),    // 19: hawser.placementpb.HashReplicaResponse
-	(*MarkCorruptResponse)(nil),    // 20: hawser.placementpb.MarkCorruptResponse
+	(*ReplicaFiguresRequest)(nil),  // 13: hawser.placementpb.ReplicaFiguresRequest
+	(*HashReplicaRequest)(nil),     // 14: hawser.placementpb.HashReplicaRequest
+	(*MarkCorruptRequest)(nil),     // 15: hawser.placementpb.MarkCorruptRequest
+	(*ReplicaFiguresResponse)(nil), // 16: hawser.placementpb.ReplicaFiguresResponse
+	(*HashReplicaResponse)(nil),    // 17: hawser.placementpb.HashReplicaResponse
+	(*MarkCorruptResponse)(nil),    // 18: hawser.placementpb.MarkCorruptResponse
 }
 var file_proto_placementpb_nodes_proto_depIdxs = []int32{
 	9,  // 0: hawser.placementpb.IntroduceRequest.members:type_name -> hawser.placementpb.NodeList
@@ -758,22 +755,20 @@ var file_proto_placementpb_nodes_proto_depIdxs = []int32{
 	12, // 6: hawser.placementpb.NodeLoad.fence:type_name -> hawser.placementpb.SequencerFence
 	0,  // 7: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
 	4,  // 8: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
-	13, // 9: hawser.placementpb.Nodes.Outages:input_type -> hawser.placementpb.OutagesRequest
-	14, // 10: hawser.placementpb.Nodes.ReplicaFigures:input_type -> hawser.placementpb.ReplicaFiguresRequest
-	15, // 11: hawser.placementpb.Nodes.HashReplica:input_type -> hawser.placementpb.HashReplicaRequest
-	16, // 12: hawser.placementpb.Nodes.MarkCorrupt:input_type -> hawser.placementpb.MarkCorruptRequest
-	2,  // 13: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
-	7,  // 14: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
-	1,  // 15: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
-	5,  // 16: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
-	17, // 17: hawser.placementpb.Nodes.Outages:output_type -> hawser.placementpb.OutagesResponse
-	18, // 18: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
-	19, // 19: hawser.placementpb.Nodes.HashReplica:output_type -> hawser.placementpb.HashReplicaResponse
-	20, // 20: hawser.placementpb.Nodes.MarkCorrupt:output_type -> hawser.placementpb.MarkCorruptResponse
-	3,  // 21: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
-	8,  // 22: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
-	15, // [15:23] is the sub-list for method output_type
-	7,  // [7:15] is the sub-list for method input_type
+	13, // 9: hawser.placementpb.Nodes.ReplicaFigures:input_type -> hawser.placementpb.ReplicaFiguresRequest
+	14, // 10: hawser.placementpb.Nodes.HashReplica:input_type -> hawser.placementpb.HashReplicaRequest
+	15, // 11: hawser.placementpb.Nodes.MarkCorrupt:input_type -> hawser.placementpb.MarkCorruptRequest
+	2,  // 12: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
+	7,  // 13: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
+	1,  // 14: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
+	5,  // 15: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
+	16, // 16: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
+	17, // 17: hawser.placementpb.Nodes.HashReplica:output_type -> hawser.placementpb.HashReplicaResponse
+	18, // 18: hawser.placementpb.Nodes.MarkCorrupt:output_type -> hawser.placementpb.MarkCorruptResponse
+	3,  // 19: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
+	8,  // 20: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
+	14, // [14:21] is the sub-list for method output_type
+	7,  // [7:14] is the sub-list for method input_type
 	7,  // [7:7] is the sub-list for extension type_name
 	7,  // [7:7] is the sub-list for extension extendee
 	0,  // [0:7] is the sub-list for field type_name

@@ -23,7 +23,6 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	Nodes_Introduce_FullMethodName      = "/hawser.placementpb.Nodes/Introduce"
 	Nodes_Load_FullMethodName           = "/hawser.placementpb.Nodes/Load"
-	Nodes_Outages_FullMethodName        = "/hawser.placementpb.Nodes/Outages"
 	Nodes_ReplicaFigures_FullMethodName = "/hawser.placementpb.Nodes/ReplicaFigures"
 	Nodes_HashReplica_FullMethodName    = "/hawser.placementpb.Nodes/HashReplica"
 	Nodes_MarkCorrupt_FullMethodName    = "/hawser.placementpb.Nodes/MarkCorrupt"
@@ -42,8 +41,6 @@ type NodesClient interface {
 	Introduce(ctx context.Context, in *IntroduceRequest, opts ...grpc.CallOption) (*IntroduceResponse, error)
 	// Load says how busy the node is.
 	Load(ctx context.Context, in *LoadRequest, opts ...grpc.CallOption) (*NodeLoad, error)
-	// Outages asks the sequencer's node which ranges have no quorum. Unavailable: it does not know yet.
-	Outages(ctx context.Context, in *OutagesRequest, opts ...grpc.CallOption) (*OutagesResponse, error)
 	// ReplicaFigures returns the size and state of some of the node's replicas.
 	ReplicaFigures(ctx context.Context, in *ReplicaFiguresRequest, opts ...grpc.CallOption) (*ReplicaFiguresResponse, error)
 	// HashReplica hashes the data of a replica. DataLoss: it is corrupt. Aborted: a request at a
@@ -80,16 +77,6 @@ func (c *nodesClient) Load(ctx context.Context, in *LoadRequest, opts ...grpc.Ca
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(NodeLoad)
 	err := c.cc.Invoke(ctx, Nodes_Load_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
-func (c *nodesClient) Outages(ctx context.Context, in *OutagesRequest, opts ...grpc.CallOption) (*OutagesResponse, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(OutagesResponse)
-	err := c.cc.Invoke(ctx, Nodes_Outages_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -157,8 +144,6 @@ type NodesServer interface {
 	Introduce(context.Context, *IntroduceRequest) (*IntroduceResponse, error)
 	// Load says how busy the node is.
 	Load(context.Context, *LoadRequest) (*NodeLoad, error)
-	// Outages asks the sequencer's node which ranges have no quorum. Unavailable: it does not know yet.
-	Outages(context.Context, *OutagesRequest) (*OutagesResponse, error)
 	// ReplicaFigures returns the size and state of some of the node's replicas.
 	ReplicaFigures(context.Context, *ReplicaFiguresRequest) (*ReplicaFiguresResponse, error)
 	// HashReplica hashes the data of a replica. DataLoss: it is corrupt. Aborted: a request at a
@@ -186,9 +171,6 @@ func (UnimplementedNodesServer) Introduce(context.Context, *IntroduceRequest) (*
 }
 func (UnimplementedNodesServer) Load(context.Context, *LoadRequest) (*NodeLoad, error) {
 	return nil, status.Error(codes.Unimplemented, "method Load not implemented")
-}
-func (UnimplementedNodesServer) Outages(context.Context, *OutagesRequest) (*OutagesResponse, error) {
-	return nil, status.Error(codes.Unimplemented, "method Outages not implemented")
 }
 func (UnimplementedNodesServer) ReplicaFigures(context.Context, *ReplicaFiguresRequest) (*ReplicaFiguresResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReplicaFigures not implemented")
@@ -258,24 +240,6 @@ func _Nodes_Load_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NodesServer).Load(ctx, req.(*LoadRequest))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
-func _Nodes_Outages_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(OutagesRequest)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(NodesServer).Outages(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Nodes_Outages_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(NodesServer).Outages(ctx, req.(*OutagesRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -384,10 +348,6 @@ var Nodes_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Load",
 			Handler:    _Nodes_Load_Handler,
-		},
-		{
-			MethodName: "Outages",
-			Handler:    _Nodes_Outages_Handler,
 		},
 		{
 			MethodName: "ReplicaFigures",
