@@ -45,6 +45,7 @@ func (d *Delegated) Run(req *mvcc.Request, done func(*mvcc.Result, rangepb.Write
 		}
 		x.write = d.newWrite(req, x.share, x.exec, end)
 		x.write.begin()
+		x.checkLeadership()
 		return x.write.cancel
 	})
 }
@@ -132,8 +133,9 @@ type delegation struct {
 	serial serial
 	share  *Share
 	done   func(*mvcc.Result, rangepb.WriteAnswer)
-	// write is set if the request is a transaction.
-	write *write
+	// write and stopCheck are set if the request is a transaction.
+	write     *write
+	stopCheck func()
 
 	cancel, stopTimer func()
 	ended             bool
@@ -183,6 +185,20 @@ func (x *delegation) abort(err error) {
 	})
 }
 
+// checkLeadership regularly hands the transaction back unless this node still leads its ranges. The
+// sender soon gives up on a node that has lost them, and its client would not learn the outcome.
+func (x *delegation) checkLeadership() {
+	r := x.of.r
+	x.stopCheck = r.cfg.After(nudgeAfter, func() {
+		x.exec(func() {
+			if !x.of.fits(r.dir.Load(), x.write.req) {
+				x.handBack()
+			}
+			x.checkLeadership()
+		})
+	})
+}
+
 func (x *delegation) handBack() {
 	x.exec(func() {
 		if x.write != nil && x.write.cancelBeforeCommit() {
@@ -192,10 +208,14 @@ func (x *delegation) handBack() {
 	})
 }
 
+// end answers the sender, and releases what the request holds.
 func (x *delegation) end(res *mvcc.Result, err error) {
 	d := x.of
 	x.ended = true
 	x.stopTimer()
+	if x.write != nil {
+		x.stopCheck()
+	}
 	if res != nil && !res.Changes() && x.share.Large() {
 		// Nothing counts a response on its way to the sender, which can read this one for itself.
 		res, err = nil, mvcc.ErrTooWide

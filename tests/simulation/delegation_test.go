@@ -10,6 +10,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -140,4 +141,20 @@ func TestDrainHandsBackATransactionThatWaits(t *testing.T) {
 	w.until(t, roundTrip, "the end of the delegation", func() bool { return drained })
 	w.net.deliver = deliver
 	w.until(t, 5*time.Second, "both writes", func() bool { return blocker() > 0 && waiting() > blocker() })
+}
+
+// The sender gives up on a node that no longer leads, so a transaction that waits there must return first.
+func TestLeaderTransferHandsBackATransactionThatWaits(t *testing.T) {
+	m := newMeter(t, layout{nodes: 3, replicas: 3, leaders: []int{0}, client: 1})
+	w, old := m.w, m.w.nodes[0].core
+	m.requests(putTxn(2))
+	key, owner := putTxn(2).Txn.Success[1].GetRequestPut().Key, old.Client.NewOwner()
+	d := old.Router.Directory().Lookup(key)
+	old.Ranges.Latch(d.RangeId, d.Epoch, owner, putOf(string(key), 0).Spans(), func(a rangepb.LatchAnswer) { must(t, a.Err) })
+	waiting := w.start(t, m.node, putTxn(2))
+	w.pass(t, 3*roundTrip)
+	w.placeLeader(t, 1, w.nodes[2])
+	w.pass(t, 2*electionTimeout)
+	old.Ranges.Unlatch(d.RangeId, owner)
+	w.until(t, electionTimeout, "the transaction", func() bool { return waiting() > 0 })
 }
