@@ -101,8 +101,13 @@ func (o *outage) beAbsent() error {
 // The other clients rest, because their deletes would take these keys away.
 func (o *outage) attachHerd(kept, lost [][]byte) error {
 	w := o.w
-	if !w.opt.Leases || w.rng.IntN(4) == 0 || o.absent != nil && w.mover != nil && w.mover.target < 3 { // a range may have no quorum yet
+	if !w.opt.Leases || w.rng.IntN(4) == 0 {
 		return nil
+	}
+	if o.absent != nil && w.mover != nil && (w.mover.target < 3 || slices.ContainsFunc(o.directory(), func(d *rangepb.RangeDescriptor) bool {
+		return len(d.Voters()) < 3 && d.HasVoterOn(o.absent.id())
+	})) {
+		return nil // a range may have no quorum until the absent node returns
 	}
 	w.restsUntil = w.time.now + 30*time.Second
 	n, left := w.sequencer(), herdLeases
