@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/membership"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/range/compactor"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
@@ -251,8 +252,9 @@ func (c *Core) wireStore() error {
 	return nil
 }
 
+// wireRouter has the router revoke expired leases, and gives it the revisions that the node has stored.
 func (c *Core) wireRouter(ids []uint64) {
-	c.expirer = expiry.New(expiry.Config{Logger: c.log, Revoke: func(leases []int64, exec func(func()), done func(error)) func() {
+	c.expirer = expiry.New(expiry.Config{Logger: c.log, ManyKeys: router.ErrManyKeys, Revoke: func(leases []int64, exec func(func()), done func(error)) func() {
 		return c.Router.Leasing().StartExpired(leases, exec, done)
 	}})
 	// A revision that is answered before the first cut is not below the forgotten one.

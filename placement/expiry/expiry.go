@@ -2,6 +2,8 @@
 package expiry
 
 import (
+	"errors"
+	"slices"
 	"sync"
 
 	"go.uber.org/zap"
@@ -14,8 +16,14 @@ type Config struct {
 	// Revoke starts to revoke expired leases in one transaction. It gives exec the parts that may
 	// take long.
 	Revoke func(leases []int64, exec func(func()), done func(error)) (cancel func())
-	Logger *zap.Logger
+	// ManyKeys is Revoke's error for leases that have too many keys for one transaction. May be nil.
+	ManyKeys error
+	Logger   *zap.Logger
 }
+
+// largeAtOnce is how many leases of a batch with many keys are revoked at a time. A large lease
+// latches all from its first key to its last, so other writes there queue behind each such revoke.
+const largeAtOnce = 8
 
 // Revoker revokes leases in the batches in which the sequencer names them, and one by one if a
 // batch fails. The sequencer limits the batches in flight, and repeats those that take long or
@@ -57,23 +65,36 @@ func (r *Revoker) Expired(leases []int64) {
 	}
 }
 
+// revoke ends leases that are marked as being revoked, and removes the marks.
 func (r *Revoker) revoke(t *background.Task, batch []int64) {
 	err := background.AwaitErr(t, background.Forever, func(done func(error)) func() {
 		return r.cfg.Revoke(batch, t.Group().Exec, done)
 	})
+	switch {
+	case err == nil || t.Stopped():
+	case len(batch) == 1:
+		r.cfg.Logger.Debug("an expired lease is not revoked", zap.Int64s("lease", batch), zap.Error(err))
+	case errors.Is(err, r.cfg.ManyKeys):
+		r.revokeEach(t.Group(), batch, largeAtOnce)
+		return
+	default: // The batch took too long, or one lease has keys in a corrupt range.
+		r.revokeEach(t.Group(), batch, len(batch))
+		return
+	}
 	r.mu.Lock()
+	defer r.mu.Unlock()
 	for _, lease := range batch {
 		delete(r.revoking, lease)
 	}
-	r.mu.Unlock()
-	switch {
-	case err == nil || t.Stopped():
-	case len(batch) > 1:
-		// The batch took too long, or one lease has keys in a corrupt range.
-		for _, lease := range batch {
-			r.Expired([]int64{lease})
-		}
-	default:
-		r.cfg.Logger.Debug("an expired lease is not revoked", zap.Int64s("lease", batch), zap.Error(err))
+}
+
+// revokeEach starts to revoke leases one by one, with up to atOnce in flight.
+func (r *Revoker) revokeEach(g *background.Group, leases []int64, atOnce int) {
+	for queue := range slices.Chunk(leases, (len(leases)+atOnce-1)/atOnce) {
+		g.Go(func(t *background.Task) {
+			for i := 0; i < len(queue) && !t.Stopped(); i++ {
+				r.revoke(t, []int64{queue[i]})
+			}
+		})
 	}
 }

@@ -62,6 +62,9 @@ const (
 // ErrApart says that leases are to be revoked one by one. Some of them may be gone.
 var ErrApart = errors.New("router: the leases cannot end together")
 
+// ErrManyKeys is ErrApart for leases that have too many keys.
+var ErrManyKeys = fmt.Errorf("%w: they have many keys", ErrApart)
+
 // StartRevoke begins the end of a lease; see Start. mvcc.ErrLeaseNotFound, ErrStalePermit.
 func (l Leasing) StartRevoke(permit uint64, lease int64, exec Exec, done func(error)) (cancel func()) {
 	o, leave := l.newRevoke(&revoke{leases: []int64{lease}}, permit, exec, done)
@@ -250,7 +253,7 @@ func allKeys(ends []leaseEnd) (keys [][]byte) {
 	return keys
 }
 
-// ends returns those of the leases that have keys in the pieces. ErrApart: they are several,
+// ends returns those of the leases that have keys in the pieces. ErrManyKeys: they are several,
 // and have many.
 func (l Leasing) ends(leases []int64, pieces []rangepb.Piece) (ends []leaseEnd, err error) {
 	number, size := 0, 0
@@ -267,7 +270,7 @@ func (l Leasing) ends(leases []int64, pieces []rangepb.Piece) (ends []leaseEnd, 
 			number, size = number+1, size+len(key)
 		}
 		if len(leases) > 1 && (int64(number) > l.r.cfg.SpanKeys || size > maxTogetherBytes) {
-			return ErrApart
+			return ErrManyKeys
 		}
 		return nil
 	})

@@ -64,3 +64,23 @@ func TestLeasesExpireOnTimeWithoutAMinority(t *testing.T) {
 		w.until(t, 3*time.Second, "the expiry", func() bool { return len(n.core.Placement.LeaseIDs()) == 0 })
 	}
 }
+
+// Large leases whose keys interleave end one after the other. A write between their keys waits for only a few.
+func TestWriteOvertakesLargeExpiredLeases(t *testing.T) {
+	t.Parallel()
+	m := newMeter(t, layout{nodes: 3, replicas: 3, leaders: []int{0}})
+	w, n := m.w, m.w.nodes[1]
+	const leases = 60
+	for lease := range int64(leases) {
+		w.grant(t, m.node, lease+1, 10, keyIn(0, fmt.Sprint("a", lease)), keyIn(0, fmt.Sprint("z", lease)))
+	}
+	must(t, m.node.crashFor(time.Hour, deathNoticed)) // The next sequencer gives all the same deadline.
+	left := func() int { return len(n.core.Placement.LeaseIDs()) }
+	w.until(t, time.Minute, "the first expiries", func() bool { return left() < leases-2 })
+	before := left()
+	w.put(t, n, keyIn(0, "m"))
+	if ended := before - left(); ended > leases/4 || left() == 0 {
+		t.Errorf("the put waited for %d of %d leases", ended, before)
+	}
+	w.until(t, time.Minute, "the end of all leases", func() bool { return left() == 0 })
+}

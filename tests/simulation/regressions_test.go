@@ -16,6 +16,8 @@ var faultFinders = map[string]Case{
 	"history from two lost replicas in turn":   {Seed: 839055527068},
 	"merge behind a silent sender's snapshot":  {Seed: 718756754208},
 	"write at the moment of quiescence":        {Seed: 245197790599},
+	"delegate that lost its leadership":        {Seed: 975184630523},
+	"write behind many large expired leases":   {Seed: 408048220230},
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {
