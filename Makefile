@@ -3,8 +3,8 @@
 
 SHELL     := /bin/bash
 TOOLS     := $(CURDIR)/bin/tools
-VERSION   := $(shell git describe --tags --always --dirty --abbrev=12 2>/dev/null || echo unknown)
-COMMIT    := $(shell git rev-parse --short=12 HEAD 2>/dev/null || echo unknown)
+VERSION   := $(shell sed -n 's/^.Version = "\(.*\)"$$/\1/p' cmd/version/version.go)
+COMMIT    := $(shell git describe --always --dirty --abbrev=12 --exclude '*' 2>/dev/null || echo unknown)
 MODULE    := github.com/hawser-kv/hawser
 VERSIONPKG := $(MODULE)/cmd/version
 LDFLAGS   := -X $(VERSIONPKG).Version=$(VERSION) -X $(VERSIONPKG).Commit=$(COMMIT)

@@ -12,10 +12,10 @@ import (
 
 const unknown = "unknown"
 
-// Version and Commit are set by the linker (see the Makefile): the output of
-// `git describe` and the short commit id. Without them Get uses Go's build info.
+// Version is the release's number, which the Makefile reads from here, and Commit the short commit id.
+// The linker may set both. Otherwise Get takes the commit from Go's build info.
 var (
-	Version = unknown
+	Version = "0.5.0"
 	Commit  = unknown
 )
 
@@ -44,7 +44,7 @@ func Get() Info {
 // pseudoVersion matches the timestamp and commit that end the version of an untagged module.
 var pseudoVersion = regexp.MustCompile(`\d{14}-([0-9a-f]{12})`)
 
-// fill replaces unknown fields with what the go command recorded.
+// fill replaces an unknown commit with what the go command recorded.
 func (i *Info) fill(build *debug.BuildInfo) {
 	commit := unknown
 	if m := pseudoVersion.FindStringSubmatch(build.Main.Version); m != nil {
@@ -57,14 +57,5 @@ func (i *Info) fill(build *debug.BuildInfo) {
 	}
 	if i.Commit == unknown {
 		i.Commit = commit
-	}
-	switch v := build.Main.Version; {
-	case i.Version != unknown:
-	case v != "" && v != "(devel)":
-		i.Version = v
-	case commit != unknown:
-		i.Version = commit
-	default:
-		i.Version = "devel"
 	}
 }

@@ -1,28 +1,40 @@
 package version
 
 import (
+	"os"
 	"runtime/debug"
+	"strings"
 	"testing"
 )
 
 func TestBuildInfoFillsWhatTheLinkerLeftUnknown(t *testing.T) {
 	checkout := []debug.BuildSetting{{Key: "vcs.revision", Value: "0123456789abcdef0123"}}
 	for _, tc := range []struct {
-		linked, module  string
-		settings        []debug.BuildSetting
-		version, commit string
+		linked, module string
+		settings       []debug.BuildSetting
+		commit         string
 	}{
-		{unknown, "v1.2.3", nil, "v1.2.3", unknown},
-		{unknown, "v0.0.0-20260102030405-abcdef012345", nil, "v0.0.0-20260102030405-abcdef012345", "abcdef012345"},
-		{unknown, "v1.2.3+dirty", checkout, "v1.2.3+dirty", "0123456789ab"},
-		{unknown, "(devel)", checkout, "0123456789ab", "0123456789ab"},
-		{unknown, "(devel)", nil, "devel", unknown},
-		{"linked", "v1.2.3", checkout, "linked", "linked"},
+		{unknown, "v1.2.3", nil, unknown},
+		{unknown, "v0.0.0-20260102030405-abcdef012345", nil, "abcdef012345"},
+		{unknown, "(devel)", checkout, "0123456789ab"},
+		{"linked", "v1.2.3", checkout, "linked"},
 	} {
-		info := Info{Version: tc.linked, Commit: tc.linked}
+		info := Info{Commit: tc.linked}
 		info.fill(&debug.BuildInfo{Main: debug.Module{Version: tc.module}, Settings: tc.settings})
-		if info.Version != tc.version || info.Commit != tc.commit {
+		if info.Commit != tc.commit {
 			t.Errorf("%+v: got %+v", tc, info)
+		}
+	}
+}
+
+func TestTheChartHasTheVersionOfTheBinary(t *testing.T) {
+	chart, err := os.ReadFile("../../packaging/helm/hawser/Chart.yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, key := range []string{"version", "appVersion"} {
+		if line := "\n" + key + ": " + Get().Version + "\n"; !strings.Contains(string(chart), line) {
+			t.Errorf("the chart lacks the line %q", line)
 		}
 	}
 }
