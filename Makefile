@@ -81,7 +81,8 @@ test-servers: build
 
 # -count=1: some tests run the built server, which the test cache does not see.
 # -p, -parallel: the tests that start clusters spend much of their time waiting.
-SUITE_FLAGS = -count=1 -p 4 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
+# -vet=off: `make lint` runs all of vet, which must first analyse every dependency.
+SUITE_FLAGS = -count=1 -vet=off -p 4 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 # go test starts packages in the order given, and these take longest.
 SLOWEST := $(addprefix ./tests/,simulation integration crash compat backup)
 

@@ -216,6 +216,9 @@ func TestJoinBootstrapsGrowsAndTakesRemovedMembersBack(t *testing.T) {
 }
 
 func TestJoinReplacesTheFirstNodeOverDelayedLinks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long run")
+	}
 	t.Parallel()
 	var advertised, listening []string
 	for range 3 {
@@ -255,6 +258,9 @@ func TestJoinReplacesTheFirstNodeOverDelayedLinks(t *testing.T) {
 }
 
 func TestJoinFoundsNoClusterBesideASurvivorThatItDoesNotList(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long run")
+	}
 	t.Parallel()
 	s := newPodSet(t, 4, testcluster.Options{})
 	s.start(0, 1, 2, 3)

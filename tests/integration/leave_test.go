@@ -189,6 +189,9 @@ func TestShortNodeDoesNotLead(t *testing.T) {
 // TestNodeWhoseDiskStandsStillDoesNotLead: nothing is written, and the others know all the same
 // that the node with the sequencer has no disk any more.
 func TestNodeWhoseDiskStandsStillDoesNotLead(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long run")
+	}
 	t.Parallel()
 	var stalled atomic.Pointer[string]
 	released := make(chan struct{})

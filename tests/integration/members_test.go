@@ -85,6 +85,9 @@ func TestAllNodesTellTheSameMembers(t *testing.T) {
 // TestNodeThatLostItsDiskDoesNotTakePart: it would vote again where it has voted, and lack
 // what it has acknowledged (etcd/M8). So it is no majority with a node that is left alone.
 func TestNodeThatLostItsDiskDoesNotTakePart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long run")
+	}
 	t.Parallel()
 	c := testcluster.StartCluster(t, 3, testcluster.Options{})
 	alone, lost := c.Nodes[0].Inside().Core(), c.Nodes[1]

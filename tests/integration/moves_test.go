@@ -102,6 +102,9 @@ func threeReplicas(c *config.Config) { c.Replicas = 3 }
 // A range that is far larger than the cache moves off its leader's node and back. Clients of both
 // nodes write and watch meanwhile.
 func TestMoveUnderLoad(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long run")
+	}
 	t.Parallel()
 	const keys, valueBytes = 600, 16 << 10
 	e := startElastic(t, 4, testcluster.Options{Configure: threeReplicas, Tune: func(c *node.CoreConfig) { c.Engine.CacheBytes = 1 << 10 }})
@@ -161,6 +164,9 @@ func TestMoveUnderLoad(t *testing.T) {
 }
 
 func TestNodeThatWasDownErasesWhatHasMoved(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long run")
+	}
 	t.Parallel() // it mostly waits for an election timeout
 	e := startElastic(t, 4, testcluster.Options{Configure: threeReplicas})
 	writeEverywhere(t, e.via, "before")

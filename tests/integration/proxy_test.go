@@ -201,6 +201,9 @@ func TestProxyFollowsMembers(t *testing.T) {
 
 // A write that got its revision and then lost its quorum is in the proxy's frontier, and on no replica.
 func TestProxyReadsSerializablyBehindALostWrite(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long run")
+	}
 	t.Parallel()
 	e := startElastic(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 2 }})
 	awaitVersion2(t, e.Nodes)
@@ -248,6 +251,9 @@ func TestProxyReadsSerializablyBehindALostWrite(t *testing.T) {
 var errNotYet = errors.New("not yet")
 
 func TestProxyExplainsWhyItCannotJoin(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long run")
+	}
 	t.Parallel()
 	old := startAtVersion1(t, 2)
 	one, other := startElastic(t, 2, testcluster.Options{}), startElastic(t, 2, testcluster.Options{})

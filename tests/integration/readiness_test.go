@@ -191,6 +191,9 @@ func TestHealthOfANewMemberWaitsForItsVotes(t *testing.T) {
 
 // Restore procedures add 1.2 times the highest Raft index to the revision of an old snapshot.
 func TestRaftIndexesOutgrowTheRevision(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long run")
+	}
 	t.Parallel()
 	c := testcluster.StartCluster(t, 3, testcluster.Options{})
 	clients := []*clientv3.Client{c.Nodes[0].Client(), c.Nodes[1].Client(), testcluster.StartProxy(t, testcluster.Options{}, c.PeerURL(0)).Client()}

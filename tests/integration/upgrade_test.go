@@ -154,6 +154,9 @@ func TestNewClustersBeginAtTheNewestVersion(t *testing.T) {
 }
 
 func TestFinishUpgrade(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long run")
+	}
 	t.Parallel()
 	c := startAtVersion1(t, 3)
 	wantRefusal := func(err error, code codes.Code, text string) {
@@ -236,6 +239,9 @@ func TestNodeAloneHasASecretAtVersion1(t *testing.T) {
 
 // A removed member keeps its copy of the secret, so what it signs must no longer count.
 func TestRemovalRotatesTheTokenSecret(t *testing.T) {
+	if testing.Short() {
+		t.Skip("a long run")
+	}
 	t.Parallel()
 	c := startAtVersion1(t, 3)
 	for i := range c.Nodes {
