@@ -128,7 +128,7 @@ func TestDistDebianPackageServes(t *testing.T) {
 func serveAPut(t *testing.T, binary, flag, sample string) {
 	t.Helper()
 	dir := t.TempDir()
-	if version := runProgram(t, dir, binary, "--version"); strings.Contains(version, "Version: unknown") {
+	if version := runProgram(t, dir, binary, "--version"); strings.Contains(version, "Git SHA: unknown") {
 		t.Errorf("version:\n%s", version)
 	}
 	endpoint := "unix://" + filepath.Join(dir, "client")
