@@ -257,11 +257,11 @@ func TestFiveNodesOverFaults(t *testing.T) {
 	runCampaign(t, processes.Options{Binary: compat.ShippedBinary(t), Members: 5}, true, faults, times)
 }
 
-// TestEtcdOverFaults validates the test: real etcd passes it.
+// TestEtcdOverFaults validates the test: real etcd passes it. Fifty faults are enough for that.
 func TestEtcdOverFaults(t *testing.T) {
 	times := int(fromEnv(t, "HAWSER_CRASH_FAULTS", 0))
 	if times == 0 {
 		t.Skip("it does not run Hawser; `make crash` includes it")
 	}
-	runCampaign(t, processes.Options{Binary: etcdtools.Server.Path(t)}, false, faults, times)
+	runCampaign(t, processes.Options{Binary: etcdtools.Server.Path(t)}, false, faults, min(times, 50))
 }

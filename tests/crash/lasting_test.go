@@ -90,7 +90,7 @@ func (f lastingFault) run(t *testing.T) {
 		servers = append(servers, hit...)
 	}
 	l := newLoadOver(t, roundRobin(servers), 64, recordedStart, recordedEnd)
-	c.load = l
+	c.load, l.losesRanges = l, f.losesRanges
 	var users []*user
 	for _, m := range servers {
 		l.pinned = append(l.pinned, &endpoint{elsewhere: m.Dial})

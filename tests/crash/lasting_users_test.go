@@ -136,7 +136,8 @@ func (u *user) transact() error {
 }
 
 // watchProgress asks for the progress of a quiet key, as often as Kubernetes does for a
-// consistent list, until it has reached the current revision.
+// consistent list, until it has reached the current revision. The load compacts within a second, which
+// can overtake a new watcher on a server without a replica (docs/differences.md). It then starts once more.
 func (u *user) watchProgress() error {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(u.ctx()))
 	defer cancel()
@@ -145,9 +146,14 @@ func (u *user) watchProgress() error {
 		return err
 	}
 	responses := u.client.Watch(ctx, "k000/quiet")
+	restarted := false
 	for pace := time.Tick(100 * time.Millisecond); ; {
 		select {
 		case resp, open := <-responses:
+			if resp.CompactRevision > 0 && !restarted {
+				responses, restarted = u.client.Watch(ctx, "k000/quiet"), true
+				continue
+			}
 			if !open || resp.Err() != nil {
 				return fmt.Errorf("no progress to revision %d: %w", now.Header.Revision, errors.Join(resp.Err(), ctx.Err()))
 			}

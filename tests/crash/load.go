@@ -32,6 +32,8 @@ type load struct {
 	keys   int
 	// start and end are the span of the recorded history. It contains all keys that the clients use.
 	start, end string
+	// losesRanges: no compaction is physical, because it would wait for them (docs/availability.md).
+	losesRanges bool
 	// moment is the clock of the recorded history.
 	moment atomic.Int64
 	// answered counts requests with an answer.
@@ -313,7 +315,7 @@ func (c *loadClient) compact() {
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, tooLong)
 	defer cancel()
-	_, err := c.kv.Compact(ctx, &pb.CompactionRequest{Revision: rev, Physical: c.rng.IntN(4) == 0}, grpc.WaitForReady(true))
+	_, err := c.kv.Compact(ctx, &pb.CompactionRequest{Revision: rev, Physical: c.rng.IntN(4) == 0 && !c.losesRanges}, grpc.WaitForReady(true))
 	switch status.Code(err) {
 	case codes.OK, codes.OutOfRange, codes.Unavailable:
 	case codes.Canceled: // with the test
