@@ -68,10 +68,7 @@ func report(out io.Writer, o *options, results []*result) {
 		fmt.Fprintf(t, "\t%s", target.name)
 	}
 	fmt.Fprintln(t)
-	if o.Soak > 0 {
-		row("stop", "%.2f s", func(r *result) float64 { return r.StopSeconds })
-		row("start, to the first read", "%.2f s", func(r *result) float64 { return r.RestartSeconds })
-	} else {
+	if o.Soak == 0 {
 		if o.Search {
 			row(fmt.Sprintf("highest rate with p99 under %v", o.P99), "%.0f/s", func(r *result) float64 { return float64(r.HighestRate) })
 		}
@@ -86,6 +83,8 @@ func report(out io.Writer, o *options, results []*result) {
 		row("    without mapped files", "%.0f MiB", func(r *result) float64 { return float64(r.Fixed.AnonymousBytes) / (1 << 20) })
 		row("  load generator's CPU per write", "%.0f us", func(r *result) float64 { return r.Fixed.GeneratorMicrosPerWrite })
 	}
+	row("stop", "%.2f s", func(r *result) float64 { return r.StopSeconds })
+	row("start, to the first read", "%.2f s", func(r *result) float64 { return r.RestartSeconds })
 	row("watch events checked", "%.0f", func(r *result) float64 { return float64(r.EventsChecked) })
 	_ = t.Flush() // nothing can be done about it
 	for _, r := range results {

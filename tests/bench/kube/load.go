@@ -31,6 +31,8 @@ type load struct {
 	// that of the last.
 	listed                 int
 	compactNext, compacted int64
+	// keepHistory suspends compactions.
+	keepHistory bool
 }
 
 // watch starts the apiservers' watches, and returns a function that stops them.
@@ -113,7 +115,9 @@ func (l *load) run(ctx context.Context, rate int, d, maxBacklog time.Duration) (
 	var chores sync.WaitGroup
 	writing, stop := context.WithTimeout(ctx, d)
 	defer stop()
-	chores.Go(func() { every(writing, l.o.CompactEvery, func() { l.try(ctx, l.compact) }) })
+	if !l.keepHistory {
+		chores.Go(func() { every(writing, l.o.CompactEvery, func() { l.try(ctx, l.compact) }) })
+	}
 	chores.Go(func() { every(writing, l.o.ListEvery, func() { l.try(ctx, l.list) }) })
 	unsent := schedule(ctx, rate, d, maxBacklog, l.o.Clients, func() func(int, time.Time) {
 		buffer := make([]byte, maxPodBytes)

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
 const sampleEvery = 2 * time.Second
 
-// measure starts a target, fills it, and runs the comparison or the soak. After an error, r has
-// the figures up to it.
+// measure starts a target, fills it, runs the comparison or the soak, and times a restart. After an
+// error, r has the figures up to it.
 func measure(ctx context.Context, o *options, s *shapes, t target, r *result) (err error) {
 	c, err := startCluster(ctx, o, t)
 	if err != nil {
@@ -45,27 +47,54 @@ func measure(ctx context.Context, o *options, s *shapes, t target, r *result) (e
 	}
 	defer stopWatching()
 	defer func() { r.EventsChecked = l.checker.checked() }()
-	if o.Soak == 0 {
-		return compare(ctx, l, r)
+	work := compare
+	if o.Soak > 0 {
+		work = soak
 	}
-	if err := soak(ctx, l, r); err != nil {
+	if err := work(ctx, l, r); err != nil {
 		return err
 	}
 	stopWatching()
+	if l.keepHistory { // The search has left each target another amount of history.
+		ctx, cancel := context.WithTimeout(ctx, 10*patience)
+		defer cancel()
+		if _, err := pb.NewKVClient(c.Conns[0]).Compact(ctx, &pb.CompactionRequest{Revision: l.writer.revision.Load(), Physical: true}); err != nil {
+			return fmt.Errorf("compacting before the restart: %w", err)
+		}
+	}
 	return restart(ctx, c, r)
+}
+
+// warmUp makes the writes of two compaction periods, because only the third compaction removes a whole
+// period of history. It ends at the fixed rate, while the events of the faster part expire.
+func warmUp(ctx context.Context, l *load, r *result) error {
+	o := l.o
+	tail := min(o.EventTTL, o.CompactEvery/2)
+	defer func() { l.keepHistory = false }()
+	for _, part := range []struct {
+		length      time.Duration
+		speed       int
+		keepHistory bool
+	}{{o.CompactEvery, o.WarmUpSpeed, false}, {o.CompactEvery - tail, o.WarmUpSpeed, false}, {tail, 1, true}} {
+		l.keepHistory = part.keepHistory
+		s, err := l.run(ctx, o.Common*part.speed, part.length/time.Duration(part.speed), part.length+patience)
+		if err != nil {
+			return err
+		}
+		say("  warm-up at %v", s)
+		r.Errors += s.Errors
+	}
+	return nil
 }
 
 // compare measures the cost at the fixed rate, and then finds the highest rate. In this order, all
 // targets have had the same writes when their disk and memory are measured.
 func compare(ctx context.Context, l *load, r *result) error {
 	o := l.o
-	// Only the third compaction removes a whole period of history.
-	warmUp, err := l.run(ctx, o.Common, 2*o.CompactEvery, patience)
+	err := warmUp(ctx, l, r)
 	if err != nil {
 		return err
 	}
-	say("  warm-up at %v", warmUp)
-	r.Errors += warmUp.Errors
 
 	m := startMeter(l.cluster.Members)
 	var fixed step
@@ -80,6 +109,7 @@ func compare(ctx context.Context, l *load, r *result) error {
 		return err
 	}
 
+	l.keepHistory = true // A compaction in each short step would weigh far more than in Kubernetes.
 	try := func(rate int) (bool, error) {
 		// With this backlog, 2% of the step's writes are too late already.
 		s, err := l.run(ctx, rate, o.Step, o.P99+o.Step/50)

@@ -5,20 +5,27 @@ import (
 	"slices"
 )
 
-// headline renders the README's columns for a figure of a section: etcd, Hawser and the build.
+// headline renders the README's columns for a figure of a section: etcd and Hawser.
 func (p *page) headline(id string, c cell) string {
 	if !c.measured() {
-		return "- | " + notMeasured + " | -"
+		return "- | " + notMeasured
 	}
 	value := c.amount(c.Value)
 	if c.disadvantage() > 1 {
 		value = "**" + value + "**"
 	}
-	return fmt.Sprintf("%s | %s | %s", c.amount(c.Base), value, p.results.of(id).Version)
+	return c.amount(c.Base) + " | " + value + p.OtherBuild(id)
 }
 
 // Headline renders a row's first figure.
 func (p *page) Headline(id string, row int) string { return p.headline(id, p.rows(id)[row][0]) }
+
+// ScaleOut renders the load of the busiest node among three members and among six.
+func (p *page) ScaleOut() string {
+	const id = "six-members"
+	c := p.rows(id)[0][0]
+	return fmt.Sprintf("%s | %s, then %s%s", notMeasured, c.amount(c.Base), c.amount(c.Value), p.OtherBuild(id))
+}
 
 // QuietClient renders the p99 beside the bulk writers.
 func (p *page) QuietClient() string {
@@ -40,7 +47,7 @@ func (p *page) WorstLoss() string {
 		}
 	}
 	if worst.disadvantage() <= 1 {
-		return "None among the measured figures | - | - | -"
+		return "None among the measured figures | - | -"
 	}
 	return worst.title() + " | " + p.headline(worst.section.id, worst)
 }

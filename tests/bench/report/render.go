@@ -161,12 +161,17 @@ func (p *page) Comparison(id, base, subject string) string {
 	return text
 }
 
-// Notes has what qualifies a section's figures, after a space.
-func (p *page) Notes(id string) (text string) {
-	r := p.results.of(id)
-	if main := p.main(); r.ID != "" && r.Version != main.Version {
-		text += fmt.Sprintf(" Build `%s`, %s.", r.Version, r.Date)
+// OtherBuild names a record's build after a space, unless it is that of the page.
+func (p *page) OtherBuild(id string) string {
+	if r := p.results.of(id); r.ID != "" && r.Version != p.main().Version {
+		return fmt.Sprintf(" (build `%s`, %s)", r.Version, r.Date)
 	}
+	return ""
+}
+
+// Notes has what qualifies a section's figures, after a space.
+func (p *page) Notes(id string) string {
+	r, text := p.results.of(id), p.OtherBuild(id)
 	if r.Failed {
 		text += " **The run failed before its end.**"
 	}
@@ -243,7 +248,7 @@ func (p *page) Soak() string {
 	return text
 }
 
-// Earlier returns the figures of earlier builds.
-func (p *page) Earlier() results {
+// OtherRuns returns the records that are text.
+func (p *page) OtherRuns() results {
 	return slices.DeleteFunc(slices.Clone(p.results), func(r record) bool { return r.Text == "" })
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/tests/bench/harness"
 )
 
-// record is an element of results.json: the last run of a section, or a figure of an earlier build.
+// record is an element of results.json: the last run of a section, or of a program that writes no JSON.
 type record struct {
 	ID      string           `json:"id"`
 	Version string           `json:"version,omitempty"`
@@ -29,10 +29,9 @@ type record struct {
 	// Follow does the same for that program.
 	Follow following `json:"follow,omitempty"`
 
-	// A figure of an earlier build is text, with the commit that published it.
-	Title  string `json:"title,omitempty"`
-	Text   string `json:"text,omitempty"`
-	Commit string `json:"commit,omitempty"`
+	// The figures of a program that writes no JSON are copied from its output as text.
+	Title string `json:"title,omitempty"`
+	Text  string `json:"text,omitempty"`
 }
 
 // figure has medians over the rounds. Ratio is the median of the ratios within rounds, because

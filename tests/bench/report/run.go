@@ -127,7 +127,7 @@ func (s *section) pkg() string { return path.Join("tests/bench", s.program) }
 
 func (s *section) command(args string) string { return "go run ./" + s.pkg() + " " + args }
 
-// versionOf asks a binary which build it is.
+// versionOf asks a binary for its release and commit.
 func versionOf(hawser string) (string, error) {
 	var info version.Info
 	text, err := exec.Command(hawser, "version", "-o", "json").Output()
@@ -137,5 +137,5 @@ func versionOf(hawser string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("version of %s: %w", hawser, err)
 	}
-	return info.Version, nil
+	return strings.TrimSuffix(info.Version+"+"+info.Commit, "+"), nil
 }

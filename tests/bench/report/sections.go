@@ -69,6 +69,7 @@ var (
 	writeP99    = quantity{"write p99", " ms", false, func(m measurement) float64 { return m.Fixed.WriteP99Millis }}
 	eventP99    = quantity{"event p99", " ms", false, func(m measurement) float64 { return m.Fixed.EventP99Millis }}
 	listP50     = quantity{"list p50", " ms", false, func(m measurement) float64 { return m.Fixed.ListP50Millis }}
+	restart     = quantity{"restart", " ms", false, func(m measurement) float64 { return m.RestartSeconds * 1000 }}
 )
 
 // load returns the columns of a closed-loop load, with the targets of its rate and its CPU.
@@ -92,7 +93,7 @@ const (
 var sections = []section{
 	{
 		id: "kubernetes", title: "Kubernetes workload", program: "kube", limit: 60 * time.Minute, base: "etcd", subject: "hawser", members: 3,
-		args: "-size 4GB -common 500 -compact-every 45s -duration 90s -step 20s", quick: quickKube + " -step 1s -rates 100,200",
+		args: "-size 4GB -common 500 -compact-every 5m -warm-up-speed 3 -duration 5m -step 20s", quick: quickKube + " -step 1s -rates 100,200",
 		rows: []row{
 			{work: "kube", label: "highest write rate", columns: highestRate.to(1.5)},
 			{work: "kube", label: "CPU per write", columns: cpu.to(0.8)},
@@ -103,6 +104,7 @@ var sections = []section{
 			{work: "kube", label: "p99 of writes", columns: writeP99.to(0)},
 			{work: "kube", label: "p99 of event delivery", columns: eventP99.to(0)},
 			{work: "kube", label: "median list latency", columns: listP50.to(0)},
+			{work: "kube", label: "restart of a member", columns: restart.to(0)},
 		},
 	},
 	{
@@ -118,12 +120,14 @@ var sections = []section{
 	},
 	{
 		id: "ranges", title: "Three nodes, 256 B values", limit: 6 * time.Minute, base: "etcd", members: 3,
-		args:  "-works random -targets etcd,hawser-1,hawser-4,hawser-64 -members 3 -conns 12 -keys 20000 -random-clients 16 -settle 35s",
+		args:  "-works random -targets etcd,hawser-1,hawser-4,hawser-64 -members 3 -conns 12 -keys 20000 -random-clients 16,256 -settle 35s",
 		quick: quickLoads,
 		rows: []row{
 			{work: "random16", subject: "hawser-1", label: "put, 1 range", columns: load(0, 0)},
 			{work: "random16", subject: "hawser-4", label: "put, 4 ranges", columns: load(1, 0)},
 			{work: "random16", subject: "hawser-64", label: "put, 64 ranges", columns: load(1, 0)},
+			{work: "random256", subject: "hawser-1", label: "256 clients, 1 range", columns: load(0, 0)},
+			{work: "random256", subject: "hawser-64", label: "256 clients, 64 ranges", columns: load(1, 1.1)},
 		},
 	},
 	{
