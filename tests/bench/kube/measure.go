@@ -65,36 +65,17 @@ func measure(ctx context.Context, o *options, s *shapes, t target, r *result) (e
 	return restart(ctx, c, r)
 }
 
-// warmUp makes the writes of two compaction periods, because only the third compaction removes a whole
-// period of history. It ends at the fixed rate, while the events of the faster part expire.
-func warmUp(ctx context.Context, l *load, r *result) error {
-	o := l.o
-	tail := min(o.EventTTL, o.CompactEvery/2)
-	defer func() { l.keepHistory = false }()
-	for _, part := range []struct {
-		length      time.Duration
-		speed       int
-		keepHistory bool
-	}{{o.CompactEvery, o.WarmUpSpeed, false}, {o.CompactEvery - tail, o.WarmUpSpeed, false}, {tail, 1, true}} {
-		l.keepHistory = part.keepHistory
-		s, err := l.run(ctx, o.Common*part.speed, part.length/time.Duration(part.speed), part.length+patience)
-		if err != nil {
-			return err
-		}
-		say("  warm-up at %v", s)
-		r.Errors += s.Errors
-	}
-	return nil
-}
-
 // compare measures the cost at the fixed rate, and then finds the highest rate. In this order, all
 // targets have had the same writes when their disk and memory are measured.
 func compare(ctx context.Context, l *load, r *result) error {
 	o := l.o
-	err := warmUp(ctx, l, r)
+	// Only the third compaction removes a whole period of history.
+	warmUp, err := l.run(ctx, o.Common, 2*o.CompactEvery, patience)
 	if err != nil {
 		return err
 	}
+	say("  warm-up at %v", warmUp)
+	r.Errors += warmUp.Errors
 
 	m := startMeter(l.cluster.Members)
 	var fixed step
@@ -123,7 +104,13 @@ func compare(ctx context.Context, l *load, r *result) error {
 	if o.Rates != nil {
 		r.HighestRate, err = climb(o.Rates, try)
 	} else {
-		r.HighestRate, err = search(o.Common, fixed.Sustained, try)
+		sustained := fixed.Sustained
+		if !sustained { // It may have failed only by a compaction.
+			if sustained, err = try(o.Common); err != nil {
+				return err
+			}
+		}
+		r.HighestRate, err = search(o.Common, sustained, try)
 	}
 	steps := append(slices.Clone(r.Steps), fixed)
 	if i := slices.IndexFunc(steps, func(s step) bool { return s.Rate == r.HighestRate }); i >= 0 {

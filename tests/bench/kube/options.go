@@ -37,7 +37,6 @@ type options struct {
 	Rounds        int           `json:"rounds"`
 	Settle        time.Duration `json:"settle"`
 	Common        int           `json:"common"`
-	WarmUpSpeed   int           `json:"warmUpSpeed"`
 	Duration      time.Duration `json:"duration"`
 	Search        bool          `json:"search"`
 	Rates         []int         `json:"rates"`
@@ -68,8 +67,7 @@ func parse(args []string) (*options, error) {
 	flags.IntVar(&o.Pods, "pods", 0, "number of stored pods, instead of -size")
 	flags.IntVar(&o.Nodes, "nodes", 0, "number of Kubernetes nodes (default: one for 50 pods, and at least 100)")
 	flags.IntVar(&o.Clients, "clients", 600, "most writes in flight")
-	flags.DurationVar(&o.CompactEvery, "compact-every", 30*time.Second, "time between compactions")
-	flags.IntVar(&o.WarmUpSpeed, "warm-up-speed", 1, "the warm-up makes the writes of two compaction periods this many times as fast")
+	flags.DurationVar(&o.CompactEvery, "compact-every", 30*time.Second, "time between compactions; the warm-up takes twice this")
 	flags.DurationVar(&o.ListEvery, "list-every", 5*time.Second, "time between lists of a namespace's pods")
 	flags.BoolVar(&o.StreamLists, "stream-lists", false, "list with RangeStream instead of pages")
 	flags.DurationVar(&o.EventTTL, "event-ttl", time.Minute, "lifetime of Event objects")
@@ -93,8 +91,8 @@ func parse(args []string) (*options, error) {
 		return nil, fmt.Errorf("unexpected argument %q", flags.Arg(0))
 	case err != nil || bytes < meanPodBytes:
 		return nil, fmt.Errorf("-size %s: want a size such as 500MB or 4GB", *size)
-	case min(o.Clients, o.Rounds, o.Common, o.WarmUpSpeed) < 1:
-		return nil, errors.New("-clients, -rounds, -common and -warm-up-speed must be positive")
+	case min(o.Clients, o.Rounds, o.Common) < 1:
+		return nil, errors.New("-clients, -rounds and -common must be positive")
 	case min(o.CompactEvery, o.ListEvery, o.EventTTL, o.Duration, o.Step, o.P99, o.ReportEvery) <= 0:
 		return nil, errors.New("-compact-every, -list-every, -event-ttl, -duration, -step, -p99 and -report-every must be positive")
 	case min(o.Pods, o.Nodes, o.Replicas) < 0 || min(o.Delay, o.Settle, o.Soak, o.limit) < 0:
