@@ -253,7 +253,7 @@ bench-programs:
 
 # With BENCH_STORES_MB or BENCHCOUNT, bench-micro follows.
 .PHONY: bench
-bench: bench-programs ## bin/hawser beside etcd; writes docs/benchmarks.md (half an hour, 25 GB of disk; BENCHFLAGS=-h)
+bench: bench-programs ## bin/hawser beside etcd; writes docs/benchmarks.md (an hour, 25 GB of disk; BENCHFLAGS=-h)
 	bin/benchmarks/report -run all $(BENCHFLAGS)
 	$(if $(BENCH_STORES_MB)$(filter-out file,$(origin BENCHCOUNT)),$(MAKE) bench-micro STATIC=$(or $(STATIC),1))
 

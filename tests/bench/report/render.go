@@ -164,7 +164,7 @@ func (p *page) Comparison(id, base, subject string) string {
 // OtherBuild names a record's build after a space, unless it is that of the page.
 func (p *page) OtherBuild(id string) string {
 	if r := p.results.of(id); r.ID != "" && r.Version != p.main().Version {
-		return fmt.Sprintf(" (build `%s`, %s)", r.Version, r.Date)
+		return fmt.Sprintf(" (build `%s`)", r.Version)
 	}
 	return ""
 }
@@ -181,14 +181,14 @@ func (p *page) Notes(id string) string {
 	return text
 }
 
-// main returns the record of the first section that has been run.
-func (p *page) main() record {
+// main returns the record of the first section among those with the latest date.
+func (p *page) main() (latest record) {
 	for _, s := range sections {
-		if p.Has(s.id) {
-			return p.results.of(s.id)
+		if r := p.results.of(s.id); latest.ID == "" || r.Date > latest.Date {
+			latest = r
 		}
 	}
-	return record{}
+	return latest
 }
 
 // Build names the measured build and the date, or is empty.

@@ -92,8 +92,8 @@ const (
 // sections run in this order.
 var sections = []section{
 	{
-		id: "kubernetes", title: "Kubernetes workload", program: "kube", limit: 60 * time.Minute, base: "etcd", subject: "hawser", members: 3,
-		args: "-size 4GB -common 500 -compact-every 5m -warm-up-speed 3 -duration 5m -step 20s", quick: quickKube + " -step 1s -rates 100,200",
+		id: "kubernetes", title: "Kubernetes workload", program: "kube", limit: 90 * time.Minute, base: "etcd", subject: "hawser", members: 3,
+		args: "-size 4GB -common 500 -compact-every 5m -duration 5m -step 20s", quick: quickKube + " -step 1s -rates 100,200",
 		rows: []row{
 			{work: "kube", label: "highest write rate", columns: highestRate.to(1.5)},
 			{work: "kube", label: "CPU per write", columns: cpu.to(0.8)},
