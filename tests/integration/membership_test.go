@@ -295,8 +295,12 @@ func TestBadMemberRequestsChangeNothing(t *testing.T) {
 	want("update to a URL in use", second(c.MemberUpdate(ctx, &pb.MemberUpdateRequest{ID: voter, PeerURLs: []string{e.PeerURL(0)}})), rpctypes.ErrGRPCPeerURLExist)
 
 	// A second learner is refused either way, so the wait changes nothing. It ends once the sequencer
-	// has noticed the failure.
-	e.Nodes[2].Close()
+	// has noticed the failure. A new sequencer would also refuse while it has yet to hear its voters.
+	stopped := e.Nodes[2]
+	if e.Leader() == stopped {
+		stopped, voter = e.Nodes[1], idOf(stopped)
+	}
+	stopped.Close()
 	testcluster.Wait(t, func() string { return "the refusal of a new member" }, func() bool {
 		return errors.Is(add(true, e.PeerURL(4)), rpctypes.ErrGRPCUnhealthy)
 	})
