@@ -11,8 +11,10 @@ import (
 	"os"
 	"strconv"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -55,7 +57,14 @@ func TestLargeValuesByTheThousand(t *testing.T) {
 	before := p.Report()
 	key := func(i int) []byte { return fmt.Appendf(nil, "v%05d", i) }
 	inParallel(n, func(i int) {
-		if _, err := kv.Put(t.Context(), &pb.PutRequest{Key: key(i), Value: noise(uint64(i))}); err != nil {
+		put := &pb.PutRequest{Key: key(i), Value: noise(uint64(i))}
+		_, err := kv.Put(t.Context(), put)
+		// On a busy machine, admission rejects the puts that would wait too long.
+		for pace, left := time.Tick(time.Second), 10; left > 0 && status.Convert(err).Message() == rpctypes.ErrTooManyRequests.Error(); left-- {
+			<-pace
+			_, err = kv.Put(t.Context(), put)
+		}
+		if err != nil {
 			t.Errorf("put %d: %v", i, err)
 		}
 	})
