@@ -79,7 +79,11 @@ func TestReplicaThatCannotBeLoadedIsDamaged(t *testing.T) {
 			r := newReceiver(t, descriptor(1, "", ""))
 			must(t, r.engine.DB.Set(row, nil, nil))
 			var before, after error
-			r.Readers.Await(2, 1, 1, func(err error) { before = err })
+			r.Readers.Await(2, 1, 1, func(err error) {
+				if before = err; !r.Damaged.Has(2) {
+					t.Error("a read fails before the range counts as damaged")
+				}
+			})
 			if r.votes(2, 2, 3, 7) {
 				t.Error("it votes")
 			}

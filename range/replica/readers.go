@@ -33,6 +33,9 @@ type Readers struct {
 	// replica has found damage and is not served any more, on any goroutine; it must
 	// not block, nor call Readers.
 	Failed func(rangeID uint64)
+	// Failing is like Failed, but returns before any read gets ErrFailed. Goroutines that find the
+	// damage at the same time may each call it.
+	Failing func(rangeID uint64)
 
 	mu struct {
 		sync.RWMutex
@@ -74,7 +77,8 @@ type readState struct {
 	replacing atomic.Bool
 	// retired: the replica was removed from its range. See Retire.
 	retired atomic.Bool
-	onFail  func(rangeID uint64)
+
+	onFailing, onFail func(rangeID uint64)
 
 	awaiting atomic.Int64
 	mu       struct {
@@ -284,7 +288,7 @@ func (r *Readers) state(rangeID uint64) (*readState, error) {
 }
 
 func (r *Readers) newReadState(rangeID uint64) *readState {
-	s := &readState{rangeID: rangeID, onFail: r.Failed}
+	s := &readState{rangeID: rangeID, onFailing: r.Failing, onFail: r.Failed}
 	s.resolved.Store(-1)
 	return s
 }
@@ -371,6 +375,9 @@ func (r *Readers) Lose(rangeID uint64) { r.begin(rangeID, nil).fail() }
 
 // fail ends the reading of a replica that found damage.
 func (s *readState) fail() {
+	if s.onFailing != nil && !s.failed.Load() {
+		s.onFailing(s.rangeID)
+	}
 	first := !s.failed.Swap(true)
 	s.refuse(fmt.Errorf("%w: range %d", ErrFailed, s.rangeID))
 	if first && s.onFail != nil {
