@@ -102,7 +102,7 @@ func NewMetrics() *Metrics {
 	m.leaderChanges = m.counter("etcd_server_leader_changes_seen_total", "The number of leader changes seen.")
 	m.events = m.counter("etcd_debugging_mvcc_events_total", "Total number of events sent by this member.")
 	// A node that is alone has nobody to send to, and in a cluster nobody counts them yet.
-	m.counter("etcd_server_heartbeat_send_failures_total", "The total number of leader heartbeat send failures (likely overloaded from slow disk).")
+	m.counter("etcd_server_heartbeat_send_failures_total", "Always 0. It exists for dashboards and alerts that were written for etcd.")
 	m.leaseTTLs = prometheus.NewHistogram(prometheus.HistogramOpts{
 		Name: "etcd_debugging_lease_ttl_total", Help: "Bucketed histogram of lease TTLs.",
 		Buckets: prometheus.ExponentialBuckets(1, 2, 24), // 1 s to 3 months

@@ -35,8 +35,11 @@ func (a *app) rebalanceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rebalance",
 		Short: "Show the planner's plan, run it, and wait until the cluster is balanced",
-		Long: `The planner balances the cluster by itself. This command shows what it will do and waits
-for it. It also works while the planner is off.`,
+		Long: `The planner balances the cluster by itself. This command balances it more closely,
+and waits for the result. It also works while the planner is off.
+
+The first rebalance after an upgrade to cluster version 4 turns copysets on for good, which
+may copy about half of all replicas. Use --dry-run to see the plan first.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.withFollower(cmd.Context(), conn, opt, func(ctx context.Context, f *follower) error { return rebalance(ctx, f, dryRun) })

@@ -143,7 +143,8 @@ func (a *app) clusterSetCommand(conn *connection) *cobra.Command {
 		Short: "Change cluster settings, all or none",
 		Long: `Settings are replicated, apply to the whole cluster at once, and survive restarts.
 
-  replicas=N|auto            voting replicas of each range; auto is one per member, up to five
+  replicas=N|auto            voting replicas of each range; auto is one per member, up to five;
+                             a lower number deletes the extra replicas at once
   range-max-bytes=SIZE       a larger range is split; for example 64MiB
   merge-after=DURATION|off   how long two small ranges are idle before they are merged
   repair-after=DURATION|off  how long a node is down before its replicas are rebuilt elsewhere

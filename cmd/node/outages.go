@@ -130,7 +130,7 @@ var (
 	descOutage = prometheus.NewDesc("hawser_outage",
 		"1 while this server finds the cluster, or some ranges, unavailable for the reason.", []string{"reason"}, nil)
 	descOutageRange = prometheus.NewDesc("hawser_outage_range",
-		"1 for each of the first ranges that an outage concerns.", []string{"reason", "range"}, nil)
+		"1 for each range that an outage affects, for at most ten ranges.", []string{"reason", "range"}, nil)
 )
 
 // outageCollector exports the outages that a server has found. It needs no sequencer.
