@@ -16,6 +16,7 @@ COPY --from=build /out/hawser /usr/bin/hawser
 # Object storage is reached over HTTPS.
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY packaging/licenses /usr/share/doc/hawser/licenses
+COPY proxy/console/static/uplot/LICENSE /usr/share/doc/hawser/LICENSE.uPlot
 COPY --from=build --chown=65532:65532 /out/data /var/lib/hawser
 USER 65532:65532
 VOLUME /var/lib/hawser

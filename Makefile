@@ -379,7 +379,7 @@ dist-test: dist ## unpack this platform's packages and image outside the checkou
 api: bin/releases/$(lastword $(RELEASES))/src ## check that the latest release's exported Go names still work
 	cd .ci/tools && go test ./apicheck && go run ./apicheck $(CURDIR)/$< $(CURDIR)
 
-RELEASE_SUITES ?= ci api sim mutants compat crash limits upgrade many-members fuzz kube kube-churn kube-lists kube-quota \
+RELEASE_SUITES ?= ci test-alerts test-ui api sim mutants compat crash limits upgrade many-members fuzz kube kube-churn kube-lists kube-quota \
 	kube-tenants kube-migration kube-follow follow follow-old-etcd s3 helm dist-test
 
 .PHONY: release-check
