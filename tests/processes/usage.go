@@ -19,6 +19,8 @@ type Usage struct {
 	PeakBytes, WrittenBytes int64
 	// ResidentBytes is its resident memory now. AnonymousBytes is that without mapped files.
 	ResidentBytes, AnonymousBytes int64
+	// ReadBytes is what it has read from disk, past the page cache.
+	ReadBytes int64
 }
 
 // Usage reads the figures of a running member from /proc.
@@ -47,6 +49,7 @@ func UsageOf(pid int) (Usage, error) {
 		CPU:       time.Duration(field("stat", ")", utime)+field("stat", ")", stime)) * tick,
 		PeakBytes: field("status", "\nVmHWM:", 0) << 10, WrittenBytes: field("io", "\nwrite_bytes:", 0),
 		ResidentBytes: field("status", "\nVmRSS:", 0) << 10, AnonymousBytes: field("status", "\nRssAnon:", 0) << 10,
+		ReadBytes: field("io", "\nread_bytes:", 0),
 	}
 	return u, errors.Join(errs...)
 }

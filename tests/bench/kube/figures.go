@@ -78,6 +78,7 @@ func report(out io.Writer, o *options, results []*result) {
 		row("  CPU per write", "%.0f us", func(r *result) float64 { return r.Fixed.MicrosPerWrite })
 		row("    of the busiest member", "%.0f us", func(r *result) float64 { return r.Fixed.BusiestMicrosPerWrite })
 		row("  bytes written per write", "%.0f", func(r *result) float64 { return r.Fixed.WrittenBytesPerWrite })
+		row("  bytes read from disk per write", "%.0f", func(r *result) float64 { return r.Fixed.ReadBytesPerWrite })
 		row("  disk", "%.0f MB", func(r *result) float64 { return float64(r.Fixed.DiskBytes) / 1e6 })
 		row("  resident memory", "%.0f MiB", func(r *result) float64 { return float64(r.Fixed.ResidentBytes) / (1 << 20) })
 		row("    without mapped files", "%.0f MiB", func(r *result) float64 { return float64(r.Fixed.AnonymousBytes) / (1 << 20) })

@@ -18,6 +18,8 @@ type cost struct {
 	// GeneratorMicrosPerWrite is this process's CPU time, which includes the delay between members.
 	GeneratorMicrosPerWrite float64 `json:"generatorMicrosPerWrite"`
 	WrittenBytesPerWrite    float64 `json:"writtenBytesPerWrite"`
+	// ReadBytesPerWrite shows whether the page cache held the store.
+	ReadBytesPerWrite float64 `json:"readBytesPerWrite"`
 	// These are means over the period. Resident memory includes mapped files; anonymous memory does not.
 	DiskBytes      int64 `json:"diskBytes"`
 	ResidentBytes  int64 `json:"residentBytes"`
@@ -72,6 +74,7 @@ func (m *meter) finish(writes int) (cost, error) {
 		c.MemberMicrosPerWrite = append(c.MemberMicrosPerWrite, micros)
 		c.MicrosPerWrite += micros
 		c.WrittenBytesPerWrite += float64(u.WrittenBytes-m.first[i].WrittenBytes) / n
+		c.ReadBytesPerWrite += float64(u.ReadBytes-m.first[i].ReadBytes) / n
 	}
 	c.BusiestMicrosPerWrite = slices.Max(c.MemberMicrosPerWrite)
 	return c, m.err

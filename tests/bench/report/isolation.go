@@ -173,8 +173,12 @@ func (p *page) Isolation() string {
 				s.P50Millis, s.P99Millis, s.Errors, s.LeasesLost, load, s.PeakMiB)
 		}
 		if len(all.of(work, "hawser").Loads) > 0 {
+			toEtcd := ratioText(all.p99Ratio(work))
+			if all.p99Ratio(work) > 1 {
+				toEtcd = "**" + toEtcd + "**"
+			}
 			ratios += fmt.Sprintf("| %s | %s | %s | %s |\n", neighbourLabels[work],
-				ratioText(all.slowdown(work)), ratioText(all.p99Ratio(work)), ratioText(all.throughputRatio(work)))
+				ratioText(all.slowdown(work)), toEtcd, ratioText(all.throughputRatio(work)))
 		}
 	}
 	puts, base, cost := all.of("puts", "hawser"), all.of("puts", "baseline"), notMeasured

@@ -99,6 +99,7 @@ func (m measurement) sustainedNothing() bool {
 type period struct {
 	Sustained                                                   bool
 	Writes, Seconds, WriteP99Millis, EventP99Millis             float64
+	WriteP50Millis, ReadBytesPerWrite                           float64
 	BusiestMicrosPerWrite, WrittenBytesPerWrite, ListP50Millis  float64
 	DiskBytes, ResidentBytes, AnonymousBytes, PeakResidentBytes float64
 }
@@ -139,6 +140,9 @@ func (s *section) extract(out output, into *record) error {
 		}
 		if m.Fixed.Seconds > 0 && !m.Fixed.Sustained {
 			into.Caveats = append(into.Caveats, m.Target+" did not sustain the fixed rate, so the costs are not comparable.")
+		}
+		if read := m.Fixed.ReadBytesPerWrite; read >= 1000 {
+			into.Caveats = append(into.Caveats, fmt.Sprintf("%s read %.1f KB from disk per write.", m.Target, read/1000))
 		}
 		if m.Errors > 0 {
 			into.Caveats = append(into.Caveats, fmt.Sprintf("Failed calls of %s, at all rates: %d.", m.Target, m.Errors))

@@ -66,6 +66,7 @@ var (
 	disk        = quantity{"disk", " MB", false, func(m measurement) float64 { return m.Fixed.DiskBytes / 1e6 }}
 	resident    = quantity{"memory", " MiB", false, func(m measurement) float64 { return m.Fixed.ResidentBytes / mebibyte }}
 	anonymous   = quantity{"anonymous", " MiB", false, func(m measurement) float64 { return m.Fixed.AnonymousBytes / mebibyte }}
+	writeP50    = quantity{"write p50", " ms", false, func(m measurement) float64 { return m.Fixed.WriteP50Millis }}
 	writeP99    = quantity{"write p99", " ms", false, func(m measurement) float64 { return m.Fixed.WriteP99Millis }}
 	eventP99    = quantity{"event p99", " ms", false, func(m measurement) float64 { return m.Fixed.EventP99Millis }}
 	listP50     = quantity{"list p50", " ms", false, func(m measurement) float64 { return m.Fixed.ListP50Millis }}
@@ -105,6 +106,7 @@ var sections = []section{
 			{work: "kube", label: "p99 of event delivery", columns: eventP99.to(0)},
 			{work: "kube", label: "median list latency", columns: listP50.to(0)},
 			{work: "kube", label: "restart of a member", columns: restart.to(0)},
+			{work: "kube", label: "median write latency", columns: writeP50.to(0)},
 		},
 	},
 	{
