@@ -333,7 +333,7 @@ func (c *Client) takeCallsLocked(match func(*call) bool) []*call {
 
 // handle takes a message of S that needs no more witnesses, in the order in which S sent them.
 func (c *Client) handle(m *placementpb.FromSequencer) {
-	if m.CheckTerm && !c.votesFor(m.Epoch) {
+	if c.failsTermCheck(m) {
 		// This node has no vote, or may have voted for another S before this one judged. The next session
 		// begins with that one; what waits for an answer is asked again there, or dropped.
 		return

@@ -394,6 +394,31 @@ func TestAnswerAfterAVoteIsDropped(t *testing.T) {
 	wantSent(t, f, "Subscribe/11 Query/11")
 }
 
+// R4: a range's grants arrive without a gap. Rejections and grants to fast ranges need no
+// confirmation, but must not pass a grant that was dropped.
+func TestNoGrantFollowsADroppedOne(t *testing.T) {
+	f, c, _ := newTest(t)
+	var got []uint64
+	c.cfg.MetaReplica, c.cfg.MetaTerm = 3, func() uint64 { return 3 }
+	c.cfg.Range = func(_ uint64, m *placementpb.FromSequencer) { got = append(got, m.GetGrant().Seq) }
+	grant := func(epoch, session, rangeID, seq uint64, checkTerm bool) {
+		c.Deliver(&placementpb.FromSequencer{ClusterId: 7, Epoch: epoch, Session: session, CheckTerm: checkTerm,
+			Body: &placementpb.FromSequencer_Grant{Grant: &placementpb.Grant{RangeId: rangeID, Seq: seq}}})
+	}
+	c.Start()
+	f.say(2, 10, &placementpb.Cut{First: true, Revision: 5})
+	grant(2, 10, 4, 1, true)
+	grant(2, 10, 4, 2, false)
+	grant(2, 10, 5, 3, false) // another range
+	f.say(3, 0, nil)
+	f.say(3, 11, &placementpb.Cut{First: true, Revision: 8})
+	grant(2, 10, 4, 4, true) // late, from the old sequencer
+	grant(3, 11, 4, 5, false)
+	if want := []uint64{3, 5}; !slices.Equal(got, want) {
+		t.Errorf("the ranges got the grants %v, want %v", got, want)
+	}
+}
+
 // R2: what a sequencer has not answered when it dismisses the node is asked of the next
 // one, and until that one speaks the ranges may use the grants that they were sent.
 func TestDismissedNodeAsksAgain(t *testing.T) {

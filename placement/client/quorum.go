@@ -26,6 +26,8 @@ type quorum struct {
 	confirmed uint64
 	// held is an unconfirmed answer and, to keep the order, all messages behind it.
 	held []*placementpb.FromSequencer
+	// gaps has the ranges of which a grant has failed the term check.
+	gaps map[uint64]bool
 }
 
 func (q *quorum) witness(nodeID, probe uint64) {
@@ -131,6 +133,28 @@ func (c *Client) Follows() (epoch uint64) {
 // votesFor reports whether this node has a meta replica that has seen no term above the epoch.
 func (c *Client) votesFor(epoch uint64) bool {
 	return c.cfg.MetaReplica != 0 && c.cfg.MetaTerm() <= epoch
+}
+
+// failsTermCheck reports whether a message must be dropped because this node cannot complete its
+// quorum (R1). The later grants of a range share that fate, since its leader takes them in order (R4).
+func (c *Client) failsTermCheck(m *placementpb.FromSequencer) bool {
+	g := m.GetGrant()
+	if !m.CheckTerm && g == nil || c.votesFor(m.Epoch) {
+		return false
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if g == nil || m.Session != c.mu.session || m.Epoch != c.mu.epoch {
+		return m.CheckTerm
+	}
+	q := &c.mu.quorum
+	if m.CheckTerm {
+		if q.gaps == nil {
+			q.gaps = map[uint64]bool{}
+		}
+		q.gaps[g.RangeId] = true
+	}
+	return q.gaps[g.RangeId]
 }
 
 // Deliver takes a message of the sequencer or of a witness. Each sender's messages come in order.

@@ -18,6 +18,7 @@ var faultFinders = map[string]Case{
 	"write at the moment of quiescence":        {Seed: 245197790599},
 	"delegate that lost its leadership":        {Seed: 975184630523},
 	"write behind many large expired leases":   {Seed: 408048220230},
+	"rejection behind a dropped grant":         {Seed: 17809661985},
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {
