@@ -3,6 +3,7 @@ package raftgroup
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/raft/v3"
@@ -14,12 +15,21 @@ import (
 
 // applyHeld applies what raft has asked for, up to an entry that must wait for the
 // commit of those before it, or for the end of a shortage. It reports whether raft has
-// more then.
+// more then. Before a snapshot it stops at the first configuration change.
 func (g *Group) applyHeld(b *pebble.Batch, w *Work) (again bool, err error) {
 	for len(g.held) > 0 && !g.short {
 		m := g.held[0]
 		entries := m.GetEntries()[g.heldDone:]
-		n, err := g.settled(b, entries, w)
+		usable := entries
+		if g.restoring != nil {
+			if i := slices.IndexFunc(entries, isConfChange); i == 0 {
+				g.skipHeld()
+				break
+			} else if i > 0 {
+				usable = entries[:i]
+			}
+		}
+		n, err := g.settled(b, usable, w)
 		if err != nil {
 			return false, err
 		}
@@ -37,13 +47,26 @@ func (g *Group) applyHeld(b *pebble.Batch, w *Work) (again bool, err error) {
 			// applied makes it leave a joint configuration.
 			again = again || confChanged || g.autoLeave
 		}
-		if n < len(entries) {
+		if n < len(usable) {
 			return again, nil // BatchCommitted, Durable or Tick goes on
+		}
+		if n < len(entries) {
+			continue
 		}
 		g.held, g.heldDone = g.held[1:], 0
 		again = again || entries[n-1].GetIndex() < g.committed
 	}
 	return again, nil
+}
+
+func isConfChange(e *raftpb.Entry) bool { return e.GetType() != raftpb.EntryNormal }
+
+// skipHeld leaves the waiting entries to the snapshot that covers them. raft already has the
+// snapshot's configuration, so an older change would produce one that never existed.
+func (g *Group) skipHeld() {
+	for ; len(g.held) > 0; g.held, g.heldDone = g.held[1:], 0 {
+		g.acknowledge(g.held[0].GetEntries()[g.heldDone:])
+	}
 }
 
 // reportApplied tells raft that entries are applied, even if the rest of their page still waits:
@@ -53,11 +76,16 @@ func (g *Group) reportApplied(entries []*raftpb.Entry) {
 	if len(entries) == 0 {
 		return
 	}
+	g.acknowledge(entries)
+	g.log.Release(entries[len(entries)-1].GetIndex(), g.cut.keepTail(!g.soleVoter && g.state == raft.StateLeader))
+}
+
+// acknowledge tells raft that it need not wait for these entries of the first held page.
+func (g *Group) acknowledge(entries []*raftpb.Entry) {
 	for _, r := range g.held[0].GetResponses() {
 		r.Entries = entries // raft keeps no reference to its response
 		g.mustStep(r)
 	}
-	g.log.Release(entries[len(entries)-1].GetIndex(), g.cut.keepTail(!g.soleVoter && g.state == raft.StateLeader))
 }
 
 // settled returns how many of the entries can be applied now. A Settler waits for the

@@ -66,3 +66,36 @@ func TestChangeIsNotDroppedWhileAWriteWaits(t *testing.T) {
 		})
 	}
 }
+
+// raft adopts a snapshot's configuration at once, so an older change that still waits must not follow.
+func TestWaitingChangeIsNotAppliedOverASnapshot(t *testing.T) {
+	n := newNetwork(t, 1, 2, 3)
+	defer n.close()
+	n.elect(1)
+	n.stabilize()
+	leader, late := n.nodes[1], n.nodes[3]
+	late.j.failAt, late.j.fail = leader.g.Status().LastIndex+1, ErrBlocked
+	must(t, leader.g.Propose([]byte("waits")))
+	must(t, leader.g.ChangeReplica(addLearner(4), nil))
+	n.stabilize()
+
+	late.down, leader.g.cut.maxLog = true, 0
+	must(t, leader.g.ChangeReplica(&rangepb.ReplicaChange{Kind: rangepb.ReplicaChange_KIND_REMOVE_LEARNER, ReplicaId: 4}, nil))
+	leader.writeWithout(3, 2*defaultKeep)
+	must(t, leader.g.Tick())
+	n.stabilize()
+	if late.g.Restoring() == nil {
+		t.Fatalf("no snapshot waits behind the write: %s", late.g.Status())
+	}
+
+	late.j.fail = nil
+	late.g.Unblock()
+	n.stabilize()
+	must(t, leader.g.Propose([]byte("after")))
+	must(t, leader.g.Tick())
+	n.stabilize()
+	n.checkAll(t)
+	if config := late.g.rn.Status().Config; len(config.Learners) != 0 {
+		t.Errorf("the removed learner is back: %s", config)
+	}
+}
