@@ -54,12 +54,12 @@ func oldReleaseLags(node uint64) change {
 	return func(s *Survey) { s.Loads[node].LaggingRanges = []uint64{1} }
 }
 
-// promoted has a stalled node know that node 4 votes in range 1.
+// promoted has a node know that node 4 votes in range 1.
 func promoted(node uint64) change {
 	return func(s *Survey) {
 		d := healthy(4, []uint64{1, 2, 3, 4}).Ranges[0]
 		d.ReplicaSetVersion++
-		s.Loads[node].StalledReplicas[0].Unreported = d
+		s.Loads[node].Unreported = []*rangepb.RangeDescriptor{d}
 	}
 }
 
@@ -103,6 +103,8 @@ func TestDiagnosis(t *testing.T) {
 			"no-sequencer[][1 2 3 4]", "3 of 7 members answer", nil},
 		"an unreported promotion": {five(), []change{down(1, 4), stall(2, 1, 7), stall(3, 1, 7), promoted(3)},
 			"nodes-down[1][1 4]", "", []uint64{2, 3, 5}},
+		"a promotion that only a current replica knows": {five(), []change{down(1, 4), stall(2, 1, 7), promoted(3)},
+			"nodes-down[1][1 2 4]", "", []uint64{2, 3, 5}},
 		"a fence held by a corrupt replica": {three(), []change{down(1), corrupt(3), fence},
 			"fence[1][1 3] replica-corrupt[1][1 3]", "fast-ranges=off", []uint64{2, 3}},
 		"a fence held by a snapshot": {three(), []change{down(1), stall(2, 2, 7), stall(3, 0, 0), fence},

@@ -88,14 +88,13 @@ func (s Survey) statesOf(ranges []*rangepb.RangeDescriptor) iter.Seq[RangeState]
 	}
 }
 
-// newest returns a descriptor with the latest replica set that a stalled replica has applied.
+// newest returns a descriptor with the latest replica set that one of its replicas has applied.
 func (s Survey) newest(d *rangepb.RangeDescriptor) *rangepb.RangeDescriptor {
 	for _, r := range d.Replicas {
-		if load := s.Loads[r.NodeId]; load != nil {
-			at, _ := stalledAt(load, d.RangeId)
-			if own := at.GetUnreported(); own.GetEpoch() == d.Epoch && own.GetReplicaSetVersion() > d.ReplicaSetVersion {
-				d = own
-			}
+		own := s.Loads[r.NodeId].GetUnreported()
+		i, found := slices.BinarySearchFunc(own, d.RangeId, func(o *rangepb.RangeDescriptor, id uint64) int { return cmp.Compare(o.RangeId, id) })
+		if found && own[i].Epoch == d.Epoch && own[i].ReplicaSetVersion > d.ReplicaSetVersion {
+			d = own[i]
 		}
 	}
 	return d

@@ -16,7 +16,7 @@ func (c *Core) NodeLoad() *placementpb.NodeLoad {
 	free, _ := c.engine.FreeBytes() // 0: not known
 	behind, lagging := c.catchUp.Lagging()
 	return &placementpb.NodeLoad{
-		CatchingUp: behind, LaggingRanges: lagging,
+		CatchingUp: behind, LaggingRanges: lagging, Unreported: unreportedReplicaSets(c),
 		StalledReplicas: stalledReplicas(c), CorruptReplicas: c.Ranges.Eraser.Corrupt(), Fence: c.Placement.Fence(),
 		Leads: c.Ranges.Leads(), DiskUsed: uint64(used), DiskFree: free, Leaving: c.Ranges.Leaders.Leaving() || unfitToLead(c),
 		MaxVersion: uint32(c.cfg.MaxVersion), StoredVersion: c.engine.ClusterVersion(),

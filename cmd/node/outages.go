@@ -79,13 +79,28 @@ func stalledReplicas(c *Core) (positions []*placementpb.StalledReplica) {
 	})
 	for _, d := range slices.CompactFunc(ranges, func(a, b *rangepb.RangeDescriptor) bool { return a.RangeId == b.RangeId }) {
 		epoch, resolved := readiness{c}.Replica(d)
-		at := &placementpb.StalledReplica{RangeId: d.RangeId, Epoch: epoch, Resolved: resolved}
-		if own := c.Ranges.Readers.Known(d.RangeId); own.GetEpoch() == d.Epoch && own.GetReplicaSetVersion() > d.ReplicaSetVersion {
-			at.Unreported = own
-		}
-		positions = append(positions, at)
+		positions = append(positions, &placementpb.StalledReplica{RangeId: d.RangeId, Epoch: epoch, Resolved: resolved})
 	}
 	return positions
+}
+
+// unreportedReplicaSets returns the descriptors of local replicas that are ahead of the directory,
+// ascending by id. Such a replica need not be stalled, because it may have all of the range's writes.
+func unreportedReplicaSets(c *Core) (newer []*rangepb.RangeDescriptor) {
+	var recorded []*rangepb.RangeDescriptor
+	if d := c.Router.Directory(); d != nil {
+		recorded = d.All()
+	}
+	if !hearsSequencer(c.Frontend) {
+		recorded = slices.Concat(recorded, c.Placement.FastRanges())
+	}
+	for _, d := range recorded {
+		if own := c.Ranges.Readers.Known(d.RangeId); own.GetEpoch() == d.Epoch && own.GetReplicaSetVersion() > d.ReplicaSetVersion {
+			newer = append(newer, own)
+		}
+	}
+	slices.SortFunc(newer, func(a, b *rangepb.RangeDescriptor) int { return cmp.Compare(a.RangeId, b.RangeId) })
+	return slices.Compact(newer)
 }
 
 // ownStall returns why this server cannot advance its watches, or nil. It leaves out the ranges

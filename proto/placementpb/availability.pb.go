@@ -26,13 +26,10 @@ const (
 
 // StalledReplica is what a replica that waits has applied. Without data, epoch and resolved are 0.
 type StalledReplica struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	RangeId  uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
-	Epoch    uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Resolved int64                  `protobuf:"varint,3,opt,name=resolved,proto3" json:"resolved,omitempty"`
-	// unreported is the replica's descriptor, if it has a later replica set than the directory. A
-	// range that loses its quorum by that change cannot report it.
-	Unreported    *rangepb.RangeDescriptor `protobuf:"bytes,4,opt,name=unreported,proto3" json:"unreported,omitempty"`
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	Epoch         uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Resolved      int64                  `protobuf:"varint,3,opt,name=resolved,proto3" json:"resolved,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -86,13 +83,6 @@ func (x *StalledReplica) GetResolved() int64 {
 		return x.Resolved
 	}
 	return 0
-}
-
-func (x *StalledReplica) GetUnreported() *rangepb.RangeDescriptor {
-	if x != nil {
-		return x.Unreported
-	}
-	return nil
 }
 
 // SequencerFence is what keeps a new sequencer from serving (R13).
@@ -262,14 +252,11 @@ var File_proto_placementpb_availability_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_availability_proto_rawDesc = "" +
 	"\n" +
-	"$proto/placementpb/availability.proto\x12\x12hawser.placementpb\x1a\x19proto/rangepb/range.proto\"\x9e\x01\n" +
+	"$proto/placementpb/availability.proto\x12\x12hawser.placementpb\x1a\x19proto/rangepb/range.proto\"c\n" +
 	"\x0eStalledReplica\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
-	"\bresolved\x18\x03 \x01(\x03R\bresolved\x12?\n" +
-	"\n" +
-	"unreported\x18\x04 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\n" +
-	"unreported\"k\n" +
+	"\bresolved\x18\x03 \x01(\x03R\bresolvedJ\x04\b\x04\x10\x05\"k\n" +
 	"\x0eSequencerFence\x12 \n" +
 	"\vpredecessor\x18\x01 \x01(\x04R\vpredecessor\x127\n" +
 	"\x06ranges\x18\x02 \x03(\v2\x1f.hawser.rangepb.RangeDescriptorR\x06ranges\"H\n" +
@@ -304,15 +291,14 @@ var file_proto_placementpb_availability_proto_goTypes = []any{
 	(*rangepb.RangeDescriptor)(nil), // 4: hawser.rangepb.RangeDescriptor
 }
 var file_proto_placementpb_availability_proto_depIdxs = []int32{
-	4, // 0: hawser.placementpb.StalledReplica.unreported:type_name -> hawser.rangepb.RangeDescriptor
-	4, // 1: hawser.placementpb.SequencerFence.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	2, // 2: hawser.placementpb.Availability.Outages:input_type -> hawser.placementpb.OutagesRequest
-	3, // 3: hawser.placementpb.Availability.Outages:output_type -> hawser.placementpb.OutagesResponse
-	3, // [3:4] is the sub-list for method output_type
-	2, // [2:3] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	4, // 0: hawser.placementpb.SequencerFence.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	2, // 1: hawser.placementpb.Availability.Outages:input_type -> hawser.placementpb.OutagesRequest
+	3, // 2: hawser.placementpb.Availability.Outages:output_type -> hawser.placementpb.OutagesResponse
+	2, // [2:3] is the sub-list for method output_type
+	1, // [1:2] is the sub-list for method input_type
+	1, // [1:1] is the sub-list for extension type_name
+	1, // [1:1] is the sub-list for extension extendee
+	0, // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_availability_proto_init() }

@@ -9,6 +9,7 @@
 package placementpb
 
 import (
+	rangepb "github.com/hawser-kv/hawser/proto/rangepb"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -363,6 +364,9 @@ type NodeLoad struct {
 	StalledReplicas []*StalledReplica `protobuf:"bytes,12,rep,name=stalled_replicas,json=stalledReplicas,proto3" json:"stalled_replicas,omitempty"`
 	CorruptReplicas []*ReplicaRef     `protobuf:"bytes,13,rep,name=corrupt_replicas,json=corruptReplicas,proto3" json:"corrupt_replicas,omitempty"`
 	Fence           *SequencerFence   `protobuf:"bytes,14,opt,name=fence,proto3" json:"fence,omitempty"`
+	// unreported are the descriptors of local replicas with a later replica set than the directory,
+	// in ascending order of ranges. A range that loses its quorum by such a change cannot report it.
+	Unreported []*rangepb.RangeDescriptor `protobuf:"bytes,15,rep,name=unreported,proto3" json:"unreported,omitempty"`
 	// max_version and stored_version are as in Subscribe.
 	MaxVersion    uint32 `protobuf:"varint,20,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
 	StoredVersion uint32 `protobuf:"varint,21,opt,name=stored_version,json=storedVersion,proto3" json:"stored_version,omitempty"`
@@ -459,6 +463,13 @@ func (x *NodeLoad) GetCorruptReplicas() []*ReplicaRef {
 func (x *NodeLoad) GetFence() *SequencerFence {
 	if x != nil {
 		return x.Fence
+	}
+	return nil
+}
+
+func (x *NodeLoad) GetUnreported() []*rangepb.RangeDescriptor {
+	if x != nil {
+		return x.Unreported
 	}
 	return nil
 }
@@ -648,7 +659,7 @@ var File_proto_placementpb_nodes_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/availability.proto\x1a\x1dproto/placementpb/check.proto\x1a\x1fproto/placementpb/figures.proto\x1a!proto/placementpb/placement.proto\x1a proto/placementpb/planning.proto\"\xb4\x01\n" +
+	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/availability.proto\x1a\x1dproto/placementpb/check.proto\x1a\x1fproto/placementpb/figures.proto\x1a!proto/placementpb/placement.proto\x1a proto/placementpb/planning.proto\x1a\x19proto/rangepb/range.proto\"\xb4\x01\n" +
 	"\x10IntroduceRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -675,7 +686,7 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\x0estored_version\x18\x03 \x01(\rR\rstoredVersion\",\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xf6\x03\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xb7\x04\n" +
 	"\bNodeLoad\x122\n" +
 	"\x05leads\x18\x01 \x03(\v2\x1c.hawser.placementpb.LedRangeR\x05leads\x12\x1b\n" +
 	"\tdisk_used\x18\x02 \x01(\x04R\bdiskUsed\x12\x1b\n" +
@@ -687,7 +698,10 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\x0elagging_ranges\x18\v \x03(\x04R\rlaggingRanges\x12M\n" +
 	"\x10stalled_replicas\x18\f \x03(\v2\".hawser.placementpb.StalledReplicaR\x0fstalledReplicas\x12I\n" +
 	"\x10corrupt_replicas\x18\r \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\x0fcorruptReplicas\x128\n" +
-	"\x05fence\x18\x0e \x01(\v2\".hawser.placementpb.SequencerFenceR\x05fence\x12\x1f\n" +
+	"\x05fence\x18\x0e \x01(\v2\".hawser.placementpb.SequencerFenceR\x05fence\x12?\n" +
+	"\n" +
+	"unreported\x18\x0f \x03(\v2\x1f.hawser.rangepb.RangeDescriptorR\n" +
+	"unreported\x12\x1f\n" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\"9\n" +
@@ -725,25 +739,26 @@ func file_proto_placementpb_nodes_proto_rawDescGZIP() []byte {
 
 var file_proto_placementpb_nodes_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_proto_placementpb_nodes_proto_goTypes = []any{
-	(*IntroduceRequest)(nil),       // 0: hawser.placementpb.IntroduceRequest
-	(*IntroduceResponse)(nil),      // 1: hawser.placementpb.IntroduceResponse
-	(*DiscoverRequest)(nil),        // 2: hawser.placementpb.DiscoverRequest
-	(*DiscoverResponse)(nil),       // 3: hawser.placementpb.DiscoverResponse
-	(*LoadRequest)(nil),            // 4: hawser.placementpb.LoadRequest
-	(*NodeLoad)(nil),               // 5: hawser.placementpb.NodeLoad
-	(*LedRange)(nil),               // 6: hawser.placementpb.LedRange
-	(*CompactionHashRequest)(nil),  // 7: hawser.placementpb.CompactionHashRequest
-	(*CompactionHashResponse)(nil), // 8: hawser.placementpb.CompactionHashResponse
-	(*NodeList)(nil),               // 9: hawser.placementpb.NodeList
-	(*StalledReplica)(nil),         // 10: hawser.placementpb.StalledReplica
-	(*ReplicaRef)(nil),             // 11: hawser.placementpb.ReplicaRef
-	(*SequencerFence)(nil),         // 12: hawser.placementpb.SequencerFence
-	(*ReplicaFiguresRequest)(nil),  // 13: hawser.placementpb.ReplicaFiguresRequest
-	(*HashReplicaRequest)(nil),     // 14: hawser.placementpb.HashReplicaRequest
-	(*MarkCorruptRequest)(nil),     // 15: hawser.placementpb.MarkCorruptRequest
-	(*ReplicaFiguresResponse)(nil), // 16: hawser.placementpb.ReplicaFiguresResponse
-	(*HashReplicaResponse)(nil),    // 17: hawser.placementpb.HashReplicaResponse
-	(*MarkCorruptResponse)(nil),    // 18: hawser.placementpb.MarkCorruptResponse
+	(*IntroduceRequest)(nil),        // 0: hawser.placementpb.IntroduceRequest
+	(*IntroduceResponse)(nil),       // 1: hawser.placementpb.IntroduceResponse
+	(*DiscoverRequest)(nil),         // 2: hawser.placementpb.DiscoverRequest
+	(*DiscoverResponse)(nil),        // 3: hawser.placementpb.DiscoverResponse
+	(*LoadRequest)(nil),             // 4: hawser.placementpb.LoadRequest
+	(*NodeLoad)(nil),                // 5: hawser.placementpb.NodeLoad
+	(*LedRange)(nil),                // 6: hawser.placementpb.LedRange
+	(*CompactionHashRequest)(nil),   // 7: hawser.placementpb.CompactionHashRequest
+	(*CompactionHashResponse)(nil),  // 8: hawser.placementpb.CompactionHashResponse
+	(*NodeList)(nil),                // 9: hawser.placementpb.NodeList
+	(*StalledReplica)(nil),          // 10: hawser.placementpb.StalledReplica
+	(*ReplicaRef)(nil),              // 11: hawser.placementpb.ReplicaRef
+	(*SequencerFence)(nil),          // 12: hawser.placementpb.SequencerFence
+	(*rangepb.RangeDescriptor)(nil), // 13: hawser.rangepb.RangeDescriptor
+	(*ReplicaFiguresRequest)(nil),   // 14: hawser.placementpb.ReplicaFiguresRequest
+	(*HashReplicaRequest)(nil),      // 15: hawser.placementpb.HashReplicaRequest
+	(*MarkCorruptRequest)(nil),      // 16: hawser.placementpb.MarkCorruptRequest
+	(*ReplicaFiguresResponse)(nil),  // 17: hawser.placementpb.ReplicaFiguresResponse
+	(*HashReplicaResponse)(nil),     // 18: hawser.placementpb.HashReplicaResponse
+	(*MarkCorruptResponse)(nil),     // 19: hawser.placementpb.MarkCorruptResponse
 }
 var file_proto_placementpb_nodes_proto_depIdxs = []int32{
 	9,  // 0: hawser.placementpb.IntroduceRequest.members:type_name -> hawser.placementpb.NodeList
@@ -753,25 +768,26 @@ var file_proto_placementpb_nodes_proto_depIdxs = []int32{
 	10, // 4: hawser.placementpb.NodeLoad.stalled_replicas:type_name -> hawser.placementpb.StalledReplica
 	11, // 5: hawser.placementpb.NodeLoad.corrupt_replicas:type_name -> hawser.placementpb.ReplicaRef
 	12, // 6: hawser.placementpb.NodeLoad.fence:type_name -> hawser.placementpb.SequencerFence
-	0,  // 7: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
-	4,  // 8: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
-	13, // 9: hawser.placementpb.Nodes.ReplicaFigures:input_type -> hawser.placementpb.ReplicaFiguresRequest
-	14, // 10: hawser.placementpb.Nodes.HashReplica:input_type -> hawser.placementpb.HashReplicaRequest
-	15, // 11: hawser.placementpb.Nodes.MarkCorrupt:input_type -> hawser.placementpb.MarkCorruptRequest
-	2,  // 12: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
-	7,  // 13: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
-	1,  // 14: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
-	5,  // 15: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
-	16, // 16: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
-	17, // 17: hawser.placementpb.Nodes.HashReplica:output_type -> hawser.placementpb.HashReplicaResponse
-	18, // 18: hawser.placementpb.Nodes.MarkCorrupt:output_type -> hawser.placementpb.MarkCorruptResponse
-	3,  // 19: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
-	8,  // 20: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
-	14, // [14:21] is the sub-list for method output_type
-	7,  // [7:14] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	13, // 7: hawser.placementpb.NodeLoad.unreported:type_name -> hawser.rangepb.RangeDescriptor
+	0,  // 8: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
+	4,  // 9: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
+	14, // 10: hawser.placementpb.Nodes.ReplicaFigures:input_type -> hawser.placementpb.ReplicaFiguresRequest
+	15, // 11: hawser.placementpb.Nodes.HashReplica:input_type -> hawser.placementpb.HashReplicaRequest
+	16, // 12: hawser.placementpb.Nodes.MarkCorrupt:input_type -> hawser.placementpb.MarkCorruptRequest
+	2,  // 13: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
+	7,  // 14: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
+	1,  // 15: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
+	5,  // 16: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
+	17, // 17: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
+	18, // 18: hawser.placementpb.Nodes.HashReplica:output_type -> hawser.placementpb.HashReplicaResponse
+	19, // 19: hawser.placementpb.Nodes.MarkCorrupt:output_type -> hawser.placementpb.MarkCorruptResponse
+	3,  // 20: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
+	8,  // 21: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
+	15, // [15:22] is the sub-list for method output_type
+	8,  // [8:15] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_nodes_proto_init() }
