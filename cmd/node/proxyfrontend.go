@@ -29,7 +29,7 @@ func OpenProxyFrontend(cfg CoreConfig, id ProxyIdentity, peers *Peers) (*Fronten
 	f.followMeta()
 	err := f.openSession(client.Config{
 		FirstSession: 1, Link: peers.Sequencer(nil), Cut: f.serveCut,
-		Refused: func() {
+		Outdated: func() {
 			f.Members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: upgrade the proxy", cfg.MaxVersion))
 		},
 		Range: func(uint64, *placementpb.FromSequencer) {}, NewSession: func(_, _ uint64) {},

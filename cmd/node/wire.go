@@ -130,6 +130,10 @@ func (c *Core) wirePlacement() (err error) {
 	defer c.copyFrontend()
 	return c.openSession(client.Config{
 		FirstSession: first, Link: link, Incarnation: c.incarnation, Refused: c.Members.Refused, Removed: c.Members.Removed,
+		Outdated: func() {
+			c.Members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: "+
+				"upgrade this node, and keep its data directory", c.cfg.MaxVersion))
+		},
 		MetaReplica: c.founding.MetaReplica(c.NodeID), MetaTerm: c.Meta.Term,
 		Range:      func(id uint64, m *placementpb.FromSequencer) { c.Ranges.FromSequencer(id, m) },
 		NewSession: func(_, _ uint64) { c.Ranges.SessionBegan() },

@@ -66,6 +66,8 @@ type Config struct {
 	Refused func()
 	// Removed says that the node was removed from the cluster. May be nil.
 	Removed func()
+	// Outdated says that the cluster version is above MaxVersion. If it is nil, Refused is called.
+	Outdated func()
 	// Range takes what S says of a range of this node: Registered, Grant,
 	// Decided, Unlatch, Deactivated, Wake. Epoch and session are in m.
 	Range func(rangeID uint64, m *placementpb.FromSequencer)
@@ -357,6 +359,8 @@ func (c *Client) handle(m *placementpb.FromSequencer) {
 			if c.cfg.Removed != nil {
 				c.cfg.Removed()
 			}
+		case m.GetNode().Reason == placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION && c.cfg.Outdated != nil:
+			c.cfg.Outdated()
 		case c.cfg.Refused != nil:
 			c.cfg.Refused()
 		}

@@ -34,6 +34,14 @@ func (w *world) maxVersion(n *simNode) placementpb.Version {
 	return w.opt.MaxVersion
 }
 
+// equip gives a new member the new release if a feature has raised the version already. Discovery would
+// reject the old one. u may be nil.
+func (u *upgrader) equip(n *simNode) {
+	if u != nil && slices.ContainsFunc(u.w.nodes, func(m *simNode) bool { return !m.down && m.core.Version.Stored() > uint32(u.w.opt.MaxVersion) }) {
+		u.installed[n] = n.life
+	}
+}
+
 func (u *upgrader) next() {
 	w := u.w
 	if u.done = !slices.ContainsFunc(w.remaining(), func(n *simNode) bool { return n.down || n.core.Version.Current() < placementpb.MaxVersion }); u.done {
