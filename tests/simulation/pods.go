@@ -187,9 +187,13 @@ func (p *pod) isVoter() bool {
 	return m.Started() && m.Role == placementpb.MemberRole_MEMBER_ROLE_VOTER
 }
 
-// complete reports whether the pods are the members, and all vote.
+// complete reports whether the pods are the members, and all vote. One that was replaced while it was
+// away does not know that at first, so all must agree.
 func (s *pods) complete() bool {
-	return !slices.ContainsFunc(s.all, func(p *pod) bool { return !p.isVoter() || len(p.node.core.Members.Known()) != len(s.all) })
+	return !slices.ContainsFunc(s.all, func(p *pod) bool {
+		return !p.isVoter() || len(p.node.core.Members.Known()) != len(s.all) ||
+			slices.ContainsFunc(s.all, func(other *pod) bool { return other.node == nil || !p.node.knows(other.node) })
+	})
 }
 
 // tick keeps partitions in force, lets members dial their peers, and draws faults.

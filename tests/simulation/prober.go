@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -30,6 +31,8 @@ type prober struct {
 	spans []rangepb.Span
 	since time.Duration
 	done  func() bool
+	// op is the request that the probe waits for, or nil. It stays until the probe has seen the answer.
+	op *history.Op
 }
 
 func newProber(o *outage, server *simNode) *prober {
@@ -48,7 +51,7 @@ func (p *prober) step(mayBegin bool) (idle bool) {
 		}
 	case w.time.now > p.since+promisedWithin && live.waitsRightly(p.spans...):
 		p.done = nil
-	case w.time.now > p.since+promisedWithin && w.time.now > live.deadline(p.since, p.spans...)+live.quotaWait(p.client.op) && !live.slowLeader:
+	case w.time.now > p.since+promisedWithin && w.time.now > live.deadline(p.since, p.spans...)+live.quotaWait(cmp.Or(p.client.op, p.op)) && !live.slowLeader:
 		w.failed(live.overdue(p.client.server, fmt.Sprintf("%s of a probe on %v", p.what, p.spans)))
 	default:
 		if p.done = nil; !done() {
@@ -62,7 +65,7 @@ func (p *prober) step(mayBegin bool) (idle bool) {
 }
 
 func (p *prober) await(what string, longer time.Duration, done func() bool) {
-	p.what, p.since, p.done = what, p.o.w.time.now+longer, done
+	p.what, p.since, p.done, p.op = what, p.o.w.time.now+longer, done, nil
 }
 
 // begin starts a probe, unless it has drawn a key that is unavailable.
@@ -120,7 +123,7 @@ func (p *prober) request(what string, next func() *history.Op, then func(*histor
 		case op == nil:
 			if w.time.now >= again {
 				op = next()
-				op.Client = c.id
+				op.Client, p.op = c.id, op
 				c.begin(op)
 			}
 			return false

@@ -19,6 +19,9 @@ var faultFinders = map[string]Case{
 	"delegate that lost its leadership":        {Seed: 975184630523},
 	"write behind many large expired leases":   {Seed: 408048220230},
 	"rejection behind a dropped grant":         {Seed: 17809661985},
+	"change of replicas behind a snapshot":     {Seed: 677859159808},
+	"demotion that no stalled replica knows":   {Seed: 17809661935},
+	"member with an outdated release":          {Seed: 258849232429},
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {
