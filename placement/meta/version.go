@@ -1,6 +1,8 @@
 package meta
 
 import (
+	"fmt"
+
 	"github.com/hawser-kv/hawser/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -63,12 +65,17 @@ func validVersion(v *placementpb.ClusterVersion) bool {
 		len(v.TokenSecret) == placementpb.TokenSecretBytes
 }
 
+// apply takes a new cluster version. One that this release does not know is a newer format.
 func (v *version) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err error) {
 	c, ok := cmd.Command.(*placementpb.MetaCommand_ClusterVersion)
 	if !ok {
 		return false, nil
 	}
 	next := c.ClusterVersion
+	if next.Number() > placementpb.MaxVersion {
+		return true, fmt.Errorf("%w: %w", ErrInvalidCommand,
+			&durable.NewerFormatError{What: "cluster version", Format: next.Version, Known: uint32(placementpb.MaxVersion)})
+	}
 	if !validVersion(next) || next.Number() < v.record.Number() {
 		return true, e.invalid("cluster version %d after %d, with a secret of %d bytes",
 			next.GetVersion(), v.record.Number(), len(next.GetTokenSecret()))

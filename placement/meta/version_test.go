@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/hawser-kv/hawser/durable"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -35,6 +36,9 @@ func TestClusterVersionIsStored(t *testing.T) {
 		_, err := m.state.Apply(9, 3, bad)
 		if !errors.Is(err, ErrInvalidCommand) || bytes.Contains([]byte(err.Error()), secret[:8]) {
 			t.Errorf("version %d: %v", bad.GetClusterVersion().Version, err)
+		}
+		if newer := bad.GetClusterVersion().Number() > placementpb.MaxVersion; durable.IsNewer(err) != newer {
+			t.Errorf("version %d: %v; want a newer format: %t", bad.GetClusterVersion().Version, err, newer)
 		}
 	}
 }

@@ -34,8 +34,8 @@ func (w *world) maxVersion(n *simNode) placementpb.Version {
 	return w.opt.MaxVersion
 }
 
-// equip gives a new member the new release if a feature has raised the version already. Discovery would
-// reject the old one. u may be nil.
+// equip gives a new member the new release once a feature has begun to raise the version. The old one
+// would be rejected, by discovery or by the sequencer. u may be nil.
 func (u *upgrader) equip(n *simNode) {
 	if u != nil && slices.ContainsFunc(u.w.nodes, func(m *simNode) bool { return !m.down && m.core.Version.Stored() > uint32(u.w.opt.MaxVersion) }) {
 		u.installed[n] = n.life
