@@ -56,3 +56,15 @@ func TestWritesThatRangesHoldAreBounded(t *testing.T) {
 		})
 	}
 }
+
+func TestHeldWritesDoNotKeepALeaseFromExpiring(t *testing.T) {
+	w, _ := leasedWorld(t, 10, nil, []string{"a", "x"}, 1, 5)
+	limit := w.router.cfg.MaxHeldBytes
+	w.router.held.Store(limit)
+	if err := w.expire(5); err != nil {
+		t.Fatal(err)
+	}
+	if kvs, held := w.must(get("a", "z")).Range.Kvs, w.router.held.Load(); len(kvs) != 0 || held != limit {
+		t.Errorf("%d keys are left and %d bytes are held, want 0 and %d", len(kvs), held, limit)
+	}
+}

@@ -95,8 +95,11 @@ func requestBytes(req *mvcc.Request) int64 {
 
 // hold counts the write as held by a range or by S until letGo. False: there is
 // no room; without takes it all the same. What unavailable ranges hold does not count, up to half
-// of the limit.
+// of the limit. Nor does an expiry, which clients must not keep out; S limits those in flight.
 func (o *write) hold(without bool) bool {
+	if o.isExpiry() {
+		return true
+	}
 	limit := o.r.cfg.MaxHeldBytes
 	if over := o.r.held.Add(o.size) - limit; over <= 0 || without || over <= limit/2 && over <= o.r.outages.heldBytes() {
 		return true
@@ -105,7 +108,14 @@ func (o *write) hold(without bool) bool {
 	return false
 }
 
-func (o *write) letGo() { o.r.held.Add(-o.size) }
+// letGo ends a successful hold.
+func (o *write) letGo() {
+	if !o.isExpiry() {
+		o.r.held.Add(-o.size)
+	}
+}
+
+func (o *write) isExpiry() bool { return o.revoke != nil && o.revoke.expired }
 
 var errHeld = errors.New("router: the ranges hold too many writes")
 

@@ -22,6 +22,7 @@ var faultFinders = map[string]Case{
 	"change of replicas behind a snapshot":     {Seed: 677859159808},
 	"demotion that no stalled replica knows":   {Seed: 17809661935},
 	"member with an outdated release":          {Seed: 258849232429},
+	"expiry on a server full of writes":        {Seed: 424255599867},
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {
