@@ -63,7 +63,7 @@ type Config struct {
 	// requests: what they were sent and have not answered, though its client
 	// may have left. Above it the answer is ErrTooManyRequests. It matters when
 	// the disk stands still and clients come again. The requests that wait for
-	// unavailable ranges have half as much. 0: 512 MiB.
+	// unavailable ranges have half as much. Lease expiries do not count as held. 0: 512 MiB.
 	MaxHeldBytes int64
 	// Responses bounds the memory of large responses. nil: 1 GiB.
 	Responses *Responses

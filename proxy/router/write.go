@@ -95,7 +95,7 @@ func requestBytes(req *mvcc.Request) int64 {
 
 // hold counts the write as held by a range or by S until letGo. False: there is
 // no room; without takes it all the same. What unavailable ranges hold does not count, up to half
-// of the limit. Nor does an expiry, which clients must not keep out; S limits those in flight.
+// of the limit. Nor does an expiry, which clients must not keep out; S paces those.
 func (o *write) hold(without bool) bool {
 	if o.isExpiry() {
 		return true
