@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -141,5 +142,44 @@ func TestAListWithoutALimitUsesTheHeadroom(t *testing.T) {
 			t.Error(err)
 		}
 	}
+	wantNothingHeld(t, b)
+}
+
+func TestAnOverloadedNodeKeepsItsHeadroom(t *testing.T) {
+	responses := router.NewResponses(router.MinResponseBytes)
+	responses.SetHeadroom(func(int64) bool { return true })
+	b, _, _ := serveLargeList(t, router.Config{Responses: responses, RequestTimeout: time.Minute})
+	var now atomic.Int64
+	gate := admission.New(admission.Config{
+		MaxBytes: 1 << 20,
+		Now:      func() time.Duration { return time.Duration(now.Load()) },
+		After:    func(time.Duration, func()) func() { return nil },
+	})
+	_, addr := startServer(t, b, func(c *Config) { c.Admission = gate })
+	kv := pb.NewKVClient(dial(t, addr, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32))))
+	want := func(when, end string, code codes.Code) {
+		t.Helper()
+		if _, err := kv.Range(t.Context(), &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte(end)}); status.Code(err) != code {
+			t.Errorf("%s: a list up to %q: %v, want %v", when, end, err, code)
+		}
+	}
+	want("before the overload", "l", codes.OK)
+
+	var flood []*admission.Ticket
+	for {
+		ticket, err := gate.Submit(admission.ForLease(admission.Client{Principal: "flood"}, admission.Write))
+		if err != nil {
+			break
+		}
+		flood = append(flood, ticket)
+	}
+	for _, ticket := range flood {
+		ticket.Done(false)
+	}
+	want("after a rejection", "l", codes.ResourceExhausted)
+	want("after a rejection", "k10", codes.OK)
+
+	now.Add(int64(10 * time.Second))
+	want("after the overload", "l", codes.OK)
 	wantNothingHeld(t, b)
 }

@@ -60,6 +60,8 @@ type Controller struct {
 	givingWay bool
 	// contendedUntil and repairingUntil are when background work stops yielding for these reasons.
 	contendedUntil, repairingUntil time.Duration
+	// overloadedUntil is overloadPeriod after the last rejection.
+	overloadedUntil time.Duration
 }
 
 type lane struct {
@@ -112,7 +114,7 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 	}
 	switch full := r.bytes > 0 && !c.memory.admits(&r); {
 	case full, !r.begun && c.tooLate(l, &r, now):
-		l.stats.Rejected++
+		c.countRejection(l, now)
 		c.contendedUntil = now + yieldMemory
 		c.dispatch(l, now, &decided)
 		if full {
@@ -223,7 +225,7 @@ func (c *Controller) tick() {
 		for t := l.queue.oldest(); t != nil && now-t.since >= c.cfg.MaxWait; t = l.queue.oldest() {
 			c.end(t)
 			t.err = ErrOverloaded
-			l.stats.Rejected++
+			c.countRejection(l, now)
 			decided.add(t)
 		}
 		c.dispatch(l, now, &decided)

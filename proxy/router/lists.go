@@ -47,9 +47,10 @@ func overflowOf(ctx context.Context, req *mvcc.Request) overflow {
 func (r *Responses) SetHeadroom(has func(bytes int64) bool) { r.headroom = has }
 
 // exceed gives a share that has outgrown the limit more room. It first takes all of the limit, so no
-// other share can do the same.
+// other share can do the same. An overloaded node gives none: its garbage collector needs the free
+// memory, and would otherwise run continuously and stall every client.
 func (s *Share) exceed() error {
-	if s.overflow != useHeadroom || s.of.headroom == nil {
+	if s.overflow != useHeadroom || s.of.headroom == nil || s.overloaded() {
 		return &ResponseTooLargeError{Bytes: s.used, Max: s.of.limit}
 	}
 	if s.room < s.of.limit {

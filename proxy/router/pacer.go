@@ -40,3 +40,9 @@ func (s *Share) principal() string {
 	}
 	return ""
 }
+
+// overloaded reports whether the admission that paces the response is rejecting requests.
+func (s *Share) overloaded() bool {
+	p, ok := s.pacer.(interface{ Overloaded() bool })
+	return ok && p.Overloaded()
+}
