@@ -118,11 +118,8 @@ var tenantCodes = map[placementpb.AuthRefusal]codes.Code{
 // the table does not know is Unknown with its text (etcd/E4).
 // The error of a request that met a limit remembers which, for the log.
 func toGRPC(err error) error {
-	switch {
-	case err == nil:
+	if err == nil {
 		return nil
-	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
-		return status.FromContextError(err).Err()
 	}
 	if l, ok := limitOf(err); ok {
 		return &refusal{etcdError(err), l}
@@ -130,6 +127,8 @@ func toGRPC(err error) error {
 	return etcdError(err)
 }
 
+// etcdError translates err. A known error wins over a context's error that it wraps, because that
+// context may belong to a call between nodes.
 func etcdError(err error) error {
 	for _, row := range errorTable {
 		if errors.Is(err, row.ours) {
@@ -165,6 +164,9 @@ func etcdError(err error) error {
 		default:
 			return rpctypes.ErrGRPCTimeout
 		}
+	}
+	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		return status.FromContextError(err).Err()
 	}
 	if _, ok := status.FromError(err); ok {
 		return err

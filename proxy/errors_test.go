@@ -67,6 +67,21 @@ func TestErrorsAreEtcdsOnTheWire(t *testing.T) {
 	}
 }
 
+// A node cancels its own call to a replaced leader, for example, while the client still waits.
+func TestAnInternalCancellationIsNotTheClients(t *testing.T) {
+	known := []error{&rangepb.Error{Kind: rangepb.Unknown}}
+	for _, row := range errorTable {
+		known = append(known, row.ours)
+	}
+	for _, err := range known {
+		for _, cause := range []error{context.Canceled, context.DeadlineExceeded} {
+			if got, want := toGRPC(errors.Join(err, cause)), toGRPC(err); got.Error() != want.Error() {
+				t.Fatalf("got %q, want %q", got, want)
+			}
+		}
+	}
+}
+
 func TestEveryRowOfTheTableIsReachable(t *testing.T) {
 	for i, row := range errorTable {
 		for _, before := range errorTable[:i] {
