@@ -109,6 +109,8 @@ func (n neighbour) cells(seconds float64) string {
 		throughput = fmt.Sprintf("%.0f watchers/s", n.Operations/seconds)
 	case n.Name == "compact":
 		throughput = fmt.Sprintf("%.0f in total", n.Operations)
+	case n.Bytes/seconds < 1e5:
+		throughput = fmt.Sprintf("%.0f calls in %.0f s", n.Operations, seconds)
 	}
 	rejections, causes := 0, map[string]int{}
 	for message, count := range n.Failures {

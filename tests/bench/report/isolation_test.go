@@ -30,3 +30,7 @@ func TestMemoryAboveTheLimitMissesItsTarget(t *testing.T) {
 	expect(t, p.MemoryLimit()+p.Targets(), "513 MiB, with a limit of 512 MiB", "under the limit | missed |",
 		"| no call succeeded in 600 s |", "| reconnect storm | 10 watchers/s | 0 | 0 |")
 }
+
+func TestALowThroughputIsNotRoundedToZero(t *testing.T) {
+	expect(t, neighbour{Name: "bulk2", Operations: 30, Bytes: 12e6}.cells(600), "30 calls in 600 s")
+}
