@@ -155,7 +155,8 @@ func TestAnOverloadedNodeKeepsItsHeadroom(t *testing.T) {
 		Now:      func() time.Duration { return time.Duration(now.Load()) },
 		After:    func(time.Duration, func()) func() { return nil },
 	})
-	_, addr := startServer(t, b, func(c *Config) { c.Admission = gate })
+	core, logs := observer.New(zap.WarnLevel)
+	_, addr := startServer(t, b, func(c *Config) { c.Admission, c.Logger = gate, zap.New(core) })
 	kv := pb.NewKVClient(dial(t, addr, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32))))
 	want := func(when, end string, code codes.Code) {
 		t.Helper()
@@ -178,6 +179,9 @@ func TestAnOverloadedNodeKeepsItsHeadroom(t *testing.T) {
 	}
 	want("after a rejection", "l", codes.ResourceExhausted)
 	want("after a rejection", "k10", codes.OK)
+	if logs.FilterField(zap.String("reason", "the node is too busy for a list beyond the response budget")).Len() != 1 {
+		t.Errorf("logged: %v", logs.All())
+	}
 
 	now.Add(int64(10 * time.Second))
 	want("after the overload", "l", codes.OK)

@@ -56,6 +56,7 @@ var limits = []struct {
 	{router.ErrNoSpace, diskLimit},
 	{errUserRate, userRate},
 	{router.ErrTooManyLeases, limit{"the user has too many leases", "hawser limit set --leases"}},
+	{router.ErrHeadroomWithheld, limit{"the node is too busy for a list beyond the response budget", "--memory-limit-bytes"}},
 	{admission.ErrMemoryFull, limit{"waiting requests hold the memory", "--memory-limit-bytes"}},
 	{admission.ErrOverloaded, limit{"the node cannot serve the request in time", noSetting}},
 	{auth.ErrTooManyWaiting, limit{"too many password checks are waiting", "--bcrypt-cost"}},

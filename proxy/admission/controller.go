@@ -60,7 +60,7 @@ type Controller struct {
 	givingWay bool
 	// contendedUntil and repairingUntil are when background work stops yielding for these reasons.
 	contendedUntil, repairingUntil time.Duration
-	// overloadedUntil is overloadPeriod after the last rejection.
+	// overloadedUntil is when Scanner.Overloaded stops reporting true.
 	overloadedUntil time.Duration
 }
 
@@ -114,7 +114,11 @@ func (c *Controller) submit(r Request, previous *Ticket) (*Ticket, error) {
 	}
 	switch full := r.bytes > 0 && !c.memory.admits(&r); {
 	case full, !r.begun && c.tooLate(l, &r, now):
-		c.countRejection(l, now)
+		l.stats.Rejected++
+		r.Patience = 0 // a client's short deadline is no sign of overload
+		if full || c.tooLate(l, &r, now) {
+			c.overloadedUntil = now + overloadPeriod
+		}
 		c.contendedUntil = now + yieldMemory
 		c.dispatch(l, now, &decided)
 		if full {
@@ -225,7 +229,8 @@ func (c *Controller) tick() {
 		for t := l.queue.oldest(); t != nil && now-t.since >= c.cfg.MaxWait; t = l.queue.oldest() {
 			c.end(t)
 			t.err = ErrOverloaded
-			c.countRejection(l, now)
+			l.stats.Rejected++
+			c.overloadedUntil = now + overloadPeriod
 			decided.add(t)
 		}
 		c.dispatch(l, now, &decided)

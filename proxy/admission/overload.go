@@ -6,14 +6,9 @@ import "time"
 // between rejections, in which clients back off and queues fill again.
 const overloadPeriod = 10 * time.Second
 
-// countRejection marks the node as overloaded. Reserve does not call it: its requests wait for
-// something other than this node's capacity, such as a range without a quorum.
-func (c *Controller) countRejection(l *lane, now time.Duration) {
-	l.stats.Rejected++
-	c.overloadedUntil = now + overloadPeriod
-}
-
-// Overloaded reports whether the node has recently rejected a request of any client.
+// Overloaded reports whether the node has recently rejected any client's request because of MaxBytes
+// or MaxWait. Rejections by Reserve do not count: those requests wait for something other than this
+// node's capacity.
 func (s *Scanner) Overloaded() bool {
 	c := s.first.of
 	c.mu.Lock()

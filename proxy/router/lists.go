@@ -46,12 +46,18 @@ func overflowOf(ctx context.Context, req *mvcc.Request) overflow {
 // so many more bytes. has may block for a garbage collection. Call it before the first request.
 func (r *Responses) SetHeadroom(has func(bytes int64) bool) { r.headroom = has }
 
+// ErrHeadroomWithheld accompanies the ResponseTooLargeError of a list that may fit once an overload has ended.
+var ErrHeadroomWithheld = errors.New("router: an overloaded node lets no list exceed the limit")
+
 // exceed gives a share that has outgrown the limit more room. It first takes all of the limit, so no
 // other share can do the same. An overloaded node gives none: its garbage collector needs the free
 // memory, and would otherwise run continuously and stall every client.
 func (s *Share) exceed() error {
-	if s.overflow != useHeadroom || s.of.headroom == nil || s.overloaded() {
+	if s.overflow != useHeadroom || s.of.headroom == nil {
 		return &ResponseTooLargeError{Bytes: s.used, Max: s.of.limit}
+	}
+	if s.overloaded() {
+		return errors.Join(ErrHeadroomWithheld, &ResponseTooLargeError{Bytes: s.used, Max: s.of.limit})
 	}
 	if s.room < s.of.limit {
 		if err := s.grow(s.of.limit); err != nil {
