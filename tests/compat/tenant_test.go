@@ -2,7 +2,9 @@ package compat
 
 import (
 	"context"
+	"fmt"
 	"math"
+	"strings"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -10,6 +12,7 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protopath"
 	"google.golang.org/protobuf/reflect/protorange"
@@ -101,6 +104,15 @@ func toEtcdRevisions(response any) {
 	}, revisionFields...)
 }
 
+// withEtcdSize converts the size that gRPC reports for an oversized request. The tenant's higher
+// revisions can take more bytes than those of the original request.
+func withEtcdSize(err error, sent, original proto.Message) error {
+	size := func(m proto.Message) string { return fmt.Sprintf("larger than max (%d vs.", proto.Size(m)) }
+	converted := status.Convert(err).Proto()
+	converted.Message = strings.Replace(converted.Message, size(sent), size(original), 1)
+	return status.ErrorProto(converted)
+}
+
 const tenantPrefix = "t\xfe"
 
 // tenantServer is a Target that can be started once, and its Server.
@@ -155,9 +167,11 @@ func (s *tenantServer) Split(ctx context.Context, keys [][]byte) error {
 	return hawserServer{admin: adminpb.NewAdminClient(s.root.ActiveConnection())}.Split(ctx, stored)
 }
 
+// unary sends a request as the tenant, and has the neighbour write and compact after each new revision.
 func (s *tenantServer) unary(ctx context.Context, method string, req, resp any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	if err := invoke(metadata.AppendToOutgoingContext(ctx, "token", s.token), method, withTenantRevisions(req), resp, conn, opts...); err != nil {
-		return err
+	sent := withTenantRevisions(req)
+	if err := invoke(metadata.AppendToOutgoingContext(ctx, "token", s.token), method, sent, resp, conn, opts...); err != nil {
+		return withEtcdSize(err, sent, req.(proto.Message))
 	}
 	// An even revision is the tenant's own.
 	if revision := resp.(interface{ GetHeader() *pb.ResponseHeader }).GetHeader().GetRevision(); revision > 0 && revision%2 == 0 {
