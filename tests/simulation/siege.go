@@ -2,6 +2,7 @@ package simulation
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -30,6 +31,8 @@ type siege struct {
 	clients    []*simClient
 	// silent: the requests for the lost key's latch are lost, and not rejected.
 	silent bool
+	// firstLost is when the first of those requests was lost, or 0.
+	firstLost time.Duration
 }
 
 // besiege may begin a siege, just before the outage. With little memory its requests would fill admission, which only the
@@ -97,8 +100,9 @@ func (s *siege) retry() {
 	}
 }
 
-// swallows reports whether a server's request for a latch is lost. It then fails much later. Once the outage
-// has settled there must be no such request, because the transactions wait apart.
+// swallows reports whether a server's request for a latch is lost. It then fails much later. Such requests
+// must stop, because the transactions wait apart. The deadline counts from the first, which may be the
+// server's first sign of the outage.
 func (o *outage) swallows(n *simNode, rangeID uint64, spans []mvcc.Access, done func(rangepb.LatchAnswer)) bool {
 	if o == nil || o.siege == nil || !o.siege.silent || len(spans) != 1 || !bytes.Equal(spans[0].Start, o.siege.lost) {
 		return false
@@ -108,7 +112,8 @@ func (o *outage) swallows(n *simNode, rangeID uint64, spans []mvcc.Access, done 
 	}) {
 		return false // a change of replicas has kept its quorum
 	}
-	if since := n.w.time.now - o.began; since > outageSettled {
+	o.siege.firstLost = cmp.Or(o.siege.firstLost, n.w.time.now)
+	if since := n.w.time.now - o.siege.firstLost; since > outageSettled {
 		n.w.failed(fmt.Errorf("after %v, server %d still takes latches for a transaction of the lost range %d", since, n.index, rangeID))
 	}
 	n.after(siegeSilence, func() { done(rangepb.LatchAnswer{Err: &rangepb.Error{Kind: rangepb.Dropped, RangeID: rangeID}}) })
