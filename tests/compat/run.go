@@ -208,8 +208,8 @@ func (r *Runner) isLeftOut(op Op) bool {
 	return false
 }
 
-// compareAnswers compares the answers to one request. If the request allows an older answer (D2), the second server is asked
-// again until it has caught up.
+// compareAnswers compares the answers to one request. If the request allows an older answer (D2), or is for the status of
+// one of several members, the second server is asked again until it has caught up.
 func (r *Runner) compareAnswers(ctx context.Context, op Op, a, b *answer) *Difference {
 	if d := r.checkHeaders(a, b); d != nil {
 		return d
@@ -219,6 +219,9 @@ func (r *Runner) compareAnswers(ctx context.Context, op Op, a, b *answer) *Diffe
 		if b, d = r.refreshStale(ctx, op, a, b); d != nil {
 			return d
 		}
+	}
+	if op.Kind == Status && r.ids[1].most > 1 {
+		b = r.b.awaitStatus(ctx, a, b)
 	}
 	if lines := diffAnswers(op.Request, a, b); len(lines) > 0 {
 		return &Difference{What: "the answers differ", A: a.String(), B: b.String(), Lines: lines}
