@@ -35,6 +35,10 @@ const (
 	flushFileBytes = 16 << 20
 	baseFileBytes  = 32 << 20
 	fileBytes      = 64 << 20
+
+	// maxLevel0Files starts an LSM compaction even if the SSTables hardly overlap. Each may be in a
+	// sublevel of its own, and every iterator merges all sublevels.
+	maxLevel0Files = 64
 )
 
 // EngineOptions returns the options of a node's engine on fs. Comparer, key
@@ -49,6 +53,7 @@ func EngineOptions(fs vfs.FS) *pebble.Options {
 		KeySchema:                  schema.Name,
 		KeySchemas:                 sstable.MakeKeySchemas(&schema),
 		L0CompactionThreshold:      6,
+		L0CompactionFileThreshold:  maxLevel0Files,
 		L0StopWritesThreshold:      1000,
 		LBaseMaxBytes:              256 << 20,
 		CompactionConcurrencyRange: func() (lower, upper int) { return 1, 2 },

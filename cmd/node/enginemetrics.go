@@ -53,7 +53,7 @@ var (
 	descLevelFiles   = engineDesc("engine_level_files", "SSTables in each level of the LSM tree.", "level")
 	descLevelBytes   = engineDesc("engine_level_bytes", "Size of the SSTables in each level of the LSM tree.", "level")
 	descLevelScore   = engineDesc("engine_level_score", "Compaction score of each level of the LSM tree. Above 1, the level needs an LSM compaction.", "level")
-	descSublevels    = engineDesc("engine_sublevels", "Sublevels of level 0, which is the number of its SSTables that a read may have to search.")
+	descSublevels    = engineDesc("engine_sublevels", "Sublevels of level 0, which bound the number of its SSTables that a read of one key searches.")
 	descPressure     = engineDesc("engine_write_pressure", "How far flushes and LSM compactions are behind, from 0 to 16. Each step halves the write rate.")
 	descArriving     = engineDesc("replicas_arriving", "Local replicas that are catching up, while other nodes serve their ranges.")
 	descBlobBytes    = engineDesc("engine_blob_bytes", "Size of the blob files, which hold large values.")

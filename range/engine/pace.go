@@ -56,11 +56,11 @@ type pacer struct {
 
 func newPacer() *pacer { return &pacer{now: time.Now, sleep: time.Sleep} }
 
-// opened lets flushes and merges of db rest from now on.
+// opened starts pacing the flushes and LSM compactions of db, except while they are behind.
 func (p *pacer) opened(db *pebble.DB) {
 	behind := func() (flushes, merges bool) {
 		m := db.Metrics()
-		return m.MemTable.Count > maxCalmMemTables, m.Levels[0].Sublevels > maxCalmSublevels
+		return m.MemTable.Count > maxCalmMemTables, level0Backlog(db, m) > maxCalmSublevels
 	}
 	p.behind.Store(&behind)
 }

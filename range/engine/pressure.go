@@ -11,7 +11,7 @@ const MaxPressure = shortage.MaxPressure
 
 const (
 	// pressedSublevels is the depth of level 0 at which pressure begins, two above the depth at
-	// which pacing stops. Each further sublevel adds one.
+	// which pacing stops. Each further SSTable at that key adds one.
 	pressedSublevels = maxCalmSublevels + 2
 	// failingPeriod follows a failed flush or LSM compaction. Level 0 causes no pressure then:
 	// a corrupt SSTable would otherwise stop the writes to all ranges.
@@ -23,8 +23,8 @@ const (
 func (e *Engine) Pressure() int { return int(e.pressure.Load()) }
 
 // pressureOf reaches MaxPressure before Pebble stalls all writers, which would stall Raft too.
-func pressureOf(sublevels, memTables int) int {
-	p := sublevels - pressedSublevels + 1
+func pressureOf(depth, memTables int) int {
+	p := depth - pressedSublevels + 1
 	switch spare := maxMemTables - memTables; {
 	case spare <= 1:
 		p = MaxPressure

@@ -51,17 +51,18 @@ type tender struct {
 	release  func()
 }
 
+// step measures the pressure, starts a flush if the WAL is full, and adjusts the memory sizes.
 func (t *tender) step(now time.Time) {
 	e := t.e
 	m := e.DB.Metrics()
-	sublevels := int(m.Levels[0].Sublevels)
+	depth := level0Backlog(e.DB, m)
 	if e.failed.Swap(false) {
 		t.failedAt = now
 	}
 	if now.Sub(t.failedAt) < failingPeriod {
-		sublevels = 0
+		depth = 0
 	}
-	e.pressure.Store(int32(pressureOf(sublevels, int(int64(m.MemTable.Size)/e.memory.memTable))))
+	e.pressure.Store(int32(pressureOf(depth, int(int64(m.MemTable.Size)/e.memory.memTable))))
 	if e.logs.full.Swap(false) {
 		// A failure is the engine's fault, which its writers report.
 		_, _ = e.beginFlush()

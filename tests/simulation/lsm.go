@@ -72,7 +72,14 @@ func (w *world) fallBehind() error {
 	if w.pursuing() {
 		pressure = lowestPressure // later flushes add to it
 	}
-	for int(n.core.DB.Metrics().Levels[0].Sublevels) < calmSublevels+pressure {
+	for {
+		depth, err := engine.Level0Depth(n.core.DB)
+		if err != nil {
+			return err
+		}
+		if depth >= calmSublevels+pressure {
+			break
+		}
 		if err := n.core.DB.Delete(keys.Node("unused"), pebble.NoSync); err != nil {
 			return err
 		}
