@@ -36,8 +36,8 @@ const (
 	baseFileBytes  = 32 << 20
 	fileBytes      = 64 << 20
 
-	// maxLevel0Files starts an LSM compaction even if the SSTables hardly overlap. Each may be in a
-	// sublevel of its own, and every iterator merges all sublevels.
+	// maxLevel0Files makes level 0 due for compaction even if its SSTables hardly overlap. Each may be
+	// in a sublevel of its own, and every iterator merges all sublevels.
 	maxLevel0Files = 64
 )
 

@@ -57,3 +57,17 @@ func TestLevel0DepthAgreesWithPebble(t *testing.T) {
 		s.close()
 	}
 }
+
+func TestManyDisjointTablesEndPacing(t *testing.T) {
+	e := openSmall(t, vfs.NewMem(), func(o *pebble.Options) { o.DisableAutomaticCompactions = true })
+	s := &blobStore{Engine: e, t: t}
+	defer s.close()
+	for i := range maxPacedFiles + 1 {
+		s.must(e.DB.Set(numberedKey(i), nil, pebble.NoSync))
+		s.must(e.Flush(t.Context()))
+		tables := e.DB.Metrics().Levels[0].TablesCount
+		if _, behind := (*e.pace.behind.Load())(); behind != (tables > maxPacedFiles) {
+			t.Fatalf("with %d SSTables, LSM compactions are behind: %t", tables, behind)
+		}
+	}
+}

@@ -24,6 +24,9 @@ const (
 	// while merges rest. Pebble merges them from three to six on, and each is one more to
 	// look into for who reads.
 	maxCalmSublevels = 10
+	// maxPacedFiles is the same limit for SSTables that hardly overlap. It is twice the number
+	// that starts an LSM compaction.
+	maxPacedFiles = 128
 	// maxCalmMemTables may be there while flushes rest: one that is written to, and one
 	// that is flushed.
 	maxCalmMemTables = 2
@@ -60,7 +63,7 @@ func newPacer() *pacer { return &pacer{now: time.Now, sleep: time.Sleep} }
 func (p *pacer) opened(db *pebble.DB) {
 	behind := func() (flushes, merges bool) {
 		m := db.Metrics()
-		return m.MemTable.Count > maxCalmMemTables, level0Backlog(db, m) > maxCalmSublevels
+		return m.MemTable.Count > maxCalmMemTables, m.Levels[0].TablesCount > maxPacedFiles || level0Backlog(db, m) > maxCalmSublevels
 	}
 	p.behind.Store(&behind)
 }
