@@ -25,6 +25,8 @@ type speech struct {
 	waiting   []*outbox  // those that hold something
 	byRound   replyQueue // replies that wait for a round
 	byBarrier []reply    // replies that wait for a barrier, too
+	// flushedRound and flushedBarrier were confirmed and applied at the last flush of the outboxes.
+	flushedRound, flushedBarrier uint64
 
 	// ready may leave at the next Ready.
 	ready []Envelope
@@ -131,9 +133,13 @@ func (p *speech) emit(n *node, m *placementpb.FromSequencer) {
 	}
 }
 
-// flushOutboxes lets out what nothing holds back any more of what S says of
-// ranges.
+// flushOutboxes releases the messages about ranges that no longer wait. It runs after every request,
+// so it visits the outboxes only if a round was confirmed or a proposal applied since the last time.
 func (p *speech) flushOutboxes() {
+	if p.flushedRound == p.rounds.confirmed && p.flushedBarrier == p.applied {
+		return
+	}
+	p.flushedRound, p.flushedBarrier = p.rounds.confirmed, p.applied
 	still := p.waiting[:0]
 	for _, o := range p.waiting {
 		n := 0
