@@ -121,6 +121,8 @@ func (n neighbour) cells(seconds float64) string {
 			causes["timed out"] += count
 		case strings.Contains(message, "larger than max"):
 			causes["too large"] += count
+		case strings.Contains(message, "compact"):
+			causes["overtaken by a compaction"] += count
 		default:
 			causes["unclassified"] += count
 		}
