@@ -262,7 +262,8 @@ func TestLargeEffectsOnALeaderCauseNoElection(t *testing.T) {
 	}
 }
 
-// Release 23f513a cannot replicate the expiry of this lease, and retries for ever.
+// Release 23f513a cannot replicate the expiry of this lease, and retries forever. No member can start
+// serving until the sequencer's node is upgraded, so the test restarts all before it waits for any.
 func TestUpgradeFreesAClusterStuckOnALargeEntry(t *testing.T) {
 	releases := os.Getenv("HAWSER_RELEASES")
 	if !fullSize || releases == "" {
@@ -285,9 +286,12 @@ func TestUpgradeFreesAClusterStuckOnALargeEntry(t *testing.T) {
 	install(compat.HawserBinary(t))
 	for _, m := range c.Members {
 		m.Kill()
-		if err := errors.Join(m.Start(), c.Await(within(t), m)); err != nil {
+		if err := m.Start(); err != nil {
 			t.Fatal(err)
 		}
+	}
+	if err := c.Await(within(t), c.Members...); err != nil {
+		t.Fatal(err)
 	}
 	awaitExpiry()
 }
