@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -162,6 +163,21 @@ func (c *largeEntries) noStreamBroke() {
 	}
 }
 
+// logBacklog logs what can delay a write: each member's write pressure, and its replicas of the
+// first so many ranges.
+func (c *largeEntries) logBacklog(ranges int) {
+	gauges := regexp.MustCompile(`(?m)^hawser_engine_(write_pressure|memtable).*`)
+	for i, m := range c.Members {
+		_, metrics, err := m.Get(within(c.T), "/metrics")
+		c.Log(m.Name, gauges.FindAllString(metrics, -1), err)
+		admin := adminpb.NewAdminClient(c.clients[i].ActiveConnection())
+		for id := uint64(1); id <= uint64(ranges); id++ {
+			described, err := admin.DescribeRange(within(c.T), &adminpb.DescribeRangeRequest{RangeId: id})
+			c.Log(m.Name, "range", id, described.GetRaft(), err)
+		}
+	}
+}
+
 // Runs of 500 long keys are deleted as spans, so the Raft entry is small.
 func TestLeaseWithManyLongKeysExpires(t *testing.T) { expireLongKeys(t, 500) }
 
@@ -206,6 +222,7 @@ func TestTransactionWithLargeEffectsReplicates(t *testing.T) {
 			for i, client := range c.clients {
 				resp, err := client.Txn(within(t)).Then(ops...).Commit()
 				if err != nil {
+					c.logBacklog(len(splits) + 1)
 					t.Fatalf("through member %d: %v", i+1, err)
 				}
 				for _, r := range resp.Responses {
@@ -280,7 +297,6 @@ func TestUpgradeFreesAClusterStuckOnALargeEntry(t *testing.T) {
 	c := startLargeEntries(t, binary)
 	awaitExpiry := c.startExpiry(500)
 	testcluster.Wait(t, func() string { return "an oversized frame" }, func() bool {
-
 		return slices.ContainsFunc(c.Members, func(m *processes.Member) bool { return strings.Contains(m.Log(8<<10), "a frame of") })
 	})
 	install(compat.HawserBinary(t))
