@@ -26,7 +26,7 @@ type boundStream struct {
 }
 
 // bind takes the caller of a watcher that is about to be created. An owner from before authentication
-// stays, because its watcher was never checked. Only the receiving goroutine calls it.
+// stays, because its watcher was never checked. Its calls must not overlap.
 func (s *boundStream) bind(c caller) error {
 	owner := s.owner.Load()
 	if owner != nil && owner.space.ID() != c.space.ID() {

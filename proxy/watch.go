@@ -95,12 +95,7 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 	}
 
 	bound := &boundStream{Watch_WatchServer: stream, guard: s.cfg.Guard}
-	go func() {
-		// A client that has nothing more to ask is still sent its events.
-		if err := s.receive(ctx, bound, client); !errors.Is(err, io.EOF) {
-			cancel(err)
-		}
-	}()
+	go s.receive(ctx, bound, client, cancel)
 	go func() {
 		for ctx.Err() == nil {
 			changed, err := bound.check()
@@ -130,17 +125,33 @@ func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.
 	return toResumable(stream.Context(), err)
 }
 
-// receive takes the client's requests until the stream ends.
-func (s *watchServer) receive(ctx context.Context, stream *boundStream, client *watch.Client) error {
-	for {
-		req, err := stream.Recv()
-		if err != nil {
+// receive reads the client's requests until there are no more. fail must cancel ctx.
+func (s *watchServer) receive(ctx context.Context, stream *boundStream, client *watch.Client, fail func(error)) {
+	queue := newWatchQueue(func(batch []*pb.WatchRequest) {
+		if err := s.handle(ctx, stream, client, batch); err != nil {
+			fail(err)
+		}
+	})
+	for ctx.Err() == nil {
+		switch req, err := stream.Recv(); {
+		case errors.Is(err, io.EOF):
+			return // a client that has nothing more to ask is still sent its events
+		case err != nil:
+			fail(err)
+		case known(req): // an unknown or empty request is ignored (etcd/W1)
+			queue.add(req)
+		}
+	}
+}
+
+// handle carries out a batch of requests in order.
+func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *watch.Client, batch []*pb.WatchRequest) error {
+	query := batchQuery{ask: s.cfg.Current}
+	for _, req := range batch {
+		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if !known(req) {
-			continue // an unknown or empty request is ignored (etcd/W1)
-		}
-		revision, compacted, c, denied, err := s.admit(ctx, req.GetCreateRequest())
+		revision, compacted, c, denied, err := s.admit(ctx, &query, req.GetCreateRequest())
 		if err != nil {
 			return err
 		}
@@ -174,14 +185,15 @@ func (s *watchServer) receive(ctx context.Context, stream *boundStream, client *
 			client.RequestProgress(revision)
 		}
 	}
+	return nil
 }
 
-// admit asks for the current revision, and says why the client may not watch what it
+// admit returns the current revision, and says why the client may not watch what it
 // asks for; create is nil if it asks for something else. Permission is checked once, at
 // the creation (etcd/W6, etcd/W20).
-func (s *watchServer) admit(ctx context.Context, create *pb.WatchCreateRequest) (revision, compacted int64, _ caller, denied string, err error) {
+func (s *watchServer) admit(ctx context.Context, query *batchQuery, create *pb.WatchCreateRequest) (revision, compacted int64, _ caller, denied string, err error) {
 	if create == nil {
-		revision, compacted, err = s.cfg.Current(ctx, placementpb.Unchecked)
+		revision, compacted, err = query.current(ctx, placementpb.Unchecked)
 		return revision, compacted, caller{}, "", err
 	}
 	g := s.cfg.Guard
@@ -194,7 +206,7 @@ func (s *watchServer) admit(ctx context.Context, create *pb.WatchCreateRequest) 
 		if refused != nil {
 			denied = toGRPC(refused).Error()
 		}
-		revision, compacted, err = s.cfg.Current(ctx, c.view.Permit())
+		revision, compacted, err = query.current(ctx, c.view.Permit())
 		if !g.again(ctx, &c, err) {
 			return revision, compacted, c, denied, err
 		}
