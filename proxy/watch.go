@@ -80,7 +80,7 @@ func NewWatchServer(cfg WatchConfig) pb.WatchServer {
 	return &watchServer{cfg: cfg, refusals: newRefusalLog(cmp.Or(cfg.Logger, zap.NewNop()))}
 }
 
-// Watch serves one stream: a goroutine receives, the caller's sends.
+// Watch serves one stream: the caller's goroutine sends, and others read and handle the requests.
 func (s *watchServer) Watch(stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse]) error {
 	served := s.cfg.Standby.Watch(stream.Context())
 	if err := context.Cause(served); err != nil {
@@ -154,6 +154,11 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 		revision, compacted, c, denied, err := s.admit(ctx, &query, req.GetCreateRequest())
 		if err != nil {
 			return err
+		}
+		// A progress request visits all watchers of the stream under the node's lock, so the round
+		// trip must pace it. And the answer grows old while a request waits for a slow client.
+		if req.GetProgressRequest() != nil || client.Full() {
+			query.forget()
 		}
 		switch u := req.RequestUnion.(type) {
 		case *pb.WatchRequest_CreateRequest:

@@ -74,7 +74,10 @@ type batchQuery struct {
 	revision, compacted int64
 }
 
-// current asks again only after a failure, or for a permit that the sequencer has not checked (R9).
+// forget makes the next request ask again.
+func (b *batchQuery) forget() { b.answered = false }
+
+// current returns the last answer, unless there is none or another permit must be checked (R9).
 func (b *batchQuery) current(ctx context.Context, permit uint64) (revision, compacted int64, err error) {
 	if !b.answered || permit != b.permit && permit != placementpb.Unchecked {
 		b.revision, b.compacted, err = b.ask(ctx, permit)

@@ -22,12 +22,16 @@ type queriedStream struct {
 }
 
 func openQueriedStream(t *testing.T, requests int) *queriedStream {
+	return openLimitedStream(t, requests, watch.Limits{})
+}
+
+func openLimitedStream(t *testing.T, requests int, limits watch.Limits) *queriedStream {
 	s := &queriedStream{
 		watchCall: &watchCall{ctx: t.Context(), requests: make(chan *pb.WatchRequest, requests), responses: make(chan *pb.WatchResponse, requests)},
 		answers:   make(chan int64),
 	}
 	server := NewWatchServer(WatchConfig{
-		Service:    watch.NewService(watch.NewFrontier(), watch.Config{}),
+		Service:    watch.NewService(watch.NewFrontier(), watch.Config{Limits: limits}),
 		FillHeader: func(*pb.ResponseHeader) {},
 		Current: func(ctx context.Context, _ uint64) (int64, int64, error) {
 			s.queries.Add(1)
@@ -125,4 +129,43 @@ func TestBatchQueryChecksEachPermit(t *testing.T) {
 	if want := []uint64{unchecked, stale, stale, 8, 9}; !slices.Equal(asked, want) {
 		t.Errorf("asked with the permits %v, want %v", asked, want)
 	}
+}
+
+func TestEachProgressRequestWaitsForAQuery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const requests = 100
+		s := openQueriedStream(t, requests)
+		for range requests {
+			s.requests <- &pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}}
+		}
+		close(s.answers)
+		synctest.Wait()
+		if n := s.queries.Load(); n != requests {
+			t.Errorf("%d progress requests took %d queries", requests, n)
+		}
+	})
+}
+
+func TestWatchBatchAsksAgainAfterWaitingForItsClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		// Any response fills this stream, and the client buffers one.
+		s := openLimitedStream(t, 1, watch.Limits{StreamBytes: 1})
+		for id := range int64(4) {
+			s.create(id+1, []byte("k"))
+			synctest.Wait()
+		}
+		s.answer(5) // for the first request
+		s.answer(6) // for the others, of which the second waits for room
+		for range 3 {
+			<-s.responses
+		}
+		synctest.Wait()
+		if len(s.responses) > 0 {
+			t.Fatalf("the last request got %v without a new query", <-s.responses)
+		}
+		s.answer(9)
+		if r := <-s.responses; r.Header.Revision != 9 {
+			t.Errorf("the last response is %v, want revision 9", r)
+		}
+	})
 }
