@@ -28,6 +28,12 @@ type Alarms interface {
 	Change(ctx context.Context, action pb.AlarmRequest_AlarmAction, alarm *pb.AlarmMember) (raised []*pb.AlarmMember, changed bool, err error)
 }
 
+// LaggingAlarms is implemented by Alarms that can lag behind a disarm through another node.
+type LaggingAlarms interface {
+	// StillNoSpace is NoSpace as the sequencer knows it. It takes a round trip.
+	StillNoSpace(ctx context.Context) bool
+}
+
 // warnings are the alarms that this node shows: those that are raised, and what it
 // finds here and now.
 type warnings struct {
@@ -72,7 +78,16 @@ func (w *warnings) full(ctx context.Context) bool { return w.rejects(ctx, 0) }
 
 // rejects is full for a request of so many bytes; see Alarms.OverQuota.
 func (w *warnings) rejects(ctx context.Context, bytes int64) bool {
-	return w.storage.LowSpace() || w.alarms.NoSpace() || w.alarms.OverQuota(ctx, bytes)
+	return w.storage.LowSpace() || w.alarmed(ctx) || w.alarms.OverQuota(ctx, bytes)
+}
+
+// alarmed reports whether NOSPACE rejects a write. It waits only if this node's copy has the alarm.
+func (w *warnings) alarmed(ctx context.Context) bool {
+	if !w.alarms.NoSpace() {
+		return false
+	}
+	lagging, ok := w.alarms.(LaggingAlarms)
+	return !ok || lagging.StillNoSpace(ctx)
 }
 
 // putBytes returns the size of the keys and values that a request may put.

@@ -70,6 +70,32 @@ func (f *fakeAlarms) Change(_ context.Context, action pb.AlarmRequest_AlarmActio
 	return slices.Clone(f.raised), changed, nil
 }
 
+// laggingAlarms has a copy that may differ from the sequencer's.
+type laggingAlarms struct {
+	fakeAlarms
+	atSequencer bool
+	queries     int
+}
+
+func (l *laggingAlarms) StillNoSpace(context.Context) bool {
+	l.queries++
+	return l.atSequencer
+}
+
+func TestNoSpaceIsConfirmedBeforeARejection(t *testing.T) {
+	alarms := new(laggingAlarms)
+	w := &warnings{alarms: alarms}
+	if w.alarmed(t.Context()) || alarms.queries != 0 {
+		t.Errorf("without an alarm, a write is rejected or takes %d queries", alarms.queries)
+	}
+	alarms.raised = []*pb.AlarmMember{{Alarm: pb.AlarmType_NOSPACE}}
+	for _, alarms.atSequencer = range []bool{true, false} {
+		if got := w.alarmed(t.Context()); got != alarms.atSequencer {
+			t.Errorf("rejected: %t, raised at the sequencer: %t", got, alarms.atSequencer)
+		}
+	}
+}
+
 // TestAlarmsAnswerAsInEtcd: etcd/MA1. What was raised or disarmed is in the answer.
 func TestAlarmsAnswerAsInEtcd(t *testing.T) {
 	b := newBackend(t, router.Config{})

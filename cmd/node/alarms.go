@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/space/alarm"
 	"github.com/hawser-kv/hawser/space/quota"
@@ -32,6 +33,14 @@ func (a *alarms) OverQuota(ctx context.Context, bytes int64) bool {
 	var fits bool
 	background.Run(ctx, func(t *background.Task) { fits = a.quota.Admit(t, background.Forever, bytes) })
 	return !fits
+}
+
+var _ proxy.LaggingAlarms = (*alarms)(nil)
+
+// StillNoSpace implements proxy.LaggingAlarms.
+func (a *alarms) StillNoSpace(ctx context.Context) (raised bool) {
+	background.Run(ctx, func(t *background.Task) { raised = a.ConfirmNoSpace(t) })
+	return raised
 }
 
 // Written implements proxy.Alarms.

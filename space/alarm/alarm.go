@@ -46,7 +46,11 @@ func (s *Set) Cut(c *placementpb.Cut) {
 	}
 	members := membersOf(c.Alarms)
 	s.raised.Store(&members)
-	s.noSpace.Store(slices.ContainsFunc(members, func(m *pb.AlarmMember) bool { return m.Alarm == pb.AlarmType_NOSPACE }))
+	s.noSpace.Store(hasNoSpace(members))
+}
+
+func hasNoSpace(members []*pb.AlarmMember) bool {
+	return slices.ContainsFunc(members, func(m *pb.AlarmMember) bool { return m.Alarm == pb.AlarmType_NOSPACE })
 }
 
 func membersOf(l *placementpb.AlarmList) []*pb.AlarmMember {
@@ -67,6 +71,22 @@ func (s *Set) Raised() []*pb.AlarmMember {
 
 // NoSpace reports whether NOSPACE is raised for any member.
 func (s *Set) NoSpace() bool { return s.noSpace.Load() }
+
+// confirmTimeout bounds how long a write under NOSPACE waits for its rejection.
+const confirmTimeout = 3 * time.Second
+
+// ConfirmNoSpace is NoSpace for rejecting a write. This node may not have heard of a disarm that
+// another has acknowledged, so it asks the sequencer. Without an answer, its own copy decides.
+func (s *Set) ConfirmNoSpace(t *background.Task) bool {
+	if !s.NoSpace() {
+		return false
+	}
+	raised, _, err := s.Request(t, confirmTimeout, pb.AlarmRequest_GET, nil)
+	if err != nil {
+		return s.NoSpace()
+	}
+	return hasNoSpace(raised)
+}
 
 // Request raises or disarms an alarm, or only lists them. It returns the alarms that are raised
 // afterwards, and whether it changed them. Errors are ErrRefused and those of

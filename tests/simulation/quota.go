@@ -16,36 +16,36 @@ import (
 // quotaTimeout bounds the wait of a put for the quota's decision.
 const quotaTimeout = 7 * time.Second
 
-// serve starts a client's request. In a world with a quota, a put first passes the gates of a
+// serve starts a client's request. Under a quota or NOSPACE, a put first passes the gates of a
 // server's KV handler.
 func (n *simNode) serve(req *mvcc.Request, done func(*mvcc.Result, error)) (cancel func()) {
 	core, inline := n.core, func(f func()) { f() }
 	bytes, charged := proxy.QuotaCharge(req)
-	if n.proxy != nil && charged && n.front().Alarms.NoSpace() { // it has no disk and no quota
-		done(nil, router.ErrNoSpace)
-		return func() {}
-	}
-	if n.w.opt.QuotaBytes == 0 || !charged || n.proxy != nil {
-		return n.front().Router.Start(req, inline, done)
+	front, hasQuota := n.front(), n.proxy == nil && n.w.opt.QuotaBytes != 0
+	if !charged || !hasQuota && !front.Alarms.NoSpace() {
+		return front.Router.Start(req, inline, done)
 	}
 	cancelled, end := false, func() {}
 	n.tasks.group.Go(func(t *background.Task) {
 		// A server takes no request before its first cut, which has the alarms.
-		for core.Router.Directory() == nil {
+		for front.Router.Directory() == nil {
 			if !t.Sleep(tickInterval) {
 				return
 			}
 		}
-		if core.LowSpace() || core.Alarms.NoSpace() || !core.Quota.Admit(t, quotaTimeout, bytes) {
+		if hasQuota && core.LowSpace() || front.Alarms.ConfirmNoSpace(t) || hasQuota && !core.Quota.Admit(t, quotaTimeout, bytes) {
 			done(nil, router.ErrNoSpace)
 			return
 		}
-		release := sync.OnceFunc(func() { core.Quota.Release(bytes) })
+		release := func() {}
+		if hasQuota {
+			release = sync.OnceFunc(func() { core.Quota.Release(bytes) })
+		}
 		if cancelled || t.Stopped() {
 			release()
 			return
 		}
-		leave := core.Router.Start(req, inline, func(res *mvcc.Result, err error) {
+		leave := front.Router.Start(req, inline, func(res *mvcc.Result, err error) {
 			release()
 			done(res, err)
 		})

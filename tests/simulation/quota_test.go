@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -201,4 +202,47 @@ func (s *quotaScript) disarm() error {
 		op := calls.poll(s.put)
 		return op != nil && op.Outcome == history.OK
 	})
+}
+
+// The put reaches its node before the cut that has the disarm.
+func TestPutFollowsADisarmThroughAnotherNode(t *testing.T) {
+	w := quiet(t, Options{Seed: 1, Nodes: 3, Replicas: 3, Shards: 1, QuotaBytes: smallQuota})
+	w.ask(t, w.nodes[0], getOf("k"))
+	operator := w.nodes[w.nodes[0].peers.sequencer]
+	late := w.nodes[(operator.index+1)%len(w.nodes)]
+	change := func(action pb.AlarmRequest_AlarmAction) {
+		changed := false
+		operator.tasks.group.Go(func(task *background.Task) {
+			_, changed, _ = operator.core.Alarms.Request(task, time.Second, action, &pb.AlarmMember{MemberID: 1, Alarm: pb.AlarmType_NOSPACE})
+		})
+		w.until(t, time.Second, action.String(), func() bool { return changed })
+	}
+	put := func() (err error) {
+		ended := false
+		late.serve(&mvcc.Request{Put: &pb.PutRequest{Key: []byte("k")}}, func(_ *mvcc.Result, e error) { ended, err = true, e })
+		w.until(t, quotaTimeout, "the put's answer", func() bool { return ended })
+		return err
+	}
+	raise := func() {
+		change(pb.AlarmRequest_ACTIVATE)
+		w.until(t, time.Second, "the alarm", late.core.Alarms.NoSpace)
+	}
+
+	raise()
+	if err := put(); !errors.Is(err, router.ErrNoSpace) {
+		t.Errorf("under the alarm: %v", err)
+	}
+	w.stream(operator.index, late.index).silence(200*time.Millisecond, false)
+	if change(pb.AlarmRequest_DEACTIVATE); !late.core.Alarms.NoSpace() {
+		t.Fatal("the node has already heard of the disarm")
+	}
+	if err := put(); err != nil {
+		t.Errorf("after the disarm: %v", err)
+	}
+
+	raise()
+	w.cutFromMembers(late)
+	if err := put(); !errors.Is(err, router.ErrNoSpace) {
+		t.Errorf("under the alarm, without a sequencer: %v", err)
+	}
 }
