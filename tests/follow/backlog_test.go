@@ -15,9 +15,16 @@ import (
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
-// pileUp makes so many puts, and returns the last revision.
+// pileUp makes so many puts, and returns the last revision. It waits until they show in etcd's size, which
+// changes only when its backend commits.
 func (r rig) pileUp(c *clientv3.Client, puts, valueBytes int) int64 {
 	const writers = 8
+	used := func() int64 {
+		status, err := c.Status(r.ctx, c.Endpoints()[0])
+		r.must(status, err)
+		return status.DbSizeInUse
+	}
+	before := used()
 	var writing sync.WaitGroup
 	for w := range writers {
 		writing.Go(func() {
@@ -32,6 +39,7 @@ func (r rig) pileUp(c *clientv3.Client, puts, valueBytes int) int64 {
 	writing.Wait()
 	resp, err := c.Put(r.ctx, "pile/end", "")
 	r.must(resp, err)
+	r.await("the puts in the source's size", func() bool { return used()-before >= int64(puts*valueBytes) })
 	return resp.Header.Revision
 }
 
