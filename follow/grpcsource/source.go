@@ -53,6 +53,8 @@ type member struct {
 	clusterID atomic.Uint64
 	// presented is set once the member has asked for the client certificate.
 	presented atomic.Bool
+	// roundTrip is the duration of the last successful call of current, in nanoseconds.
+	roundTrip atomic.Int64
 }
 
 // Open returns the source that the settings name. It does not connect yet.
@@ -140,9 +142,13 @@ func (m *member) explain(err error) error {
 	}
 }
 
-// current is a linearizable read of nothing. It also renews the token.
+// current is a linearizable read of nothing. It also renews the token and measures the round trip.
 func (m *member) current(ctx context.Context) (*pb.ResponseHeader, error) {
+	began := time.Now()
 	resp, err := pb.NewKVClient(m.conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}, CountOnly: true})
+	if err == nil {
+		m.roundTrip.Store(int64(time.Since(began)))
+	}
 	return resp.GetHeader(), err
 }
 

@@ -2,8 +2,10 @@ package follow
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -93,28 +95,69 @@ func (r rig) repeat(n int, f func(int) error) {
 	}
 }
 
-// The test logs the pause. It would time out if a step took one round trip per lease or key.
-func TestALargeDistantSource(t *testing.T) {
+// After a large delete, etcd 3.4 copies megabytes for every call while writes continue. Too many reads
+// of TTLs at once starve its other calls, and the promotion fails.
+func TestReadingTTLsDoesNotStarveASlowSource(t *testing.T) {
 	onlyInLongRuns(t)
-	const leases, batches, batchKeys = 100_000, 2000, 100
 	r := serialRig(t)
 	etcd, s := r.etcd(processes.Options{}), r.hawser(1, nil)
-	grant := func(int) error {
-		_, err := etcd.Grant(r.ctx, 3600)
-		return err
+	r.grantLeases(etcd.Client, 3000)
+	r.putBatches(etcd.Client, 1500)
+	s.follow(etcd.settings())
+	w := r.keepWriting(etcd.Client)
+	w.awaitFollowed(s)
+	r.must(etcd.Delete(r.ctx, "large/", clientv3.WithPrefix()))
+	w.awaitFollowed(s)
+
+	began := time.Now()
+	first, p := w.acknowledged.Load(), s.promote()
+	w.stop()
+	t.Logf("the promotion took %v", time.Since(began))
+	if last := w.acknowledged.Load(); last == first || p.Revision < last {
+		t.Errorf("revisions %d to %d were acknowledged, and the promotion is %v", first, last, p)
 	}
-	r.repeat(leases/2, grant)
+}
+
+func (r rig) grantLeases(c *clientv3.Client, n int) {
+	r.repeat(n, func(int) error {
+		_, err := c.Grant(r.ctx, 3600)
+		return err
+	})
+}
+
+const batchKeys = 100
+
+// putBatches puts batchKeys keys at a time, under large/0/ and large/1/ in turn.
+func (r rig) putBatches(c *clientv3.Client, batches int) {
 	r.repeat(batches, func(batch int) error {
 		var ops []clientv3.Op
 		for i := range batchKeys {
 			ops = append(ops, clientv3.OpPut(fmt.Sprintf("large/%d/%d/%d", batch%2, batch, i), "value"))
 		}
-		_, err := etcd.Txn(r.ctx).Then(ops...).Commit()
+		_, err := c.Txn(r.ctx).Then(ops...).Commit()
 		return err
 	})
+}
+
+// The test logs the pause. It would time out if a step took one round trip per lease or key.
+func TestALargeDistantSource(t *testing.T) {
+	onlyInLongRuns(t)
+	const leases, batches = 100_000, 2000
+	r := serialRig(t)
+	etcd, s := r.etcd(processes.Options{}), r.hawser(1, nil)
+	r.grantLeases(etcd.Client, leases/2)
+	r.putBatches(etcd.Client, batches)
 	s.follow(r.linkTo(etcd.cluster.Members[0]).settings)
-	r.repeat(leases/2, grant)
+	r.grantLeases(etcd.Client, leases/2)
 	r.must(etcd.Delete(r.ctx, "large/0/", clientv3.WithPrefix()))
+	status, err := etcd.Status(r.ctx, etcd.Endpoints()[0])
+	if r.must(status, err); strings.HasPrefix(status.Version, "3.4.") {
+		// The delete has made it slow. docs/standby.md advises this restart.
+		m := etcd.cluster.Members[0]
+		r.must(m, errors.Join(m.Terminate(r.ctx), m.Start(), etcd.cluster.Await(r.ctx, m)))
+		r.must(etcd.Put(r.ctx, "restarted", ""))
+		r.awaitCopy(etcd.Client, s.Client)
+	}
 
 	w, began := r.keepWriting(etcd.Client), time.Now()
 	p := s.promote()

@@ -1,0 +1,51 @@
+package grpcsource
+
+import (
+	"errors"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestWindowFollowsTheSource(t *testing.T) {
+	const calls = 10_000
+	for name, c := range map[string]struct{ roundTrip, service, total time.Duration }{
+		"distant": {roundTrip: 300 * time.Millisecond, service: 20 * time.Microsecond, total: 7 * time.Second},
+		"slow":    {roundTrip: time.Millisecond, service: 5 * time.Millisecond, total: 51 * time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			cpu, served, began := make(chan struct{}, 1), make([]time.Duration, calls), time.Now()
+			err := inRounds(calls, c.roundTrip, func(i int) error {
+				<-time.After(c.roundTrip)
+				arrived := time.Now()
+				cpu <- struct{}{}
+				<-time.After(c.service)
+				<-cpu
+				served[i] = time.Since(arrived)
+				return nil
+			})
+			if took, longest := time.Since(began), slices.Max(served[initialWindow:]); err != nil || took > c.total || longest > queueTarget {
+				t.Errorf("%s: %v after %v, and a call spent %v at the source", name, err, took, longest)
+			}
+			if i := slices.Index(served, 0); i >= 0 {
+				t.Errorf("%s: call %d was not made", name, i)
+			}
+		})
+	}
+}
+
+func TestAFailedCallEndsTheRounds(t *testing.T) {
+	var calls atomic.Int64
+	failure := errors.New("unavailable")
+	err := inRounds(1000, 0, func(i int) error {
+		if calls.Add(1); i == 3 {
+			return failure
+		}
+		return nil
+	})
+	if err != failure || calls.Load() != initialWindow {
+		t.Errorf("%v after %d calls", err, calls.Load())
+	}
+}
