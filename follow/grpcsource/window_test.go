@@ -11,14 +11,16 @@ import (
 
 func TestWindowFollowsTheSource(t *testing.T) {
 	const calls = 10_000
-	for name, c := range map[string]struct{ roundTrip, service, total time.Duration }{
-		"distant": {roundTrip: 300 * time.Millisecond, service: 20 * time.Microsecond, total: 7 * time.Second},
-		"slow":    {roundTrip: time.Millisecond, service: 5 * time.Millisecond, total: 51 * time.Second},
+	for name, c := range map[string]struct{ roundTrip, rise, jitter, service, total time.Duration }{
+		"distant":  {roundTrip: 300 * time.Millisecond, service: 20 * time.Microsecond, total: 7 * time.Second},
+		"rerouted": {roundTrip: 50 * time.Millisecond, rise: 250 * time.Millisecond, service: time.Microsecond, total: 10 * time.Second},
+		"jittery":  {roundTrip: 50 * time.Millisecond, jitter: 250 * time.Millisecond, service: time.Microsecond, total: 10 * time.Second},
+		"slow":     {roundTrip: time.Millisecond, service: 5 * time.Millisecond, total: 51 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cpu, served, began := make(chan struct{}, 1), make([]time.Duration, calls), time.Now()
 			err := inRounds(calls, c.roundTrip, func(i int) error {
-				<-time.After(c.roundTrip)
+				<-time.After(c.roundTrip + c.rise + c.jitter*time.Duration(i*37%100)/100)
 				arrived := time.Now()
 				cpu <- struct{}{}
 				<-time.After(c.service)
