@@ -30,7 +30,7 @@ type Alarms interface {
 
 // LaggingAlarms is implemented by Alarms that can lag behind a disarm through another node.
 type LaggingAlarms interface {
-	// StillNoSpace is NoSpace as the sequencer knows it. It takes a round trip.
+	// StillNoSpace is NoSpace as the sequencer knows it. It takes a round trip, and falls back on NoSpace.
 	StillNoSpace(ctx context.Context) bool
 }
 

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -48,7 +49,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 	defer leave(&err)
 	switch {
 	case s.warnings.full(ctx):
-		return nil, toGRPC(router.ErrNoSpace)
+		return nil, toGRPC(cmp.Or(ctx.Err(), router.ErrNoSpace))
 	case r.TTL > maxLeaseTTL:
 		return nil, toGRPC(errLeaseTTLTooLarge)
 	}

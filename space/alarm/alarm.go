@@ -73,7 +73,7 @@ func (s *Set) Raised() []*pb.AlarmMember {
 func (s *Set) NoSpace() bool { return s.noSpace.Load() }
 
 // confirmTimeout bounds how long a write under NOSPACE waits for its rejection.
-const confirmTimeout = 3 * time.Second
+const confirmTimeout = time.Second
 
 // ConfirmNoSpace is NoSpace for rejecting a write. This node may not have heard of a disarm that
 // another has acknowledged, so it asks the sequencer. Without an answer, its own copy decides.
