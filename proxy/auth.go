@@ -192,11 +192,16 @@ func (s *authServer) authenticate(ctx context.Context, user, password string) (s
 	}
 }
 
-// hash returns the hash of a new password. Only who may use it has it made; etcd makes
-// it for anybody, but for one that is too long.
+// hash returns the hash of a new password. Unlike etcd, it does that work only for a caller who may
+// change users, and catches up with the sequencer before it denies one.
 func (s *authServer) hash(ctx context.Context, user, password string) (string, error) {
 	if err := s.passwords.CheckLength(password); err != nil {
 		return "", err
+	}
+	if c, err := s.guard.who(ctx); err != nil {
+		return "", err
+	} else if c.view.Admin(c.User) != nil {
+		s.guard.catchUp(ctx, s.router)
 	}
 	if _, err := s.guard.admin(ctx); err != nil {
 		return "", err

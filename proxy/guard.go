@@ -96,23 +96,32 @@ func (g *Guard) who(ctx context.Context) (caller, error) {
 	if !c.view.Enabled() {
 		return c, nil
 	}
-	values := metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC)
-	if len(values) == 0 {
-		values = metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameSwagger)
-	}
-	if len(values) == 0 {
+	token, ok := bearerToken(ctx)
+	if !ok {
 		if name, ok := commonName(ctx); ok && g.certNames {
 			c.User, c.Revision, c.space = name, c.view.Revision(), spaceOf(c.view, name)
 		}
 		return c, nil
 	}
-	id, ok := g.identify(ctx, strings.TrimPrefix(values[0], "Bearer "), c.view.Revision())
+	id, ok := g.identify(ctx, token, c.view.Revision())
 	if !ok {
 		g.denied.Add(1)
 		return c, errInvalidToken
 	}
 	c.Identity, c.space = id, spaceOf(c.view, id.User)
 	return c, nil
+}
+
+// bearerToken returns a call's token, if it has one.
+func bearerToken(ctx context.Context) (string, bool) {
+	values := metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC)
+	if len(values) == 0 {
+		values = metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameSwagger)
+	}
+	if len(values) == 0 {
+		return "", false
+	}
+	return strings.TrimPrefix(values[0], "Bearer "), true
 }
 
 // gatewayHeader is in each call that a JSON gateway makes: its own certificate says

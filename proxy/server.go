@@ -122,13 +122,14 @@ func NewServer(cfg Config) (_ *Server, err error) {
 		c, _ := cfg.Guard.who(ctx)
 		return c.User
 	}
-	limits := userRates{cfg.Limiter, cfg.Guard}
+	limits, fresh := userRates{cfg.Limiter, cfg.Guard}, freshTokens{cfg.Guard, cfg.Router}
 	calls := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(newCountingCodec(s.metrics, cfg.Router.Responses())),
 		s.observers.serverOption(),
 		grpc.UnaryInterceptor(s.observers.unary(around.unaryInterceptor)),
 		grpc.StreamInterceptor(s.observers.stream(around.streamInterceptor)),
-		grpc.ChainUnaryInterceptor(cfg.Guard.confineUnary(limits.unary)), grpc.ChainStreamInterceptor(cfg.Guard.confineStream(limits.stream)),
+		grpc.ChainUnaryInterceptor(fresh.unary(cfg.Guard.confineUnary(limits.unary))),
+		grpc.ChainStreamInterceptor(fresh.stream(cfg.Guard.confineStream(limits.stream))),
 		grpc.MaxRecvMsgSize(cfg.MaxRequestBytes + grpcOverheadBytes),
 		grpc.MaxSendMsgSize(maxSendBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),

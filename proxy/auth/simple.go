@@ -171,6 +171,15 @@ func (s *simple) keep(token string, t *simpleToken, now time.Time) {
 	}
 }
 
+// ClaimedRevision returns the auth revision that a simple token names, unverified, or 0 for other text.
+func ClaimedRevision(token string) uint64 {
+	_, text, _ := strings.Cut(token, ".")
+	if c, ok := parseClaim(text); ok {
+		return c.revision
+	}
+	return 0
+}
+
 // recognize keeps a token that another node gave, and says whose it is.
 func (s *simple) recognize(token string) (user string, ok bool) {
 	signature, text, _ := strings.Cut(token, ".")
