@@ -2,6 +2,7 @@ package grpcsource
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 	"time"
 )
@@ -16,26 +17,28 @@ const (
 
 // inRounds calls f with the numbers below n, a window at a time, until a call fails. The window follows
 // the time that a round takes beyond one round trip, so it is wide for a distant source and narrow for
-// a slow one. roundTrip is a first estimate, which a faster round lowers. A round of the smallest size
-// replaces it, because the delay that remains then is not caused by these calls.
+// a slow one. roundTrip is a first estimate, which any faster call lowers. The fastest call of a
+// smallest round also raises it, because the link may have become slower.
 func inRounds(n int, roundTrip time.Duration, f func(i int) error) error {
 	for next, window := 0, initialWindow; next < n; {
 		window = min(window, n-next)
-		errs, began := make([]error, window), time.Now()
+		took, errs, began := make([]time.Duration, window), make([]error, window), time.Now()
 		var calls sync.WaitGroup
 		for i := range window {
-			calls.Go(func() { errs[i] = f(next + i) })
+			calls.Go(func() {
+				errs[i] = f(next + i)
+				took[i] = time.Since(began)
+			})
 		}
 		calls.Wait()
 		if err := cmp.Or(errs...); err != nil {
 			return err
 		}
-		took := time.Since(began)
-		if took < roundTrip || window == minWindow {
-			roundTrip = took
+		if fastest := slices.Min(took); fastest < roundTrip || window == minWindow {
+			roundTrip = fastest
 		}
 		next += window
-		queued := max(took-roundTrip, queueTarget/maxWindowGrowth)
+		queued := max(slices.Max(took)-roundTrip, queueTarget/maxWindowGrowth)
 		window = min(max(int(time.Duration(window)*queueTarget/queued), minWindow), maxWindow)
 	}
 	return nil

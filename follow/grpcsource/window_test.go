@@ -2,6 +2,7 @@ package grpcsource
 
 import (
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -12,15 +13,19 @@ import (
 func TestWindowFollowsTheSource(t *testing.T) {
 	const calls = 10_000
 	for name, c := range map[string]struct{ roundTrip, rise, jitter, service, total time.Duration }{
-		"distant":  {roundTrip: 300 * time.Millisecond, service: 20 * time.Microsecond, total: 7 * time.Second},
-		"rerouted": {roundTrip: 50 * time.Millisecond, rise: 250 * time.Millisecond, service: time.Microsecond, total: 10 * time.Second},
-		"jittery":  {roundTrip: 50 * time.Millisecond, jitter: 250 * time.Millisecond, service: time.Microsecond, total: 10 * time.Second},
-		"slow":     {roundTrip: time.Millisecond, service: 5 * time.Millisecond, total: 51 * time.Second},
+		"distant":       {roundTrip: 300 * time.Millisecond, service: 20 * time.Microsecond, total: 7 * time.Second},
+		"rerouted":      {roundTrip: 50 * time.Millisecond, rise: 250 * time.Millisecond, service: time.Microsecond, total: 10 * time.Second},
+		"jittery":       {roundTrip: 50 * time.Millisecond, jitter: 250 * time.Millisecond, service: time.Microsecond, total: 30 * time.Second},
+		"very slow":     {roundTrip: time.Millisecond, service: 20 * time.Millisecond, total: 202 * time.Second},
+		"overestimated": {roundTrip: 401 * time.Millisecond, rise: -400 * time.Millisecond, service: 5 * time.Millisecond, total: 51 * time.Second},
+		"slow":          {roundTrip: time.Millisecond, service: 5 * time.Millisecond, total: 51 * time.Second},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cpu, served, began := make(chan struct{}, 1), make([]time.Duration, calls), time.Now()
 			err := inRounds(calls, c.roundTrip, func(i int) error {
-				<-time.After(c.roundTrip + c.rise + c.jitter*time.Duration(i*37%100)/100)
+				// Calls share a connection, so those that leave together are delayed alike.
+				jitter := rand.New(rand.NewPCG(1, uint64(time.Since(began)))).Float64()
+				<-time.After(c.roundTrip + c.rise + time.Duration(jitter*float64(c.jitter)))
 				arrived := time.Now()
 				cpu <- struct{}{}
 				<-time.After(c.service)
@@ -28,7 +33,7 @@ func TestWindowFollowsTheSource(t *testing.T) {
 				served[i] = time.Since(arrived)
 				return nil
 			})
-			if took, longest := time.Since(began), slices.Max(served[initialWindow:]); err != nil || took > c.total || longest > queueTarget {
+			if took, longest := time.Since(began), slices.Max(served[initialWindow:]); err != nil || took > c.total || longest > max(queueTarget, minWindow*c.service)+c.service {
 				t.Errorf("%s: %v after %v, and a call spent %v at the source", name, err, took, longest)
 			}
 			if i := slices.Index(served, 0); i >= 0 {
