@@ -193,7 +193,7 @@ func (s *authServer) authenticate(ctx context.Context, user, password string) (s
 }
 
 // hash returns the hash of a new password. Unlike etcd, it does that work only for a caller who may
-// change users, and catches up with the sequencer before it denies one.
+// change users, and catches up with the sequencer before it denies that permission.
 func (s *authServer) hash(ctx context.Context, user, password string) (string, error) {
 	if err := s.passwords.CheckLength(password); err != nil {
 		return "", err

@@ -28,6 +28,7 @@ func (s *Server) consoleCaller(r *http.Request) (context.Context, error) {
 	ctx := r.Context()
 	if token := r.Header.Get("Authorization"); token != "" {
 		ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(rpctypes.TokenFieldNameGRPC, token))
+		freshTokens{s.cfg.Guard, s.cfg.Router}.await(ctx)
 	}
 	if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
 		ctx = context.WithValue(ctx, certNameKey{}, r.TLS.VerifiedChains[0][0].Subject.CommonName)

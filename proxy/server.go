@@ -126,10 +126,10 @@ func NewServer(cfg Config) (_ *Server, err error) {
 	calls := []grpc.ServerOption{
 		grpc.ForceServerCodecV2(newCountingCodec(s.metrics, cfg.Router.Responses())),
 		s.observers.serverOption(),
-		grpc.UnaryInterceptor(s.observers.unary(around.unaryInterceptor)),
-		grpc.StreamInterceptor(s.observers.stream(around.streamInterceptor)),
-		grpc.ChainUnaryInterceptor(fresh.unary(cfg.Guard.confineUnary(limits.unary))),
-		grpc.ChainStreamInterceptor(fresh.stream(cfg.Guard.confineStream(limits.stream))),
+		// A fresh token is awaited first, so that the audit log can name its user.
+		grpc.UnaryInterceptor(fresh.unary(s.observers.unary(around.unaryInterceptor))),
+		grpc.StreamInterceptor(fresh.stream(s.observers.stream(around.streamInterceptor))),
+		grpc.ChainUnaryInterceptor(cfg.Guard.confineUnary(limits.unary)), grpc.ChainStreamInterceptor(cfg.Guard.confineStream(limits.stream)),
 		grpc.MaxRecvMsgSize(cfg.MaxRequestBytes + grpcOverheadBytes),
 		grpc.MaxSendMsgSize(maxSendBytes),
 		grpc.MaxHeaderListSize(maxHeaderBytes),
