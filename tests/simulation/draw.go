@@ -186,6 +186,8 @@ func (d drawing) cluster(o *Options) {
 	switch o.Nodes = oneOf(d.Case, "nodes", 3, 3, 5); {
 	case d.has(lateFounder):
 		o.Nodes = 3
+	case d.has(fiveVoters):
+		o.Nodes = 5
 	case d.has(lostRanges):
 		o.Nodes, o.Replicas = 5, 3
 	case d.has(manyNodes):

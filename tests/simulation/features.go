@@ -25,6 +25,7 @@ const (
 	oldVersion     Feature = "old-version"
 	upgrade        Feature = "upgrade"
 	spareNodes     Feature = "spare-nodes"
+	fiveVoters     Feature = "five-voters"
 	manyNodes      Feature = "many-nodes"
 	nineNodes      Feature = "nine-nodes"
 	thirtyNodes    Feature = "thirty-nodes"
@@ -107,6 +108,7 @@ var featureRules = []featureRule{
 	{feature: manyNodes, percent: 12, needs: []Feature{spareNodes}, excludes: []Feature{joins, recoveries, wipes, lostRanges}},
 	{feature: nineNodes, percent: 5, needs: []Feature{manyNodes, moves, splits}, excludes: []Feature{longOutage}},
 	{feature: thirtyNodes, percent: 1, needs: []Feature{manyNodes, moves, splits}, excludes: []Feature{longOutage, nineNodes, followSource}},
+	{feature: fiveVoters, percent: 35, needs: []Feature{lastingOutage}, excludes: []Feature{spareNodes, joins, lateFounder, memberChanges, recoveries}},
 	{feature: proxies, percent: 35},
 	{feature: splits, percent: 90, local: true},
 	{feature: merges, percent: 35, needs: []Feature{splits}},

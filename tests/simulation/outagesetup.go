@@ -66,9 +66,10 @@ func (o *outage) prepare() error {
 	return nil
 }
 
-// absenceShare returns in how many of six outages a survivor has been away: more if it will need a slow snapshot.
+// absenceShare returns in how many of six outages a survivor has been away: more if it will need a slow
+// snapshot, or if ranges have five voters and so a spare one without it.
 func (o *outage) absenceShare() int {
-	if o.w.opt.KeepEntries > 0 && o.w.opt.SnapshotRate > 0 {
+	if o.w.opt.KeepEntries > 0 && o.w.opt.SnapshotRate > 0 || min(o.w.replicas(), len(o.w.remaining())) >= 5 {
 		return 5
 	}
 	return 2

@@ -18,7 +18,7 @@ var faultFinders = map[string]Case{
 	"write at the moment of quiescence":        {Seed: 245197790599},
 	"delegate that lost its leadership":        {Seed: 975184630523},
 	"write behind many large expired leases":   {Seed: 408048220230},
-	"rejection behind a dropped grant":         {Seed: 17809661985},
+	"rejection behind a dropped grant":         {Seed: 17809661985, Without: []Feature{fiveVoters}},
 	"change of replicas behind a snapshot":     {Seed: 677859159808},
 	"demotion that no stalled replica knows":   {Seed: 17809661935},
 	"member with an outdated release":          {Seed: 258849232429},
