@@ -144,13 +144,20 @@ func (t *outages) end(c leaderCall, err error) {
 }
 
 // unserved reports whether an error may come from a range that is unavailable. Any other is the
-// range's answer, which clients must get.
+// range's answer, which clients must get. Stale without a descriptor may mean that no replica exists:
+// the new range of a split has none for as long as the old one lacks a quorum (R11).
 func unserved(err error) bool {
 	if err == nil {
 		return false
 	}
 	var re *rangepb.Error
-	return errors.As(err, &re) && re.Kind != rangepb.Stale && (passes(err) || re.Kind == rangepb.Unknown || re.Kind == rangepb.Busy)
+	if !errors.As(err, &re) {
+		return false
+	}
+	if re.Kind == rangepb.Stale {
+		return len(re.Descriptors) == 0
+	}
+	return passes(err) || re.Kind == rangepb.Unknown || re.Kind == rangepb.Busy
 }
 
 // awaits records that a read waits for a piece. If it is overdue, an outage extends down to its revision.

@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/watch"
 )
@@ -92,6 +93,41 @@ func TestQueuedTransactionsSkipASilentRange(t *testing.T) {
 	}
 	w.pass(t, electionTimeout/2)
 	w.succeeds(t, m.node, 2*electionTimeout, putOf(keyIn(0, "txn"), 0))
+}
+
+// TestSplitOfALostRangeHoldsNothing: the sequencer has decided a split that the range cannot apply, so
+// the directory names a range of which no node has a replica (R11).
+func TestSplitOfALostRangeHoldsNothing(t *testing.T) {
+	for name, client := range map[string]int{"member": 0, "member without a replica": 4, "proxy": viaProxy} {
+		t.Run(name, func(t *testing.T) {
+			m := newMeter(t, layout{nodes: 5, replicas: 3, leaders: []int{0}, client: client})
+			w, key := m.w, keyIn(1, "txn")
+			m.requests(putTxn(2))
+			w.pass(t, 3*roundTrip)
+			heal := w.dropRaft(func(group uint64, _, _ int) bool { return group == 2 })
+			w.nodes[0].core.Router.StartSplit(0, []byte(key), func(*placementpb.SplitResult, error) {})
+			w.until(t, fewTimeouts, "the new range", func() bool { return m.node.front().Router.Directory().Lookup([]byte(key)).RangeId != 2 })
+			var all []*pendingRequest
+			messagesWith := func(more int) int {
+				for range more {
+					all = append(all, m.node.request(putTxn(2)), m.node.request(putOf(key, 0)), m.node.request(getOf(key)))
+				}
+				w.pass(t, fewTimeouts)
+				before := w.stats.Spoken
+				w.pass(t, 2*time.Second)
+				return w.stats.Spoken - before
+			}
+			if few, many := messagesWith(1), messagesWith(50); many > few*3/2 {
+				t.Errorf("%d messages with three requests waiting, and %d with %d", few, many, len(all))
+			}
+			w.succeeds(t, w.nodes[0], 3*roundTrip, putOf(keyIn(0, "txn"), 0))
+			heal()
+			for _, p := range all {
+				w.until(t, 3*fewTimeouts, "an answer", func() bool { return p.ended })
+				must(t, p.err)
+			}
+		})
+	}
 }
 
 // TestLostRangeHoldsNoWriteMemory: large puts for a lost range are bounded by themselves.

@@ -23,6 +23,7 @@ var faultFinders = map[string]Case{
 	"demotion that no stalled replica knows":   {Seed: 17809661935},
 	"member with an outdated release":          {Seed: 258849232429},
 	"expiry on a server full of writes":        {Seed: 424255599867},
+	"split that a lost range cannot apply":     {Seed: 379037366500},
 	"first latch late in an outage":            {Seed: 157538124372}, // a fault of the checker
 }
 
