@@ -359,12 +359,16 @@ func (s *Server) sendChunk(f *feed, c rangepb.FeedChunk, events []mvcc.Event, sk
 
 // sendPending tells the client what is pending, unless nothing is and it knows that.
 func (s *Server) sendPending(st *feedStream, f *feed, send func(*rangepb.FeedsResponse) error) error {
+	// The feed is marked before the read, or HistoryGrew would skip it if a deletion ends in between.
+	st.mu.Lock()
+	told := f.pending
+	f.pending = true
+	st.mu.Unlock()
 	spans, err := s.cfg.Ranges.PendingOf(f.rangeID)
 	if err != nil {
 		return s.end(st, f, err, send)
 	}
 	st.mu.Lock()
-	told := f.pending
 	f.pending = len(spans) > 0
 	st.mu.Unlock()
 	if len(spans) == 0 && !told {
