@@ -13,7 +13,7 @@ import (
 )
 
 // observers give each call its stage record, its audit record and its spans. They wrap the other
-// interceptors, so they also see the calls that those delay or reject.
+// interceptors but freshTokens, so they also see the calls that those delay or reject.
 type observers struct {
 	// audit and tracer are nil when they are off.
 	audit  *audit.Log
