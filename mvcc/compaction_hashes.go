@@ -38,6 +38,8 @@ type CompactionHashes struct {
 		sync.Mutex
 		observed  bool
 		compacted int64
+		// recent holds the revisions of the last compactions, with or without a hash.
+		recent []int64
 		// Both ascend, and all that are done precede those that are pending.
 		done, pending []CompactionHash
 	}
@@ -51,7 +53,7 @@ type compactionWalk struct {
 }
 
 // Observe takes the current compacted revision. Each increase after the first call is a
-// compaction to hash.
+// compaction to hash. It displaces the oldest kept compaction, even if it gets no hash itself.
 func (c *CompactionHashes) Observe(compacted int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -65,14 +67,11 @@ func (c *CompactionHashes) Observe(compacted int64) {
 		c.mu.pending = append(c.mu.pending, CompactionHash{Revision: compacted, Previous: c.mu.compacted})
 	}
 	c.mu.observed, c.mu.compacted = true, compacted
-	if len(c.mu.done)+len(c.mu.pending) <= keptCompactionHashes {
-		return
+	if c.mu.recent = append(c.mu.recent, compacted); len(c.mu.recent) > keptCompactionHashes {
+		c.mu.recent = c.mu.recent[1:]
 	}
-	if len(c.mu.done) > 0 {
-		c.mu.done = c.mu.done[1:]
-	} else {
-		c.mu.pending = c.mu.pending[1:]
-	}
+	displaced := func(h CompactionHash) bool { return h.Revision < c.mu.recent[0] }
+	c.mu.done, c.mu.pending = slices.DeleteFunc(c.mu.done, displaced), slices.DeleteFunc(c.mu.pending, displaced)
 }
 
 // Get returns the hash of the compaction at rev, or nil. pending reports that it is still to

@@ -147,3 +147,18 @@ func TestCompactionsThatAreNotHashed(t *testing.T) {
 	h.removeUpTo(3)
 	h.wantNoHash(3)
 }
+
+// The hash of a compaction at 0 hides the current one from HashKV, so it must not stay forever.
+func TestCompactionsWithoutAHashCountAmongTheLastTen(t *testing.T) {
+	h := newHashedHistory(t)
+	first := h.hashNow(0, -1)
+	h.hashes.Observe(0)
+	h.whole = false
+	for range keptCompactionHashes {
+		h.wantHash(first)
+		h.put("a", "v")
+		h.hashes.Observe(h.rev)
+		h.removeUpTo(h.rev)
+	}
+	h.wantNoHash(0)
+}
