@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -198,7 +199,9 @@ func awaitCompaction(op Op) Op {
 func (r *Runner) isLeftOut(op Op) bool {
 	switch request := op.Request.(type) {
 	case *pb.HashKVRequest:
-		if r.noCompactionHashes && 0 < request.Revision && request.Revision <= r.State.Compacted {
+		// After a compaction at 0, etcd answers a request for revision 0 with that compaction's hash too.
+		compacted := 0 < request.Revision && request.Revision <= r.State.Compacted || slices.Contains(r.State.hashed, request.Revision)
+		if r.noCompactionHashes && compacted {
 			return true
 		}
 		return r.State.putAfterDeleteAt(cmp.Or(request.Revision, r.State.Revision)) // D6

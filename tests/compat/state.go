@@ -18,7 +18,12 @@ type State struct {
 
 	// history are the events from Compacted on, in order.
 	history []event
+	// hashed are the revisions of the compactions whose hashes etcd remembers.
+	hashed []int64
 }
+
+// keptHashes is the number of compactions whose hashes etcd remembers.
+const keptHashes = 10
 
 // event is an event of the keyspace without what only the servers need to know.
 type event struct {
@@ -52,8 +57,12 @@ func (s *State) add(e *mvccpb.Event) event {
 	return noted
 }
 
+// compact records a successful compaction, and drops the events below its revision.
 func (s *State) compact(revision int64) {
 	s.Compacted = revision
+	if s.hashed = append(s.hashed, revision); len(s.hashed) > keptHashes {
+		s.hashed = s.hashed[1:]
+	}
 	first, _ := slices.BinarySearchFunc(s.history, revision, func(e event, r int64) int { return cmp.Compare(e.revision, r) })
 	s.history = slices.Clone(s.history[first:])
 }
