@@ -12,8 +12,8 @@ import (
 	"github.com/hawser-kv/hawser/stages"
 )
 
-// observers give each call its stage record, its audit record and its spans. They wrap the other
-// interceptors but freshTokens, so they also see the calls that those delay or reject.
+// observers give each call its stage record, its audit record and its spans. They wrap all other
+// interceptors except freshTokens, so they also see the calls that those delay or reject.
 type observers struct {
 	// audit and tracer are nil when they are off.
 	audit  *audit.Log
