@@ -277,6 +277,7 @@ func (e *evidence) readMarks() {
 // countQuorums finds the ranges that have lost nothing: a majority of their replicas has every
 // committed entry, and a majority of the meta group has every transaction that is still to come. That
 // holds during a change of replicas: the directory is at most one step behind (R12), so the majorities overlap.
+// A voter that awaits its first snapshot counts as one with an empty log.
 func (e *evidence) countQuorums() {
 	if !e.meta.hasQuorum {
 		return
@@ -296,7 +297,6 @@ func (e *evidence) countQuorums() {
 				present++
 			}
 		}
-		heldByMajority := 2*present > len(r.Desc.Voters())
 		for _, s := range e.survivors {
 			if present <= len(r.Desc.Voters())/2 && s.awaitsSnapshot(r.Desc) {
 				present++
@@ -308,8 +308,7 @@ func (e *evidence) countQuorums() {
 				return false
 			}
 			d := p.source.applied
-			return d.RangeId == r.Desc.RangeId && d.Epoch == r.Desc.Epoch &&
-				(heldByMajority || !p.source.reconfigures && d.ReplicaSetVersion == r.Desc.ReplicaSetVersion)
+			return d.RangeId == r.Desc.RangeId && d.Epoch == r.Desc.Epoch
 		}
 		pieces := e.pieces.of(r.Desc)
 		whole := slices.ContainsFunc(pieces, func(p *piece) bool { return !current(p) }) && e.keysHaveQuorum(r.Desc)

@@ -133,7 +133,7 @@ func TestMajorityKeepsWritesBesideAChangeOfReplicas(t *testing.T) {
 	for _, s := range survivors {
 		put := mvcc.AppendEffects(nil, []mvcc.Effect{{Key: []byte("a"), Version: 1}})
 		check(t, s.replicas[0].take(&replica.LoggedCommand{Epoch: d.Epoch, Revision: written, Effects: put}, false))
-		s.replicas[1].reconfigures, s.replicas[1].changesReplicas = true, true
+		s.replicas[1].changesReplicas = true
 	}
 	for lost, want := range []int64{written, written, idle} {
 		if lost > 0 {
@@ -144,6 +144,26 @@ func TestMajorityKeepsWritesBesideAChangeOfReplicas(t *testing.T) {
 		if _, proven, err := e.prefix(); proven != want || err != nil {
 			t.Errorf("without %d of its voters, revision %d is proven, want %d (%v)", lost, proven, want, err)
 		}
+	}
+}
+
+// One voter is a step ahead of the directory, one has no data of the range yet, and one is unreadable.
+func TestVoterThatAwaitsASnapshotCountsBesideAChangeOfReplicas(t *testing.T) {
+	const idle, written = 10, 50
+	d, survivors := threeVoters(t, idle)
+	for _, s := range survivors {
+		put := mvcc.AppendEffects(nil, []mvcc.Effect{{Key: []byte("a"), Version: 1}})
+		check(t, s.replicas[0].take(&replica.LoggedCommand{Epoch: d.Epoch, Revision: written, Effects: put}, false))
+	}
+	changing := survivors[0].replicas[1]
+	changing.changesReplicas = true
+	changing.applied.ReplicaSetVersion++
+	survivors[1].replicas = survivors[1].replicas[:1]
+	survivors[2].replicas[1].unreadable = true
+	e, err := gather(survivors, t.Errorf)
+	check(t, err)
+	if _, proven, err := e.prefix(); proven != written || err != nil {
+		t.Errorf("revision %d is proven, want %d (%v)", proven, written, err)
 	}
 }
 

@@ -62,9 +62,8 @@ type heldReplica struct {
 	doubtfulFrom int64
 	// decidedFrom is the same for the unapplied decided entries at the end of the log.
 	decidedFrom int64
-	// reconfigures is true if the tail changes the span or the replicas, and changesReplicas in
-	// the second case.
-	reconfigures, changesReplicas bool
+	// changesReplicas is true if the tail changes the replicas.
+	changesReplicas bool
 	// unreadable is true once a read of the versions has failed.
 	unreadable bool
 }
@@ -129,6 +128,7 @@ func (s *survivor) isDamage(err error) bool {
 		errors.Is(err, replica.ErrCorrupt) || errors.Is(err, raftlog.ErrCorrupt) || errors.Is(err, mvcc.ErrCorruptEffects))
 }
 
+// readReplica loads a replica's applied state and its whole retained log.
 func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
 	saved, err := replica.Load(s.DB, id)
 	if err == nil {
@@ -149,7 +149,7 @@ func (s *survivor) readReplica(id uint64) (*heldReplica, error) {
 			term, r.doubtfulFrom, r.decidedFrom = e.GetTerm(), 0, 0
 		}
 		if e.GetType() != raftpb.EntryNormal {
-			r.reconfigures, r.changesReplicas = r.reconfigures || !applied, r.changesReplicas || !applied
+			r.changesReplicas = r.changesReplicas || !applied
 			return nil
 		}
 		commands, err := replica.DecodeEntry(e.GetTerm(), e.GetData())
@@ -185,7 +185,7 @@ func (r *heldReplica) take(c *replica.LoggedCommand, applied bool) error {
 	r.doubt(c, now.resolved)
 	now.resolved = c.Revision
 	if c.Becomes != nil {
-		r.stages, r.reconfigures = append(r.stages, stage{c.Becomes, c.Revision}), true
+		r.stages = append(r.stages, stage{c.Becomes, c.Revision})
 	}
 	if c.Effects == nil {
 		return nil
