@@ -111,13 +111,18 @@ func (e *Eraser) note(id uint64) {
 	e.changed.ids[id] = struct{}{}
 }
 
-// Cut takes a cut after the directory has. Reads leave a removed replica at once.
+// Cut takes a cut after the directory has. Reads leave a removed replica at once. A first cut names
+// no removed ranges, so all local replicas are reviewed then.
 func (e *Eraser) Cut(c *placementpb.Cut) {
 	if e.cfg == nil || !c.First && len(c.Descriptors) == 0 && len(c.Removed) == 0 {
 		return
 	}
 	if c.First {
 		for id := range e.h.Readers.Spans() { // in any order
+			e.note(id)
+		}
+		damaged, _ := e.h.Damaged.List() // some have no span
+		for _, id := range damaged {
 			e.note(id)
 		}
 	}

@@ -62,3 +62,17 @@ func TestUnreadableReplicaOfAMergedAwayRangeIsDropped(t *testing.T) {
 		t.Errorf("the left replica goes on with %v", c.Readers.Descriptor(1))
 	}
 }
+
+// A range that was split from a corrupt replica counts as corrupt, and has no local descriptor. The
+// first cut of a subscription does not name the ranges that were merged away before it.
+func TestCorruptRangeMergedAwayBetweenSubscriptionsIsForgotten(t *testing.T) {
+	c := connect(newReceiver(t, descriptor(1, "", "")))
+	c.ranges = append(c.ranges, atEpoch(descriptor(1, "", "m"), 2), atEpoch(descriptor(2, "m", ""), 2))
+	c.Readers.Lose(2)
+	c.cut(c.ranges...)
+	c.wantCorrupt(2, 2)
+	c.cut(atEpoch(descriptor(1, "", ""), 3))
+	if ids, _ := c.Damaged.List(); len(ids) > 0 {
+		t.Errorf("ranges %v are still corrupt", ids)
+	}
+}

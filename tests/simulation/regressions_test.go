@@ -21,6 +21,8 @@ var faultFinders = map[string]Case{
 	"rejection behind a dropped grant":         {Seed: 17809661985, Without: []Feature{fiveVoters}},
 	"change of replicas behind a snapshot":     {Seed: 677859159808},
 	"demotion that no stalled replica knows":   {Seed: 17809661935},
+	"corrupt range that was merged away":       {Seed: 91712330857},
+	"recovery with a blank voter in a move":    {Seed: 419644071716},
 	"member with an outdated release":          {Seed: 258849232429},
 	"expiry on a server full of writes":        {Seed: 424255599867},
 	"split that a lost range cannot apply":     {Seed: 379037366500},
