@@ -252,10 +252,12 @@ func sameState(a, b []*mvccpb.KeyValue) error {
 	return nil
 }
 
-// replicasEqual compares the rows of the nodes with data, at rest: the data and the descriptors are
-// the same to the last byte.
+// replicasEqual compares the rows of the nodes that vote in every range, at rest. A learner may lack
+// its data, because the planner can begin another move at any time.
 func (c *checker) replicasEqual(w *world) error {
-	nodes := slices.DeleteFunc(w.remaining(), func(n *simNode) bool { return !n.listedEverywhere() })
+	nodes := slices.DeleteFunc(w.remaining(), func(n *simNode) bool {
+		return slices.ContainsFunc(n.core.Router.Directory().All(), func(d *rangepb.RangeDescriptor) bool { return !d.HasVoterOn(n.id()) })
+	})
 	for _, n := range nodes {
 		if err := errors.Join(c.node(n), c.whole(n)); err != nil {
 			return fmt.Errorf("node %d: %w", n.index, err)
