@@ -112,7 +112,7 @@ func (e *Eraser) note(id uint64) {
 }
 
 // Cut takes a cut after the directory has. Reads leave a removed replica at once. A first cut names
-// no removed ranges, so all local replicas are reviewed then.
+// no removed ranges, so every initialized or corrupt replica is reviewed then.
 func (e *Eraser) Cut(c *placementpb.Cut) {
 	if e.cfg == nil || !c.First && len(c.Descriptors) == 0 && len(c.Removed) == 0 {
 		return
