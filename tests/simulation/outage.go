@@ -237,12 +237,12 @@ func (o *outage) fail(n *simNode) error {
 	return nil
 }
 
-// probe runs the probers on all servers of the majority, and waits for their last probes.
+// probe runs the probers on the majority and the proxies that it accepts, and waits for their last probes.
 func (o *outage) probe() error {
 	w := o.w
 	var probers []*prober
 	for _, n := range slices.Concat(w.remaining(), w.proxies) {
-		if !o.isLost(n) && (n.proxy == nil || n.proxy.ready) {
+		if !o.isLost(n) && (n.proxy == nil || n.proxy.ready && !w.refusesProxies()) {
 			probers = append(probers, newProber(o, n))
 		}
 	}

@@ -266,10 +266,10 @@ func (w *world) proxiesIdle() bool {
 }
 
 // refusesProxies reports whether the cluster stays at version 1, because a member has lost its
-// disk before the version was raised.
+// disk before the version was raised. A node that is held down is not awaited.
 func (w *world) refusesProxies() bool {
 	return w.stats.Wiped > 0 && !slices.ContainsFunc(w.remaining(), func(n *simNode) bool {
-		return n.down || n.core.Version.Current() != placementpb.Version1
+		return !n.held && (n.down || n.core.Version.Current() != placementpb.Version1)
 	})
 }
 
