@@ -115,13 +115,7 @@ func (l *liveness) available(d *rangepb.RangeDescriptor) bool {
 // catchesUp reports whether a voter gets an urgent snapshot of a range. One that has missed a split
 // first needs the left half, whose snapshot need not be urgent, and which may be lost.
 func (l *liveness) catchesUp(n *simNode, d *rangepb.RangeDescriptor, needed bool) bool {
-	w, spans := l.o.w, n.core.Ranges.Readers.Spans()
-	var left []uint64
-	for _, id := range slices.Sorted(maps.Keys(spans)) {
-		if id != d.RangeId && spans[id].Overlaps(d.Span()) {
-			left = append(left, id)
-		}
-	}
+	w, left := l.o.w, n.leftHalves(d)
 	if needed && len(left) > 0 {
 		w.stats.Sightings[survivorMissedSplit]++
 	}
@@ -140,9 +134,21 @@ func (l *liveness) catchesUp(n *simNode, d *rangepb.RangeDescriptor, needed bool
 			return true
 		}
 	}
-	return slices.ContainsFunc(l.o.directory(), func(other *rangepb.RangeDescriptor) bool {
-		live, quorum := l.o.liveVoters(other)
-		return slices.Contains(left, other.RangeId) && len(live) < quorum
+	return l.o.anyLost(left)
+}
+
+// leftHalves returns the other ranges whose replicas on the node still have keys of d.
+func (n *simNode) leftHalves(d *rangepb.RangeDescriptor) []uint64 {
+	spans := n.core.Ranges.Readers.Spans()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(spans)), func(id uint64) bool {
+		return id == d.RangeId || !spans[id].Overlaps(d.Span())
+	})
+}
+
+// anyLost reports whether one of the ranges has no quorum.
+func (o *outage) anyLost(ids []uint64) bool {
+	return slices.ContainsFunc(o.directory(), func(d *rangepb.RangeDescriptor) bool {
+		return slices.Contains(ids, d.RangeId) && !o.hasQuorum(d)
 	})
 }
 
