@@ -2,7 +2,6 @@ package integration
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"testing"
@@ -57,11 +56,14 @@ func TestOverloadHoldsBackOnlyWrites(t *testing.T) {
 	}
 	// held reports whether writes of these sizes do not all finish within a few ticks.
 	held := func(sizes ...int) bool {
-		brief, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
+		end := time.Now().Add(500 * time.Millisecond)
+		brief, cancel := context.WithDeadline(ctx, end)
 		defer cancel()
 		for _, size := range sizes {
 			if _, err := c.Put(brief, "other", string(make([]byte, size))); err != nil {
-				return brief.Err() != nil || errors.Is(err, context.DeadlineExceeded)
+				t.Logf("put of %d bytes: %v", size, err)
+				// The server's timeout error can arrive before the context's own timer fires.
+				return !time.Now().Before(end)
 			}
 		}
 		return false
@@ -78,7 +80,7 @@ func TestOverloadHoldsBackOnlyWrites(t *testing.T) {
 		press(t, n, engine.MaxPressure)
 	}
 	if !held(1) {
-		t.Error("a write passed at the highest pressure")
+		t.Error("a write did not wait at the highest pressure")
 	}
 	for _, n := range cluster.Nodes {
 		wantReadOfK(t, n, "slowly")
