@@ -8,7 +8,7 @@ import (
 )
 
 // This file says what a range without a quorum prevents. Its replicas cannot change, so no member
-// that holds one can be emptied. Nothing else waits for it for long.
+// that holds one can be emptied.
 
 // lostRemedy ends a message about such a range.
 const lostRemedy = "start the nodes that are down, or see `hawser recover plan` if they are gone for good"
