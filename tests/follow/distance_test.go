@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
@@ -149,7 +150,14 @@ func TestALargeDistantSource(t *testing.T) {
 	r.putBatches(etcd.Client, batches)
 	s.follow(r.linkTo(etcd.cluster.Members[0]).settings)
 	r.grantLeases(etcd.Client, leases/2)
-	r.must(etcd.Delete(r.ctx, "large/0/", clientv3.WithPrefix()))
+	// On a busy machine, etcd 3.4 needs longer for this delete than its own request timeout.
+	r.await("the delete", func() bool {
+		resp, err := etcd.Delete(r.ctx, "large/0/", clientv3.WithPrefix())
+		if !errors.Is(err, rpctypes.ErrTimeout) {
+			r.must(resp, err)
+		}
+		return err == nil
+	})
 	status, err := etcd.Status(r.ctx, etcd.Endpoints()[0])
 	if r.must(status, err); strings.HasPrefix(status.Version, "3.4.") {
 		// The delete has made it slow. docs/standby.md advises this restart.
