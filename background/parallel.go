@@ -2,8 +2,8 @@ package background
 
 import "sync/atomic"
 
-// Parallel calls f with 0 to n-1, each in a task of its own, and reports whether all have returned.
-// It reports false as soon as the group stops, and some may then still run.
+// Parallel calls f with 0 to n-1, each in a task of its own, and reports whether all have finished.
+// It reports false as soon as the group stops: some may then still run, or have returned early.
 func (t *Task) Parallel(n int, f func(t *Task, i int)) bool {
 	err := AwaitErr(t, Forever, func(done func(error)) func() {
 		var left atomic.Int64
@@ -22,5 +22,5 @@ func (t *Task) Parallel(n int, f func(t *Task, i int)) bool {
 		}
 		return nil
 	})
-	return err == nil
+	return err == nil && !t.Stopped()
 }
