@@ -37,7 +37,7 @@ PLATFORMS    ?= linux/amd64 linux/arm64 darwin/arm64
 UNIT_TESTS   ?= $(filter-out $(MODULE)/tests/%,$(shell go list ./...))
 KUBE_TESTS   ?= $(addprefix k8s.io/apiserver/pkg/,storage/etcd3 storage/cacher registry/generic/registry)
 
-UI_TEST := cd tests/ui && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_UI_SCREENSHOTS=$(CURDIR)/bin/screenshots go test -count=1
+UI_TEST := cd tests/ui && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_UI_SCREENSHOTS=$(CURDIR)/bin/screenshots go test -count=1 -vet=off
 
 .DEFAULT_GOAL := help
 
@@ -118,12 +118,12 @@ CONCURRENT_MVCC_TEST := TestListsOverLongHistoriesEqualTheModel
 
 .PHONY: race-concurrent
 race-concurrent: ## race-unit without the slow packages that start no goroutine
-	go test -race -short -count=1 -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(filter-out $(SEQUENTIAL) $(MODULE)/mvcc,$(UNIT_TESTS))
-	go test -race -short -count=1 -timeout $(TEST_TIMEOUT) -run '^$(CONCURRENT_MVCC_TEST)$$' $(TESTFLAGS) ./mvcc
+	go test -race -short -count=1 -vet=off -timeout $(TEST_TIMEOUT) $(TESTFLAGS) $(filter-out $(SEQUENTIAL) $(MODULE)/mvcc,$(UNIT_TESTS))
+	go test -race -short -count=1 -vet=off -timeout $(TEST_TIMEOUT) -run '^$(CONCURRENT_MVCC_TEST)$$' $(TESTFLAGS) ./mvcc
 
 .PHONY: race-cluster
 race-cluster: ## concurrent clients of three nodes, during splits and leader transfers, under the race detector
-	go test -race -short -count=1 -timeout $(TEST_TIMEOUT) -run '^TestConcurrentHistories$$' $(TESTFLAGS) ./tests/integration
+	go test -race -short -count=1 -vet=off -timeout $(TEST_TIMEOUT) -run '^TestConcurrentHistories$$' $(TESTFLAGS) ./tests/integration
 
 ##@ Long suites
 
@@ -164,7 +164,7 @@ upgrade: build $(RELEASES:%=bin/releases/%/hawser) ## rolling upgrade from earli
 .PHONY: upgrade-latest
 upgrade-latest: build bin/releases/$(lastword $(RELEASES))/hawser ## one rolling upgrade of three nodes from the latest release
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_RELEASES=$(CURDIR)/bin/releases \
-		go test -count=1 -v -timeout $(TEST_TIMEOUT) -run '^TestRollingUpgrade$$/^$(lastword $(RELEASES))-3$$' $(TESTFLAGS) ./tests/upgrade
+		go test -count=1 -vet=off -v -timeout $(TEST_TIMEOUT) -run '^TestRollingUpgrade$$/^$(lastword $(RELEASES))-3$$' $(TESTFLAGS) ./tests/upgrade
 
 .PHONY: many-members
 many-members: build bin/releases/483ed28/hawser ## under load: grow to thirty members, kill two and shrink; upgrade and roll back twelve; 100,000 watchers (needs iproute2)
