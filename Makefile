@@ -87,7 +87,7 @@ SUITE_FLAGS = -count=1 -vet=off -p 4 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 SLOWEST := $(addprefix ./tests/,simulation integration crash compat backup)
 
 .PHONY: test
-test: test-servers ## the tests of every package, without the long runs (7 to 13 minutes on two cores)
+test: test-servers ## the tests of every package, without the long runs (7 to 19 minutes on two cores)
 	$(TEST_SERVERS) go test -short -parallel 3 $(SUITE_FLAGS) $(SLOWEST) ./...
 
 .PHONY: test-long
@@ -361,8 +361,11 @@ generate: $(TOOLS)/.generate ## generate the Go code of proto/
 generate-check: $(TOOLS)/.generate
 	$(TOOLS)/protogen -check -plugins $(TOOLS) .
 
+.PHONY: ci-short
+ci-short: fmt-check lint generate-check build test race-cluster upgrade-latest ## format, lint, generated code, tests, a cluster under the race detector, an upgrade
+
 .PHONY: ci
-ci: fmt-check lint generate-check build test test-long race-concurrent race-cluster upgrade-latest ## what a commit must pass: format, lint, generated code, tests, long runs, races, an upgrade
+ci: ci-short test-long race-concurrent ## what a commit must pass: ci-short, the long runs, and unit tests under the race detector
 
 ##@ Release
 
