@@ -65,7 +65,7 @@ func (r result) String() string {
 
 // parts pass each result to record as soon as it is known.
 var parts = map[string]func(ctx context.Context, o *options, record func(result)) error{
-	"rate": measureRate, "memory": measureMemory,
+	"rate": measureRate, "memory": measureMemory, "scattered": measureScattered,
 }
 
 func main() { harness.Main("follow", run) }
@@ -97,16 +97,17 @@ func run(ctx context.Context, args []string) error {
 	return failed
 }
 
+// parse reads and checks the flags.
 func parse(args []string) (*options, error) {
 	o := &options{Members: 3, Clients: []int{256, 1024}}
 	f := flag.NewFlagSet("follow", flag.ContinueOnError)
-	f.StringVar(&o.parts, "parts", "rate,memory", "any of rate,memory")
+	f.StringVar(&o.parts, "parts", "rate,memory", "any of rate,memory,scattered")
 	f.DurationVar(&o.Delay, "delay", 50*time.Millisecond, "round-trip time between the follower and the source")
 	f.DurationVar(&o.Duration, "duration", 8*time.Second, "length of each load")
 	f.Func("clients", "numbers of clients with which to search for the highest rate (default 256,1024)", harness.Numbers(&o.Clients))
 	f.IntVar(&o.SmallKeys, "small-keys", 250_000, "keys of the small store")
 	f.IntVar(&o.LargeKeys, "large-keys", 1_000_000, "keys of the large store")
-	limit := f.String("memory-limit-bytes", "256MiB", "each node's limit in the memory part")
+	limit := f.String("memory-limit-bytes", "256MiB", "each node's limit in the memory and scattered parts")
 	f.StringVar(&o.hawser, "hawser", filepath.Join("bin", "hawser"), "binary of hawser")
 	f.StringVar(&o.dir, "dir", filepath.Join("bin", "bench"), "directory for the data, on a disk")
 	f.StringVar(&o.json, "json", filepath.Join("bin", "bench-follow.json"), "file for the results")
@@ -121,7 +122,7 @@ func parse(args []string) (*options, error) {
 	}
 	for name := range strings.SplitSeq(o.parts, ",") {
 		if parts[name] == nil {
-			return nil, fmt.Errorf("no part %q; there are rate and memory", name)
+			return nil, fmt.Errorf("no part %q; there are rate, memory and scattered", name)
 		}
 	}
 	var err error

@@ -22,6 +22,7 @@ func measureMemory(ctx context.Context, o *options, record func(result)) error {
 	return measureStore(ctx, o, "large", o.LargeKeys, record)
 }
 
+// measureStore records the load and the delete of one store.
 func measureStore(ctx context.Context, o *options, size string, keys int, record func(result)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -31,7 +32,7 @@ func measureStore(ctx context.Context, o *options, size string, keys int, record
 	}
 	defer s.Stop()
 	kv := pb.NewKVClient(s.Conns[0])
-	if err := fill(ctx, kv, keys); err != nil {
+	if err := fill(ctx, kv, keys, func(key int) *pb.RequestOp { return harness.PutOp(keyAt(key), randomValue()) }); err != nil {
 		return err
 	}
 	f, err := startFollower(ctx, o, "--memory-limit-bytes", fmt.Sprint(o.MemoryLimitBytes))
@@ -70,11 +71,12 @@ func measureStore(ctx context.Context, o *options, size string, keys int, record
 	})
 }
 
-func fill(ctx context.Context, kv pb.KVClient, keys int) error {
+// fill writes put(0) to put(keys-1) in full transactions.
+func fill(ctx context.Context, kv pb.KVClient, keys int, put func(key int) *pb.RequestOp) error {
 	return harness.Each(ctx, 8, (keys+fillPuts-1)/fillPuts, func(ctx context.Context, _, i int) error {
 		txn := &pb.TxnRequest{}
 		for key := i * fillPuts; key < min((i+1)*fillPuts, keys); key++ {
-			txn.Success = append(txn.Success, harness.PutOp(keyAt(key), randomValue()))
+			txn.Success = append(txn.Success, put(key))
 		}
 		_, err := kv.Txn(ctx, txn)
 		return err
