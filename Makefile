@@ -238,7 +238,7 @@ kube-tenants: ## three kube-apiservers as tenants of one store, each compacting 
 	.ci/kube-migration -run '^TestKubernetesAsThreeTenants$$' -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 
 .PHONY: kube-churn
-kube-churn: build ## the same through `hawser proxy`, while the ranges of four nodes split, move and merge
+kube-churn: build ## Kubernetes' storage tests through `hawser proxy`, while the ranges of four nodes split, move and merge
 	go build -o bin/ ./tests/churn/churn ./tests/delay/delay
 	cd tests/kube && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_KUBE_MEMBERS=4 HAWSER_KUBE_CHURN=$(CURDIR)/bin/churn \
 		HAWSER_KUBE_DELAY=$(CURDIR)/bin/delay go test -count=1 -p 1 -timeout $(LONG_TIMEOUT) $(TESTFLAGS) $(KUBE_TESTS)

@@ -163,6 +163,17 @@ func (c *largeEntries) noStreamBroke() {
 	}
 }
 
+// logPeaks logs each member's peak memory, from which docs/sizing.md has its figure for large writes.
+func (c *largeEntries) logPeaks() {
+	for _, m := range c.Members {
+		if usage, err := m.Usage(); err != nil {
+			c.Logf("%s: unknown peak memory: %v", m.Name, err)
+		} else {
+			c.Logf("%s: VmHWM %d MiB", m.Name, usage.PeakBytes>>20)
+		}
+	}
+}
+
 // logBacklog logs what can delay a write: each member's write pressure, and its replicas of the
 // first so many ranges.
 func (c *largeEntries) logBacklog(ranges int) {
@@ -237,6 +248,7 @@ func TestTransactionWithLargeEffectsReplicates(t *testing.T) {
 				}
 			}
 			c.awaitCount(int64(puts))
+			c.logPeaks()
 			c.noStreamBroke()
 			t.Logf("the sequencer's term went from %d to %d", term, c.term())
 		})
@@ -272,6 +284,7 @@ func TestLargeEffectsOnALeaderCauseNoElection(t *testing.T) {
 				}
 			}
 			c.awaitCount(100)
+			c.logPeaks()
 			if after := rangeTerm(); after != before || before == 0 {
 				t.Errorf("the range's term went from %d to %d", before, after)
 			}
