@@ -98,6 +98,7 @@ func (s *strict) Write(id, _ uint64, req *mvcc.Request, done func(*mvcc.Result, 
 	done(res, rangepb.WriteAnswer{Revision: 30})
 }
 
+// Latch accepts a request without spans, with which the router probes a range.
 func (s *strict) Latch(id, _ uint64, owner *placementpb.TxnID, spans []mvcc.Access, done func(rangepb.LatchAnswer)) {
 	s.asks(id)
 	for _, a := range spans {
@@ -105,7 +106,7 @@ func (s *strict) Latch(id, _ uint64, owner *placementpb.TxnID, spans []mvcc.Acce
 			s.t.Errorf("latch of %+v", a)
 		}
 	}
-	if owner.NodeId == 0 || owner.Number == 0 || len(spans) == 0 {
+	if owner.NodeId == 0 || owner.Number == 0 {
 		s.t.Errorf("latch of %v on %d spans", owner, len(spans))
 	}
 	done(rangepb.LatchAnswer{Term: 1})
