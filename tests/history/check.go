@@ -26,6 +26,9 @@ type Run struct {
 	// Leases were granted, each under an id of its own. Those with keys may end at any
 	// revision.
 	Leases map[int64]bool
+	// LeaseLives reports whether a lease must outlive a revision. CheckLeases returns such an end only
+	// if nothing else explains the history. May be nil.
+	LeaseLives func(lease, revision int64) bool
 	// Crashes of the server; for Linearizable. Without any, and without
 	// requests of unknown fate, it expects exact revisions.
 	Crashes []Crash
@@ -55,7 +58,7 @@ func CheckLeases(r *Run) (ended map[int64]int64, errs []error) {
 		c.checkDense()
 	}
 	c.checkAnswers(r.Ops)
-	c.checkOwners(r.Ops, r.Copied)
+	c.checkOwners(r)
 	c.checkLeases()
 	c.checkRealTime(r.Ops)
 	for _, w := range r.Watches {
@@ -141,10 +144,11 @@ func (c *checker) checkAnswers(ops []*Op) {
 }
 
 // checkOwners finds for each revision what made it: an answered request, or one with an
-// unknown fate, or the end of a lease, each used once.
-func (c *checker) checkOwners(ops []*Op, copied int64) {
-	m := makers{t: c.t, leases: c.leases, made: map[any]int64{}}
-	for _, o := range ops {
+// unknown fate, or the end of a lease, each used once. It assumes that a lease ended too early
+// only if no other assignment exists.
+func (c *checker) checkOwners(run *Run) {
+	m := makers{t: c.t, leases: c.leases, lives: run.knownToLive(), made: map[any]int64{}}
+	for _, o := range run.Ops {
 		if o.Outcome == Unknown && o.writes() {
 			m.unknown = append(m.unknown, o)
 		}
@@ -152,8 +156,15 @@ func (c *checker) checkOwners(ops []*Op, copied int64) {
 			m.answered = append(m.answered, o)
 		}
 	}
-	for r := max(2, copied+1); r <= c.t.last; r++ {
+	var unexplained []int64
+	for r := max(2, run.Copied+1); r <= c.t.last; r++ {
 		if len(c.t.events[r]) > 0 && c.owners[r] == nil && !m.find(r, map[any]bool{}) {
+			unexplained = append(unexplained, r)
+		}
+	}
+	m.lives = func(_, _ int64) bool { return false }
+	for _, r := range unexplained {
+		if !m.find(r, map[any]bool{}) {
 			c.failf("revision %d (%s) was made by no request", r, show(c.t.events[r]))
 		}
 	}
@@ -169,6 +180,8 @@ type makers struct {
 	t                 *Truth
 	unknown, answered []*Op
 	leases            map[int64]bool
+	// lives rules out the end of a lease at a revision.
+	lives func(lease, revision int64) bool
 	// made is the revision that each has made, as far as is known: by *Op, or the id of a
 	// lease that has ended.
 	made map[any]int64
@@ -200,7 +213,7 @@ func (m *makers) find(rev int64, tried map[any]bool) bool {
 	return false
 }
 
-// candidates yields what may have made a revision: requests, then a lease.
+// candidates yields what may have made a revision: requests, then a lease that may end there.
 func (m *makers) candidates(rev int64) iter.Seq[any] {
 	return func(yield func(any) bool) {
 		for _, o := range m.unknown {
@@ -208,7 +221,7 @@ func (m *makers) candidates(rev int64) iter.Seq[any] {
 				return
 			}
 		}
-		if lease := m.t.endOf(rev); m.leases[lease] {
+		if lease := m.t.endOf(rev); m.leases[lease] && !m.lives(lease, rev) {
 			yield(lease)
 		}
 	}

@@ -29,6 +29,20 @@ func (t *Truth) endOf(rev int64) (lease int64) {
 	return lease
 }
 
+// knownToLive returns a test of whether a lease must outlive a revision: a later put uses it, or
+// LeaseLives says so.
+func (r *Run) knownToLive() func(lease, revision int64) bool {
+	lastPut := map[int64]int64{}
+	for _, e := range r.Truth {
+		if !e.Delete {
+			lastPut[e.Kv.Lease] = e.revision()
+		}
+	}
+	return func(lease, revision int64) bool {
+		return lastPut[lease] > revision || r.LeaseLives != nil && r.LeaseLives(lease, revision)
+	}
+}
+
 // checkLeases: no key is attached to a lease after its end (history/L1).
 func (c *checker) checkLeases() {
 	for _, key := range c.t.keys {

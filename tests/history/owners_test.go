@@ -84,3 +84,37 @@ func TestRequestMakesNoRevisionBeforeItsCall(t *testing.T) {
 		t.Errorf("a deletion before its request: %v", errs)
 	}
 }
+
+// TestUnknownDeleteGoesWhereNoLeaseCanEnd: a key is deleted under lease 7 and then under lease 8. One
+// deletion is a request of unknown fate. It must be the second, because lease 8 lives on.
+func TestUnknownDeleteGoesWhereNoLeaseCanEnd(t *testing.T) {
+	key := []byte("k")
+	put := func(run *Run, rev, lease int64) {
+		run.Ops = append(run.Ops, &Op{Outcome: Unknown, Put: &pb.PutRequest{Key: key, Lease: lease}})
+		run.Truth = append(run.Truth, Event{Kv: &mvccpb.KeyValue{Key: key, CreateRevision: rev, ModRevision: rev, Version: 1, Lease: lease}})
+	}
+	for name, c := range map[string]struct {
+		livesOn func(*Run)
+		// violations are reported without the request. The caller reports an early end itself.
+		violations int
+	}{
+		"used again":  {func(run *Run) { put(run, 6, 8) }, 1},
+		"not expired": {func(run *Run) { run.LeaseLives = func(lease, _ int64) bool { return lease == 8 } }, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			run := &Run{Ops: []*Op{{Outcome: Unknown, Delete: &pb.DeleteRangeRequest{Key: key}}}, Leases: map[int64]bool{7: true, 8: true}}
+			for i := range int64(2) {
+				put(run, 2+2*i, 7+i)
+				run.Truth = append(run.Truth, Event{Delete: true, Kv: &mvccpb.KeyValue{Key: key, ModRevision: 3 + 2*i}})
+			}
+			c.livesOn(run)
+			if ended, errs := CheckLeases(run); len(errs) > 0 || len(ended) != 1 || ended[7] != 3 {
+				t.Errorf("leases ended at %v, want only 7 at revision 3: %v", ended, errs)
+			}
+			run.Ops = run.Ops[1:]
+			if ended, errs := CheckLeases(run); len(errs) != c.violations || ended[8] != 5 {
+				t.Errorf("without the request, leases ended at %v, want 8 at revision 5, and %d errors: %v", ended, c.violations, errs)
+			}
+		})
+	}
+}

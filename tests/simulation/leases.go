@@ -3,6 +3,7 @@ package simulation
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -144,11 +145,17 @@ func (l *leases) changed(e history.Event, now time.Duration) {
 	}
 }
 
+// lives reports whether a lease must outlive a revision that deleted its keys: nobody revoked it, and
+// its TTL had not passed when the revision was seen.
+func (l *leases) lives(id, rev int64) bool {
+	return slices.ContainsFunc(l.known, func(k *simLease) bool { return k.id == id && !k.revoked && l.seen[rev] < k.until })
+}
+
 // check looks whether leases that nobody revoked have ended too early (history/L2), given the
 // revisions at which they did.
 func (l *leases) check(ended map[int64]int64) error {
 	for _, k := range l.known {
-		if rev := ended[k.id]; rev != 0 && !k.revoked && l.seen[rev] < k.until {
+		if rev := ended[k.id]; rev != 0 && l.lives(k.id, rev) {
 			return fmt.Errorf("lease %d has ended with revision %d, seen at %v: it was to live until %v", k.id, rev, l.seen[rev], k.until)
 		}
 	}

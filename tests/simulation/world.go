@@ -309,6 +309,7 @@ func Simulate(opt Options) (stats Stats, err error) {
 	if err := errors.Join(w.play(), w.close()); err != nil {
 		return stats, err
 	}
+	w.run.LeaseLives = w.leases.lives
 	ended, errs := history.CheckLeases(&w.run)
 	w.stats.Ended = len(ended)
 	return stats, errors.Join(append(errs, w.leases.check(ended))...)
