@@ -30,6 +30,7 @@ type liveness struct {
 	// needed has the snapshots that a quorum has waited for, by range and node.
 	needed  map[[2]uint64][]*transfer
 	watches map[*simWatch]*watchGoal
+	wide    wideWrites
 	// since is when the checks began, and next when they run again.
 	since, next time.Duration
 	// slowLeader: the slow node has led a group. Transactions that conflict then each wait for the slow
@@ -49,10 +50,11 @@ type watchGoal struct {
 func newLiveness(o *outage) *liveness {
 	return &liveness{
 		o: o, excused: map[[2]string]time.Duration{}, needed: map[[2]uint64][]*transfer{}, watches: map[*simWatch]*watchGoal{},
-		since: max(o.w.time.now, o.began+outageNoticed),
+		wide: wideWrites{}, since: max(o.w.time.now, o.began+outageNoticed),
 	}
 }
 
+// check notes what is excused now, and fails the world if anything else is overdue.
 func (l *liveness) check() {
 	w := l.o.w
 	if w.time.now < l.next {
@@ -65,12 +67,14 @@ func (l *liveness) check() {
 	if l.metaAwaitsSnapshot() || l.metaElects() {
 		l.excused[[2]string{}] = w.time.now
 	}
-	for _, d := range l.o.directory() {
+	directory := l.o.directory()
+	for _, d := range directory {
 		if !l.available(d) {
 			l.excused[[2]string{string(d.Start), string(d.End)}], l.sawUnavailable = w.time.now, true
 		}
 	}
 	for _, c := range w.clients {
+		l.wide.observe(c.op, directory, w.time.now)
 		w.failedIf(l.checkRequest(c))
 		for _, wt := range c.watches {
 			w.failedIf(l.checkWatch(wt))
@@ -182,8 +186,14 @@ func keySpan(key []byte) rangepb.Span {
 	return rangepb.Span{Start: key, End: append(slices.Clip(key), 0)}
 }
 
+// accessesOf returns what a request may read or write.
+func accessesOf(op *history.Op) []mvcc.Access {
+	return (&mvcc.Request{Put: op.Put, DeleteRange: op.Delete, Txn: op.Txn, Range: op.Range}).Spans()
+}
+
+// spansOf returns the keys that a request touches.
 func spansOf(op *history.Op) (spans []rangepb.Span) {
-	for _, a := range (&mvcc.Request{Put: op.Put, DeleteRange: op.Delete, Txn: op.Txn, Range: op.Range}).Spans() {
+	for _, a := range accessesOf(op) {
 		spans = append(spans, rangepb.Span{Start: a.Start, End: a.End})
 	}
 	return spans
@@ -198,7 +208,7 @@ func (l *liveness) covers(c *simClient) bool {
 // checkRequest fails if a request that the promise covers is overdue.
 func (l *liveness) checkRequest(c *simClient) error {
 	w := l.o.w
-	if c.op == nil || l.slowLeader || w.time.now < c.began+promisedWithin || !l.covers(c) || w.time.now <= l.deadline(c.began, spansOf(c.op)...)+l.quotaWait(c.op) {
+	if c.op == nil || l.slowLeader || w.time.now < max(c.began, l.wide[c.op].restarted)+promisedWithin || !l.covers(c) || w.time.now <= l.deadline(c.began, spansOf(c.op)...)+l.quotaWait(c.op) {
 		return nil
 	}
 	return l.overdue(c.node, fmt.Sprint("answer to ", c.op))

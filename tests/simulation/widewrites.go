@@ -1,0 +1,43 @@
+package simulation
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/tests/history"
+)
+
+// wideWriteRanges is "dozens of ranges" in the exceptions of docs/availability.md.
+const wideWriteRanges = 24
+
+// wideWrites follows the writes over dozens of ranges, which each split or merge may restart.
+type wideWrites map[*history.Op]wideWrite
+
+type wideWrite struct {
+	ranges []uint64
+	// restarted is when ranges last changed, or 0.
+	restarted time.Duration
+}
+
+// observe notes the ranges of a request in flight, if it is a wide write. op may be nil.
+func (ws wideWrites) observe(op *history.Op, directory []*rangepb.RangeDescriptor, now time.Duration) {
+	if op == nil || !slices.ContainsFunc(accessesOf(op), func(a mvcc.Access) bool { return a.Write }) {
+		return
+	}
+	var ranges []uint64
+	spans := spansOf(op)
+	for _, d := range directory {
+		if slices.ContainsFunc(spans, d.Span().Overlaps) {
+			ranges = append(ranges, d.RangeId)
+		}
+	}
+	switch before, known := ws[op]; {
+	case len(ranges) < wideWriteRanges:
+	case !known:
+		ws[op] = wideWrite{ranges: ranges}
+	case !slices.Equal(before.ranges, ranges):
+		ws[op] = wideWrite{ranges: ranges, restarted: now}
+	}
+}
