@@ -298,6 +298,10 @@ func (k keyScanner) History(start, end []byte, after int64, fn func(key []byte, 
 	return errors.Join(c.history(after, &k.r.gaps, fn), k.r.release(c))
 }
 
+// GapFloor returns the highest floor of a gap in [start, end), or 0. The count index needs it to
+// split a run.
+func (k keyScanner) GapFloor(start, end []byte) int64 { return k.r.gaps.floor(VersionSpan(start, end)) }
+
 // maxHistorySteps is the number of versions of a key that a history steps over
 // before it jumps to the revision in which the key was created.
 const maxHistorySteps = 3
@@ -306,6 +310,9 @@ const maxHistorySteps = 3
 // bounds that came after a revision, the newest first, and then, if the key was
 // live at that revision, a creation at it. Versions that only changed a key are
 // jumped over: what it costs depends on keys, creations and deletions.
+//
+// In a gap, the state at its floor stands for that at from. A creation dated at the floor would
+// make the index ignore changes below it that the replica has yet to apply.
 func (c *cursor) history(from int64, gaps *gaps, fn func(key []byte, rev int64, delta int) error) error {
 	var key []byte
 	started := false
@@ -360,7 +367,11 @@ func (c *cursor) history(from int64, gaps *gaps, fn func(key []byte, rev int64, 
 					}
 				}
 			}
-			if err := fn(key, max(created, after), +1); err != nil {
+			at := created
+			if created <= after {
+				at = from
+			}
+			if err := fn(key, at, +1); err != nil {
 				return err
 			}
 		}

@@ -3,9 +3,12 @@ package mvcc
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/mvcc/counts"
 )
 
 // replaceVersions installs a snapshot: the versions of [start, end) are removed, and those that
@@ -65,5 +68,60 @@ func TestCountsAfterANarrowerSnapshot(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+// A replica can apply its log below the floor of a gap: after a crash has interrupted a snapshot, or
+// if the snapshot's sender was behind its own GC threshold. Counts and splits must follow.
+func TestCountsFollowChangesBelowAGap(t *testing.T) {
+	const floor, last = 40, 70
+	for seed := range uint64(60) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			rng, h := rand.New(rand.NewPCG(seed, 0)), newHistory(t)
+			key := func() string { return string(rune('a' + rng.IntN(20))) }
+			commit := func(stage func(*pebble.Batch) error) error {
+				b := h.s.db.NewBatch()
+				return errors.Join(stage(b), b.Commit(pebble.NoSync), b.Close())
+			}
+			reopen := func() (err error) {
+				h.s, err = Open(h.s.db, Options{Counts: counts.Options{RunKeys: 6}})
+				return err
+			}
+			for range 10 {
+				h.put(key(), "v")
+			}
+			r := h.s.Replace(nil, nil, floor)
+			if err := errors.Join(commit(r.Begin), []func() error{reopen, r.Finish}[seed%2]()); err != nil {
+				t.Fatal(err)
+			}
+			for h.rev < last {
+				var err error
+				switch rng.IntN(20) {
+				case 0:
+					err = reopen()
+				case 1:
+					err = errors.Join(h.s.Close(), reopen())
+				case 2:
+					err = commit(func(b *pebble.Batch) error { return h.s.EnsureBoundary(b, []byte(key())) })
+				case 3:
+					err = errors.Join(h.s.PrepareBoundary([]byte(key())), h.s.counts.index.Maintain(h.s.counts.keys(), maintainRuns))
+				case 4, 5, 6, 7, 8, 9, 10:
+					h.delete(key(), "")
+				default:
+					h.put(key(), "v")
+				}
+				if err != nil {
+					t.Fatalf("at revision %d: %v", h.rev, err)
+				}
+			}
+			for rev := int64(floor); rev <= last; rev++ {
+				start := []byte(key())
+				want, scanErr := h.s.counts.keys().CountAt(start, nil, rev, 0, nil)
+				got, err := h.s.counts.count(start, nil, rev)
+				if err = errors.Join(err, scanErr); got != want || err != nil {
+					t.Fatalf("the count from %q at revision %d is %d (%v), want %d", start, rev, got, err, want)
+				}
+			}
+		})
 	}
 }

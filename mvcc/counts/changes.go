@@ -12,6 +12,15 @@ type keyChange struct {
 	delta int64
 }
 
+// gapFloor returns the revision up to which History may show only the outcome of a span's changes,
+// as it does up to the forgotten revision. It is 0 for a Scanner without gaps.
+func gapFloor(scan Scanner, start, end []byte) int64 {
+	if s, ok := scan.(interface{ GapFloor(start, end []byte) int64 }); ok {
+		return s.GapFloor(start, end)
+	}
+	return 0
+}
+
 // scanChanges collects what the keys of a span say of their history.
 func scanChanges(scan Scanner, start, end []byte, after int64) ([]keyChange, error) {
 	out := make([]keyChange, 0, DefaultRunKeys)

@@ -128,12 +128,13 @@ func fold(changes []keyChange, forgotten int64) (count int64, h history) {
 	return count, h
 }
 
-// agrees says whether parts, taken together, are what r says.
+// agrees says whether parts, taken together, are what r says from the revision forgotten on.
 func agrees(r *run, parts []part, forgotten int64) bool {
 	var all []keyChange
 	for _, p := range parts {
 		all = append(all, p.changes...)
 	}
 	count, h := fold(all, forgotten)
-	return count == r.count && h.equal(&r.hist)
+	own, _ := r.hist.folded(forgotten)
+	return count == r.count && h.equal(&own)
 }

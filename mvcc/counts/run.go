@@ -172,6 +172,16 @@ func (r *run) within(s span) portion {
 	return someOf
 }
 
+// changedInGap reports whether a split of the run would have to see a change after forgotten and at
+// or below a gap's floor.
+func (r *run) changedInGap(forgotten, floor int64) bool {
+	rev := r.asOf
+	if r.split != nil {
+		rev = r.split.after
+	}
+	return forgotten < min(floor, r.asOf) && rev <= floor
+}
+
 // shownBy says whether a look at the keys, with the changes after forgotten,
 // shows all changes of the run that are not recorded for its split.
 func (r *run) shownBy(scanned []keyChange, forgotten int64) bool {

@@ -50,8 +50,8 @@ func (x *Index) Maintain(scan Scanner, limit int) error {
 // The keys are read without any lock. They lack changes whose batch is not
 // committed, so what they say is put together with the changes recorded since the
 // split was wanted, if it shows all the others (shownBy). The result must be the
-// history that the run has. The keys cannot show a change at or below the forgotten revision, so
-// such a run is cut only at a boundary, whose caller knows that everything is committed.
+// history that the run has. The keys cannot show a change at or below the forgotten revision or a
+// gap's floor, so such a run is cut only at a boundary, whose caller knows that everything is committed.
 func (x *Index) splitRun(r *run, at []byte, boundary bool, scan Scanner) (done bool, err error) {
 	x.mu.RLock()
 	_, end, ok := x.mu.dir.locate(r)
@@ -60,6 +60,7 @@ func (x *Index) splitRun(r *run, at []byte, boundary bool, scan Scanner) (done b
 	if !ok {
 		return true, nil
 	}
+	floor := max(forgotten, gapFloor(scan, r.start, end))
 	scanned, err := scanChanges(scan, r.start, end, forgotten)
 	if err != nil {
 		return false, err
@@ -79,17 +80,18 @@ func (x *Index) splitRun(r *run, at []byte, boundary bool, scan Scanner) (done b
 	if boundary {
 		r.below = false
 	}
-	if r.below && at == nil {
+	hidden := r.below || !boundary && r.changedInGap(forgotten, floor)
+	if hidden && at == nil {
 		r.split = nil // its next change asks again
 		return true, nil
 	}
-	if !r.shownBy(scanned, forgotten) {
+	if hidden || !r.shownBy(scanned, floor) {
 		return false, nil
 	}
 	changes := scanned
 	if s := r.split; s != nil {
-		// What the keys say as of the forgotten revision is not taken apart.
-		from := max(s.after, forgotten)
+		// What the keys say as of the floor is not taken apart.
+		from := max(s.after, floor)
 		changes = slices.DeleteFunc(changes, func(c keyChange) bool { return c.rev > from })
 		for _, c := range s.recent {
 			if c.rev > from {
@@ -110,7 +112,7 @@ func (x *Index) splitRun(r *run, at []byte, boundary bool, scan Scanner) (done b
 		parts = cut.partition(changes, splitParts)
 	}
 	x.mu.dir.pages[loc.page].fold(r, cut)
-	if !agrees(r, parts, cut.forgotten) {
+	if !agrees(r, parts, max(cut.forgotten, floor)) {
 		return false, nil
 	}
 	if at == nil && len(parts) < 2 {

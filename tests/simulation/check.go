@@ -225,6 +225,7 @@ func stateAt(s *mvcc.Store, rev int64) ([]*mvccpb.KeyValue, error) {
 	return spanAt(s, rangepb.Span{}, rev)
 }
 
+// spanAt scans a span at a revision, and checks that the count index agrees.
 func spanAt(s *mvcc.Store, span rangepb.Span, rev int64) (kvs []*mvccpb.KeyValue, err error) {
 	v, err := s.View(rev)
 	if err != nil {
@@ -235,6 +236,13 @@ func spanAt(s *mvcc.Store, span rangepb.Span, rev int64) (kvs []*mvccpb.KeyValue
 		kvs = append(kvs, kv)
 		return true, nil
 	})
+	if err != nil {
+		return nil, err
+	}
+	count, err := v.Count(span.Start, span.End)
+	if err == nil && count != int64(len(kvs)) {
+		err = fmt.Errorf("%v has %d keys, and a count of %d", span, len(kvs), count)
+	}
 	return kvs, err
 }
 

@@ -26,6 +26,7 @@ var faultFinders = map[string]Case{
 	"member with an outdated release":          {Seed: 258849232429},
 	"expiry on a server full of writes":        {Seed: 424255599867},
 	"split that a lost range cannot apply":     {Seed: 379037366500},
+	"counts after an interrupted snapshot":     {Seed: 288083695373},
 	"first latch late in an outage":            {Seed: 157538124372}, // a fault of the checker
 	"unknown delete between two leases":        {Seed: 890338691203}, // a fault of the checker
 	"wide write among splits and merges":       {Seed: 213894142693}, // an exception of the promise
