@@ -105,6 +105,8 @@ func TestDiagnosis(t *testing.T) {
 			"nodes-down[1][1 4]", "", []uint64{2, 3, 5}},
 		"a promotion that only a current replica knows": {five(), []change{down(1, 4), stall(2, 1, 7), promoted(3)},
 			"nodes-down[1][1 2 4]", "", []uint64{2, 3, 5}},
+		"a missed split beside an unreported promotion": {five(), []change{down(1), stall(2, 0, 0), stall(3, 2, 7), promoted(3)},
+			"replica-behind[1][1 2]", `Let "n2\n" catch up`, []uint64{3, 4, 5}},
 		"a fence held by a corrupt replica": {three(), []change{down(1), corrupt(3), fence},
 			"fence[1][1 3] replica-corrupt[1][1 3]", "fast-ranges=off", []uint64{2, 3}},
 		"a fence held by a snapshot": {three(), []change{down(1), stall(2, 2, 7), stall(3, 0, 0), fence},

@@ -68,6 +68,7 @@ func (s Survey) RangeStates() iter.Seq[RangeState] { return s.statesOf(s.Ranges)
 
 type replicaID struct{ rangeID, id uint64 }
 
+// statesOf returns the state of each of the given ranges.
 func (s Survey) statesOf(ranges []*rangepb.RangeDescriptor) iter.Seq[RangeState] {
 	corrupt := make(map[replicaID]bool)
 	note := func(refs []*placementpb.ReplicaRef) {
@@ -81,7 +82,7 @@ func (s Survey) statesOf(ranges []*rangepb.RangeDescriptor) iter.Seq[RangeState]
 	}
 	return func(yield func(RangeState) bool) {
 		for _, d := range ranges {
-			if !yield(s.stateOf(s.newest(d), corrupt)) {
+			if !yield(s.stateOf(d, corrupt)) {
 				return
 			}
 		}
@@ -100,13 +101,16 @@ func (s Survey) newest(d *rangepb.RangeDescriptor) *rangepb.RangeDescriptor {
 	return d
 }
 
-func (s Survey) stateOf(d *rangepb.RangeDescriptor, corrupt map[replicaID]bool) RangeState {
+// stateOf returns the state of a range under its newest replica set. A voter that the directory does
+// not record as one reports no lag, so it does not put the foremost of the waiting replicas behind.
+func (s Survey) stateOf(recorded *rangepb.RangeDescriptor, corrupt map[replicaID]bool) RangeState {
 	type stalled struct {
 		node  uint64
 		at    *placementpb.StalledReplica
 		unfit bool
 	}
 	var waiting []stalled
+	d, anyCurrent := s.newest(recorded), false
 	voters := d.Voters()
 	x := RangeState{Desc: d, Voters: len(voters)}
 	for _, voter := range voters {
@@ -125,11 +129,13 @@ func (s Survey) stateOf(d *rangepb.RangeDescriptor, corrupt map[replicaID]bool) 
 			waiting = append(waiting, stalled{voter.NodeId, at, load.Leaving})
 		} else {
 			x.Working++
+			anyCurrent = anyCurrent || recorded.HasVoterOn(voter.NodeId)
 		}
 	}
 	for _, w := range waiting {
 		ahead := func(other stalled) bool { return precedes(w.at, other.at) || w.unfit && !other.unfit }
-		if x.Working > 0 || slices.ContainsFunc(waiting, ahead) {
+		passed := func(other stalled) bool { return precedes(other.at, w.at) }
+		if anyCurrent || x.Working > 0 && !slices.ContainsFunc(waiting, passed) || slices.ContainsFunc(waiting, ahead) {
 			x.behind = append(x.behind, w.node)
 		}
 	}
