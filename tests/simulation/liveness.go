@@ -74,7 +74,9 @@ func (l *liveness) check() {
 		}
 	}
 	for _, c := range w.clients {
-		l.wide.observe(c.op, directory, w.time.now)
+		if l.covers(c) {
+			l.wide.observe(c.op, directory, w.time.now)
+		}
 		w.failedIf(l.checkRequest(c))
 		for _, wt := range c.watches {
 			w.failedIf(l.checkWatch(wt))
@@ -208,7 +210,8 @@ func (l *liveness) covers(c *simClient) bool {
 // checkRequest fails if a request that the promise covers is overdue.
 func (l *liveness) checkRequest(c *simClient) error {
 	w := l.o.w
-	if c.op == nil || l.slowLeader || w.time.now < max(c.began, l.wide[c.op].restarted)+promisedWithin || !l.covers(c) || w.time.now <= l.deadline(c.began, spansOf(c.op)...)+l.quotaWait(c.op) {
+	if c.op == nil || l.slowLeader || w.time.now < c.began+promisedWithin || !l.covers(c) ||
+		w.time.now <= l.deadline(max(c.began, l.wide.lastRestart(c.op)), spansOf(c.op)...)+l.quotaWait(c.op) {
 		return nil
 	}
 	return l.overdue(c.node, fmt.Sprint("answer to ", c.op))

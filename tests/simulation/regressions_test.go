@@ -27,9 +27,11 @@ var faultFinders = map[string]Case{
 	"expiry on a server full of writes":        {Seed: 424255599867},
 	"split that a lost range cannot apply":     {Seed: 379037366500},
 	"counts after an interrupted snapshot":     {Seed: 288083695373},
+	"readiness beside an unreported voter":     {Seed: 95871150302},
 	"first latch late in an outage":            {Seed: 157538124372}, // a fault of the checker
 	"unknown delete between two leases":        {Seed: 890338691203}, // a fault of the checker
 	"wide write among splits and merges":       {Seed: 213894142693}, // an exception of the promise
+	"write behind restarted wide writes":       {Seed: 240600681691}, // the same
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {

@@ -23,7 +23,7 @@ type wideWrite struct {
 
 // observe notes the ranges of a request in flight, if it is a wide write. op may be nil.
 func (ws wideWrites) observe(op *history.Op, directory []*rangepb.RangeDescriptor, now time.Duration) {
-	if op == nil || !slices.ContainsFunc(accessesOf(op), func(a mvcc.Access) bool { return a.Write }) {
+	if op == nil || !mayWrite(op) {
 		return
 	}
 	var ranges []uint64
@@ -40,4 +40,23 @@ func (ws wideWrites) observe(op *history.Op, directory []*rangepb.RangeDescripto
 	case !slices.Equal(before.ranges, ranges):
 		ws[op] = wideWrite{ranges: ranges, restarted: now}
 	}
+}
+
+// lastRestart returns when a write, or one that it may queue behind, last had to begin again. It is 0
+// if none had to, and for a read.
+func (ws wideWrites) lastRestart(op *history.Op) (last time.Duration) {
+	if !mayWrite(op) {
+		return 0
+	}
+	spans := spansOf(op)
+	for other, w := range ws { // in any order: it takes the maximum
+		if slices.ContainsFunc(spansOf(other), func(s rangepb.Span) bool { return slices.ContainsFunc(spans, s.Overlaps) }) {
+			last = max(last, w.restarted)
+		}
+	}
+	return last
+}
+
+func mayWrite(op *history.Op) bool {
+	return slices.ContainsFunc(accessesOf(op), func(a mvcc.Access) bool { return a.Write })
 }
