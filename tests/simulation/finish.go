@@ -42,6 +42,9 @@ func (w *world) finish() error {
 		w.stats.Partitions+w.stats.Pauses+w.stats.Broken == 0 && w.following == nil &&
 		(w.sightings.elections == 0 || w.stats.SlowDisks+w.stats.Sightings[silentStream]+w.stats.Sightings[slowMinority] == 0)
 	idle := func() bool {
+		for _, c := range w.clients {
+			c.timeOutIfTooWide()
+		}
 		if w.stats.TurnedAway < w.stats.Wiped || !w.proxiesIdle() {
 			return false
 		}

@@ -32,6 +32,7 @@ var faultFinders = map[string]Case{
 	"unknown delete between two leases":        {Seed: 890338691203}, // a fault of the checker
 	"wide write among splits and merges":       {Seed: 213894142693}, // an exception of the promise
 	"write behind restarted wide writes":       {Seed: 240600681691}, // the same
+	"write too wide to latch in order":         {Seed: 226818526066}, // another exception
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {

@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -9,8 +10,13 @@ import (
 	"github.com/hawser-kv/hawser/tests/history"
 )
 
-// wideWriteRanges is "dozens of ranges" in the exceptions of docs/availability.md.
-const wideWriteRanges = 24
+// These quantify two exceptions of docs/availability.md.
+const (
+	// wideWriteRanges is "dozens of ranges".
+	wideWriteRanges = 24
+	// tooWideRanges take about as long to latch one by one as a latch may be held.
+	tooWideRanges = 200
+)
 
 // wideWrites follows the writes over dozens of ranges, which each split or merge may restart.
 type wideWrites map[*history.Op]wideWrite
@@ -26,13 +32,7 @@ func (ws wideWrites) observe(op *history.Op, directory []*rangepb.RangeDescripto
 	if op == nil || !mayWrite(op) {
 		return
 	}
-	var ranges []uint64
-	spans := spansOf(op)
-	for _, d := range directory {
-		if slices.ContainsFunc(spans, d.Span().Overlaps) {
-			ranges = append(ranges, d.RangeId)
-		}
-	}
+	ranges := rangesOf(op, directory)
 	switch before, known := ws[op]; {
 	case len(ranges) < wideWriteRanges:
 	case !known:
@@ -55,6 +55,28 @@ func (ws wideWrites) lastRestart(op *history.Op) (last time.Duration) {
 		}
 	}
 	return last
+}
+
+// timeOutIfTooWide ends a write that may never get all its latches in time, as the request timeout would.
+func (c *simClient) timeOutIfTooWide() {
+	if c.op == nil || !mayWrite(c.op) || c.w.time.now < c.began+restWithin/2 {
+		return
+	}
+	if dir := c.node.front().Router.Directory(); dir != nil && len(rangesOf(c.op, dir.All())) >= tooWideRanges {
+		c.leave()
+		c.w.left++
+		c.end(history.Unknown, nil, errors.New("the request timed out"))
+	}
+}
+
+func rangesOf(op *history.Op, directory []*rangepb.RangeDescriptor) (ranges []uint64) {
+	spans := spansOf(op)
+	for _, d := range directory {
+		if slices.ContainsFunc(spans, d.Span().Overlaps) {
+			ranges = append(ranges, d.RangeId)
+		}
+	}
+	return ranges
 }
 
 func mayWrite(op *history.Op) bool {
