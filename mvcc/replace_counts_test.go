@@ -125,3 +125,34 @@ func TestCountsFollowChangesBelowAGap(t *testing.T) {
 		})
 	}
 }
+
+// A run that is cut below a gap's floor loses the revision of its last change. If it is stored before
+// the boundary of a split, a start must not replay that change because the other half is late.
+func TestCountsOfASplitBelowAGapSurviveACrash(t *testing.T) {
+	h := newHistory(t)
+	must := func(errs ...error) {
+		t.Helper()
+		if err := errors.Join(errs...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	putAt := func(rev int64, key string) {
+		h.rev, h.env.Current = rev-1, rev-1
+		h.put(key, "v")
+	}
+	putAt(2, "x")
+	putAt(3, "a")
+	r, b := h.s.Replace(nil, nil, 40), h.s.db.NewBatch()
+	must(r.Begin(b), b.Commit(pebble.NoSync), b.Close(), r.Finish())
+	putAt(30, "i")
+	putAt(45, "d")
+	must(h.s.PrepareBoundary([]byte("g")), h.s.counts.checkpointLocked(pebble.NoSync, nil))
+	b = h.s.db.NewBatch()
+	must(h.s.EnsureBoundary(b, []byte("m")), b.Commit(pebble.NoSync), b.Close())
+	putAt(20, "y")
+	s, err := Open(h.s.db, Options{})
+	must(err)
+	if n, err := s.counts.count(nil, nil, 45); n != 5 || err != nil {
+		t.Errorf("the count is %d (%v), want 5", n, err)
+	}
+}

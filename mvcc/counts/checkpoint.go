@@ -317,9 +317,9 @@ func (x *Index) loadNotes(engine pebble.Reader) (replayFrom int64, err error) {
 			return fmt.Errorf("%w: boundary %q", ErrCorrupt, key)
 		}
 		x.mu.unmade = append(x.mu.unmade, slices.Clone(key))
-		// One half of a split was stored with a revision that the other half reached only later.
-		// The row cannot say which changes it has, so Recover counts the keys.
-		if _, r := x.mu.dir.run(key); r.lateFrom != 0 && r.lateFrom <= r.asOf && !bytes.Equal(r.start, key) {
+		// One half of a split may be stored with a revision that the other half reached only later.
+		// The row cannot say, as asOf omits folded changes, so Recover counts the keys.
+		if _, r := x.mu.dir.run(key); r.lateFrom != 0 && !bytes.Equal(r.start, key) {
 			_, end, _ := x.mu.dir.locate(r)
 			x.mu.invalid.begin(span{r.start, end})
 		}
