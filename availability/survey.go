@@ -102,7 +102,7 @@ func (s Survey) newest(d *rangepb.RangeDescriptor) *rangepb.RangeDescriptor {
 }
 
 // stateOf returns the state of a range under its newest replica set. A voter that the directory does
-// not record as one reports no lag, so it does not put the foremost of the waiting replicas behind.
+// not record as one reports no lag, so it is no evidence against a replica that is ahead of another.
 func (s Survey) stateOf(recorded *rangepb.RangeDescriptor, corrupt map[replicaID]bool) RangeState {
 	type stalled struct {
 		node  uint64

@@ -42,8 +42,8 @@ func (ws wideWrites) observe(op *history.Op, directory []*rangepb.RangeDescripto
 	}
 }
 
-// lastRestart returns when a write, or one that it may queue behind, last had to begin again. It is 0
-// if none had to, and for a read.
+// lastRestart returns when the ranges last changed under a wide write that shares keys with op,
+// op itself included. It is 0 if they never did, and for a read.
 func (ws wideWrites) lastRestart(op *history.Op) (last time.Duration) {
 	if !mayWrite(op) {
 		return 0
