@@ -189,6 +189,7 @@ func (c *checker) sameReads(w *world) error {
 	return nil
 }
 
+// sameRange compares the keys of a range's replicas with each other, and with their counts.
 func (c *checker) sameRange(w *world, id uint64, nodes []*simNode) error {
 	span := nodes[0].core.Ranges.Readers.Descriptor(id).Span()
 	rev, floor := int64(math.MaxInt64), int64(1)
@@ -205,6 +206,9 @@ func (c *checker) sameRange(w *world, id uint64, nodes []*simNode) error {
 		kvs, err := spanAt(n.core.MVCC, span, rev)
 		if err != nil {
 			return fmt.Errorf("node %d at revision %d: %w", n.index, rev, err)
+		}
+		if count, scanned, err := n.countAndScan(span, rev); err != nil || count != scanned {
+			return errors.Join(err, fmt.Errorf("at revision %d, node %d counts %d keys, and a scan finds %d", rev, n.index, count, scanned))
 		}
 		if err := w.following.sameAsSource(kvs, span, rev); err != nil {
 			return fmt.Errorf("node %d and the source at revision %d: %w", n.index, rev, err)
@@ -225,7 +229,6 @@ func stateAt(s *mvcc.Store, rev int64) ([]*mvccpb.KeyValue, error) {
 	return spanAt(s, rangepb.Span{}, rev)
 }
 
-// spanAt scans a span at a revision, and checks that the count index agrees.
 func spanAt(s *mvcc.Store, span rangepb.Span, rev int64) (kvs []*mvccpb.KeyValue, err error) {
 	v, err := s.View(rev)
 	if err != nil {
@@ -236,13 +239,6 @@ func spanAt(s *mvcc.Store, span rangepb.Span, rev int64) (kvs []*mvccpb.KeyValue
 		kvs = append(kvs, kv)
 		return true, nil
 	})
-	if err != nil {
-		return nil, err
-	}
-	count, err := v.Count(span.Start, span.End)
-	if err == nil && count != int64(len(kvs)) {
-		err = fmt.Errorf("%v has %d keys, and a count of %d", span, len(kvs), count)
-	}
 	return kvs, err
 }
 
