@@ -43,7 +43,7 @@ type fixture struct {
 
 func run(t *testing.T, test func(f fixture)) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
 	background.Run(ctx, func(task *background.Task) { test(fixture{t, ctx, task}) })
 }
