@@ -96,8 +96,10 @@ func (x *Index) tryBoundary(key []byte) (made bool, toSplit *run) {
 }
 
 // ReleaseBoundary takes back EnsureBoundary: two ranges became one, both had
-// applied all they ever will, and revisions grow over both from now on. b is the
-// batch that applies the merge.
+// applied all they ever will, and revisions grow over both from now on.
+//
+// It writes nothing to b. The boundary's note stays until the next checkpoint, because a start
+// needs it to find a stored run that holds both halves.
 func (x *Index) ReleaseBoundary(b *pebble.Batch, key []byte) error {
 	x.checkpointMu.RLock()
 	defer x.checkpointMu.RUnlock()
@@ -106,5 +108,5 @@ func (x *Index) ReleaseBoundary(b *pebble.Batch, key []byte) error {
 	if p, r := x.mu.dir.run(key); bytes.Equal(r.start, key) && r.boundary {
 		r.boundary, r.dirty, p.dirty = false, true, true
 	}
-	return b.Delete(boundaryKey(key), nil)
+	return nil
 }

@@ -89,6 +89,13 @@ func TestLateChangesSurviveACrash(t *testing.T) {
 			l.split("m")
 			l.create(4, "x")
 		},
+		"the halves merge again before the next checkpoint": func(l *lagging) {
+			l.create(5, "a")
+			l.checkpoint()
+			l.split("m")
+			l.create(4, "x")
+			l.commit(func(b *pebble.Batch) error { return l.x.ReleaseBoundary(b, []byte("m")) })
+		},
 		"the other half wrote before an earlier crash": func(l *lagging) {
 			l.checkpoint()
 			l.split("m")

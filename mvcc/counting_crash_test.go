@@ -1,0 +1,173 @@
+package mvcc
+
+import (
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/mvcc/counts"
+)
+
+// skewedRange is a range that applies revisions at its own pace.
+type skewedRange struct {
+	start, end string
+	applied    int64
+	unbounded  bool // split off, but its boundary is not made yet
+}
+
+// skewedStore drives a store as an apply loop with several such ranges does.
+type skewedStore struct {
+	*history
+	rng    *rand.Rand
+	opts   Options
+	ranges []*skewedRange
+	used   map[int64]bool // revisions
+}
+
+func (s *skewedStore) must(errs ...error) {
+	s.t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func (s *skewedStore) commit(stage func(*pebble.Batch) error) {
+	s.t.Helper()
+	b := s.s.db.NewBatch()
+	s.must(stage(b), b.Commit(pebble.NoSync), b.Close())
+}
+
+// bound makes the boundaries of all ranges.
+func (s *skewedStore) bound() {
+	for _, r := range s.ranges {
+		s.commit(func(b *pebble.Batch) error { return s.s.EnsureBoundary(b, []byte(r.start)) })
+		r.unbounded = false
+	}
+}
+
+// advance gives the next write an unused revision above the range's last.
+func (s *skewedStore) advance(r *skewedRange) {
+	if r.unbounded {
+		s.bound()
+	}
+	for r.applied += 1 + s.rng.Int64N(12); s.used[r.applied]; {
+		r.applied++
+	}
+	s.used[r.applied] = true
+	s.rev, s.env.Current = r.applied-1, r.applied-1
+}
+
+// crash opens the store again without a checkpoint, and compares counts with the keys.
+func (s *skewedStore) crash(from string) {
+	var err error
+	s.s, err = Open(s.s.db, s.opts)
+	s.must(err)
+	s.bound()
+	for _, start := range [][]byte{nil, []byte(from)} {
+		for _, rev := range []int64{s.s.Floor(nil, nil) + s.rng.Int64N(100), 1 << 20} {
+			want, scanErr := s.s.counts.keys().CountAt(start, nil, rev, 0, nil)
+			got, err := s.s.counts.count(start, nil, rev)
+			s.must(scanErr, err)
+			if got != want {
+				s.t.Fatalf("the count from %q at revision %d is %d, want %d", start, rev, got, want)
+			}
+		}
+	}
+}
+
+// compact compacts as far as every range has applied.
+func (s *skewedStore) compact() {
+	rev := s.s.PendingFrom() - 1
+	for _, r := range s.ranges {
+		rev = min(rev, r.applied)
+	}
+	s.must(s.s.SetForgotten(rev))
+	for range s.rng.IntN(3) {
+		_, err := s.s.CompactStep(8)
+		s.must(err)
+	}
+}
+
+func (s *skewedStore) step(action, key string) {
+	i := slices.IndexFunc(s.ranges, func(r *skewedRange) bool { return key < r.end })
+	r := s.ranges[i]
+	defer func() { s.t.Logf("%s %s in %+v", action, key, *r) }()
+	switch action {
+	case "put":
+		s.advance(r)
+		s.put(key, "v")
+	case "delete":
+		s.advance(r)
+		s.delete(key, "")
+	case "delete span":
+		s.advance(r)
+		s.env.SpanKeys = 1
+		s.do(&Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte(key), RangeEnd: []byte(r.end)}})
+	case "materialise":
+		s.materialise()
+	case "split":
+		if key != r.start {
+			s.bound()
+			s.ranges = slices.Insert(s.ranges, i+1, &skewedRange{key, r.end, r.applied, true})
+			r.end = key
+		}
+	case "merge":
+		if i > 0 {
+			s.bound()
+			s.commit(func(b *pebble.Batch) error { return s.s.ReleaseBoundary(b, []byte(r.start)) })
+			left := s.ranges[i-1]
+			left.end, left.applied = r.end, max(left.applied, r.applied)
+			s.ranges = slices.Delete(s.ranges, i, i+1)
+		}
+	case "snapshot":
+		s.bound()
+		s.materialise()
+		replacement := s.s.Replace([]byte(r.start), []byte(r.end), s.rng.Int64N(r.applied+40))
+		s.commit(replacement.Begin)
+		if s.rng.IntN(2) == 0 {
+			s.crash(key)
+		} else {
+			s.must(replacement.Finish())
+		}
+	case "cut":
+		s.must(s.s.PrepareBoundary([]byte(key)), s.s.counts.index.Maintain(s.s.counts.keys(), maintainRuns))
+	case "checkpoint":
+		s.must(s.s.counts.checkpointLocked(pebble.NoSync, nil))
+	case "compact":
+		s.compact()
+	case "crash":
+		s.crash(key)
+	}
+}
+
+// Counts survive crashes while ranges apply out of step, split, merge and receive snapshots.
+func TestCountsOfSkewedRangesSurviveCrashes(t *testing.T) {
+	for seed := range uint64(300) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			s := &skewedStore{
+				history: newHistory(t),
+				rng:     rand.New(rand.NewPCG(seed, 0)),
+				opts:    Options{Counts: counts.Options{RunKeys: []int{3, 6, 100}[seed%3]}, RecentBytes: 1 << 16},
+				ranges:  []*skewedRange{{start: "a", end: "z", applied: 1}},
+				used:    map[int64]bool{},
+			}
+			// Each seed omits some actions, so that the others meet more often.
+			actions := []string{"put", "put", "put", "put", "split", "checkpoint", "crash"}
+			for _, action := range []string{"delete", "delete span", "materialise", "merge", "merge", "snapshot", "cut", "compact"} {
+				if s.rng.IntN(2) == 0 {
+					actions = append(actions, action)
+				}
+			}
+			s.crash("a")
+			for range 100 {
+				s.step(actions[s.rng.IntN(len(actions))], string(rune('a'+s.rng.IntN(20))))
+			}
+			s.crash("a")
+		})
+	}
+}
