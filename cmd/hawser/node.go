@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"os"
 
 	"go.uber.org/zap"
@@ -10,9 +11,14 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 )
 
-// startNode starts the node of this process.
+// startNode starts the node of this process. A failed WAL rotation ends the process without a drain.
 func (a *app) startNode(ctx context.Context, c config.Config, lg *zap.Logger) (server, error) {
-	n, err := node.Start(ctx, node.Config{Config: c, Logger: lg, Heap: processHeap{os.Environ()}, Memory: processMemory{}, OpenBackups: a.openBackupStore})
+	abort := func(err error) {
+		lg.Error("storage engine failed", zap.Error(err))
+		fmt.Fprintln(a.stderr, "Error:", config.PlainText(err.Error()))
+		os.Exit(exitFailed)
+	}
+	n, err := node.Start(ctx, node.Config{Config: c, Logger: lg, Heap: processHeap{os.Environ()}, Memory: processMemory{}, OpenBackups: a.openBackupStore, Abort: abort})
 	if err != nil {
 		return nil, err // not a nil *node.Node in an interface
 	}

@@ -100,6 +100,7 @@ func (n *process) frontendConfig() CoreConfig {
 	}
 }
 
+// coreConfig derives the configuration of the core from that of the node.
 func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 	c := &n.cfg
 	ticks := func(d time.Duration) int { return ticksOf(d, c.HeartbeatInterval) }
@@ -114,7 +115,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			FS: c.FS, Dir: c.DataDir, NewIDs: idsOf(cluster, c.Name),
 			MustExist:  c.InitialClusterState == config.ClusterExisting || len(cluster.Members) == 0,
 			CacheBytes: c.EngineCacheBytes, MemTableBytes: c.EngineMemTableBytes, MaxOpenFiles: n.openFiles, NoSync: c.UnsafeNoFsync,
-			MemoryLimit: n.memory.Total,
+			MemoryLimit: n.memory.Total, Abort: c.Abort,
 		},
 		MVCC:     mvcc.Options{RecentBytes: n.memory.Versions},
 		Founding: foundingOf(cluster, c.Replicas),

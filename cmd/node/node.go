@@ -43,6 +43,8 @@ type Config struct {
 	OpenBackups archive.Opener
 	// Memory lets a node that has its process to itself enforce the memory limit. May be nil.
 	Memory reclaim.Process
+	// Abort is engine.Config.Abort. May be nil.
+	Abort func(error)
 }
 
 // Node is a running node.

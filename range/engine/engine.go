@@ -60,6 +60,9 @@ type Config struct {
 	// Stalled is told when the engine begins to make all writers wait, again for
 	// each further reason, and when it ends. May be nil.
 	Stalled func(bool)
+	// Abort ends the process when the disk fails during a WAL rotation, which Guard cannot
+	// recover from. If it is nil or returns, Pebble panics.
+	Abort func(error)
 	// Simulated is for a caller with a clock of its own: Pebble's goroutines do not wake Tend, and
 	// flushes and LSM compactions never rest.
 	Simulated bool

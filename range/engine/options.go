@@ -54,6 +54,9 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 			o.FS = notingFS{o.FS, e.synced}
 		}
 	}
+	if c.Abort != nil {
+		abortOnFailedRotation(o, c.Abort)
+	}
 	if c.Tune != nil {
 		c.Tune(o)
 	}
