@@ -52,8 +52,12 @@ func (fs rotationFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCateg
 }
 
 func (fs rotationFS) wrap(f vfs.File, name string, err error) (vfs.File, error) {
-	if _, isLog := logNumber(fs.PathBase(name)); err != nil || !isLog {
+	if _, isLog := logNumber(fs.PathBase(name)); !isLog {
 		return f, err
+	}
+	if err != nil {
+		fs.failed(err) // Pebble gives up on a missing directory before it calls WALCreated.
+		return nil, err
 	}
 	return &rotationFile{File: f, failed: fs.failed}, nil
 }
