@@ -20,7 +20,7 @@ func abortOnFailedRotation(o *pebble.Options, abort func(error)) {
 			abort(fmt.Errorf("engine: rotate the WAL: %w", err))
 		}
 	}
-	o.FS = rotationFS{o.FS, failed}
+	o.FS = &rotationFS{o.FS, failed}
 	o.EventListener.WALCreated = func(info pebble.WALCreateInfo) { failed(info.Err) }
 }
 
@@ -35,23 +35,24 @@ func rotating() bool {
 	}
 }
 
-// rotationFS opens each WAL as a rotationFile.
+// rotationFS opens each WAL as a rotationFile. It is used by pointer, because Pebble compares file
+// systems when it ingests a table.
 type rotationFS struct {
 	vfs.FS
 	failed func(error)
 }
 
-func (fs rotationFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (fs *rotationFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.Create(name, c)
 	return fs.wrap(f, name, err)
 }
 
-func (fs rotationFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (fs *rotationFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := fs.FS.ReuseForWrite(oldname, newname, c)
 	return fs.wrap(f, newname, err)
 }
 
-func (fs rotationFS) wrap(f vfs.File, name string, err error) (vfs.File, error) {
+func (fs *rotationFS) wrap(f vfs.File, name string, err error) (vfs.File, error) {
 	if _, isLog := logNumber(fs.PathBase(name)); !isLog {
 		return f, err
 	}
