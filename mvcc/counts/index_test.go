@@ -66,6 +66,8 @@ func newHistoryTest(t *testing.T, seed uint64) *historyTest {
 func (h *historyTest) run(steps int) {
 	for range steps {
 		switch n := h.rng.IntN(100); {
+		case n < 6:
+			h.fill()
 		case n < 50:
 			h.write()
 		case n < 62:
@@ -161,6 +163,28 @@ func (h *historyTest) write() {
 			if h.rng.IntN(5) > 0 {
 				h.applyRange(r)
 			}
+		}
+	}
+}
+
+// fill changes neighbouring keys in order, and counts around them at the revision just written.
+// Only such a count leaves steps: one at an older revision or at the newest state does not.
+func (h *historyTest) fill() {
+	h.settle()
+	name := func(i int) string { return fmt.Sprintf("k%04d", max(i, 0)) }
+	at, direction := h.rng.IntN(h.keys), 1-2*h.rng.IntN(2)
+	reach := 3 * h.opts.RunKeys
+	for range h.rng.IntN(reach) {
+		h.rev++
+		at += direction
+		e := event{name(at), h.rev, +1}
+		if h.m.live(e.key) {
+			e.delta = -1
+		}
+		h.granted[h.rangeOf(e.key)] = []event{e}
+		h.settle()
+		if h.rng.IntN(2) == 0 {
+			h.compare([]byte(name(at-h.rng.IntN(reach))), []byte(name(at+h.rng.IntN(reach))), h.rev)
 		}
 	}
 }

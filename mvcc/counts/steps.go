@@ -66,8 +66,10 @@ func (s steps) apply(key []byte, rev, delta, most int64) {
 }
 
 // sumPart adds up the steps of r that lie in s and appends what is left of the run to
-// edges. end is that of the run.
+// edges. end is that of the run. s is clipped to the run first, because steps may date from a
+// time when the run was longer.
 func (r *run) sumPart(s span, end []byte, rev int64, edges []edge) (n int64, _ []edge) {
+	s = s.within(r.start, end)
 	if r.countAt(rev) == 0 {
 		return 0, edges
 	}
@@ -76,7 +78,7 @@ func (r *run) sumPart(s span, end []byte, rev int64, edges []edge) (n int64, _ [
 		learn = nil // the look will not show the newest state
 	}
 	if len(r.steps) == 0 {
-		return 0, append(edges, edge{s.within(r.start, end), learn})
+		return 0, append(edges, edge{s, learn})
 	}
 	before := len(edges)
 	for i := max(r.steps.find(s.start), 0); i < len(r.steps); i++ {

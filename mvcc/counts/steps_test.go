@@ -131,3 +131,26 @@ func TestStepsAfterWhatNamesNoKeys(t *testing.T) {
 		})
 	}
 }
+
+func TestAShortenedRunCountsOnlyItsOwnKeys(t *testing.T) {
+	for name, boundary := range map[string][]byte{"by ascending keys": nil, "by a boundary": key(800)} {
+		t.Run(name, func(t *testing.T) {
+			s := newStepsTest(t, 0)
+			for i := range 3000 {
+				s.change(i, +1)
+				if i != 500 {
+					continue
+				}
+				mustCount(t, s.x, key(1), key(9000), s.rev, s.m) // leaves a step that starts at key 9000
+				if boundary != nil {
+					if err := s.x.EnsureBoundary(new(pebble.Batch), boundary, s.m); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			if n := mustCount(t, s.x, key(1), key(9000), s.rev, s.m); n != 2999 {
+				t.Errorf("counted %d of 2999 keys", n)
+			}
+		})
+	}
+}
