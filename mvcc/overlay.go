@@ -295,23 +295,25 @@ func (v *overlayView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.K
 	return err
 }
 
-// Count implements View.
-func (v *overlayView) Count(start, end []byte) (int64, error) {
-	base := v.base
-	if v.own == nil && len(v.o.queue) > 0 && v.o.queue[0].rev <= base.Revision() {
-		// The counts are ahead of what is committed, so they may have a part of the
-		// overlay already. So the count is taken at the revision before the overlay.
-		before, err := base.At(v.o.queue[0].rev - 1)
-		switch {
-		case err == nil:
-			base = before
-		case !errors.Is(err, ErrCompacted):
-			return 0, err
-		}
-		// Compacted means that the keyspace has forgotten a revision which this
-		// replica has not applied: nothing of the overlay can be in base.
+// Count implements View. The base may already count a part of the overlay, so it is counted at the
+// revision before the overlay. If that is no longer readable, the keys are scanned.
+func (v *overlayView) Count(start, end []byte) (n int64, err error) {
+	if v.own != nil || len(v.o.queue) == 0 || v.o.queue[0].rev > v.base.Revision() {
+		return v.countUpTo(v.base, start, end, v.rev)
 	}
-	return v.countUpTo(base, start, end, v.rev)
+	before, err := v.base.At(v.o.queue[0].rev - 1)
+	if err == nil {
+		n, err = v.countUpTo(before, start, end, v.rev)
+	}
+	if !errors.Is(err, ErrCompacted) {
+		return n, err
+	}
+	n = 0
+	err = v.Scan(start, end, ScanOptions{KeysOnly: true}, func(*mvccpb.KeyValue) (bool, error) {
+		n++
+		return true, nil
+	})
+	return n, err
 }
 
 // countUpTo counts what lives in base and the revisions of the overlay up to one.

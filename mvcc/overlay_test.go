@@ -76,3 +76,17 @@ func TestOverlayRefusesARevisionThatDoesNotGrow(t *testing.T) {
 	o.Add(5, someEffects[:1])
 	o.Add(5, someEffects[:1])
 }
+
+func TestOverlayCountsOnceBesideTheGapOfAnotherRange(t *testing.T) {
+	h := newHistory(t)
+	h.put("a", "1")
+	if err := h.s.counts.commitNotes(h.s.Replace([]byte("x"), nil, 100).Begin); err != nil {
+		t.Fatal(err)
+	}
+	o, put := NewOverlay(), []Effect{{Key: []byte("b"), Version: 1}}
+	o.Add(3, put)
+	h.apply(3, put)
+	if n, err := o.Over(h.s.Latest()).Count([]byte("a"), []byte("x")); n != 2 || err != nil {
+		t.Errorf("counted %d of 2 keys: %v", n, err)
+	}
+}
