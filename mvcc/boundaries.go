@@ -19,9 +19,10 @@ func (s *Store) PrepareBoundary(key []byte) error {
 // revisions grow within a range only. It is called after the batch of the split
 // is committed, and at a start for each replica; both before anything new is
 // applied to the range and while what was applied to it is committed. The caller
-// commits b, without sync, before anything is applied.
+// commits b, without sync, before anything is applied. Counts that disagree with the keys
+// there are distrusted.
 func (s *Store) EnsureBoundary(b *pebble.Batch, key []byte) error {
-	if err := s.counts.index.EnsureBoundary(b, key, s.counts.keys()); err != nil {
+	if err := s.counts.index.ForceBoundary(b, key, s.counts.keys()); err != nil {
 		return fmt.Errorf("mvcc: %w", err)
 	}
 	return nil

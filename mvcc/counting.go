@@ -47,12 +47,23 @@ type liveCounts struct {
 	calls   atomic.Int64 // of Apply
 }
 
-// load reads the count index and tells it again what came after its last checkpoint.
-func (c *liveCounts) load(opts counts.Options) error {
+// load reads the count index and tells it again what came after its last checkpoint. If the
+// checkpoint is corrupt, it counts all keys.
+func (c *liveCounts) load(opts counts.Options, mismatches mismatchReporter) error {
 	x, from, err := counts.Load(c.db, c.reader.forgotten.Load(), opts)
+	if pebble.IsCorruptionError(err) {
+		mismatches.report(Mismatch{Kind: DerivedCounts, Detail: err.Error()})
+		if err := c.commitNotes(counts.Discard); err != nil {
+			return err
+		}
+		x, from, err = counts.Load(c.db, c.reader.forgotten.Load(), opts)
+	}
 	if err != nil {
 		return err
 	}
+	x.OnMismatch(func(m counts.Mismatch) {
+		mismatches.report(Mismatch{Kind: DerivedCounts, Start: m.Start, End: m.End, Detail: m.Detail})
+	})
 	c.index = x
 	c.due.Store(checkEvery)
 	if err := c.replay(from); err != nil {
@@ -121,6 +132,13 @@ func (c *liveCounts) maybeCheckpointLocked() error {
 		c.due.Store(events + checkEvery)
 		return nil
 	}
+	return c.checkpointLocked(pebble.NoSync, nil)
+}
+
+// checkpoint stores the counts now, without a sync.
+func (c *liveCounts) checkpoint() error {
+	c.Lock()
+	defer c.Unlock()
 	return c.checkpointLocked(pebble.NoSync, nil)
 }
 
@@ -196,12 +214,13 @@ func (c *liveCounts) replay(from int64) (err error) {
 		if err != nil {
 			return err
 		}
-		if whole.names(rev, sub) {
+		if whole.names(rev, sub, key) {
 			continue // told of as a part of the span
 		}
 		event, err := decodeEventValue(it.Value(), rev)
 		if err != nil {
-			return err
+			c.index.Distrust(key, rev, "an event row is malformed")
+			continue
 		}
 		if err := tell(rev, sub); err != nil {
 			return err

@@ -27,6 +27,8 @@ type skewedStore struct {
 	opts   Options
 	ranges []*skewedRange
 	used   map[int64]bool // revisions
+	// damaged is set from damage to the counts until the next whole scrub.
+	damaged bool
 }
 
 func (s *skewedStore) must(errs ...error) {
@@ -68,6 +70,9 @@ func (s *skewedStore) crash(from string) {
 	s.s, err = Open(s.s.db, s.opts)
 	s.must(err)
 	s.bound()
+	if s.damaged {
+		return
+	}
 	for _, start := range [][]byte{nil, []byte(from)} {
 		for _, rev := range []int64{s.s.Floor(nil, nil) + s.rng.Int64N(100), 1 << 20} {
 			want, scanErr := s.s.counts.keys().CountAt(start, nil, rev, 0, nil)
@@ -78,6 +83,14 @@ func (s *skewedStore) crash(from string) {
 			}
 		}
 	}
+}
+
+// scrub repairs all ranges. Nothing is uncommitted, so every revision counts as complete.
+func (s *skewedStore) scrub() {
+	s.bound()
+	_, err := scrubSpan(s.s, nil, nil, 1<<20)
+	s.must(err)
+	s.damaged = false
 }
 
 // compact compacts as far as every range has applied.
@@ -140,14 +153,27 @@ func (s *skewedStore) step(action, key string) {
 		s.must(s.s.counts.checkpointLocked(pebble.NoSync, nil))
 	case "compact":
 		s.compact()
+	case "damage":
+		_, err := s.s.DamageForTesting(DerivedCounts, []byte(key), s.rng.IntN(5))
+		s.must(err)
+		s.damaged = true
+	case "scrub":
+		s.scrub()
+		s.must(s.s.counts.checkpoint())
+	case "scrub behind":
+		s.bound()
+		if _, err := scrubSpan(s.s, []byte(r.start), []byte(r.end), r.applied-s.rng.Int64N(min(r.applied, 20))); !errors.Is(err, ErrScrubLater) {
+			s.must(err)
+		}
 	case "crash":
 		s.crash(key)
 	}
 }
 
-// Counts survive crashes while ranges apply out of step, split, merge and receive snapshots.
+// Counts survive crashes while ranges apply out of step, split, merge and receive snapshots. The
+// scrub finds nothing but damage, and repairs that.
 func TestCountsOfSkewedRangesSurviveCrashes(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range uint64(500) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			s := &skewedStore{
 				history: newHistory(t),
@@ -156,9 +182,14 @@ func TestCountsOfSkewedRangesSurviveCrashes(t *testing.T) {
 				ranges:  []*skewedRange{{start: "a", end: "z", applied: 1}},
 				used:    map[int64]bool{},
 			}
+			s.opts.OnMismatch = func(m Mismatch) {
+				if !s.damaged && m.Kind != DerivedDeletion {
+					t.Errorf("a mismatch without damage: %+v", m)
+				}
+			}
 			// Each seed omits some actions, so that the others meet more often.
 			actions := []string{"put", "put", "put", "put", "split", "checkpoint", "crash"}
-			for _, action := range []string{"delete", "delete span", "materialise", "merge", "merge", "snapshot", "cut", "compact"} {
+			for _, action := range []string{"delete", "delete span", "materialise", "merge", "merge", "snapshot", "cut", "compact", "damage", "scrub", "scrub behind"} {
 				if s.rng.IntN(2) == 0 {
 					actions = append(actions, action)
 				}
@@ -167,6 +198,8 @@ func TestCountsOfSkewedRangesSurviveCrashes(t *testing.T) {
 			for range 100 {
 				s.step(actions[s.rng.IntN(len(actions))], string(rune('a'+s.rng.IntN(20))))
 			}
+			s.crash("a")
+			s.scrub()
 			s.crash("a")
 		})
 	}

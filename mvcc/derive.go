@@ -39,18 +39,11 @@ func (d *Deriver) Rows(key, row []byte, set func(key, value []byte) error) (isVe
 	if err != nil {
 		return true, err
 	}
-	kind := eventPut
-	switch {
-	case v.tombstone:
-		kind = eventDelete
-	case v.version == 1:
-		kind = eventCreate
-	}
 	d.key = appendEventKey(d.key[:0], rev, sub, nil)
 	if d.key, err = appendUserKey(d.key, prefix); err != nil {
 		return true, err
 	}
-	d.value = appendEventValue(d.value[:0], rev, eventValue{kind: kind})
+	d.value = appendEventValue(d.value[:0], rev, eventValue{kind: v.eventKind()})
 	if err := set(d.key, d.value); err != nil {
 		return true, err
 	}
@@ -67,4 +60,15 @@ func (d *Deriver) Rows(key, row []byte, set func(key, value []byte) error) (isVe
 		return true, err
 	}
 	return true, set(d.key, leaseRow)
+}
+
+// eventKind returns the kind of the version's event.
+func (v *version) eventKind() eventKind {
+	switch {
+	case v.tombstone:
+		return eventDelete
+	case v.version == 1:
+		return eventCreate
+	}
+	return eventPut
 }

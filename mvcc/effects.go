@@ -29,9 +29,9 @@ type Effect struct {
 	// None for a creation, or if the evaluation did not learn it.
 	Prior Place
 	// Count is set for the deletion of a span: of all keys of [Key, End) that lived
-	// before the revision, which are so many. Nothing else of the revision that has a
-	// smaller Sub touches the span. They have the subs from Sub on, in the order of
-	// their keys. Nothing else is set but Tombstone.
+	// before the revision. It reserves so many subs from Sub on, which the keys take in their
+	// order, and need not be exact (span_count.go). Nothing else of the revision that has a
+	// smaller Sub touches the span. Nothing else is set but Tombstone.
 	Count int64
 	// End of a span, excluded; nil: to the end of the keyspace.
 	End []byte

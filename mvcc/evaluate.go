@@ -328,6 +328,7 @@ func (e *evaluator) add(eff Effect) error {
 	return nil
 }
 
+// deleteRange adds the effects of a delete: one for each key, or span deletions if it is wide.
 func (e *evaluator) deleteRange(d *pb.DeleteRangeRequest) (*pb.DeleteRangeResponse, error) {
 	resp := &pb.DeleteRangeResponse{Header: &pb.ResponseHeader{}}
 	start, end := interval(d.GetKey(), d.GetRangeEnd())
@@ -379,7 +380,7 @@ func (e *evaluator) deleteRange(d *pb.DeleteRangeRequest) (*pb.DeleteRangeRespon
 			}
 		}
 	} else {
-		opt := ScanOptions{KeysOnly: !d.GetPrevKv(), Budget: e.env.Budget, LiveIsFree: !d.GetPrevKv()}
+		opt := ScanOptions{KeysOnly: !d.GetPrevKv(), Budget: e.env.Budget, LiveIsFree: !d.GetPrevKv(), Plain: true}
 		if err := v.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) {
 			if err := e.env.Budget.deletes(); err != nil {
 				return false, err

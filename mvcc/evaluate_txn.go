@@ -232,7 +232,7 @@ func (e *evaluator) compareHolds(c *pb.Compare) (bool, error) {
 	start, end := interval(c.GetKey(), c.GetRangeEnd())
 	holds, found := true, false
 	pacer := pacerOf(e.env.Response)
-	err := v.Scan(start, end, ScanOptions{KeysOnly: c.GetTarget() != pb.Compare_VALUE, Budget: e.env.Budget, Pacer: pacer}, func(kv *mvccpb.KeyValue) (bool, error) {
+	err := v.Scan(start, end, ScanOptions{KeysOnly: c.GetTarget() != pb.Compare_VALUE, Budget: e.env.Budget, Pacer: pacer, Plain: true}, func(kv *mvccpb.KeyValue) (bool, error) {
 		if pacer != nil {
 			if err := pacer.Scanned(kv); err != nil {
 				return false, err

@@ -140,7 +140,7 @@ func (s *Store) walkEvents(from Place, upTo int64, prevKV bool, pick func(EventR
 		if !want {
 			continue
 		}
-		ev, ok, err := c.event(key, rev, sub, event.kind, prevKV, s.reader.readable())
+		ev, ok, err := c.event(key, rev, sub, prevKV, s.reader.readable())
 		if err != nil {
 			return &KeyError{Key: bytes.Clone(key), Err: err}
 		}
@@ -157,10 +157,10 @@ func (s *Store) walkEvents(from Place, upTo int64, prevKV bool, pick func(EventR
 	return nil
 }
 
-// event makes the event that a row of the index names. Rows are hints: ok is
+// event makes the event that a row of the index names, from its version. Rows are hints: ok is
 // false if the version is not there, as when the key's range left this node.
-func (c *cursor) event(key []byte, rev int64, sub uint32, kind eventKind, prevKV bool, forgotten int64) (ev Event, ok bool, err error) {
-	ev = Event{Delete: kind == eventDelete, Revision: rev, Sub: sub}
+func (c *cursor) event(key []byte, rev int64, sub uint32, prevKV bool, forgotten int64) (ev Event, ok bool, err error) {
+	ev = Event{Revision: rev, Sub: sub}
 	c.seek = appendVersionKey(c.seek[:0], key, rev, sub)
 	if !c.it.SeekPrefixGE(c.seek) || !bytes.Equal(c.it.Key(), c.seek) {
 		return ev, false, c.it.Error()
@@ -173,15 +173,12 @@ func (c *cursor) event(key []byte, rev int64, sub uint32, kind eventKind, prevKV
 	if err != nil {
 		return ev, false, err
 	}
-	if v.tombstone != ev.Delete {
-		return ev, false, fmt.Errorf("%w: event of %q at %d.%d is of kind %d, its version is not", errCorruptRow, key, rev, sub, kind)
-	}
-	if ev.Delete {
+	if ev.Delete = v.tombstone; ev.Delete {
 		ev.Kv = &mvccpb.KeyValue{Key: bytes.Clone(key), ModRevision: rev}
 	} else if ev.Kv, err = newKeyValue(key, &v, rev); err != nil {
 		return ev, false, err
 	}
-	if prevKV && kind != eventCreate && rev-1 >= forgotten {
+	if prevKV && v.eventKind() != eventCreate && rev-1 >= forgotten {
 		// The previous key-value is that of the revision before: not one that the same
 		// transaction has overwritten.
 		if ev.PrevKv, err = c.get(ev.Kv.Key, rev-1); err != nil {

@@ -62,7 +62,7 @@ func (s *Store) FeedEvents(start, end []byte, after, upTo int64, limit EventsLim
 	// The list first: what a step moves from it to the engine meanwhile is in both.
 	list := s.pending.list.Load()
 	err = s.readEvents(&part, Place{Revision: after + 1}, upTo, limit, nil, func(row EventRow) bool {
-		return bytes.Compare(row.Key, start) >= 0 && (end == nil || bytes.Compare(row.Key, end) < 0) && !list.names(row.Revision, row.Sub)
+		return bytes.Compare(row.Key, start) >= 0 && (end == nil || bytes.Compare(row.Key, end) < 0) && !list.names(row.Revision, row.Sub, row.Key)
 	})
 	if err != nil {
 		return part, err
@@ -89,7 +89,7 @@ func (l *pendingList) appendEvents(events []Event, start, end []byte, after, upT
 		if p.rev <= after || p.rev > upTo || !p.touches(start, end) {
 			continue
 		}
-		e := Event{Delete: true, Revision: p.rev, Sub: p.next, Span: true, SpanEnd: p.end}
+		e := Event{Delete: true, Revision: p.rev, Sub: p.nextSub(), Span: true, SpanEnd: p.end}
 		key := p.start
 		if bytes.Compare(key, start) < 0 {
 			key = start

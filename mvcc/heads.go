@@ -111,23 +111,29 @@ const (
 
 // hint is the last head row that a cursor has passed.
 type hint struct {
-	prefix []byte
-	at     Place
-	row    []byte
+	prefix  []byte
+	at      Place
+	row     []byte
+	version int64
 }
 
-// takeHint reads the head row that the cursor is at.
+// takeHint reads the head row that the cursor is at. It ignores a malformed one, which the scrub
+// replaces.
 func (c *cursor) takeHint() error {
 	value, err := c.it.ValueAndErr()
 	if err != nil {
 		return err
 	}
+	var v version
 	at, row, err := decodeHeadValue(value)
+	if err == nil {
+		v, err = decodeVersionValue(row, at.Revision)
+	}
 	if err != nil {
-		return err
+		at, v = Place{}, version{}
 	}
 	k := c.it.Key()
-	c.hint = hint{append(c.hint.prefix[:0], k[:len(k)-suffixLen]...), at, append(c.hint.row[:0], row...)}
+	c.hint = hint{append(c.hint.prefix[:0], k[:len(k)-suffixLen]...), at, append(c.hint.row[:0], row...), v.version}
 	return nil
 }
 
@@ -140,11 +146,7 @@ func (c *cursor) passHead() (ok bool, err error) {
 	if err := c.takeHint(); err != nil {
 		return false, fmt.Errorf("mvcc: scan at %s: %w", formatKey(c.it.Key()), err)
 	}
-	v, err := decodeVersionValue(c.hint.row, c.hint.at.Revision)
-	if err != nil {
-		return false, err
-	}
-	if v.version <= maxHeadSteps {
+	if c.hint.version <= maxHeadSteps {
 		return c.it.Next(), nil
 	}
 	c.seek = appendVersionSuffix(append(c.seek[:0], c.hint.prefix...), latestRevision, math.MaxUint32)

@@ -163,11 +163,8 @@ func (m *materialising) commit() (did Materialised, err error) {
 	if m.done {
 		did.Revision = m.p.rev
 	}
-	st := s.PendingStats()
-	if did.Done = st.Spans == st.Blocked; did.Done {
-		// Keys of what is blocked lose no row of the lease index any more.
-		s.pending.leases.clear()
-	}
+	// Keys of what is blocked lose no row of the lease index any more.
+	did.Done = s.pending.leases.clearIf(func() bool { return s.PendingSpans() == 0 })
 	return did, nil
 }
 
@@ -198,7 +195,8 @@ func (m *materialising) stage(maxKeys int) error {
 	return m.b.Set(m.p.key(), m.p.value(), nil)
 }
 
-// write stages the rows of the next keys, and moves the deletion behind them.
+// write stages the rows of the next keys, and moves the deletion behind them. It deletes the keys
+// that it finds, and reports at the end if another number was counted.
 func (m *materialising) write(maxKeys int) error {
 	p := &m.p
 	c, err := m.s.reader.openCursor(p.lower, p.upper, false)
@@ -228,8 +226,11 @@ func (m *materialising) write(maxKeys int) error {
 	if err = m.s.reader.releaseAfter(c, err); err != nil {
 		return err
 	}
-	if m.done && p.left != 0 {
-		return fmt.Errorf("%w: %d keys less than were counted", errCorruptRow, p.left)
+	if !m.done {
+		return nil
+	}
+	if detail := p.miscount(); detail != "" {
+		m.s.mismatches.report(Mismatch{Kind: DerivedDeletion, Start: p.start, End: p.end, Detail: detail, Inherited: p.inherited})
 	}
 	return nil
 }
@@ -240,14 +241,17 @@ const deadSteps = 4
 // end stages the end of a key whose newest version before is r.
 func (m *materialising) end(r row, sub uint32) error {
 	p := &m.p
-	if p.left == 0 {
-		return fmt.Errorf("%w: more keys than were counted", errCorruptRow)
-	}
 	key, err := appendUserKey(nil, r.prefix)
 	if err != nil {
 		return err
 	}
-	e := Effect{Key: key, Sub: p.next, OldLease: r.lease, Tombstone: true, Prior: Place{r.modRevision, sub}}
+	putAgain := false
+	if p.left == 0 {
+		if putAgain, err = m.hasVersion(key); err != nil {
+			return err
+		}
+	}
+	e := Effect{Key: key, Sub: p.takeSub(putAgain), OldLease: r.lease, Tombstone: true, Prior: Place{r.modRevision, sub}}
 	if _, err := stageVersion(m.b, p.rev, &e); err != nil {
 		return err
 	}
@@ -257,10 +261,19 @@ func (m *materialising) end(r row, sub uint32) error {
 	if err := stageEvent(m.b, p.rev, &e, eventDelete); err != nil {
 		return err
 	}
-	m.keys = append(m.keys, materialised{key, p.next})
-	p.next++
-	p.left--
+	m.keys = append(m.keys, materialised{key, e.Sub})
 	return m.leave(&e)
+}
+
+// hasVersion reports whether a key has a version at the deletion's revision.
+func (m *materialising) hasVersion(key []byte) (bool, error) {
+	c, err := m.s.reader.openCursor(nil, nil, true)
+	if err != nil {
+		return false, err
+	}
+	c.pending = nil
+	_, rev, _, err := c.seekVersion(key, m.p.rev, livenessOnly)
+	return rev == m.p.rev, m.s.reader.releaseAfter(c, err)
 }
 
 // leave removes the key from the index of its lease, unless it was attached to it

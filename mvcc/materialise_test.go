@@ -137,34 +137,6 @@ func TestDamageHoldsUpOnlyTheDeletionThatHasIt(t *testing.T) {
 	}
 }
 
-// A number of keys that is not that of the effect is damage of that span.
-func TestAWrongNumberOfKeysIsDamageOfItsSpan(t *testing.T) {
-	for name, change := range map[string]int64{"less than were counted": 1, "more than were counted": -1} {
-		t.Run(name, func(t *testing.T) {
-			h := newHistory(t)
-			for _, k := range []string{"a1", "a2", "b1", "b2"} {
-				h.put(k, "1")
-			}
-			h.deleteSpan("a", "b")
-			first := h.rev
-			h.deleteSpan("b", "c")
-			p := (*h.s.pending.list.Load())[0]
-			p.left += change
-			if err := h.s.db.Set(p.key(), p.value(), pebble.NoSync); err != nil {
-				t.Fatal(err)
-			}
-			s, err := Open(h.s.db, Options{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			h.s = s
-			if written, blocked := h.materialise(); len(blocked) != 1 || blocked[0] != first || len(written) != 1 || written[0] != h.rev {
-				t.Errorf("written out %v, damaged %v", written, blocked)
-			}
-		})
-	}
-}
-
 // What is not committed yet is left out, with what it covers, and others go on.
 func TestWhatIsNotCommittedHoldsUpNoOther(t *testing.T) {
 	h := newHistory(t)

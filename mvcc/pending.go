@@ -54,7 +54,8 @@ type pendingList []pendingDeletion
 type pendingDeletion struct {
 	rev int64
 	sub uint32 // the first of the deletion: with rev it names the row
-	// next is the sub of the first key that is left, and left the number of keys.
+	// next is the sub of the first key that is left, and left the number of reserved subs
+	// (span_count.go).
 	next uint32
 	left int64
 	// [start, end) is the span that is left, end nil for the end of the keyspace;
@@ -63,6 +64,8 @@ type pendingDeletion struct {
 	lower, upper []byte
 	// blocked: it cannot be written out while this process lives (Store.Block).
 	blocked bool
+	// inherited: it was pending when the store was opened.
+	inherited bool
 }
 
 // ErrPending: a deletion of a span at or below the revision is not yet turned into
@@ -168,13 +171,15 @@ func (l *pendingList) killsKey(key []byte, rev, readRev int64) bool {
 
 // names says whether an event is that of a key whose deletion is pending. Programs of
 // before could write it out before the row of the deletion.
-func (l *pendingList) names(rev int64, sub uint32) bool {
+func (l *pendingList) names(rev int64, sub uint32, key []byte) bool {
 	if l == nil {
 		return false
 	}
 	i, _ := slices.BinarySearchFunc(*l, rev, func(p pendingDeletion, rev int64) int { return cmp.Compare(p.rev, rev) })
 	for ; i < len(*l) && (*l)[i].rev == rev; i++ {
-		if p := &(*l)[i]; p.next <= sub && int64(sub) < int64(p.next)+p.left {
+		p := &(*l)[i]
+		reserved := p.next <= sub && int64(sub) < int64(p.next)+p.left
+		if reserved || sub >= overflowSubs && p.touches(interval(key, nil)) {
 			return true
 		}
 	}
@@ -186,6 +191,7 @@ func (p *pendings) load(db *pebble.DB) error {
 	var list pendingList
 	err := visitMeta(db, pendingName, func(rest, row []byte) error {
 		d, err := decodePending(rest, row)
+		d.inherited = true
 		list = append(list, d)
 		return err
 	})
@@ -306,10 +312,11 @@ func (s *Store) PendingStats() (st PendingStats) {
 	st.Oldest, st.Spans = (*list)[0].rev, len(*list)
 	for i := range *list {
 		p := &(*list)[i]
-		st.Keys += p.left
+		keys := max(p.left, 1) // its count may be used up before its span is
+		st.Keys += keys
 		if p.blocked {
 			st.Blocked++
-			st.BlockedKeys += p.left
+			st.BlockedKeys += keys
 		}
 	}
 	return st

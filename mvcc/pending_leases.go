@@ -52,9 +52,14 @@ func (l *pendingLeases) commit(b *pebble.Batch, rows [][]byte) error {
 	return b.Commit(pebble.NoSync)
 }
 
-// clear is called when nothing is pending.
-func (l *pendingLeases) clear() {
+// clearIf forgets the attached rows if idle says that no step can remove one. It asks under the
+// lock, because Apply may add a deletion and attach one of its keys at any moment.
+func (l *pendingLeases) clearIf(idle func() bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if !idle() {
+		return false
+	}
 	l.attached = nil
+	return true
 }

@@ -36,3 +36,17 @@ func TestAStepTakesNoLeaseFromAKeyThatIsPutAgain(t *testing.T) {
 		t.Error("what was attached is kept though nothing is pending")
 	}
 }
+
+// Apply must not be able to attach a key between the look at the deletions and the clearing.
+func TestAttachedRowsAreClearedAtomically(t *testing.T) {
+	l := pendingLeases{attached: map[string]struct{}{"row": {}}}
+	l.clearIf(func() bool {
+		if l.mu.TryLock() {
+			t.Fatal("the deletions are read without the lock")
+		}
+		return false
+	})
+	if len(l.attached) != 1 {
+		t.Error("a row was forgotten while a deletion is pending")
+	}
+}

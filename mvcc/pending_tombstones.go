@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -12,7 +11,6 @@ import (
 // reader that visits all versions of the span in order. Together they are the rows that the span
 // has once its pending deletions are finished.
 type PendingTombstones struct {
-	end []byte
 	// list is advanced as a step would advance it.
 	list pendingList
 	// prefix and above identify the previous version.
@@ -25,7 +23,7 @@ type PendingTombstones struct {
 // end of the keyspace. It returns ErrPending if one begins before start, because the subs of its
 // tombstones depend on keys outside the span.
 func NewPendingTombstones(view pebble.Reader, start, end []byte) (*PendingTombstones, error) {
-	t := &PendingTombstones{end: end}
+	t := &PendingTombstones{}
 	err := visitMeta(view, pendingName, func(rest, row []byte) error {
 		p, err := decodePending(rest, row)
 		switch {
@@ -61,11 +59,7 @@ func (t *PendingTombstones) Above(key, row []byte) (tombstoneKey, tombstone []by
 		return nil, nil, nil
 	}
 	p := &t.list[i]
-	if p.left == 0 {
-		return nil, nil, p.failed(fmt.Errorf("%w: more keys than were counted", errCorruptRow))
-	}
-	at := Place{p.rev, p.next}
-	p.next, p.left = p.next+1, p.left-1
+	at := Place{p.rev, p.takeSub(above.Revision == p.rev)}
 	if at == above { // an earlier release could write it before the deletion's row
 		return nil, nil, nil
 	}
@@ -73,13 +67,7 @@ func (t *PendingTombstones) Above(key, row []byte) (tombstoneKey, tombstone []by
 	return t.key, tombstoneRow, nil
 }
 
-// Finish checks, after the last version, that each deletion within the span has met all its keys.
-func (t *PendingTombstones) Finish() error {
-	for i := range t.list {
-		p := &t.list[i]
-		if within := len(t.end) == 0 || p.end != nil && bytes.Compare(p.end, t.end) <= 0; within && p.left != 0 {
-			return p.failed(fmt.Errorf("%w: %d keys fewer than were counted", errCorruptRow, p.left))
-		}
-	}
-	return nil
-}
+// Finish does nothing.
+//
+// Deprecated: a deletion may meet any number of keys.
+func (t *PendingTombstones) Finish() error { return nil }

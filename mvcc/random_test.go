@@ -283,7 +283,8 @@ type storeUnderTest struct {
 
 func (u *storeUnderTest) open() {
 	u.db, u.s = openStore(u.t, u.fs, Options{Counts: counts.Options{RunKeys: 8}, RecentBytes: cmp.Or(u.recentBytes, 32*2*200), CompactionWindow: 30,
-		SeparatesValues: func() bool { return u.separates }})
+		SeparatesValues: func() bool { return u.separates },
+		OnMismatch:      func(m Mismatch) { u.t.Errorf("%+v", m) }})
 }
 
 func (u *storeUnderTest) view() View { return u.overlay.Over(u.s.Latest()) }
@@ -720,6 +721,8 @@ func TestRandomHistoriesEqualTheModel(t *testing.T) {
 						u.crash()
 					case i%80 == 5:
 						u.compact()
+					case i%13 == 0:
+						scrubAll(t, u.s, u.applied)
 					}
 				}
 				if err := u.db.Close(); err != nil {

@@ -45,9 +45,11 @@ func (r *Replacement) Begin(b *pebble.Batch) error {
 			return err
 		}
 	}
+	// A scrub that does not see the replacement begin must find the counts invalid.
+	err := s.counts.index.Invalidate(b, r.start, r.end)
 	s.replacements.Add(1)
 	s.recent.clear()
-	return s.counts.index.Invalidate(b, r.start, r.end)
+	return err
 }
 
 // replaceBatchBytes is how much Finish commits at a time: about a millisecond of work.

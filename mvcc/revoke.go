@@ -185,16 +185,10 @@ func (r *revoking) adjacent(i int) (end int, err error) {
 }
 
 // adjacentInLatch returns the end of the keys from i that have no other live key among them.
-// Their latched span ends at j.
+// Their latched span ends at j. It reads the keys, since a wrong count would delete those of others.
 func (r *revoking) adjacentInLatch(i, j int) (end int, err error) {
-	limit := r.after(j - 1)
-	if i == 0 || r.latchEnd(i-1) == i { // usually all are, and a count shows that without reading them
-		if live, err := r.base.Count(r.keys[i], limit); err != nil || live == int64(j-i) {
-			return j, err
-		}
-	}
 	end = i
-	err = r.base.Scan(r.keys[i], limit, ScanOptions{KeysOnly: true}, func(kv *mvccpb.KeyValue) (bool, error) {
+	err = r.base.Scan(r.keys[i], r.after(j-1), ScanOptions{KeysOnly: true, Plain: true}, func(kv *mvccpb.KeyValue) (bool, error) {
 		if !bytes.Equal(kv.Key, r.keys[end]) {
 			return false, nil
 		}

@@ -24,6 +24,9 @@ const (
 	freeMisses = 2
 	// runFraction sets when a scan turns to the counts: after the waste of this part of a dead run.
 	runFraction = 16
+	// plainDeadRuns is the same for a plain scan, in whole runs. Without a limit, a delete over the
+	// tombstones of a huge one would outlast its latches until the next compaction.
+	plainDeadRuns = 1024
 )
 
 // waste is the work that history has caused a scan.
@@ -58,6 +61,9 @@ type skippingScan struct {
 func (s *skippingScan) run(end []byte) error {
 	c := s.c
 	c.waste, c.maxWaste = waste{}, s.minWaste()
+	if s.opt.Plain {
+		c.maxWaste = plainDeadRuns * s.store.counts.index.RunKeys()
+	}
 	err := c.scanKeyValues(s.at.Revision, s.opt, s.fn)
 	c.maxWaste = 0
 	if !errors.Is(err, errWasteful) {

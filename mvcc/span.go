@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -79,10 +78,14 @@ func (e *evaluator) deleteGaps(start, end []byte, spans []Effect) error {
 			return nil
 		}
 		n, err := e.base.Count(start, end)
-		if err != nil || n == 0 {
+		if err != nil {
 			return err
 		}
-		return e.add(Effect{Key: bytes.Clone(start), End: bytes.Clone(end), Sub: e.sub, Tombstone: true, Count: n})
+		one := []Effect{{Key: bytes.Clone(start), End: bytes.Clone(end), Sub: e.sub, Tombstone: true, Count: usableCount(n, e.sub)}}
+		if err := recountEmpty(e.base, one); err != nil || one[0].Count == 0 {
+			return err
+		}
+		return e.add(one[0])
 	}
 	for i := range spans {
 		s := &spans[i]
@@ -113,49 +116,3 @@ func HasSpan(effs []Effect) bool {
 
 // MayHaveSpan is HasSpan for effects that are encoded.
 func MayHaveSpan(encoded []byte) bool { return len(encoded) > 0 && encoded[0] == spanEffectsFormat }
-
-// CutSpans cuts deletions of spans at the keys cuts, which ascend, and returns the
-// effects in the same order, with what each part ends in the view that they were
-// evaluated on. So the effects can be given to the ranges that begin there.
-func CutSpans(v View, effs []Effect, cuts [][]byte) ([]Effect, error) {
-	if !HasSpan(effs) {
-		return effs, nil
-	}
-	var out []Effect
-	for _, e := range effs {
-		if !e.IsSpan() {
-			out = append(out, e)
-			continue
-		}
-		left := e.Count
-		for start, sub := e.Key, e.Sub; ; {
-			part := Effect{Key: start, End: e.End, Sub: sub, Tombstone: true}
-			// The first cut above start.
-			i, found := slices.BinarySearchFunc(cuts, start, bytes.Compare)
-			if found {
-				i++
-			}
-			last := i == len(cuts) || e.End != nil && bytes.Compare(cuts[i], e.End) >= 0
-			if last {
-				part.Count = left
-			} else {
-				part.End = cuts[i]
-				var err error
-				if part.Count, err = v.Count(part.Key, part.End); err != nil {
-					return nil, err
-				}
-			}
-			if left -= part.Count; left < 0 {
-				return nil, fmt.Errorf("mvcc: the parts of a span have %d keys more than it has", -left)
-			}
-			if part.Count > 0 {
-				out = append(out, part)
-			}
-			if last {
-				break
-			}
-			start, sub = part.End, sub+uint32(part.Count)
-		}
-	}
-	return out, nil
-}

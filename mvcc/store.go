@@ -48,6 +48,9 @@ type Options struct {
 	// SeparatesValues reports whether the engine keeps large values in blob files. From then on
 	// the store writes head rows, which releases before cluster version 2 cannot read. May be nil.
 	SeparatesValues func() bool
+	// OnMismatch is told of derived state that differs from the versions. It is called from any
+	// goroutine, also during Open, and must not call the store. May be nil.
+	OnMismatch func(Mismatch)
 }
 
 // DefaultCompactionWindow takes about 3 MiB with the keys of Kubernetes, and 10 ms
@@ -71,6 +74,9 @@ type Store struct {
 	recent     *recent   // versions in memory
 	// replacements counts those that began.
 	replacements atomic.Int64
+	mismatches   mismatchReporter
+	// damaged is set by DamageForTesting.
+	damaged atomic.Bool
 }
 
 // Open opens the MVCC data of an engine made with EngineOptions, also a new one. Data
@@ -79,7 +85,7 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	if opts.RecentBytes == 0 {
 		opts.RecentBytes = DefaultRecentBytes
 	}
-	s := &Store{db: db, pending: &pendings{}, recent: newRecent(opts.RecentBytes)}
+	s := &Store{db: db, pending: &pendings{}, recent: newRecent(opts.RecentBytes), mismatches: opts.OnMismatch}
 	s.recent.fixed = opts.FixedHash
 	s.CompactionHashes.store = s
 	s.reader.db, s.reader.pending, s.reader.recent = db, s.pending, s.recent
@@ -109,7 +115,7 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	if s.recent.known, err = s.lastRevision(); err != nil {
 		return nil, err
 	}
-	if err := s.counts.load(opts.Counts); err != nil {
+	if err := s.counts.load(opts.Counts, s.mismatches); err != nil {
 		return nil, err
 	}
 	s.counts.skipEventsUpTo(s.recent.known)

@@ -55,6 +55,9 @@ type ScanOptions struct {
 	LiveIsFree bool
 	// Pacer, if not nil, is paused before the scan waits for another node.
 	Pacer Pacer
+	// Plain reads the versions instead of skipping keys by the counts. A scan that decides what is
+	// written sets it. It uses the counts only after about a million dead keys (plainDeadRuns).
+	Plain bool
 }
 
 // step charges for a key, before it is known to live.

@@ -126,7 +126,7 @@ func (r *largeRevision) deletesAll(t *background.Task, span rangepb.Span, run []
 	}
 	same, err := readApplied(t, r.w, []mvcc.Access{{Start: span.Start, End: span.End}}, func(v mvcc.View) (bool, error) {
 		seen, same := 0, true
-		err := v.Scan(span.Start, span.End, mvcc.ScanOptions{KeysOnly: true, Limit: int64(len(keys)) + 1}, func(kv *mvccpb.KeyValue) (bool, error) {
+		err := v.Scan(span.Start, span.End, mvcc.ScanOptions{KeysOnly: true, Plain: true, Limit: int64(len(keys)) + 1}, func(kv *mvccpb.KeyValue) (bool, error) {
 			same = seen < len(keys) && bytes.Equal(kv.Key, keys[seen])
 			seen++
 			return same, nil

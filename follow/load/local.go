@@ -52,7 +52,7 @@ func (l *localKeys) read() error {
 		}
 		page, next = nil, nil
 		size := 0
-		return v.Scan(start, nil, mvcc.ScanOptions{Limit: pageKeys}, func(kv *mvccpb.KeyValue) (bool, error) {
+		return v.Scan(start, nil, mvcc.ScanOptions{Limit: pageKeys, Plain: true}, func(kv *mvccpb.KeyValue) (bool, error) {
 			page, size = append(page, kv), size+len(kv.Key)+len(kv.Value)+versionWeight
 			if size >= pageBytes || len(page) == pageKeys {
 				next = slices.Concat(kv.Key, []byte{0})

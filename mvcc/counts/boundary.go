@@ -2,6 +2,7 @@ package counts
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -35,6 +36,17 @@ func (x *Index) EnsureBoundary(b *pebble.Batch, key []byte, scan Scanner) error 
 	return fmt.Errorf("%w: boundary %q", ErrUnsettled, key)
 }
 
+// ForceBoundary is EnsureBoundary for a caller who knows that all changes are committed. A run
+// that the keys do not confirm is then wrong, so it is distrusted and cut without them.
+func (x *Index) ForceBoundary(b *pebble.Batch, key []byte, scan Scanner) error {
+	for {
+		if err := x.EnsureBoundary(b, key, scan); !errors.Is(err, ErrUnsettled) {
+			return err
+		}
+		x.Distrust(key, 0, "the keys at a range boundary differ from their counts")
+	}
+}
+
 // Cut makes a run begin at key if that takes a look at the keys, so that
 // EnsureBoundary, which is called where others wait, need not look. It may be
 // called at any time and promises nothing: changes that are not committed yet may
@@ -61,7 +73,7 @@ func (x *Index) isBoundary(key []byte) bool {
 }
 
 // tryBoundary makes the boundary if it is missing and that takes no look at the
-// keys; if it does, it returns the run to be split.
+// keys; if it does, it returns the run to be split. Both halves of a distrusted run are distrusted.
 func (x *Index) tryBoundary(key []byte) (made bool, toSplit *run) {
 	x.checkpointMu.RLock()
 	defer x.checkpointMu.RUnlock()
@@ -81,6 +93,9 @@ func (x *Index) tryBoundary(key []byte) (made bool, toSplit *run) {
 	left, right := r, newRun(slices.Clone(key), x.runKeys)
 	right.boundary = true
 	switch {
+	case r.distrusted():
+		left = newRun(r.start, x.runKeys)
+		left.boundary, left.doubt, right.doubt = r.boundary, max(r.doubt, r.asOf), max(r.doubt, r.asOf)
 	case r.maxKey == nil || bytes.Compare(r.maxKey, key) < 0:
 		right.inherit(r)
 	case bytes.Compare(key, r.minKey) <= 0:

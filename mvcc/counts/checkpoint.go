@@ -100,6 +100,7 @@ func (x *Index) Checkpoint(b *pebble.Batch, applied int64, commit func() error) 
 	return nil
 }
 
+// stage writes the changed runs, the marks and the floor into b.
 func (x *Index) stage(b *pebble.Batch, floor int64) error {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -114,7 +115,7 @@ func (x *Index) stage(b *pebble.Batch, floor int64) error {
 			return err
 		}
 	}
-	if err := x.notes.remove(b); err != nil {
+	if err := errors.Join(x.stageDistrustLocked(b), x.notes.remove(b)); err != nil {
 		return err
 	}
 	var row []byte
@@ -155,9 +156,14 @@ func (x *Index) stored() {
 	clear(x.mu.dir.dead)
 	x.mu.invalid.stored()
 	x.notes.stored()
+	x.checkpoint.distrusted = x.mu.dir.distrusted()
 }
 
+// appendTo appends the run's row. That of a distrusted run is empty.
 func (r *run) appendTo(dst []byte) []byte {
+	if r.distrusted() {
+		r = &run{boundary: r.boundary}
+	}
 	var flags byte
 	if r.boundary {
 		flags |= flagBoundary
@@ -243,6 +249,14 @@ func Load(engine pebble.Reader, forgotten int64, opts Options) (x *Index, replay
 		return nil, 0, err
 	}
 	return x, replayFrom, nil
+}
+
+// Discard stages the removal of all stored counts. The next Load and Recover count the keys.
+func Discard(b *pebble.Batch) error {
+	return errors.Join(
+		b.DeleteRange([]byte{keys.CountPrefix}, []byte{keys.CountPrefix + 1}, nil),
+		b.DeleteRange(keys.MVCCMeta("counts."), keys.MVCCMeta("counts/"), nil),
+		b.Set(invalidKey(span{}), noteRow, nil))
 }
 
 func (x *Index) loadRuns(engine pebble.Reader) error {

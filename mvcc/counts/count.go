@@ -51,7 +51,7 @@ func (x *Index) sum(start, end []byte, rev int64) (n int64, edges []edge, err er
 	return n, edges, nil
 }
 
-// sum adds up the runs that lie in s and appends what is left of the others to edges.
+// sum adds up the trusted runs that lie in s and appends what is left of the others to edges.
 func (d *directory) sum(s span, rev int64, edges []edge) (int64, []edge) {
 	var n int64
 	for pi := d.page(s.start); pi < len(d.pages); pi++ {
@@ -62,13 +62,17 @@ func (d *directory) sum(s span, rev int64, edges []edge) (int64, []edge) {
 		}
 		whole := s.covers(span{first, d.pageEnd(pi)})
 		p.mu.Lock()
-		if whole {
+		if whole && !p.distrusted {
 			n += p.countAt(rev)
 		} else {
 			for i := p.find(s.start); i < len(p.runs); i++ {
 				r := p.runs[i]
 				if s.end != nil && bytes.Compare(r.start, s.end) >= 0 {
 					break
+				}
+				if r.distrusted() {
+					edges = append(edges, edge{span: s.within(r.start, d.runEnd(location{pi, i}))})
+					continue
 				}
 				switch r.within(s) {
 				case allOf:

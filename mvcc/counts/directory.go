@@ -172,7 +172,7 @@ func (d *directory) discard(r *run) {
 }
 
 // eachPart visits the runs that have keys in s: with the part of the run that lies
-// in s, or a part without start for all that the run knows.
+// in s, or a part without start for all that the run knows, as for every distrusted run.
 func (d *directory) eachPart(s span, fn func(p *page, r *run, part span)) {
 	for pi := d.page(s.start); pi < len(d.pages); pi++ {
 		p := d.pages[pi]
@@ -183,6 +183,9 @@ func (d *directory) eachPart(s span, fn func(p *page, r *run, part span)) {
 			}
 			p.mu.Lock()
 			within := r.within(s)
+			if r.distrusted() {
+				within = allOf
+			}
 			p.mu.Unlock()
 			switch within {
 			case allOf:
@@ -195,7 +198,7 @@ func (d *directory) eachPart(s span, fn func(p *page, r *run, part span)) {
 }
 
 // merge puts neighbours together that have no more than the weight small together,
-// and cuts the pages anew if there are too many. A boundary stays.
+// and cuts the pages anew if there are too many. Boundaries and distrusted runs stay.
 func (d *directory) merge(small int64) {
 	var runs []*run
 	for _, p := range d.pages {
@@ -204,7 +207,7 @@ func (d *directory) merge(small int64) {
 	out := runs[:1]
 	for _, r := range runs[1:] {
 		last := out[len(out)-1]
-		if r.boundary || last.weight+r.weight > small || last.split != nil || r.split != nil {
+		if r.boundary || last.weight+r.weight > small || last.split != nil || r.split != nil || last.distrusted() || r.distrusted() {
 			out = append(out, r)
 			continue
 		}

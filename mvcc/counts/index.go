@@ -75,12 +75,15 @@ type Change struct {
 // checkpoint has all of a revision in a run or nothing.
 type Index struct {
 	runKeys int64
+	report  func(Mismatch) // may be nil
 
 	checkpointMu sync.RWMutex
 	// guarded by checkpointMu, written with it held exclusively
 	checkpoint struct {
 		seq   uint64 // number of the current interval between two checkpoints, from 1
 		floor int64  // every change that the stored rows lack is at or above it
+		// distrusted are the spans that the last checkpoint has marked as invalid for that reason.
+		distrusted []span
 	}
 
 	mu struct {
@@ -164,7 +167,8 @@ func (x *Index) Apply(b *pebble.Batch, rev int64, changes []Change) error {
 }
 
 // applyOne applies a change unless a new run should begin with its key first. If the
-// change is the run's first late one, it returns the stored runs that need a note.
+// change is the run's first late one, it returns the stored runs that need a note. A run that
+// contradicts the change is distrusted.
 func (x *Index) applyOne(c Change, rev int64, replay bool) (done bool, lateRuns [][]byte) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -178,15 +182,21 @@ func (x *Index) applyOne(c Change, rev int64, replay bool) (done bool, lateRuns 
 	if r.knows(rev, late, replay) {
 		return true, nil
 	}
-	if c.Delta > 0 && r.weight >= x.runKeys && bytes.Compare(c.Key, r.maxKey) > 0 {
+	if c.Delta > 0 && !r.distrusted() && r.weight >= x.runKeys && bytes.Compare(c.Key, r.maxKey) > 0 {
 		return false, nil
-	}
-	if rev < r.asOf {
-		panic(fmt.Sprintf("counts: revision %d of %q after %d in run %q", rev, c.Key, r.asOf, r.start))
 	}
 	if late && !replay && r.lateSeq != x.checkpoint.seq {
 		r.lateSeq = x.checkpoint.seq
 		lateRuns = x.mu.dir.storedStarts(r)
+	}
+	switch {
+	case rev < r.asOf:
+		x.distrustLocked(p, r, rev, fmt.Sprintf("revision %d follows %d", rev, r.asOf))
+	case c.Delta < 0 && r.count <= 0 && !r.distrusted():
+		x.distrustLocked(p, r, rev, fmt.Sprintf("revision %d deletes a key that was not counted", rev))
+	}
+	if rev <= r.doubt {
+		return true, lateRuns
 	}
 	r.apply(c.Key, rev, int64(c.Delta))
 	r.steps.apply(c.Key, rev, int64(c.Delta), 4*x.stepKeys())
@@ -195,7 +205,7 @@ func (x *Index) applyOne(c Change, rev int64, replay bool) (done bool, lateRuns 
 	p.count += int64(c.Delta)
 	p.asOf = max(p.asOf, rev)
 	p.dirty = true
-	if r.weight >= r.splitAt && r.split == nil {
+	if r.weight >= r.splitAt && r.split == nil && !r.distrusted() {
 		r.split = &pendingSplit{after: rev, anchor: keySum(c.Key)}
 		x.splits.push(r)
 	}
@@ -212,7 +222,7 @@ func (x *Index) startRun(key []byte) {
 	p := x.mu.dir.pages[pi]
 	i := p.find(key)
 	r := p.runs[i]
-	if r.weight < x.runKeys || bytes.Compare(key, r.maxKey) <= 0 {
+	if r.distrusted() || r.weight < x.runKeys || bytes.Compare(key, r.maxKey) <= 0 {
 		return // somebody was faster
 	}
 	n := newRun(slices.Clone(key), x.runKeys)
@@ -224,7 +234,7 @@ func (x *Index) startRun(key []byte) {
 		p = x.mu.dir.pages[pi]
 	}
 	if i < len(p.runs) {
-		if next := p.runs[i]; !next.boundary && next.weight < x.runKeys {
+		if next := p.runs[i]; !next.boundary && !next.distrusted() && next.weight < x.runKeys {
 			// Keys that come in descending order: the next run grows downwards.
 			n.takeOver(next)
 			x.mu.dir.replace(pi, i, i+1, n)

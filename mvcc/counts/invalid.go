@@ -31,6 +31,13 @@ func (x *Index) Invalidate(b *pebble.Batch, start, end []byte) error {
 	return b.Set(invalidKey(s), noteRow, nil)
 }
 
+// Valid reports whether key lies outside all spans between Invalidate and Reset.
+func (x *Index) Valid(key []byte) bool {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return !x.mu.invalid.has(key)
+}
+
 // Reset makes the counts of [start, end) again from the keys and ends their
 // invalidity; start and end are boundaries from then on, and no others lie
 // between them. Nothing is applied to the span meanwhile, and everything that
@@ -130,7 +137,7 @@ func (x *Index) restoreBoundaries(b *pebble.Batch, boundaries [][]byte, scan Sca
 	if err := x.notes.add(b, boundaryKey(boundaries[middle])); err != nil {
 		return err
 	}
-	if err := x.EnsureBoundary(b, boundaries[middle], scan); err != nil {
+	if err := x.ForceBoundary(b, boundaries[middle], scan); err != nil {
 		return err
 	}
 	if err := x.restoreBoundaries(b, boundaries[:middle], scan); err != nil {

@@ -20,6 +20,8 @@ type page struct {
 	count int64      // sum over the runs
 	asOf  int64      // the newest over the runs
 	dirty bool       // a run is dirty
+	// distrusted says that a run is, so count is of no use.
+	distrusted bool
 }
 
 // paged cuts runs into pages that have room to grow.
@@ -49,11 +51,13 @@ func (p *page) find(key []byte) int {
 	return lo
 }
 
+// sum computes the page's fields from its runs.
 func (p *page) sum() {
-	p.count, p.asOf, p.dirty = 0, 0, false
+	p.count, p.asOf, p.dirty, p.distrusted = 0, 0, false, false
 	for _, r := range p.runs {
 		p.count += r.count
 		p.asOf = max(p.asOf, r.asOf)
+		p.distrusted = p.distrusted || r.distrusted()
 		p.dirty = p.dirty || r.dirty
 	}
 }

@@ -114,13 +114,13 @@ func (x *Index) NextPart(start, end []byte, at Reading) (part Part, ok bool) {
 			break
 		}
 		p.mu.Lock()
-		if p.count > 0 || p.asOf > at.Revision {
+		if p.distrusted || p.count > 0 || p.asOf > at.Revision {
 			for i := p.find(start); i < len(p.runs) && !ok; i++ {
 				r := p.runs[i]
 				if end != nil && bytes.Compare(r.start, end) >= 0 {
 					break
 				}
-				if ok = r.countAt(at.Revision) > 0; ok {
+				if ok = r.distrusted() || r.countAt(at.Revision) > 0; ok {
 					part = r.lists.first(s.within(r.start, d.runEnd(location{pi, i})), at.Revision)
 				}
 			}
@@ -180,7 +180,7 @@ func (x *Index) Remember(part Part, at Reading) {
 	}
 	_, r := x.mu.dir.run(start)
 	_, runEnd, _ := x.mu.dir.locate(r)
-	if r.asOf > at.Revision || endBefore(runEnd, end) ||
+	if r.distrusted() || r.asOf > at.Revision || endBefore(runEnd, end) ||
 		slices.ContainsFunc(r.lists, func(o *keyList) bool { return o.overlaps(l.span) }) {
 		return
 	}

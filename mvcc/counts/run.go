@@ -2,7 +2,6 @@ package counts
 
 import (
 	"bytes"
-	"fmt"
 	"hash/crc32"
 	"slices"
 )
@@ -32,6 +31,8 @@ type run struct {
 	hist   history
 	steps  steps
 	lists  keyLists
+	// doubt, unless 0, is the revision up to which the run is not trusted (distrust.go).
+	doubt int64
 	// boundary: a range begins here, so the run is never merged with the one
 	// before it.
 	boundary bool
@@ -63,11 +64,9 @@ func newRun(start []byte, runKeys int64) *run {
 
 func keySum(key []byte) uint32 { return crc32.Checksum(key, castagnoli) }
 
+// apply records that a key was created or deleted at rev, which is not below asOf.
 func (r *run) apply(key []byte, rev, delta int64) {
 	r.count += delta
-	if r.count < 0 {
-		panic(fmt.Sprintf("counts: run %q has %d live keys after the deletion of %q at revision %d", r.start, r.count, key, rev))
-	}
 	r.hist.add(rev, delta)
 	switch {
 	case rev != r.asOf:

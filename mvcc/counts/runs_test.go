@@ -272,25 +272,27 @@ func TestFailedScanChangesNothing(t *testing.T) {
 	}
 }
 
-func TestChangesThatCannotBeAreRefused(t *testing.T) {
+func TestAChangeThatContradictsItsRunDistrustsIt(t *testing.T) {
 	for name, f := range map[string]func(x *Index){
-		"older revision in a run": func(x *Index) { _ = x.Apply(nil, 4, []Change{{Key: key(2), Delta: 1}}) },
-		"more deletions than keys": func(x *Index) {
-			_ = x.Apply(nil, 6, []Change{{Key: key(1), Delta: -1}, {Key: key(1), Delta: -1}})
-		},
-		"change of two": func(x *Index) { _ = x.Apply(nil, 6, []Change{{Key: key(1), Delta: 2}}) },
+		"older revision in a run":  func(x *Index) { apply(t, x, nil, 4, Change{Key: key(2), Delta: 1}) },
+		"more deletions than keys": func(x *Index) { apply(t, x, nil, 6, Change{Key: key(1), Delta: -1}, Change{Key: key(2), Delta: -1}) },
 	} {
-		t.Run(name, func(t *testing.T) {
-			x := New(Options{})
-			apply(t, x, nil, 5, Change{Key: key(1), Delta: 1})
-			defer func() {
-				if recover() == nil {
-					t.Error("no panic")
-				}
-			}()
-			f(x)
-		})
+		x, reports := New(Options{}), 0
+		x.OnMismatch(func(Mismatch) { reports++ })
+		apply(t, x, nil, 5, Change{Key: key(1), Delta: 1})
+		if f(x); reports != 1 || len(x.Distrusted()) != 1 {
+			t.Errorf("%s: %d reports, distrusted %v", name, reports, x.Distrusted())
+		}
 	}
+}
+
+func TestAChangeOfTwoIsRefused(t *testing.T) {
+	defer func() {
+		if recover() == nil {
+			t.Error("no panic")
+		}
+	}()
+	_ = New(Options{}).Apply(nil, 6, []Change{{Key: key(1), Delta: 2}})
 }
 
 func TestCountsAndChangesOfOtherRangesMayRunTogether(t *testing.T) {

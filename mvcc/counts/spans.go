@@ -75,7 +75,7 @@ func (x *Index) eachPartLocked(s span, fn func(p *page, r *run, part span)) {
 
 // endSpans takes from each run what dies. It reports false, and changes nothing, if the edges
 // are no longer those that were counted; and the starts of the runs whose first late change
-// it is.
+// it is. A run that contradicts the deletion is distrusted.
 func (x *Index) endSpans(changes []Change, rev int64, replay bool, edges []dyingPart) (done bool, lateRuns [][]byte) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -105,15 +105,16 @@ func (x *Index) endSpans(changes []Change, rev int64, replay bool, edges []dying
 	}
 	for _, e := range endings {
 		r, p := e.r, e.p
-		if e.dies == 0 {
+		if e.dies == 0 && !r.distrusted() {
 			continue
-		}
-		if rev < r.asOf {
-			panic(fmt.Sprintf("counts: revision %d of a span after %d in run %q", rev, r.asOf, r.start))
 		}
 		if late && !replay && r.lateSeq != x.checkpoint.seq {
 			r.lateSeq = x.checkpoint.seq
 			lateRuns = append(lateRuns, x.mu.dir.storedStarts(r)...)
+		}
+		if r.distrusted() || rev < r.asOf || e.dies > r.count {
+			x.distrustLocked(p, r, rev, fmt.Sprintf("revision %d deletes %d keys, but %d were counted at %d", rev, e.dies, r.count, r.asOf))
+			continue
 		}
 		r.end(rev, e.dies)
 		r.below = !replay && rev <= x.mu.forgotten
@@ -126,9 +127,7 @@ func (x *Index) endSpans(changes []Change, rev int64, replay bool, edges []dying
 
 // end takes the death of keys in, whose names the run is not told.
 func (r *run) end(rev, dies int64) {
-	if r.count -= dies; r.count < 0 {
-		panic(fmt.Sprintf("counts: run %q has %d live keys after the end of %d at revision %d", r.start, r.count, dies, rev))
-	}
+	r.count -= dies
 	r.hist.add(rev, -dies)
 	r.steps = nil
 	r.lists.dropAll()

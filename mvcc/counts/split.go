@@ -77,6 +77,12 @@ func (x *Index) splitRun(r *run, at []byte, boundary bool, scan Scanner) (done b
 	if !sameEnd(end, nowEnd) {
 		return false, nil
 	}
+	if r.distrusted() {
+		if at == nil {
+			r.split = nil // its rebuild asks again
+		}
+		return at == nil, nil
+	}
 	if boundary {
 		r.below = false
 	}

@@ -138,7 +138,7 @@ func (x *Index) learn(e edge, rev int64, seen steps) {
 	p := x.mu.dir.pages[at.page]
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if r.asOf > rev {
+	if r.asOf > rev || r.distrusted() {
 		return
 	}
 	for i := range seen {

@@ -1307,7 +1307,9 @@ type ReadOp struct {
 	// keys_only leaves the values out.
 	KeysOnly bool `protobuf:"varint,3,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	// count asks for the number of live keys instead of rows.
-	Count         bool `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	Count bool `protobuf:"varint,4,opt,name=count,proto3" json:"count,omitempty"`
+	// plain asks for a scan that does not skip keys by the counts.
+	Plain         bool `protobuf:"varint,5,opt,name=plain,proto3" json:"plain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1366,6 +1368,13 @@ func (x *ReadOp) GetKeysOnly() bool {
 func (x *ReadOp) GetCount() bool {
 	if x != nil {
 		return x.Count
+	}
+	return false
+}
+
+func (x *ReadOp) GetPlain() bool {
+	if x != nil {
+		return x.Plain
 	}
 	return false
 }
@@ -3062,12 +3071,13 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\brevision\x18\x04 \x01(\x03R\brevision\"B\n" +
 	"\rAwaitResponse\x121\n" +
-	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\"~\n" +
+	"\afailure\x18\x01 \x01(\v2\x17.hawser.rangepb.FailureR\afailure\"\x94\x01\n" +
 	"\x06ReadOp\x12+\n" +
 	"\x04span\x18\x01 \x01(\v2\x17.hawser.rangepb.KeySpanR\x04span\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x03R\x05limit\x12\x1b\n" +
 	"\tkeys_only\x18\x03 \x01(\bR\bkeysOnly\x12\x14\n" +
-	"\x05count\x18\x04 \x01(\bR\x05count\"\xbf\x01\n" +
+	"\x05count\x18\x04 \x01(\bR\x05count\x12\x14\n" +
+	"\x05plain\x18\x05 \x01(\bR\x05plain\"\xbf\x01\n" +
 	"\vReadRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12.\n" +

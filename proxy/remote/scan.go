@@ -21,7 +21,7 @@ func (v *view) Scan(start, end []byte, opt mvcc.ScanOptions, fn func(*mvccpb.Key
 		return nil
 	}
 	ctx, cancel := context.WithCancel(v.ctx)
-	s := &scan{v: v, ctx: ctx, span: span, keysOnly: opt.KeysOnly, left: opt.Limit, bounded: opt.Limit > 0}
+	s := &scan{v: v, ctx: ctx, span: span, keysOnly: opt.KeysOnly, plain: opt.Plain, left: opt.Limit, bounded: opt.Limit > 0}
 	s.pacer, _ = opt.Pacer.(fetchPacer)
 	defer s.fetches.Wait()
 	defer cancel()
@@ -50,6 +50,7 @@ type scan struct {
 	ctx      context.Context
 	span     rangepb.Span
 	keysOnly bool
+	plain    bool
 	// pacer may be nil.
 	pacer fetchPacer
 	// left is how many rows the caller may still take, if that is bounded.
@@ -89,7 +90,7 @@ func (f *fetch) await(pacer mvcc.Pacer) {
 // a list of many small ranges does not wait once for each.
 func (s *scan) begin(p *part, from []byte, end []byte, maxBytes uint32, paced bool) *fetch {
 	f := &fetch{done: make(chan struct{})}
-	op := &rangepb.ReadOp{Span: &rangepb.KeySpan{Start: from, End: end}, KeysOnly: s.keysOnly}
+	op := &rangepb.ReadOp{Span: &rangepb.KeySpan{Start: from, End: end}, KeysOnly: s.keysOnly, Plain: s.plain}
 	if s.bounded {
 		op.Limit = s.left
 	}

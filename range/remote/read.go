@@ -106,6 +106,7 @@ type reading struct {
 // rowsWithoutLook take some tens of microseconds.
 const rowsWithoutLook = 256
 
+// do carries out one count, point read or scan.
 func (r *reading) do(op *rangepb.ReadOp) (*rangepb.ReadResult, error) {
 	span, err := rangewire.SpanOf(op.GetSpan())
 	if err != nil {
@@ -123,7 +124,7 @@ func (r *reading) do(op *rangepb.ReadOp) (*rangepb.ReadResult, error) {
 		}
 		return res, err
 	}
-	opt := mvcc.ScanOptions{KeysOnly: op.GetKeysOnly(), Limit: op.GetLimit()}
+	opt := mvcc.ScanOptions{KeysOnly: op.GetKeysOnly(), Limit: op.GetLimit(), Plain: op.GetPlain()}
 	err = r.view.Scan(span.Start, span.End, opt, func(kv *mvccpb.KeyValue) (bool, error) {
 		if r.rows++; r.rows%rowsWithoutLook == 0 {
 			if err := r.ctx.Err(); err != nil {

@@ -144,9 +144,6 @@ func (s *Source) Next(dst []byte) (chunk []byte, last bool, err error) {
 	if len(b)-base > 1 {
 		return seal(b), false, nil
 	}
-	if err := s.tombstones.Finish(); err != nil {
-		return nil, false, fmt.Errorf("%s: %w", s.header, err)
-	}
 	s.done = true
 	b = append(b[:base], chunkEnd)
 	b = binary.AppendUvarint(b, s.rows)

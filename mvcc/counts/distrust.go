@@ -1,0 +1,132 @@
+package counts
+
+import (
+	"bytes"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// A run that contradicts its keys is distrusted. Counts and scans read its keys instead, and it is
+// neither split by size nor merged. It goes on recording the changes above its revision of doubt,
+// so Verify can rebuild it from the keys up to any later revision while writes continue.
+
+// Mismatch describes counts of [Start, End) that differ from the keys. A nil End is the end of the
+// keyspace.
+type Mismatch struct {
+	Start, End []byte
+	Detail     string
+}
+
+// OnMismatch sets the function that is told of each mismatch. It runs under the index's locks.
+// Call OnMismatch before the index is used.
+func (x *Index) OnMismatch(report func(Mismatch)) { x.report = report }
+
+func (r *run) distrusted() bool { return r.doubt > 0 }
+
+// reportLocked reports a mismatch in r.
+func (x *Index) reportLocked(r *run, detail string) {
+	if x.report != nil {
+		_, end, _ := x.mu.dir.locate(r)
+		x.report(Mismatch{r.start, end, detail})
+	}
+}
+
+// distrustLocked gives up what r knows of revisions up to rev and up to its newest change.
+func (x *Index) distrustLocked(p *page, r *run, rev int64, detail string) {
+	if !r.distrusted() {
+		x.reportLocked(r, detail)
+	}
+	r.doubt = max(r.doubt, r.asOf, rev, 1)
+	r.steps, r.dirty = nil, true
+	r.lists.dropAll()
+	p.sum()
+}
+
+// Distrust distrusts the run that holds key, up to rev or its newest change.
+func (x *Index) Distrust(key []byte, rev int64, detail string) {
+	x.checkpointMu.RLock()
+	defer x.checkpointMu.RUnlock()
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	p, r := x.mu.dir.run(key)
+	x.distrustLocked(p, r, rev, detail)
+}
+
+// Distrusted returns the spans of the distrusted runs, in key order.
+func (x *Index) Distrusted() (parts []Part) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	for _, s := range x.mu.dir.distrusted() {
+		parts = append(parts, Part{Start: s.start, End: s.end})
+	}
+	return parts
+}
+
+// distrusted returns the spans of the distrusted runs, with neighbours joined.
+func (d *directory) distrusted() (spans []span) {
+	for pi, p := range d.pages {
+		p.mu.Lock()
+		for i := 0; p.distrusted && i < len(p.runs); i++ {
+			r, end := p.runs[i], d.runEnd(location{pi, i})
+			switch last := len(spans) - 1; {
+			case !r.distrusted():
+			case last >= 0 && !r.boundary && bytes.Equal(spans[last].end, r.start):
+				spans[last].end = end
+			default:
+				spans = append(spans, span{r.start, end})
+			}
+		}
+		p.mu.Unlock()
+	}
+	return spans
+}
+
+// stageDistrustLocked marks the distrusted runs as invalid in a checkpoint, so that a start of any
+// release counts their keys. It removes the marks of the checkpoint before.
+func (x *Index) stageDistrustLocked(b *pebble.Batch) error {
+	for _, s := range x.checkpoint.distrusted {
+		if slices.ContainsFunc(x.mu.invalid.open, s.equal) {
+			continue
+		}
+		if err := b.Delete(invalidKey(s), nil); err != nil {
+			return err
+		}
+	}
+	for _, s := range x.mu.dir.distrusted() {
+		if err := b.Set(invalidKey(s), noteRow, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// DamageForTesting makes the run that holds key wrong, in a way that variant selects. It reports
+// false if the run has nothing of that kind to damage.
+func (x *Index) DamageForTesting(key []byte, variant int) bool {
+	x.checkpointMu.RLock()
+	defer x.checkpointMu.RUnlock()
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	p, r := x.mu.dir.run(key)
+	if r.count <= 0 || r.distrusted() || x.mu.invalid.has(key) {
+		return false
+	}
+	switch variant % 5 {
+	case 0:
+		r.count++
+	case 1:
+		r.count--
+	case 2:
+		r.count, r.hist, r.minKey, r.maxKey = 0, history{}, nil, nil
+	case 3:
+		r.steps = steps{{start: r.start, count: r.count + 1, asOf: r.asOf}}
+	case 4:
+		_, end, _ := x.mu.dir.locate(r)
+		r.lists.dropAll()
+		r.lists = keyLists{{span: span{r.start, end}, asOf: r.asOf, room: listRoomBytes, total: &x.listedBytes}}
+	}
+	r.dirty = true
+	p.sum()
+	return true
+}

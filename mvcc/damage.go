@@ -1,0 +1,61 @@
+package mvcc
+
+import (
+	"bytes"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// DamageForTesting makes derived state of one kind wrong at a key, in a way that variant selects.
+// It changes no version. It reports false if the key has no such state.
+func (s *Store) DamageForTesting(kind Derived, key []byte, variant int) (damaged bool, err error) {
+	s.damaged.Store(true)
+	if kind == DerivedCounts {
+		return s.counts.index.DamageForTesting(key, variant), nil
+	}
+	c, err := s.reader.openCursor(nil, nil, true)
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = s.reader.releaseAfter(c, err) }()
+	v, rev, found, err := c.seekVersion(key, latestRevision, withValue)
+	if err != nil || !found || v.tombstone {
+		return false, err
+	}
+	wrong := v
+	wrong.version++
+	switch {
+	case kind == DerivedEvents && rev > s.reader.readable():
+		return true, damageEvent(s.db, key, Place{rev, c.sub}, variant)
+	case kind == DerivedLeases && v.lease != 0:
+		return true, s.db.Delete(appendLeaseKey(nil, v.lease, key), pebble.NoSync)
+	case kind == DerivedHeads && c.heads:
+		row := appendHeadValue(nil, wrong, Place{rev, c.sub})
+		if variant%2 == 1 {
+			row = row[:1]
+		}
+		return true, s.db.Set(appendHeadKey(nil, key), row, pebble.NoSync)
+	case kind == DerivedRecent:
+		if _, cached, _ := s.recent.newest(key); cached == rev {
+			s.recent.put(key, rev, c.sub, appendVersionValue(nil, &wrong, rev))
+		}
+		return s.recent.contradicts(key, Place{rev, c.sub}, c.row), nil
+	}
+	return false, nil
+}
+
+// damageEvent removes the event of a put, changes its kind or prior, or adds one without a version.
+func damageEvent(db *pebble.DB, key []byte, at Place, variant int) error {
+	event := eventValue{kind: eventPut}
+	switch variant % 4 {
+	case 0:
+		return db.Delete(appendEventKey(nil, at.Revision, at.Sub, key), pebble.NoSync)
+	case 1:
+		event.kind = eventDelete
+	case 2:
+		event.prior = Place{Revision: 1}
+	case 3:
+		key = append(bytes.Clone(key), 0)
+	}
+	return db.Set(appendEventKey(nil, at.Revision, at.Sub, key), appendEventValue(nil, at.Revision, event), pebble.NoSync)
+}

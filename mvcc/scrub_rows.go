@@ -1,0 +1,201 @@
+package mvcc
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+)
+
+// rowScrub compares versions with their event, lease and head rows and with the recent versions.
+// Apply commits all rows of a version together, so they agree in any one state of the engine.
+type rowScrub struct {
+	*repairs
+	versions *cursor
+	// index reads event and lease rows in the same state.
+	index *pebble.Iterator
+	// floor is the revision up to which compaction may have removed event rows.
+	floor, complete int64
+
+	key, prefix []byte
+	// head is the key's head row until the version that it names is checked.
+	head []byte
+	// above is the version before the cursor's, if it is of the same key. Its event row is checked
+	// once its prior is known.
+	above     Place
+	aboveKind eventKind
+	scratch   []byte
+}
+
+// scrubRows scrubs the keys of [start, end).
+func scrubRows(repairs *repairs, start, end []byte, complete int64) (err error) {
+	s := repairs.s
+	lower, upper := VersionSpan(start, end)
+	c, err := s.reader.openCursor(lower, upper, false)
+	if err != nil {
+		return err
+	}
+	defer func() { err = s.reader.releaseAfter(c, err) }()
+	r := rowScrub{repairs: repairs, versions: c, floor: s.Floor(start, end), complete: complete, key: bytes.Clone(start)}
+	if r.index, err = c.it.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{}}); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.index.Close()) }()
+	for ok := c.it.First(); ok; ok = c.it.Next() {
+		if err := r.visit(); err != nil {
+			return err
+		}
+		if err := r.maybePause(); err != nil {
+			return err
+		}
+	}
+	if err := c.it.Error(); err != nil {
+		return r.unreadable(err)
+	}
+	if err := r.checkEvent(Place{}); err != nil {
+		return err
+	}
+	return r.commit()
+}
+
+func (r *rowScrub) unreadable(err error) error { return &KeyError{Key: r.key, Err: err} }
+
+// visit checks the row at the cursor.
+func (r *rowScrub) visit() (err error) {
+	k := r.versions.it.Key()
+	if prefix := k[:splitKey(k)]; !bytes.Equal(prefix, r.prefix) {
+		if err := r.checkEvent(Place{}); err != nil {
+			return err
+		}
+		r.prefix, r.head, r.above = append(r.prefix[:0], prefix...), r.head[:0], Place{}
+		if r.key, err = appendUserKey(r.key[:0], prefix); err != nil {
+			return r.unreadable(err)
+		}
+	}
+	row, err := r.versions.it.ValueAndErr()
+	if err != nil {
+		return r.unreadable(err)
+	}
+	r.work += len(k) + len(row) + scrubRowBytes
+	if IsHeadKey(k) {
+		if _, _, err := decodeHeadValue(row); err != nil {
+			r.delete(DerivedHeads, r.key, "a head row is malformed", k)
+		} else {
+			r.head = append(r.head, row...)
+		}
+		return nil
+	}
+	_, rev, sub, ok := splitVersionKey(k)
+	if !ok {
+		return r.unreadable(fmt.Errorf("%w: version key %x", errCorruptRow, k))
+	}
+	v, err := decodeVersionValue(row, rev)
+	if err != nil {
+		return r.unreadable(err)
+	}
+	at := Place{rev, sub}
+	r.checkHead(v, at)
+	r.checkRecent(row, at)
+	if r.above == (Place{}) {
+		err = r.checkLease(v, at)
+	} else {
+		err = r.checkEvent(at)
+	}
+	r.above, r.aboveKind = at, v.eventKind()
+	return err
+}
+
+func (r *rowScrub) checkHead(v version, at Place) {
+	if len(r.head) == 0 {
+		return
+	}
+	if named, _, _ := decodeHeadValue(r.head); named != at {
+		return
+	}
+	if r.scratch = appendHeadValue(r.scratch[:0], v, at); !bytes.Equal(r.scratch, r.head) {
+		r.set(DerivedHeads, r.key, "a head row differs from its version", appendHeadKey(nil, r.key), r.scratch)
+	}
+	r.head = r.head[:0]
+}
+
+// checkRecent compares a version with what the recent versions show at its revision.
+func (r *rowScrub) checkRecent(row []byte, at Place) {
+	// The tombstone of a span deletion reaches the engine before the recent versions.
+	dying := r.versions.pending != nil || r.s.pending.list.Load() != nil
+	if at.Revision > r.complete || at.Revision == r.above.Revision || dying && bytes.Equal(row, tombstoneRow) {
+		return
+	}
+	if r.s.recent.contradicts(r.key, at, row) {
+		r.note(DerivedRecent, r.key, "a cached version differs from its row")
+	}
+}
+
+// contradicts reports whether a read of key at the revision of a version would get another one.
+func (c *recent) contradicts(key []byte, at Place, row []byte) bool {
+	s, h := c.shard(key)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e, ok := s.findAt(h, key, at.Revision)
+	switch {
+	case !ok || len(e.row) == 0:
+		return false
+	case at != Place{e.rev, e.sub}:
+		return true
+	case !e.partial:
+		return !bytes.Equal(e.row, row)
+	}
+	cached, err := decodeVersionValue(e.row, e.rev)
+	stored, _ := decodeVersionValue(row, e.rev)
+	return err != nil || cached.head(at) != stored.head(at)
+}
+
+// checkLease checks the lease row of a key's newest version. Readers ignore surplus rows.
+func (r *rowScrub) checkLease(v version, at Place) error {
+	if pending := r.versions.pending; v.lease == 0 || pending != nil && pending.kills(r.prefix, at.Revision, latestRevision) != 0 {
+		return nil
+	}
+	r.scratch = appendLeaseKey(r.scratch[:0], v.lease, r.key)
+	_, found, err := r.lookUp(r.scratch)
+	if !found && err == nil {
+		r.set(DerivedLeases, r.key, "a key is missing from the index of its lease", r.scratch, leaseRow)
+	}
+	return err
+}
+
+// checkEvent checks the event row of the version above, if any. prior is the next older version.
+func (r *rowScrub) checkEvent(prior Place) error {
+	at := r.above
+	// Below the floor, an event row is needed only to lead compaction to garbage.
+	garbage := prior != Place{} || r.aboveKind == eventDelete
+	if at == (Place{}) || at.Revision < r.floor && !garbage {
+		return nil
+	}
+	r.scratch = appendEventKey(r.scratch[:0], at.Revision, at.Sub, r.key)
+	row, found, err := r.lookUp(r.scratch)
+	if err != nil {
+		return err
+	}
+	var detail string
+	switch event, err := decodeEventValue(row, at.Revision); {
+	case !found:
+		detail = "a version has no event"
+	case err != nil || event.kind != r.aboveKind:
+		detail = "an event differs from its version"
+	case at.Revision > r.floor && event.prior != Place{} && event.prior != prior:
+		detail = "an event names a wrong prior version"
+	default:
+		return nil
+	}
+	r.set(DerivedEvents, r.key, detail, r.scratch, appendEventValue(nil, at.Revision, eventValue{kind: r.aboveKind}))
+	return nil
+}
+
+func (r *rowScrub) lookUp(key []byte) (row []byte, found bool, err error) {
+	r.work += scrubSeekBytes
+	if !r.index.SeekPrefixGE(key) {
+		return nil, false, r.index.Error()
+	}
+	row, err = r.index.ValueAndErr()
+	return row, true, err
+}

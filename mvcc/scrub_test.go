@@ -1,0 +1,230 @@
+package mvcc
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/mvcc/counts"
+	"github.com/hawser-kv/hawser/mvcc/keys"
+)
+
+// scrubSpan scrubs a span, and returns the number of differences.
+func scrubSpan(s *Store, start, end []byte, complete int64) (found int, err error) {
+	for more := true; more && err == nil; more = start != nil {
+		var n int
+		start, n, err = s.Scrubber().Step(start, end, complete, nil)
+		found += n
+	}
+	return found, err
+}
+
+// scrubAll scrubs a store that has one range.
+func scrubAll(t testing.TB, s *Store, complete int64) int {
+	t.Helper()
+	inSpan, err := scrubSpan(s, nil, nil, complete)
+	shared, sharedErr := s.Scrubber().Shared(func([]byte) int64 { return complete }, nil)
+	if err := errors.Join(err, sharedErr); err != nil {
+		t.Fatal(err)
+	}
+	return inSpan + shared
+}
+
+const (
+	derivedKeys  = 100
+	derivedLease = 7
+)
+
+// derivedStore has every kind of derived state, and records its mismatches.
+type derivedStore struct {
+	*history
+	opts       Options
+	mismatches []Mismatch
+}
+
+func derivedKey(i int) []byte { return fmt.Appendf(nil, "k%03d", i) }
+
+func newDerivedStore(t *testing.T) *derivedStore {
+	d := &derivedStore{}
+	d.opts = Options{
+		Counts: counts.Options{RunKeys: 16}, RecentBytes: 4 << 20, SeparatesValues: func() bool { return true },
+		OnMismatch: func(m Mismatch) { d.mismatches = append(d.mismatches, m) },
+	}
+	db, s := openStore(t, vfs.NewMem(), d.opts)
+	d.history = &history{t: t, s: s, rev: 1, env: Env{Compacted: -1, Current: 1}}
+	t.Cleanup(func() { d.must(db.Close()) })
+	for i := range 2 * derivedKeys {
+		d.do(&Request{Put: &pb.PutRequest{Key: derivedKey(i % derivedKeys), Value: make([]byte, LargeRowBytes), Lease: derivedLease}})
+	}
+	return d
+}
+
+func (d *derivedStore) must(errs ...error) {
+	d.t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		d.t.Fatal(err)
+	}
+}
+
+func (d *derivedStore) damage(kind Derived, key, variant int) {
+	d.t.Helper()
+	if ok, err := d.s.DamageForTesting(kind, derivedKey(key), variant); !ok || err != nil {
+		d.t.Fatalf("%s of key %d is not damaged: %v", kind, key, err)
+	}
+}
+
+func (d *derivedStore) reopen() {
+	d.t.Helper()
+	var err error
+	d.s, err = Open(d.s.db, d.opts)
+	d.must(err)
+}
+
+// answers returns the results of reads that depend on derived state.
+func (d *derivedStore) answers() string {
+	var out strings.Builder
+	for i := range derivedKeys {
+		kv, err := d.s.Latest().Get(derivedKey(i))
+		d.must(err)
+		page := d.list(&pb.RangeRequest{Key: derivedKey(i), RangeEnd: []byte{0}, KeysOnly: true, Limit: 1})
+		fmt.Fprintln(&out, kv.GetVersion(), page.Count, show(page.Kvs...))
+	}
+	leased, _, err := LeaseKeys(d.s.Latest(), derivedLease, nil, nil, 0)
+	d.must(err, d.s.PickEvents(0, d.rev, func(row EventRow) (want, more bool) {
+		fmt.Fprintln(&out, row)
+		return false, true
+	}, nil))
+	return fmt.Sprint(out.String(), leased)
+}
+
+func (d *derivedStore) wantMismatch(kind Derived) {
+	d.t.Helper()
+	if len(d.mismatches) == 0 || slices.ContainsFunc(d.mismatches, func(m Mismatch) bool { return m.Kind != kind }) {
+		d.t.Fatalf("mismatches %+v, want only those of %s", d.mismatches, kind)
+	}
+}
+
+func (d *derivedStore) compactAll() (garbage int64) {
+	err := d.s.SetForgotten(d.rev)
+	for done := false; !done && err == nil; {
+		done, err = d.s.CompactStep(1)
+	}
+	garbage, garbageErr := d.s.Garbage()
+	d.must(err, garbageErr)
+	return garbage
+}
+
+func TestScrubRepairsEachKindOfDerivedState(t *testing.T) {
+	for kind, variants := range map[Derived]int{DerivedCounts: 5, DerivedEvents: 4, DerivedLeases: 1, DerivedHeads: 2, DerivedRecent: 1} {
+		for variant := range variants {
+			t.Run(fmt.Sprint(kind, "/", variant), func(t *testing.T) {
+				d := newDerivedStore(t)
+				before := d.answers()
+				d.damage(kind, 40, variant)
+				if first, second := scrubAll(t, d.s, d.rev), scrubAll(t, d.s, d.rev); first != 1 || second != 0 {
+					t.Errorf("two scrubs found %d and %d differences, want 1 and 0", first, second)
+				}
+				d.wantMismatch(kind)
+				want(t, "after the scrub", d.answers(), before)
+				d.reopen()
+				want(t, "after a restart", d.answers(), before)
+				if garbage, live := d.compactAll(), len(d.list(&pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}}).Kvs); garbage != 0 || live != derivedKeys {
+					t.Errorf("a compaction left %d old versions and %d keys", garbage, live)
+				}
+			})
+		}
+	}
+}
+
+func TestScrubLeadsCompactionToGarbageThatItMissed(t *testing.T) {
+	d := newDerivedStore(t)
+	d.damage(DerivedEvents, 40, 0)
+	if n := d.compactAll(); n != 1 {
+		t.Fatalf("the missing event left %d versions, want 1", n)
+	}
+	scrubAll(t, d.s, d.rev)
+	if n := d.compactAll(); n != 0 {
+		t.Errorf("%d old versions remain", n)
+	}
+}
+
+func TestWrongStoredCountsAreRebuilt(t *testing.T) {
+	row := func(key int) []byte { return append([]byte{keys.CountPrefix}, derivedKey(key)...) }
+	for name, damage := range map[string]func(*pebble.DB) error{
+		"malformed": func(db *pebble.DB) error { return db.Set(row(32), []byte("?"), nil) },
+		"missing":   func(db *pebble.DB) error { return db.Delete(row(32), nil) },
+		"surplus":   func(db *pebble.DB) error { return db.Set(row(33), []byte("?"), nil) },
+	} {
+		for _, restart := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/restart=", restart), func(t *testing.T) {
+				d := newDerivedStore(t)
+				before := d.answers()
+				d.must(d.s.counts.checkpoint(), damage(d.s.db))
+				if restart {
+					d.reopen()
+				}
+				scrubAll(t, d.s, d.rev)
+				d.wantMismatch(DerivedCounts)
+				d.mismatches = nil
+				d.reopen()
+				want(t, "answers", d.answers(), before)
+				if len(d.mismatches) > 0 {
+					t.Errorf("the next start found %+v", d.mismatches)
+				}
+			})
+		}
+	}
+}
+
+// Reads are exact from the moment that a write or a split contradicts the counts.
+func TestContradictedCountsAreDistrusted(t *testing.T) {
+	for name, contradict := range map[string]func(*derivedStore) (live int64){
+		"delete": func(d *derivedStore) int64 {
+			d.damage(DerivedCounts, 40, 2)
+			d.delete("k040", "")
+			return derivedKeys - 1
+		},
+		"split": func(d *derivedStore) int64 {
+			d.damage(DerivedCounts, 40, 0)
+			d.must(d.s.counts.commitNotes(func(b *pebble.Batch) error { return d.s.EnsureBoundary(b, derivedKey(40)) }))
+			return derivedKeys
+		},
+	} {
+		for cure, heal := range map[string]func(*derivedStore){
+			"scrub":   func(d *derivedStore) { scrubAll(d.t, d.s, d.rev) },
+			"restart": func(d *derivedStore) { d.must(d.s.Close()); d.reopen() },
+		} {
+			t.Run(name+"/"+cure, func(t *testing.T) {
+				d := newDerivedStore(t)
+				live := contradict(d)
+				d.wantMismatch(DerivedCounts)
+				if n, spans := liveKeys(t, d.s, nil, nil), d.s.Scrubber().Distrusted(); n != live || len(spans) == 0 {
+					t.Errorf("counted %d of %d keys, with distrusted spans %v", n, live, spans)
+				}
+				heal(d)
+				if n, spans := liveKeys(t, d.s, nil, nil), d.s.Scrubber().Distrusted(); n != live || len(spans) > 0 {
+					t.Errorf("afterwards counted %d of %d keys, with distrusted spans %v", n, live, spans)
+				}
+			})
+		}
+	}
+}
+
+func TestRebuildKeepsUncommittedChanges(t *testing.T) {
+	d := newDerivedStore(t)
+	d.damage(DerivedCounts, 40, 2)
+	d.delete("k040", "")
+	b := d.s.db.NewBatch()
+	d.must(d.s.Apply(b, d.rev+1, []Effect{{Key: derivedKey(41), Tombstone: true}, {Key: derivedKey(42), Sub: 1, Tombstone: true}}))
+	scrubAll(t, d.s, d.rev)
+	d.must(b.Commit(pebble.NoSync))
+	if n, again := liveKeys(t, d.s, nil, nil), scrubAll(t, d.s, d.rev+1); n != derivedKeys-3 || again != 0 {
+		t.Errorf("counted %d of %d keys, and the next scrub found %d differences", n, derivedKeys-3, again)
+	}
+}
