@@ -117,6 +117,8 @@ func (s *session) checkSample(t *background.Task, revision int64) error {
 	return otherHistory(err)
 }
 
+// checkCount compares the number of keys. A count is derived state on either side, so only the keys
+// themselves can confirm a difference and halt the follower.
 func (s *session) checkCount(t *background.Task, revision int64) error {
 	count := &pb.RangeRequest{Key: firstKey, RangeEnd: firstKey, CountOnly: true, Revision: revision}
 	ours, err := s.Range(t, count)
@@ -127,10 +129,11 @@ func (s *session) checkCount(t *background.Task, revision int64) error {
 	if err != nil {
 		return fmt.Errorf("count the source's keys: %w", err)
 	}
-	if ours.Count != theirs.Count {
-		return halt("at revision %d, the source has %d keys and this copy %d, so the source was restored or replaced", revision, theirs.Count, ours.Count)
+	if ours.Count == theirs.Count {
+		return nil
 	}
-	return nil
+	_, err = s.compareAll(t)
+	return otherHistory(err)
 }
 
 // checkEvent compares the last event of an applied revision with the copy.

@@ -70,10 +70,10 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	w := &prefixWriter{cluster: c, kv: pb.NewKVClient(c.Conn), existing: opts.Existing, leases: make(map[int64]bool)}
 	w.next, w.end = prefixSpan(opts.Prefix)
 	if opts.Existing == Fail {
-		found, err := call(ctx, c, w.kv.Range, &pb.RangeRequest{Key: w.next, RangeEnd: w.end, CountOnly: true})
+		found, err := call(ctx, c, w.kv.Range, &pb.RangeRequest{Key: w.next, RangeEnd: w.end, KeysOnly: true, Limit: 1})
 		if err != nil {
 			return PrefixResult{}, err
-		} else if found.Count > 0 {
+		} else if len(found.Kvs) > 0 {
 			return PrefixResult{}, ErrPrefixNotEmpty
 		}
 	}

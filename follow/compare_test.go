@@ -1,0 +1,42 @@
+package follow
+
+import (
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
+)
+
+// countedKeys answers every read with its keys and its count, which may be wrong.
+type countedKeys struct {
+	Source
+	keys  []string
+	count int64
+}
+
+func (c countedKeys) Range(*background.Task, *pb.RangeRequest) (*pb.RangeResponse, error) {
+	resp := &pb.RangeResponse{Count: c.count}
+	for _, key := range c.keys {
+		resp.Kvs = append(resp.Kvs, &mvccpb.KeyValue{Key: []byte(key)})
+	}
+	return resp, nil
+}
+
+func TestOnlyKeysConfirmADifferentCount(t *testing.T) {
+	ours := countedKeys{keys: []string{"a"}, count: 1}
+	s := &session{Config: &Config{Range: ours.Range}, writer: &ingest.Writer{}}
+	background.Run(t.Context(), func(task *background.Task) {
+		s.source = countedKeys{keys: []string{"a"}, count: 2}
+		if err := s.checkCount(task, 0); err != nil {
+			t.Errorf("a wrong count halted the follower: %v", err)
+		}
+		s.source = countedKeys{keys: []string{"a", "b"}, count: 2}
+		if err := s.checkCount(task, 0); err == nil || !strings.Contains(err.Error(), "restored or replaced") {
+			t.Errorf("a missing key gave %v", err)
+		}
+	})
+}
