@@ -37,13 +37,13 @@ type fixture struct {
 	leasesAndAuth bool
 	// version is the cluster version. From 2 on, the data has head rows, a blob file and a merged
 	// range, and the archive also has a backup of it. From 3 on, the large value is compressed, there
-	// are a quota and a user limit, and the backup is encrypted.
+	// are a quota and a user limit, and the backup is encrypted. From 4 on, there is a tenant with keys.
 	version placementpb.Version
 }
 
 var fixtures = []fixture{
 	{"904331f", 1, false, 1}, {"23f513a", 1, true, 1}, {"23f513a", 3, true, 1}, {"740263f", 1, true, 2}, {"740263f", 3, true, 2},
-	{"483ed28", 1, true, 3}, {"483ed28", 3, true, 3},
+	{"483ed28", 1, true, 3}, {"483ed28", 3, true, 3}, {"e0529a7", 1, true, 4}, {"e0529a7", 3, true, 4},
 }
 
 // unpack returns a directory with the contents of the archive.
@@ -87,7 +87,7 @@ func TestDataOfEarlierReleasesOpens(t *testing.T) {
 			verify(s)
 			testcluster.Wait(t, func() string { return "all members to answer" }, func() bool {
 				out, _ := hawser(t, s.endpoints[0], "upgrade", "status")
-				return strings.Contains(out, fmt.Sprintf("version is %d. Run", f.version))
+				return strings.Contains(out, upgradedAt(f.version))
 			})
 			if out, code := hawser(t, s.endpoints[0], "upgrade", "finish"); code != 0 || !strings.Contains(out, raisedFrom(f.version)) {
 				t.Fatalf("upgrade finish: exit code %d: %s", code, out)
@@ -131,6 +131,7 @@ func TestWriteFixtures(t *testing.T) {
 		s = f.start(t, binary, dir)
 		f.writeSecondHalf(t, connect(t, "", "", s.endpoints[0]))
 		f.writeVersion3(t, binary, s.endpoints[0])
+		f.writeVersion4(t, binary, s.endpoints[0])
 		answers := f.describe(t, s.endpoints[0])
 		f.backUp(t, binary, dir, s.endpoints[0])
 		s.stop(syscall.SIGKILL)
@@ -177,6 +178,20 @@ func (f fixture) writeVersion3(t *testing.T, binary, endpoint string) {
 			t.Fatalf("%s: exit code %d: %s", args[:2], code, out)
 		}
 	}
+}
+
+const tenantUser, tenantPassword = "team", "of the team"
+
+// writeVersion4 creates a tenant with a key.
+func (f fixture) writeVersion4(t *testing.T, binary, endpoint string) {
+	if f.version < placementpb.Version4 {
+		return
+	}
+	must(t)(f.root(t, endpoint).UserAdd(t.Context(), tenantUser, tenantPassword))
+	if out, code := command(t, binary, append([]string{"tenant", "create", "team", "--prefix", "team/", "--users", tenantUser}, asRoot(endpoint)...)...); code != 0 {
+		t.Fatalf("tenant create: exit code %d: %s", code, out)
+	}
+	must(t)(connect(t, tenantUser, tenantPassword, endpoint).Put(t.Context(), "own", "value"))
 }
 
 // verifyVersion3 checks what writeVersion3 wrote.
@@ -296,6 +311,13 @@ func (f fixture) describe(t *testing.T, endpoint string) string {
 	for _, key := range []string{"/app/k04", "/a/k00"} {
 		_, err := app.Get(ctx, key)
 		fmt.Fprintf(&b, "app reads %s: %v\n", key, err)
+	}
+	if f.version >= placementpb.Version4 {
+		own, err := connect(t, tenantUser, tenantPassword, endpoint).Get(ctx, "", clientv3.WithPrefix())
+		check(t, err)
+		for _, kv := range own.Kvs {
+			fmt.Fprintln(&b, "tenant reads", kvText(kv))
+		}
 	}
 	return b.String()
 }

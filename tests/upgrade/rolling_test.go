@@ -34,12 +34,24 @@ var (
 	version1Release = release{"23f513a", placementpb.Version1}
 	version2Release = release{"740263f", placementpb.Version2}
 	version3Release = release{"483ed28", placementpb.Version3}
-	releases        = []release{version1Release, version2Release, version3Release}
+	version4Release = release{"e0529a7", placementpb.Version4}
+	releases        = []release{version1Release, version2Release, version3Release, version4Release}
 )
 
 // raisedFrom is what `hawser upgrade finish` prints.
 func raisedFrom(v placementpb.Version) string {
+	if v == placementpb.MaxVersion {
+		return fmt.Sprintf("already %d", v)
+	}
 	return fmt.Sprintf("from %d to %d", v, placementpb.MaxVersion)
+}
+
+// upgradedAt is what `hawser upgrade status` prints once all members run this release.
+func upgradedAt(v placementpb.Version) string {
+	if v == placementpb.MaxVersion {
+		return "nothing to finish"
+	}
+	return fmt.Sprintf("The cluster version is %d. Run", v)
 }
 
 // rolling is a cluster under load whose members start whichever binary is installed.
@@ -129,14 +141,20 @@ func rollingUpgrade(t *testing.T, from release) {
 			r.replace(first, current)
 			for _, sequencer := range []*processes.Member{last, first} {
 				r.lead(sequencer)
-				r.expect(7, `("`+last.Name+`") runs an older release`, "upgrade", "finish")
+				if from.version < placementpb.MaxVersion {
+					r.expect(7, `("`+last.Name+`") runs an older release`, "upgrade", "finish")
+				}
 			}
 			for _, m := range r.Members[1:] {
 				r.replace(m, current)
 			}
-			r.expect(0, fmt.Sprintf("The cluster version is %d. Run", from.version), "upgrade", "status")
+			r.expect(0, upgradedAt(from.version), "upgrade", "status")
 			r.expect(0, raisedFrom(from.version), "upgrade", "finish")
 			r.load.progress()
+			if from.version == placementpb.MaxVersion { // the earlier release still opens the data
+				r.load.verify(r.endpoints)
+				return
+			}
 
 			check(t, last.Terminate(t.Context()))
 			r.install(old)
@@ -171,7 +189,9 @@ func rollBack(t *testing.T, to release) {
 	// A refused finish must leave every member able to roll back.
 	r.lead(r.Members[0])
 	r.Members[2].Kill()
-	r.expect(7, `("n3") does not answer`, "upgrade", "finish")
+	if to.version < placementpb.MaxVersion {
+		r.expect(7, `("n3") does not answer`, "upgrade", "finish")
+	}
 	for _, m := range slices.Backward(r.Members) {
 		r.replace(m, old)
 	}

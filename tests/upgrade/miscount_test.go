@@ -1,0 +1,123 @@
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"testing"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/tests/compat"
+	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/processes"
+	"github.com/hawser-kv/hawser/tests/testcluster"
+)
+
+const miscountedKeys = 6000
+
+// miscount is a cluster that gets the calls which stopped releases up to 0.5.0: ascending puts with
+// a page between them, and a delete of all these keys.
+type miscount struct {
+	rolling
+	ctx context.Context
+	// before is the revision before the delete.
+	before int64
+}
+
+// runMiscount makes those calls. Unless it is empty, it splits at a key after the page.
+func runMiscount(t *testing.T, binary string, members int, split string) *miscount {
+	dir := testcluster.Dir(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	t.Cleanup(cancel)
+	m := &miscount{rolling: rolling{t: t, link: filepath.Join(dir, "hawser")}, ctx: ctx}
+	m.install(binary)
+	m.Cluster = processes.Run(t, processes.Options{Binary: m.link, Dir: dir, Members: members})
+	c := m.Client(t, m.Members[0])
+	must(t)(c.Put(ctx, "a", "kept"))
+	m.fill(c, 0, 500)
+	for _, member := range m.Members {
+		must(t)(m.Client(t, member).Get(ctx, "k/", clientv3.WithPrefix(), clientv3.WithLimit(1)))
+	}
+	if split != "" {
+		must(t)(adminpb.NewAdminClient(c.ActiveConnection()).SplitRange(ctx, &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: []byte(split)}}))
+	}
+	m.fill(c, 500, miscountedKeys)
+	_, _ = c.Delete(ctx, "k/", clientv3.WithPrefix()) // a release may stop before it answers
+	return m
+}
+
+func (m *miscount) fill(c *clientv3.Client, from, to int) {
+	for ; from < to; from += 100 {
+		var puts []clientv3.Op
+		for i := range 100 {
+			puts = append(puts, clientv3.OpPut(fmt.Sprintf("k/%04d", from+i), "v"))
+		}
+		resp, err := c.Txn(m.ctx).Then(puts...).Commit()
+		check(m.t, err)
+		m.before = resp.Header.Revision
+	}
+}
+
+func (m *miscount) awaitAlarms(want func(n int) bool) {
+	c := m.Client(m.t)
+	testcluster.Wait(m.t, func() string { return "the alarms to change" }, func() bool {
+		resp, err := c.AlarmList(m.ctx)
+		return err == nil && want(len(resp.Alarms))
+	})
+}
+
+// verify checks that every member is healthy, takes writes, and has carried out the delete.
+func (m *miscount) verify() {
+	t := m.t
+	m.awaitAlarms(func(n int) bool { return n == 0 })
+	for _, member := range m.Members {
+		c := m.Client(t, member)
+		events := c.Watch(m.ctx, "k/", clientv3.WithPrefix(), clientv3.WithRev(m.before+1))
+		if resp, _ := deadline.ReceiveOK(t, events); len(resp.Events) != miscountedKeys {
+			t.Errorf("%s has %d events of the delete: %v", member.Name, len(resp.Events), resp.Err())
+		}
+		must(t)(c.Put(m.ctx, "z", member.Name))
+		left, err := c.Get(m.ctx, "a", clientv3.WithFromKey(), clientv3.WithLimit(1))
+		if check(t, err); left.Count != 2 || string(left.Kvs[0].Value) != "kept" {
+			t.Errorf("%s has %d keys from %v on, want a and z", member.Name, left.Count, left.Kvs)
+		}
+		testcluster.Wait(t, func() string { return member.Name + " to be healthy" }, func() bool {
+			status, _, _ := member.Get(m.ctx, "/health")
+			return status == http.StatusOK
+		})
+	}
+}
+
+func TestDeleteAfterAPageAndAscendingPuts(t *testing.T) {
+	t.Parallel()
+	runMiscount(t, compat.ShippedBinary(t), 3, "").verify()
+}
+
+func TestUpgradeRescuesAClusterThatAWrongCountStopped(t *testing.T) {
+	for _, from := range releases {
+		for _, layout := range []struct {
+			members int
+			split   string
+		}{{1, ""}, {3, ""}, {3, "k/08"}} {
+			t.Run(fmt.Sprintf("%s-%d-split=%t", from.commit, layout.members, layout.split != ""), func(t *testing.T) {
+				m := runMiscount(t, releasedBinary(t, from.commit), layout.members, layout.split)
+				m.awaitAlarms(func(n int) bool { return n == layout.members })
+				if _, err := m.Client(t).Get(m.ctx, "k/5999"); !errors.Is(err, rpctypes.ErrCorrupt) {
+					t.Fatalf("the release has not stopped: %v", err)
+				}
+				m.install(compat.ShippedBinary(t))
+				for i, member := range m.Members {
+					member.Kill()
+					check(t, member.Start())
+					m.awaitAlarms(func(n int) bool { return n < layout.members-i })
+				}
+				m.verify()
+			})
+		}
+	}
+}
