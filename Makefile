@@ -18,6 +18,8 @@ TEST_TIMEOUT ?= 30m
 LONG_TIMEOUT ?= 4h
 FUZZTIME     ?= 20s
 COMPAT_OPS   ?= 100000
+BULK_TIME    ?= 10m
+BULK_SEEDS   ?=
 SIM_TIME     ?= 1h
 SIM_SEEDS    ?=
 SIMFLAGS     ?=
@@ -132,9 +134,16 @@ race: ## every test, the long runs included, under the race detector
 	go test -race -count=1 -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./...
 
 .PHONY: compat
-compat: build ## COMPAT_OPS requests for each layout of ranges, beside a real etcd
+compat: build ## COMPAT_OPS requests for each layout of ranges, beside a real etcd; then compat-bulk
 	HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_COMPAT_OPS=$(COMPAT_OPS) \
 		go test -count=1 -v -timeout $(LONG_TIMEOUT) $(TESTFLAGS) ./tests/compat/...
+	$(MAKE) compat-bulk
+
+# -timeout 0: BULK_TIME may be days, and each call has its own limit.
+.PHONY: compat-bulk
+compat-bulk: build ## stores of 100,000 keys and more beside a real etcd: fresh seeds for BULK_TIME, or BULK_SEEDS of them
+	HAWSER_BINARY=$(CURDIR)/bin/hawser $(if $(BULK_SEEDS),HAWSER_BULK_SEEDS=$(BULK_SEEDS),HAWSER_BULK_TIME=$(BULK_TIME)) \
+		go test -count=1 -vet=off -v -timeout 0 -run '^TestLargeStores$$' $(TESTFLAGS) ./tests/compat/bulk
 
 .PHONY: sim
 sim: ## fresh seeds of the simulation for SIM_TIME, or SIM_SEEDS of them; shrinks a failure (SIMFLAGS=-h)
