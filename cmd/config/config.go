@@ -39,6 +39,7 @@ const (
 	DefaultGRPCKeepAliveTimeout        = 20 * time.Second
 	DefaultCompactionBatchLimit        = 1000
 	DefaultCompactionSleepInterval     = 10 * time.Millisecond
+	DefaultScrubInterval               = 24 * time.Hour
 	DefaultWatchProgressNotifyInterval = 10 * time.Minute
 	DefaultWarningUnaryRequestDuration = 300 * time.Millisecond
 	DefaultAuthToken                   = "simple"
@@ -239,6 +240,8 @@ type Config struct {
 	WatchProgressNotifyInterval time.Duration
 	// CorruptCheckTime is the pause between two comparisons of all replicas. 0 or Disabled: none.
 	CorruptCheckTime time.Duration
+	// ScrubInterval is the time between two scrubs of a key. Disabled: the node starts none.
+	ScrubInterval time.Duration
 
 	// AuthToken is the kind of the tokens that users get for their passwords: simple, or
 	// jwt and its options (etcd/A4). Nobody needs one before authentication is turned on.
@@ -322,6 +325,7 @@ func (c *Config) EnsureDefaults() {
 	setDefault(&c.AutoCompactionMode, Periodic)
 	setDefault(&c.CompactionBatchLimit, DefaultCompactionBatchLimit)
 	setDefault(&c.CompactionSleepInterval, DefaultCompactionSleepInterval)
+	setDefault(&c.ScrubInterval, DefaultScrubInterval)
 	setDefault(&c.WatchProgressNotifyInterval, DefaultWatchProgressNotifyInterval)
 	setDefault(&c.AuthToken, DefaultAuthToken)
 	setDefault(&c.AuthTokenTTLSeconds, DefaultAuthTokenTTLSeconds)

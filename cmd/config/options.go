@@ -87,6 +87,8 @@ var storageOptions = []option{
 		func(c *Config) *int { return &c.CompactionBatchLimit }, 1, math.MaxInt32)),
 	clamped(switchableDurationOption("compaction-sleep-interval", "minimum pause between compaction batches; 0 for none",
 		func(c *Config) *time.Duration { return &c.CompactionSleepInterval }, time.Microsecond, time.Hour)),
+	switchableDurationOption("scrub-interval", "time between two background checks of all data; 0 disables them",
+		func(c *Config) *time.Duration { return &c.ScrubInterval }, 100*time.Millisecond, maxInterval),
 }
 
 var requestOptions = []option{
@@ -108,7 +110,7 @@ var requestOptions = []option{
 		func(c *Config) *time.Duration { return &c.GRPCKeepAliveTimeout }, time.Millisecond, maxInterval)),
 	clamped(durationOption("watch-progress-notify-interval", "interval between progress notifications on an idle watch",
 		func(c *Config) *time.Duration { return &c.WatchProgressNotifyInterval }, 10*time.Millisecond, maxInterval)),
-	clamped(switchableDurationOption("corrupt-check-time", "pause between two comparisons of all replicas by hash; 0 disables them",
+	clamped(switchableDurationOption("corrupt-check-time", "pause between two full-speed checks of all replicas, beside the scrub; 0 for none",
 		func(c *Config) *time.Duration { return &c.CorruptCheckTime }, time.Millisecond, maxInterval)),
 	inverted(boolOption("enable-grpc-gateway", "serve the API as JSON over HTTP under /v3/", func(c *Config) *bool { return &c.NoGRPCGateway })),
 }

@@ -152,6 +152,8 @@ var accepted = []struct {
 	{"grpc-keepalive-interval", "0", func(c Config) bool { return c.GRPCKeepAliveInterval == Disabled }},
 	{"grpc-keepalive-interval", "30s", func(c Config) bool { return c.GRPCKeepAliveInterval == 30*time.Second }},
 	{"corrupt-check-time", "6h", func(c Config) bool { return c.CorruptCheckTime == 6*time.Hour }},
+	{"scrub-interval", "6h", func(c Config) bool { return c.ScrubInterval == 6*time.Hour }},
+	{"scrub-interval", "0", func(c Config) bool { return c.ScrubInterval == Disabled }},
 	{"grpc-keepalive-timeout", "0s", func(c Config) bool { return c.GRPCKeepAliveTimeout == Disabled }},
 	{"auto-compaction-mode", "revision", func(c Config) bool { return c.AutoCompactionMode == Revision }},
 	{"auto-compaction-retention", "5", func(c Config) bool { return c.AutoCompactionWindow == 5*time.Hour }},

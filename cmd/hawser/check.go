@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -25,7 +26,8 @@ func (a *app) rangeCheckCommand(conn *connection) *cobra.Command {
 		Short: "Compare the replicas of ranges, and replace those that are corrupt",
 		Long: `Each voter of a range reads all its data and hashes it at one revision. A replica that is
 unreadable, or differs from a majority, is stopped and replaced. Without a majority, the check
-raises the CORRUPT alarm and changes nothing. Without IDs it checks all ranges.
+raises the CORRUPT alarm and changes nothing. Each voter also compares its counts and indexes
+with its data, and rebuilds what differs. Without IDs it checks all ranges.
 
 Exit codes: 9 if it found corruption, 7 if some replicas could not be compared.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -66,6 +68,9 @@ type (
 		Versions  uint64 `json:"versions"`
 		Bytes     uint64 `json:"bytes"`
 		Error     string `json:"error,omitempty"`
+		// Rebuilt counts the mismatches of derived state that the check repaired.
+		Rebuilt        uint64 `json:"rebuilt"`
+		DerivedChecked bool   `json:"derived_checked"`
 	}
 )
 
@@ -142,20 +147,26 @@ func (r *checkReport) add(c *adminpb.RangeCheck) {
 		out.Replicas = append(out.Replicas, replicaCheckJSON{
 			NodeID: x.NodeId, NodeName: r.names[x.NodeId], ReplicaID: x.ReplicaId, State: word(x.State, "STATE_"),
 			Hash: hex.EncodeToString(x.Hash), Versions: x.Versions, Bytes: x.Bytes, Error: x.Error,
+			Rebuilt: x.Rebuilt, DerivedChecked: x.DerivedChecked,
 		})
 	}
 	r.Ranges = append(r.Ranges, out)
 	r.outcomes[c.Outcome]++
 }
 
-// print lists the replicas of the ranges that are not consistent, and then the totals.
+// print lists the replicas of the ranges that are not consistent or were repaired, and then the totals.
 func (r *checkReport) print(w io.Writer) error {
 	var rows [][]string
+	var rebuilt uint64
 	for _, c := range r.Ranges {
-		if c.Outcome == "consistent" {
+		if c.Outcome == "consistent" && !slices.ContainsFunc(c.Replicas, func(x replicaCheckJSON) bool { return x.Rebuilt > 0 }) {
 			continue
 		}
 		for _, x := range c.Replicas {
+			if x.Rebuilt > 0 {
+				rebuilt++
+				x.Error = strings.TrimSuffix("its derived state was wrong, and is rebuilt; "+x.Error, "; ")
+			}
 			rows = append(rows, []string{
 				strconv.FormatUint(c.RangeID, 10), strconv.FormatInt(c.Revision, 10), printable(nodeName(x.NodeID, r.names)), x.State,
 				orDash(x.Hash[:min(len(x.Hash), 12)]), strconv.FormatUint(x.Versions, 10), orDash(printable(x.Error)),
@@ -168,6 +179,9 @@ func (r *checkReport) print(w io.Writer) error {
 		}
 	}
 	_, err := fmt.Fprintf(w, "Checked %s: %d consistent.\n", counted(uint64(len(r.Ranges)), "range"), r.outcomes[adminpb.RangeCheck_OUTCOME_CONSISTENT])
+	if err == nil && rebuilt > 0 {
+		_, err = fmt.Fprintf(w, "Rebuilt the derived state of %s.\n", counted(rebuilt, "replica"))
+	}
 	return err
 }
 

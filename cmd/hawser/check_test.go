@@ -55,3 +55,12 @@ func TestRangeCheckExitCodes(t *testing.T) {
 		}
 	}
 }
+
+func TestRangeCheckNamesRebuiltReplicas(t *testing.T) {
+	r := checkReport{names: map[uint64]string{1: "n1"}, outcomes: map[adminpb.RangeCheck_Outcome]uint64{}}
+	r.add(&adminpb.RangeCheck{Outcome: adminpb.RangeCheck_OUTCOME_CONSISTENT, Replicas: []*adminpb.ReplicaCheck{{NodeId: 1, Rebuilt: 2}}})
+	var out strings.Builder
+	if err := r.print(&out); err != nil || r.verdict() != nil || !strings.Contains(out.String(), "n1") || !strings.Contains(out.String(), "derived state of 1 replica.") {
+		t.Errorf("%v, %v:\n%s", err, r.verdict(), &out)
+	}
+}

@@ -65,6 +65,8 @@ type (
 		Backup *backupStatusJSON `json:"backup"`
 		// Follow is null unless the cluster is a follower or is fenced.
 		Follow *followStatusJSON `json:"follow"`
+		// Scrub is null if no node reports on it.
+		Scrub *scrubStatusJSON `json:"scrub"`
 	}
 	nodeStatusJSON struct {
 		ID              uint64   `json:"id"`
@@ -120,7 +122,7 @@ func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 		Ranges: r.Ranges, UnavailableRanges: r.UnavailableRanges, UnderReplicatedRanges: r.UnderReplicatedRanges,
 		FailuresSurvived: r.FailuresSurvived, Bytes: r.Bytes, Imbalance: r.Imbalance, Jobs: r.Jobs, Settings: settingsOf(r.Settings),
 		Nodes: []nodeStatusJSON{}, Problems: []problemJSON{}, Unknown: orEmpty(r.Unknown), Backup: backupStatusOf(r.Backup),
-		Follow: clusterFollowOf(r.Follow), MetaVoters: r.MetaVoters,
+		Follow: clusterFollowOf(r.Follow), MetaVoters: r.MetaVoters, Scrub: scrubStatusOf(r.Scrub),
 	}
 	for _, n := range r.Nodes {
 		st.Nodes = append(st.Nodes, nodeStatusJSON{
@@ -215,6 +217,9 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 			voters = append(voters, printable(nodeOrDash(id, names)))
 		}
 		summary = slices.Insert(summary, 1, []string{"Meta voters", strings.Join(voters, ", ")})
+	}
+	if st.Scrub != nil {
+		summary = append(summary, []string{"Scrub", st.Scrub.text()})
 	}
 	if st.Follow != nil {
 		summary = append(summary, []string{"Follow", st.Follow.text()})

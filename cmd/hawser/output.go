@@ -67,6 +67,8 @@ type (
 		LeaderNodeID uint64 `json:"leader_node_id,omitempty"`
 		// FiguresNodeID is the node whose replica the figures describe, 0 if none answered.
 		FiguresNodeID uint64 `json:"figures_node_id"`
+		// Scrubbed is the time since which all its keys have passed a check, or null.
+		Scrubbed *string `json:"scrubbed"`
 	}
 	raftJSON struct {
 		Term            uint64 `json:"term"`
@@ -113,7 +115,7 @@ func rangeInfoOf(i *adminpb.RangeInfo) rangeInfoJSON {
 	return rangeInfoJSON{
 		rangeJSON: rangeOf(i.GetDesc()), Active: i.GetActive(), LiveKeys: i.GetLiveKeys(),
 		ApproximateBytes: i.GetApproximateBytes(), Resolved: i.GetResolved(), Damaged: i.GetDamaged(), LeaderNodeID: i.GetLeaderNodeId(),
-		FiguresNodeID: i.GetFiguresNodeId(),
+		FiguresNodeID: i.GetFiguresNodeId(), Scrubbed: passTime(i.GetScrubbedUnixMs()),
 	}
 }
 
@@ -184,7 +186,7 @@ func replicaList(replicas []replicaJSON) string {
 	return strings.Join(texts, ",")
 }
 
-var rangeHeader = []string{"ID", "START", "END", "EPOCH", "ACTIVE", "KEYS", "BYTES", "RESOLVED", "LEADER", "REPLICAS"}
+var rangeHeader = []string{"ID", "START", "END", "EPOCH", "ACTIVE", "KEYS", "BYTES", "RESOLVED", "LEADER", "REPLICAS", "SCRUBBED"}
 
 // rangeRow has no figures if no node supplied any. Earlier releases do not name that node, and
 // have figures only for the replicas of the node that was asked.
@@ -209,6 +211,6 @@ func rangeRow(r rangeInfoJSON, asked uint64, names map[uint64]string) []string {
 	}
 	return []string{
 		strconv.FormatUint(r.ID, 10), boundary(r.Start), boundary(r.End), strconv.FormatUint(r.Epoch, 10),
-		active, keys, bytes, resolved, leader, strings.Join(replicas, ","),
+		active, keys, bytes, resolved, leader, strings.Join(replicas, ","), r.scrubbedText(),
 	}
 }

@@ -113,6 +113,7 @@ func (a *app) rangeDescribe(ctx context.Context, conn *connection, id uint64, fo
 		{"live keys", strconv.FormatInt(d.Range.LiveKeys, 10)},
 		{"approximate bytes", strconv.FormatUint(d.Range.ApproximateBytes, 10)},
 		{"resolved revision", strconv.FormatInt(d.Range.Resolved, 10)},
+		{"scrubbed", d.Range.scrubbedText()},
 	}
 	if d.Range.Damaged {
 		rows = append(rows, []string{"damaged", "true"})

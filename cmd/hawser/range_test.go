@@ -160,10 +160,10 @@ func TestRangeListShowsTheDirectoryInKeyOrder(t *testing.T) {
 	if code != 0 || stderr != "" {
 		t.Fatalf("code %d, %s", code, stderr)
 	}
-	want := `ID  START    END      EPOCH  ACTIVE  KEYS  BYTES  RESOLVED  LEADER  REPLICAS
-1   -        "b\x00"  3      true    10    2048   41        n1      n1
-3   "b\x00"  "m"      1      false   10    2048   41        -       n1
-2   "m"      -        1      false   10    2048   41        -       n1
+	want := `ID  START    END      EPOCH  ACTIVE  KEYS  BYTES  RESOLVED  LEADER  REPLICAS  SCRUBBED
+1   -        "b\x00"  3      true    10    2048   41        n1      n1        -
+3   "b\x00"  "m"      1      false   10    2048   41        -       n1        -
+2   "m"      -        1      false   10    2048   41        -       n1        -
 `
 	if stdout != want {
 		t.Errorf("got\n%s\nwant\n%s", stdout, want)

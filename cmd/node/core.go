@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/backup/schedule"
 	"github.com/hawser-kv/hawser/follow"
+	"github.com/hawser-kv/hawser/internal/scrub"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement"
 	"github.com/hawser-kv/hawser/placement/auth"
@@ -54,6 +55,8 @@ import (
 type CoreConfig struct {
 	// slack is shared with the process's peer network. OpenCore makes one if it is nil.
 	slack *writeSlack
+	// threadClock is nil in a simulation.
+	threadClock scrub.ThreadClock
 
 	Engine    engine.Config // Logger is filled in
 	MVCC      mvcc.Options
@@ -122,6 +125,10 @@ type CoreConfig struct {
 	Follow follow.Options
 	// CorruptCheckTime is the pause between two periodic checks of all replicas. 0: none.
 	CorruptCheckTime time.Duration
+	// ScrubInterval is the time between two scrubs of a key. 0: the node starts none.
+	ScrubInterval time.Duration
+	// ScrubPartBytes is how much the scrub compares at one revision. 0: 4 MiB.
+	ScrubPartBytes int
 	// MaxVersion is the highest cluster version that the node supports. Tests lower it to
 	// act as an earlier release. 0: placementpb.MaxVersion.
 	MaxVersion placementpb.Version
@@ -241,6 +248,12 @@ func OpenCore(cfg CoreConfig) (_ *Core, err error) {
 
 func (c *Core) open() (err error) {
 	c.cfg.MVCC.SeparatesValues = c.engine.SeparatesValues
+	observer := c.cfg.MVCC.OnMismatch
+	c.cfg.MVCC.OnMismatch = func(m mvcc.Mismatch) {
+		if c.Integrity.Mismatches.Note(m); observer != nil {
+			observer(m)
+		}
+	}
 	if c.MVCC, err = c.Integrity.Index.OpenStore(c.cfg.MVCC); err != nil {
 		return c.explain("open the engine", err)
 	}

@@ -56,10 +56,10 @@ func (s nodesServer) ReplicaFigures(ctx context.Context, r *placementpb.ReplicaF
 		if !info.Desc.HasVoterOn(c.NodeID) {
 			continue
 		}
-		c.Ranges.Info(id, info)
+		replicasOf(c).Info(id, info)
 		resp.Replicas = append(resp.Replicas, &placementpb.ReplicaFigures{
 			RangeId: id, Active: info.Active, LiveKeys: info.LiveKeys, ApproximateBytes: info.ApproximateBytes,
-			Resolved: info.Resolved, Damaged: info.Damaged,
+			Resolved: info.Resolved, Damaged: info.Damaged, ScrubbedUnixMs: info.ScrubbedUnixMs,
 		})
 	}
 	return resp, nil

@@ -34,7 +34,7 @@ func (n *Node) services() ownServices {
 	c := n.core
 	c.Statistics.inspector = n.startInspector(c.measure)
 	return ownServices{
-		Meta: &c.Meta, Storage: c, Replicas: c.Ranges, Stats: c.Stats, BusiestRanges: c.busiestRanges,
+		Meta: &c.Meta, Storage: c, Replicas: replicasOf(c), Stats: c.Stats, BusiestRanges: c.busiestRanges,
 		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), Inspector: c.Statistics.inspector, Readiness: readiness{c},
 		LocalRead: func() error { return c.engine.ProbeRead(keys.Node("founding")) },
 		Leases:    c.localLeases,

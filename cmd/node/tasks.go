@@ -70,6 +70,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 // StartMemberTasks starts the background work that begins when the node has joined its cluster.
 func (c *Core) StartMemberTasks(g *background.Group) {
 	periodicCheckOf(c).Start(g)
+	scrubOf(c).Start(g)
 	startAutoCompaction(g, &c.cfg, c.Router)
 	startRetention(g, c)
 	startBackups(c, g)

@@ -24,6 +24,14 @@ groups:
         annotations:
           summary: A corrupt replica on this node has not been replaced.
           runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/corruption.md#what-to-do
+      - alert: HawserDerivedStateDiffers
+        # The second half finds a mismatch before the first scrape.
+        expr: increase(hawser_derived_mismatches_total{job=~"hawser.*"}[1h]) > 0 or (hawser_derived_mismatches_total{job=~"hawser.*"} > 0 unless hawser_derived_mismatches_total{job=~"hawser.*"} offset 1h)
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: This node has rebuilt derived state ({{ $labels.kind }}) that differed from its data. Check its memory and disk, and report the log line.
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/corruption.md#derived-state
   - name: hawser-replication
     rules:
       - alert: HawserNodeDown

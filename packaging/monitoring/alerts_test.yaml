@@ -66,6 +66,26 @@ tests:
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/corruption.md#what-to-do
   - interval: 1m
     input_series:
+      - {series: 'hawser_derived_mismatches_total{job="hawser", instance="n1", kind="counts"}', values: 0+0x80 1+0x80}
+      - {series: 'hawser_derived_mismatches_total{job="hawser", instance="n2", kind="counts"}', values: 1+0x161}
+    alert_rule_test:
+      - {alertname: HawserDerivedStateDiffers, eval_time: 150m, exp_alerts: []}
+      - alertname: HawserDerivedStateDiffers
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n2, kind: counts, severity: warning}
+            exp_annotations:
+              summary: This node has rebuilt derived state (counts) that differed from its data. Check its memory and disk, and report the log line.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/corruption.md#derived-state
+      - alertname: HawserDerivedStateDiffers
+        eval_time: 90m
+        exp_alerts:
+          - exp_labels: {job: hawser, instance: n1, kind: counts, severity: warning}
+            exp_annotations:
+              summary: This node has rebuilt derived state (counts) that differed from its data. Check its memory and disk, and report the log line.
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/corruption.md#derived-state
+  - interval: 1m
+    input_series:
       - {series: 'up{job="hawser", instance="n1"}', values: 1+0x10 0+0x60}
     alert_rule_test:
       - {alertname: HawserNodeDown, eval_time: 11m, exp_alerts: []}

@@ -143,8 +143,11 @@ type RangeInfo struct {
 	// figures_node_id is the node whose replica fields 2 to 6 describe: this node if it has a
 	// voting replica, otherwise another. It is 0 if no node supplied them.
 	FiguresNodeId uint64 `protobuf:"varint,8,opt,name=figures_node_id,json=figuresNodeId,proto3" json:"figures_node_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// scrubbed_unix_ms is the time since which all its keys have passed a check, as that node knows.
+	// It is 0 if some never have.
+	ScrubbedUnixMs int64 `protobuf:"varint,9,opt,name=scrubbed_unix_ms,json=scrubbedUnixMs,proto3" json:"scrubbed_unix_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RangeInfo) Reset() {
@@ -229,6 +232,13 @@ func (x *RangeInfo) GetLeaderNodeId() uint64 {
 func (x *RangeInfo) GetFiguresNodeId() uint64 {
 	if x != nil {
 		return x.FiguresNodeId
+	}
+	return 0
+}
+
+func (x *RangeInfo) GetScrubbedUnixMs() int64 {
+	if x != nil {
+		return x.ScrubbedUnixMs
 	}
 	return 0
 }
@@ -1483,7 +1493,7 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\n" +
 	"NodesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xa6\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd0\x02\n" +
 	"\tRangeInfo\x123\n" +
 	"\x04desc\x18\x01 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x04desc\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\bR\x06active\x12\x1b\n" +
@@ -1492,7 +1502,8 @@ const file_proto_adminpb_admin_proto_rawDesc = "" +
 	"\bresolved\x18\x05 \x01(\x03R\bresolved\x12\x18\n" +
 	"\adamaged\x18\x06 \x01(\bR\adamaged\x12$\n" +
 	"\x0eleader_node_id\x18\a \x01(\x04R\fleaderNodeId\x12&\n" +
-	"\x0ffigures_node_id\x18\b \x01(\x04R\rfiguresNodeId\"1\n" +
+	"\x0ffigures_node_id\x18\b \x01(\x04R\rfiguresNodeId\x12(\n" +
+	"\x10scrubbed_unix_ms\x18\t \x01(\x03R\x0escrubbedUnixMs\"1\n" +
 	"\x14DescribeRangeRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\"\x9c\x01\n" +
 	"\x15DescribeRangeResponse\x12/\n" +

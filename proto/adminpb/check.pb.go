@@ -324,7 +324,12 @@ type ReplicaCheck struct {
 	Versions uint64 `protobuf:"varint,5,opt,name=versions,proto3" json:"versions,omitempty"`
 	Bytes    uint64 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	// error says why not.
-	Error         string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	Error string `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	// derived_checked says that its derived state now matches its versions. Releases up to 0.5.0 do not
+	// check that.
+	DerivedChecked bool `protobuf:"varint,8,opt,name=derived_checked,json=derivedChecked,proto3" json:"derived_checked,omitempty"`
+	// rebuilt counts the mismatches of derived state that the check repaired.
+	Rebuilt       uint64 `protobuf:"varint,9,opt,name=rebuilt,proto3" json:"rebuilt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -408,6 +413,75 @@ func (x *ReplicaCheck) GetError() string {
 	return ""
 }
 
+func (x *ReplicaCheck) GetDerivedChecked() bool {
+	if x != nil {
+		return x.DerivedChecked
+	}
+	return false
+}
+
+func (x *ReplicaCheck) GetRebuilt() uint64 {
+	if x != nil {
+		return x.Rebuilt
+	}
+	return 0
+}
+
+// ScrubStatus covers the replicas of the nodes that answer.
+type ScrubStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// oldest_unix_ms is the earliest of the times at which each last passed, or 0 if none has.
+	OldestUnixMs int64 `protobuf:"varint,1,opt,name=oldest_unix_ms,json=oldestUnixMs,proto3" json:"oldest_unix_ms,omitempty"`
+	// pending_replicas have never passed.
+	PendingReplicas uint64 `protobuf:"varint,2,opt,name=pending_replicas,json=pendingReplicas,proto3" json:"pending_replicas,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ScrubStatus) Reset() {
+	*x = ScrubStatus{}
+	mi := &file_proto_adminpb_check_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScrubStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScrubStatus) ProtoMessage() {}
+
+func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_check_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScrubStatus.ProtoReflect.Descriptor instead.
+func (*ScrubStatus) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_check_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ScrubStatus) GetOldestUnixMs() int64 {
+	if x != nil {
+		return x.OldestUnixMs
+	}
+	return 0
+}
+
+func (x *ScrubStatus) GetPendingReplicas() uint64 {
+	if x != nil {
+		return x.PendingReplicas
+	}
+	return 0
+}
+
 var File_proto_adminpb_check_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_check_proto_rawDesc = "" +
@@ -434,7 +508,7 @@ const file_proto_adminpb_check_proto_rawDesc = "" +
 	"\x12OUTCOME_CONSISTENT\x10\x01\x12\x16\n" +
 	"\x12OUTCOME_INCOMPLETE\x10\x02\x12\x13\n" +
 	"\x0fOUTCOME_CORRUPT\x10\x03\x12\x17\n" +
-	"\x13OUTCOME_NO_MAJORITY\x10\x04\"\xc8\x02\n" +
+	"\x13OUTCOME_NO_MAJORITY\x10\x04\"\x8b\x03\n" +
 	"\fReplicaCheck\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x1d\n" +
 	"\n" +
@@ -443,13 +517,18 @@ const file_proto_adminpb_check_proto_rawDesc = "" +
 	"\x04hash\x18\x04 \x01(\fR\x04hash\x12\x1a\n" +
 	"\bversions\x18\x05 \x01(\x04R\bversions\x12\x14\n" +
 	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\x12\x14\n" +
-	"\x05error\x18\a \x01(\tR\x05error\"j\n" +
+	"\x05error\x18\a \x01(\tR\x05error\x12'\n" +
+	"\x0fderived_checked\x18\b \x01(\bR\x0ederivedChecked\x12\x18\n" +
+	"\arebuilt\x18\t \x01(\x04R\arebuilt\"j\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\f\n" +
 	"\bSTATE_OK\x10\x01\x12\x15\n" +
 	"\x11STATE_UNAVAILABLE\x10\x02\x12\x11\n" +
 	"\rSTATE_CORRUPT\x10\x03\x12\x12\n" +
-	"\x0eSTATE_DISPUTED\x10\x04B+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
+	"\x0eSTATE_DISPUTED\x10\x04\"^\n" +
+	"\vScrubStatus\x12$\n" +
+	"\x0eoldest_unix_ms\x18\x01 \x01(\x03R\foldestUnixMs\x12)\n" +
+	"\x10pending_replicas\x18\x02 \x01(\x04R\x0fpendingReplicasB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
 
 var (
 	file_proto_adminpb_check_proto_rawDescOnce sync.Once
@@ -464,7 +543,7 @@ func file_proto_adminpb_check_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_adminpb_check_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_proto_adminpb_check_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_proto_adminpb_check_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_proto_adminpb_check_proto_goTypes = []any{
 	(RangeCheck_Outcome)(0),     // 0: hawser.adminpb.RangeCheck.Outcome
 	(ReplicaCheck_State)(0),     // 1: hawser.adminpb.ReplicaCheck.State
@@ -472,11 +551,12 @@ var file_proto_adminpb_check_proto_goTypes = []any{
 	(*CheckRangesResponse)(nil), // 3: hawser.adminpb.CheckRangesResponse
 	(*RangeCheck)(nil),          // 4: hawser.adminpb.RangeCheck
 	(*ReplicaCheck)(nil),        // 5: hawser.adminpb.ReplicaCheck
-	nil,                         // 6: hawser.adminpb.CheckRangesResponse.NodesEntry
+	(*ScrubStatus)(nil),         // 6: hawser.adminpb.ScrubStatus
+	nil,                         // 7: hawser.adminpb.CheckRangesResponse.NodesEntry
 }
 var file_proto_adminpb_check_proto_depIdxs = []int32{
 	4, // 0: hawser.adminpb.CheckRangesResponse.result:type_name -> hawser.adminpb.RangeCheck
-	6, // 1: hawser.adminpb.CheckRangesResponse.nodes:type_name -> hawser.adminpb.CheckRangesResponse.NodesEntry
+	7, // 1: hawser.adminpb.CheckRangesResponse.nodes:type_name -> hawser.adminpb.CheckRangesResponse.NodesEntry
 	0, // 2: hawser.adminpb.RangeCheck.outcome:type_name -> hawser.adminpb.RangeCheck.Outcome
 	5, // 3: hawser.adminpb.RangeCheck.replicas:type_name -> hawser.adminpb.ReplicaCheck
 	1, // 4: hawser.adminpb.ReplicaCheck.state:type_name -> hawser.adminpb.ReplicaCheck.State
@@ -498,7 +578,7 @@ func file_proto_adminpb_check_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_check_proto_rawDesc), len(file_proto_adminpb_check_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1080,7 +1080,9 @@ type ClusterStatusResponse struct {
 	// backup is absent while scheduled backups are off.
 	Backup *BackupStatus `protobuf:"bytes,30,opt,name=backup,proto3" json:"backup,omitempty"`
 	// follow is absent unless the cluster is a follower or is fenced.
-	Follow        *FollowStatus `protobuf:"bytes,31,opt,name=follow,proto3" json:"follow,omitempty"`
+	Follow *FollowStatus `protobuf:"bytes,31,opt,name=follow,proto3" json:"follow,omitempty"`
+	// scrub is absent if no node reports on it.
+	Scrub         *ScrubStatus `protobuf:"bytes,32,opt,name=scrub,proto3" json:"scrub,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1251,6 +1253,13 @@ func (x *ClusterStatusResponse) GetBackup() *BackupStatus {
 func (x *ClusterStatusResponse) GetFollow() *FollowStatus {
 	if x != nil {
 		return x.Follow
+	}
+	return nil
+}
+
+func (x *ClusterStatusResponse) GetScrub() *ScrubStatus {
+	if x != nil {
+		return x.Scrub
 	}
 	return nil
 }
@@ -1575,7 +1584,7 @@ var File_proto_adminpb_cluster_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\x1a\x1aproto/adminpb/follow.proto\"\x88\x06\n" +
+	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\x1a\x19proto/adminpb/check.proto\x1a\x1aproto/adminpb/follow.proto\"\x88\x06\n" +
 	"\x0fClusterSettings\x12\x1f\n" +
 	"\breplicas\x18\x01 \x01(\rH\x00R\breplicas\x88\x01\x01\x12+\n" +
 	"\x0frange_max_bytes\x18\x02 \x01(\x04H\x01R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
@@ -1663,7 +1672,7 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x10CancelJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
 	"\x11CancelJobResponse\"\x16\n" +
-	"\x14ClusterStatusRequest\"\xdd\x06\n" +
+	"\x14ClusterStatusRequest\"\x90\a\n" +
 	"\x15ClusterStatusResponse\x12\x16\n" +
 	"\x06health\x18\x01 \x01(\tR\x06health\x12\x1d\n" +
 	"\n" +
@@ -1687,7 +1696,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\vmeta_voters\x18\x12 \x03(\x04R\n" +
 	"metaVoters\x124\n" +
 	"\x06backup\x18\x1e \x01(\v2\x1c.hawser.adminpb.BackupStatusR\x06backup\x124\n" +
-	"\x06follow\x18\x1f \x01(\v2\x1c.hawser.adminpb.FollowStatusR\x06followB\b\n" +
+	"\x06follow\x18\x1f \x01(\v2\x1c.hawser.adminpb.FollowStatusR\x06follow\x121\n" +
+	"\x05scrub\x18  \x01(\v2\x1b.hawser.adminpb.ScrubStatusR\x05scrubB\b\n" +
 	"\x06_bytesB\f\n" +
 	"\n" +
 	"_imbalanceB\a\n" +
@@ -1771,6 +1781,7 @@ var file_proto_adminpb_cluster_proto_goTypes = []any{
 	nil,                           // 22: hawser.adminpb.PlanRebalanceResponse.NodesEntry
 	(*BackupStatus)(nil),          // 23: hawser.adminpb.BackupStatus
 	(*FollowStatus)(nil),          // 24: hawser.adminpb.FollowStatus
+	(*ScrubStatus)(nil),           // 25: hawser.adminpb.ScrubStatus
 }
 var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	1,  // 0: hawser.adminpb.SetSettingsRequest.settings:type_name -> hawser.adminpb.ClusterSettings
@@ -1785,11 +1796,12 @@ var file_proto_adminpb_cluster_proto_depIdxs = []int32{
 	19, // 9: hawser.adminpb.ClusterStatusResponse.fence:type_name -> hawser.adminpb.FenceStatus
 	23, // 10: hawser.adminpb.ClusterStatusResponse.backup:type_name -> hawser.adminpb.BackupStatus
 	24, // 11: hawser.adminpb.ClusterStatusResponse.follow:type_name -> hawser.adminpb.FollowStatus
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	25, // 12: hawser.adminpb.ClusterStatusResponse.scrub:type_name -> hawser.adminpb.ScrubStatus
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_cluster_proto_init() }
@@ -1798,6 +1810,7 @@ func file_proto_adminpb_cluster_proto_init() {
 		return
 	}
 	file_proto_adminpb_backupstatus_proto_init()
+	file_proto_adminpb_check_proto_init()
 	file_proto_adminpb_follow_proto_init()
 	file_proto_adminpb_cluster_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_adminpb_cluster_proto_msgTypes[17].OneofWrappers = []any{}

@@ -23,6 +23,55 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type HashReplicaRequest_Verdict int32
+
+const (
+	HashReplicaRequest_VERDICT_UNSPECIFIED HashReplicaRequest_Verdict = 0
+	HashReplicaRequest_VERDICT_PASSED      HashReplicaRequest_Verdict = 1
+	HashReplicaRequest_VERDICT_NOT_PASSED  HashReplicaRequest_Verdict = 2
+)
+
+// Enum value maps for HashReplicaRequest_Verdict.
+var (
+	HashReplicaRequest_Verdict_name = map[int32]string{
+		0: "VERDICT_UNSPECIFIED",
+		1: "VERDICT_PASSED",
+		2: "VERDICT_NOT_PASSED",
+	}
+	HashReplicaRequest_Verdict_value = map[string]int32{
+		"VERDICT_UNSPECIFIED": 0,
+		"VERDICT_PASSED":      1,
+		"VERDICT_NOT_PASSED":  2,
+	}
+)
+
+func (x HashReplicaRequest_Verdict) Enum() *HashReplicaRequest_Verdict {
+	p := new(HashReplicaRequest_Verdict)
+	*p = x
+	return p
+}
+
+func (x HashReplicaRequest_Verdict) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (HashReplicaRequest_Verdict) Descriptor() protoreflect.EnumDescriptor {
+	return file_proto_placementpb_check_proto_enumTypes[0].Descriptor()
+}
+
+func (HashReplicaRequest_Verdict) Type() protoreflect.EnumType {
+	return &file_proto_placementpb_check_proto_enumTypes[0]
+}
+
+func (x HashReplicaRequest_Verdict) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use HashReplicaRequest_Verdict.Descriptor instead.
+func (HashReplicaRequest_Verdict) EnumDescriptor() ([]byte, []int) {
+	return file_proto_placementpb_check_proto_rawDescGZIP(), []int{0, 0}
+}
+
 // HashReplicaRequest names the versions of [start, end) that a store holds at revision once its
 // compaction at compacted has finished.
 type HashReplicaRequest struct {
@@ -36,7 +85,16 @@ type HashReplicaRequest struct {
 	Revision  int64                  `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`
 	Compacted int64                  `protobuf:"varint,8,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	// resolve is what the replica must have resolved (R5).
-	Resolve       int64 `protobuf:"varint,9,opt,name=resolve,proto3" json:"resolve,omitempty"`
+	Resolve int64 `protobuf:"varint,9,opt,name=resolve,proto3" json:"resolve,omitempty"`
+	// Releases up to 0.5.0 ignore the fields below.
+	//
+	// background has the node work at the scrub's pace.
+	Background bool `protobuf:"varint,10,opt,name=background,proto3" json:"background,omitempty"`
+	// shared has it also check the derived state that belongs to no range.
+	Shared bool `protobuf:"varint,11,opt,name=shared,proto3" json:"shared,omitempty"`
+	// verdict ends a comparison: the node records it for [start, end), and reads nothing. It is sent
+	// only to a node that has answered with derived_checked.
+	Verdict       HashReplicaRequest_Verdict `protobuf:"varint,12,opt,name=verdict,proto3,enum=hawser.placementpb.HashReplicaRequest_Verdict" json:"verdict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -134,13 +192,42 @@ func (x *HashReplicaRequest) GetResolve() int64 {
 	return 0
 }
 
+func (x *HashReplicaRequest) GetBackground() bool {
+	if x != nil {
+		return x.Background
+	}
+	return false
+}
+
+func (x *HashReplicaRequest) GetShared() bool {
+	if x != nil {
+		return x.Shared
+	}
+	return false
+}
+
+func (x *HashReplicaRequest) GetVerdict() HashReplicaRequest_Verdict {
+	if x != nil {
+		return x.Verdict
+	}
+	return HashReplicaRequest_VERDICT_UNSPECIFIED
+}
+
 type HashReplicaResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// hash is a SHA-256.
 	Hash     []byte `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
 	Versions uint64 `protobuf:"varint,2,opt,name=versions,proto3" json:"versions,omitempty"`
 	// bytes is the size of their keys and values.
-	Bytes         uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Bytes uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// derived_checked says that the derived state now matches the versions, and derived_error why that
+	// is unknown. Releases up to 0.5.0 send neither.
+	DerivedChecked bool   `protobuf:"varint,4,opt,name=derived_checked,json=derivedChecked,proto3" json:"derived_checked,omitempty"`
+	DerivedError   string `protobuf:"bytes,5,opt,name=derived_error,json=derivedError,proto3" json:"derived_error,omitempty"`
+	// rebuilt counts the mismatches that were repaired.
+	Rebuilt uint64 `protobuf:"varint,6,opt,name=rebuilt,proto3" json:"rebuilt,omitempty"`
+	// derived_retry says that a request at a newer descriptor may not have derived_error.
+	DerivedRetry  bool `protobuf:"varint,7,opt,name=derived_retry,json=derivedRetry,proto3" json:"derived_retry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -194,6 +281,34 @@ func (x *HashReplicaResponse) GetBytes() uint64 {
 		return x.Bytes
 	}
 	return 0
+}
+
+func (x *HashReplicaResponse) GetDerivedChecked() bool {
+	if x != nil {
+		return x.DerivedChecked
+	}
+	return false
+}
+
+func (x *HashReplicaResponse) GetDerivedError() string {
+	if x != nil {
+		return x.DerivedError
+	}
+	return ""
+}
+
+func (x *HashReplicaResponse) GetRebuilt() uint64 {
+	if x != nil {
+		return x.Rebuilt
+	}
+	return 0
+}
+
+func (x *HashReplicaResponse) GetDerivedRetry() bool {
+	if x != nil {
+		return x.DerivedRetry
+	}
+	return false
 }
 
 type MarkCorruptRequest struct {
@@ -301,11 +416,66 @@ func (*MarkCorruptResponse) Descriptor() ([]byte, []int) {
 	return file_proto_placementpb_check_proto_rawDescGZIP(), []int{3}
 }
 
+// ScrubSummary covers the replicas of one node.
+type ScrubSummary struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// oldest_unix_ms is the earliest of the times at which each last passed, or 0 if none has.
+	OldestUnixMs int64 `protobuf:"varint,1,opt,name=oldest_unix_ms,json=oldestUnixMs,proto3" json:"oldest_unix_ms,omitempty"`
+	// pending_replicas have never passed.
+	PendingReplicas uint64 `protobuf:"varint,2,opt,name=pending_replicas,json=pendingReplicas,proto3" json:"pending_replicas,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ScrubSummary) Reset() {
+	*x = ScrubSummary{}
+	mi := &file_proto_placementpb_check_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScrubSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScrubSummary) ProtoMessage() {}
+
+func (x *ScrubSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_check_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScrubSummary.ProtoReflect.Descriptor instead.
+func (*ScrubSummary) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_check_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ScrubSummary) GetOldestUnixMs() int64 {
+	if x != nil {
+		return x.OldestUnixMs
+	}
+	return 0
+}
+
+func (x *ScrubSummary) GetPendingReplicas() uint64 {
+	if x != nil {
+		return x.PendingReplicas
+	}
+	return 0
+}
+
 var File_proto_placementpb_check_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_check_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/placementpb/check.proto\x12\x12hawser.placementpb\"\xff\x01\n" +
+	"\x1dproto/placementpb/check.proto\x12\x12hawser.placementpb\"\xd1\x03\n" +
 	"\x12HashReplicaRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +
@@ -317,11 +487,25 @@ const file_proto_placementpb_check_proto_rawDesc = "" +
 	"\x03end\x18\x06 \x01(\fR\x03end\x12\x1a\n" +
 	"\brevision\x18\a \x01(\x03R\brevision\x12\x1c\n" +
 	"\tcompacted\x18\b \x01(\x03R\tcompacted\x12\x18\n" +
-	"\aresolve\x18\t \x01(\x03R\aresolve\"[\n" +
+	"\aresolve\x18\t \x01(\x03R\aresolve\x12\x1e\n" +
+	"\n" +
+	"background\x18\n" +
+	" \x01(\bR\n" +
+	"background\x12\x16\n" +
+	"\x06shared\x18\v \x01(\bR\x06shared\x12H\n" +
+	"\averdict\x18\f \x01(\x0e2..hawser.placementpb.HashReplicaRequest.VerdictR\averdict\"N\n" +
+	"\aVerdict\x12\x17\n" +
+	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eVERDICT_PASSED\x10\x01\x12\x16\n" +
+	"\x12VERDICT_NOT_PASSED\x10\x02\"\xe8\x01\n" +
 	"\x13HashReplicaResponse\x12\x12\n" +
 	"\x04hash\x18\x01 \x01(\fR\x04hash\x12\x1a\n" +
 	"\bversions\x18\x02 \x01(\x04R\bversions\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\x83\x01\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12'\n" +
+	"\x0fderived_checked\x18\x04 \x01(\bR\x0ederivedChecked\x12#\n" +
+	"\rderived_error\x18\x05 \x01(\tR\fderivedError\x12\x18\n" +
+	"\arebuilt\x18\x06 \x01(\x04R\arebuilt\x12#\n" +
+	"\rderived_retry\x18\a \x01(\bR\fderivedRetry\"\x83\x01\n" +
 	"\x12MarkCorruptRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +
@@ -329,7 +513,10 @@ const file_proto_placementpb_check_proto_rawDesc = "" +
 	"\n" +
 	"replica_id\x18\x03 \x01(\x04R\treplicaId\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\"\x15\n" +
-	"\x13MarkCorruptResponseB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
+	"\x13MarkCorruptResponse\"_\n" +
+	"\fScrubSummary\x12$\n" +
+	"\x0eoldest_unix_ms\x18\x01 \x01(\x03R\foldestUnixMs\x12)\n" +
+	"\x10pending_replicas\x18\x02 \x01(\x04R\x0fpendingReplicasB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
 var (
 	file_proto_placementpb_check_proto_rawDescOnce sync.Once
@@ -343,19 +530,23 @@ func file_proto_placementpb_check_proto_rawDescGZIP() []byte {
 	return file_proto_placementpb_check_proto_rawDescData
 }
 
-var file_proto_placementpb_check_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_proto_placementpb_check_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_proto_placementpb_check_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_proto_placementpb_check_proto_goTypes = []any{
-	(*HashReplicaRequest)(nil),  // 0: hawser.placementpb.HashReplicaRequest
-	(*HashReplicaResponse)(nil), // 1: hawser.placementpb.HashReplicaResponse
-	(*MarkCorruptRequest)(nil),  // 2: hawser.placementpb.MarkCorruptRequest
-	(*MarkCorruptResponse)(nil), // 3: hawser.placementpb.MarkCorruptResponse
+	(HashReplicaRequest_Verdict)(0), // 0: hawser.placementpb.HashReplicaRequest.Verdict
+	(*HashReplicaRequest)(nil),      // 1: hawser.placementpb.HashReplicaRequest
+	(*HashReplicaResponse)(nil),     // 2: hawser.placementpb.HashReplicaResponse
+	(*MarkCorruptRequest)(nil),      // 3: hawser.placementpb.MarkCorruptRequest
+	(*MarkCorruptResponse)(nil),     // 4: hawser.placementpb.MarkCorruptResponse
+	(*ScrubSummary)(nil),            // 5: hawser.placementpb.ScrubSummary
 }
 var file_proto_placementpb_check_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	0, // 0: hawser.placementpb.HashReplicaRequest.verdict:type_name -> hawser.placementpb.HashReplicaRequest.Verdict
+	1, // [1:1] is the sub-list for method output_type
+	1, // [1:1] is the sub-list for method input_type
+	1, // [1:1] is the sub-list for extension type_name
+	1, // [1:1] is the sub-list for extension extendee
+	0, // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_check_proto_init() }
@@ -368,13 +559,14 @@ func file_proto_placementpb_check_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_check_proto_rawDesc), len(file_proto_placementpb_check_proto_rawDesc)),
-			NumEnums:      0,
-			NumMessages:   4,
+			NumEnums:      1,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
 		GoTypes:           file_proto_placementpb_check_proto_goTypes,
 		DependencyIndexes: file_proto_placementpb_check_proto_depIdxs,
+		EnumInfos:         file_proto_placementpb_check_proto_enumTypes,
 		MessageInfos:      file_proto_placementpb_check_proto_msgTypes,
 	}.Build()
 	File_proto_placementpb_check_proto = out.File

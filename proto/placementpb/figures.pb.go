@@ -129,6 +129,7 @@ type ReplicaFigures struct {
 	ApproximateBytes uint64                 `protobuf:"varint,4,opt,name=approximate_bytes,json=approximateBytes,proto3" json:"approximate_bytes,omitempty"`
 	Resolved         int64                  `protobuf:"varint,5,opt,name=resolved,proto3" json:"resolved,omitempty"`
 	Damaged          bool                   `protobuf:"varint,6,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	ScrubbedUnixMs   int64                  `protobuf:"varint,7,opt,name=scrubbed_unix_ms,json=scrubbedUnixMs,proto3" json:"scrubbed_unix_ms,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -205,6 +206,13 @@ func (x *ReplicaFigures) GetDamaged() bool {
 	return false
 }
 
+func (x *ReplicaFigures) GetScrubbedUnixMs() int64 {
+	if x != nil {
+		return x.ScrubbedUnixMs
+	}
+	return 0
+}
+
 var File_proto_placementpb_figures_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_figures_proto_rawDesc = "" +
@@ -215,14 +223,15 @@ const file_proto_placementpb_figures_proto_rawDesc = "" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1b\n" +
 	"\trange_ids\x18\x02 \x03(\x04R\brangeIds\"X\n" +
 	"\x16ReplicaFiguresResponse\x12>\n" +
-	"\breplicas\x18\x01 \x03(\v2\".hawser.placementpb.ReplicaFiguresR\breplicas\"\xc3\x01\n" +
+	"\breplicas\x18\x01 \x03(\v2\".hawser.placementpb.ReplicaFiguresR\breplicas\"\xed\x01\n" +
 	"\x0eReplicaFigures\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\bR\x06active\x12\x1b\n" +
 	"\tlive_keys\x18\x03 \x01(\x03R\bliveKeys\x12+\n" +
 	"\x11approximate_bytes\x18\x04 \x01(\x04R\x10approximateBytes\x12\x1a\n" +
 	"\bresolved\x18\x05 \x01(\x03R\bresolved\x12\x18\n" +
-	"\adamaged\x18\x06 \x01(\bR\adamagedB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
+	"\adamaged\x18\x06 \x01(\bR\adamaged\x12(\n" +
+	"\x10scrubbed_unix_ms\x18\a \x01(\x03R\x0escrubbedUnixMsB/Z-github.com/hawser-kv/hawser/proto/placementpbb\x06proto3"
 
 var (
 	file_proto_placementpb_figures_proto_rawDescOnce sync.Once

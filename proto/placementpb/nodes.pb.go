@@ -367,6 +367,8 @@ type NodeLoad struct {
 	// unreported are the descriptors of local replicas with a later replica set than the directory,
 	// in ascending order of ranges. A range that loses its quorum by such a change cannot report it.
 	Unreported []*rangepb.RangeDescriptor `protobuf:"bytes,15,rep,name=unreported,proto3" json:"unreported,omitempty"`
+	// scrub is absent in releases up to 0.5.0.
+	Scrub *ScrubSummary `protobuf:"bytes,16,opt,name=scrub,proto3" json:"scrub,omitempty"`
 	// max_version and stored_version are as in Subscribe.
 	MaxVersion    uint32 `protobuf:"varint,20,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
 	StoredVersion uint32 `protobuf:"varint,21,opt,name=stored_version,json=storedVersion,proto3" json:"stored_version,omitempty"`
@@ -470,6 +472,13 @@ func (x *NodeLoad) GetFence() *SequencerFence {
 func (x *NodeLoad) GetUnreported() []*rangepb.RangeDescriptor {
 	if x != nil {
 		return x.Unreported
+	}
+	return nil
+}
+
+func (x *NodeLoad) GetScrub() *ScrubSummary {
+	if x != nil {
+		return x.Scrub
 	}
 	return nil
 }
@@ -686,7 +695,7 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\x0estored_version\x18\x03 \x01(\rR\rstoredVersion\",\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xb7\x04\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xef\x04\n" +
 	"\bNodeLoad\x122\n" +
 	"\x05leads\x18\x01 \x03(\v2\x1c.hawser.placementpb.LedRangeR\x05leads\x12\x1b\n" +
 	"\tdisk_used\x18\x02 \x01(\x04R\bdiskUsed\x12\x1b\n" +
@@ -701,7 +710,8 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\x05fence\x18\x0e \x01(\v2\".hawser.placementpb.SequencerFenceR\x05fence\x12?\n" +
 	"\n" +
 	"unreported\x18\x0f \x03(\v2\x1f.hawser.rangepb.RangeDescriptorR\n" +
-	"unreported\x12\x1f\n" +
+	"unreported\x126\n" +
+	"\x05scrub\x18\x10 \x01(\v2 .hawser.placementpb.ScrubSummaryR\x05scrub\x12\x1f\n" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\"9\n" +
@@ -753,12 +763,13 @@ var file_proto_placementpb_nodes_proto_goTypes = []any{
 	(*ReplicaRef)(nil),              // 11: hawser.placementpb.ReplicaRef
 	(*SequencerFence)(nil),          // 12: hawser.placementpb.SequencerFence
 	(*rangepb.RangeDescriptor)(nil), // 13: hawser.rangepb.RangeDescriptor
-	(*ReplicaFiguresRequest)(nil),   // 14: hawser.placementpb.ReplicaFiguresRequest
-	(*HashReplicaRequest)(nil),      // 15: hawser.placementpb.HashReplicaRequest
-	(*MarkCorruptRequest)(nil),      // 16: hawser.placementpb.MarkCorruptRequest
-	(*ReplicaFiguresResponse)(nil),  // 17: hawser.placementpb.ReplicaFiguresResponse
-	(*HashReplicaResponse)(nil),     // 18: hawser.placementpb.HashReplicaResponse
-	(*MarkCorruptResponse)(nil),     // 19: hawser.placementpb.MarkCorruptResponse
+	(*ScrubSummary)(nil),            // 14: hawser.placementpb.ScrubSummary
+	(*ReplicaFiguresRequest)(nil),   // 15: hawser.placementpb.ReplicaFiguresRequest
+	(*HashReplicaRequest)(nil),      // 16: hawser.placementpb.HashReplicaRequest
+	(*MarkCorruptRequest)(nil),      // 17: hawser.placementpb.MarkCorruptRequest
+	(*ReplicaFiguresResponse)(nil),  // 18: hawser.placementpb.ReplicaFiguresResponse
+	(*HashReplicaResponse)(nil),     // 19: hawser.placementpb.HashReplicaResponse
+	(*MarkCorruptResponse)(nil),     // 20: hawser.placementpb.MarkCorruptResponse
 }
 var file_proto_placementpb_nodes_proto_depIdxs = []int32{
 	9,  // 0: hawser.placementpb.IntroduceRequest.members:type_name -> hawser.placementpb.NodeList
@@ -769,25 +780,26 @@ var file_proto_placementpb_nodes_proto_depIdxs = []int32{
 	11, // 5: hawser.placementpb.NodeLoad.corrupt_replicas:type_name -> hawser.placementpb.ReplicaRef
 	12, // 6: hawser.placementpb.NodeLoad.fence:type_name -> hawser.placementpb.SequencerFence
 	13, // 7: hawser.placementpb.NodeLoad.unreported:type_name -> hawser.rangepb.RangeDescriptor
-	0,  // 8: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
-	4,  // 9: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
-	14, // 10: hawser.placementpb.Nodes.ReplicaFigures:input_type -> hawser.placementpb.ReplicaFiguresRequest
-	15, // 11: hawser.placementpb.Nodes.HashReplica:input_type -> hawser.placementpb.HashReplicaRequest
-	16, // 12: hawser.placementpb.Nodes.MarkCorrupt:input_type -> hawser.placementpb.MarkCorruptRequest
-	2,  // 13: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
-	7,  // 14: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
-	1,  // 15: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
-	5,  // 16: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
-	17, // 17: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
-	18, // 18: hawser.placementpb.Nodes.HashReplica:output_type -> hawser.placementpb.HashReplicaResponse
-	19, // 19: hawser.placementpb.Nodes.MarkCorrupt:output_type -> hawser.placementpb.MarkCorruptResponse
-	3,  // 20: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
-	8,  // 21: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
-	15, // [15:22] is the sub-list for method output_type
-	8,  // [8:15] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	14, // 8: hawser.placementpb.NodeLoad.scrub:type_name -> hawser.placementpb.ScrubSummary
+	0,  // 9: hawser.placementpb.Nodes.Introduce:input_type -> hawser.placementpb.IntroduceRequest
+	4,  // 10: hawser.placementpb.Nodes.Load:input_type -> hawser.placementpb.LoadRequest
+	15, // 11: hawser.placementpb.Nodes.ReplicaFigures:input_type -> hawser.placementpb.ReplicaFiguresRequest
+	16, // 12: hawser.placementpb.Nodes.HashReplica:input_type -> hawser.placementpb.HashReplicaRequest
+	17, // 13: hawser.placementpb.Nodes.MarkCorrupt:input_type -> hawser.placementpb.MarkCorruptRequest
+	2,  // 14: hawser.placementpb.Nodes.Discover:input_type -> hawser.placementpb.DiscoverRequest
+	7,  // 15: hawser.placementpb.Nodes.CompactionHash:input_type -> hawser.placementpb.CompactionHashRequest
+	1,  // 16: hawser.placementpb.Nodes.Introduce:output_type -> hawser.placementpb.IntroduceResponse
+	5,  // 17: hawser.placementpb.Nodes.Load:output_type -> hawser.placementpb.NodeLoad
+	18, // 18: hawser.placementpb.Nodes.ReplicaFigures:output_type -> hawser.placementpb.ReplicaFiguresResponse
+	19, // 19: hawser.placementpb.Nodes.HashReplica:output_type -> hawser.placementpb.HashReplicaResponse
+	20, // 20: hawser.placementpb.Nodes.MarkCorrupt:output_type -> hawser.placementpb.MarkCorruptResponse
+	3,  // 21: hawser.placementpb.Nodes.Discover:output_type -> hawser.placementpb.DiscoverResponse
+	8,  // 22: hawser.placementpb.Nodes.CompactionHash:output_type -> hawser.placementpb.CompactionHashResponse
+	16, // [16:23] is the sub-list for method output_type
+	9,  // [9:16] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_nodes_proto_init() }

@@ -109,7 +109,7 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 	resp := &adminpb.ClusterStatusResponse{
 		Health: "healthy", ClusterVersion: uint32(v.version), Quorum: v.quorum, SequencerNodeId: v.sequencer,
 		Ranges: uint64(len(v.ranges)), Nodes: v.nodeStatuses(), Backup: v.backup, Follow: v.follow, MetaVoters: v.metaVoters,
-		Settings: clusterSettings(v.nodes.GetHeader().GetReplicas(), v.nodes.GetHeader().GetSettings()),
+		Settings: clusterSettings(v.nodes.GetHeader().GetReplicas(), v.nodes.GetHeader().GetSettings()), Scrub: v.scrubStatus(),
 	}
 	if v.planner != nil {
 		resp.Settings = clusterSettings(v.planner.Replicas, v.planner.Settings)
@@ -147,6 +147,21 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 		resp.Unknown = []string{"The sequencer did not report sizes or jobs in time."}
 	}
 	return resp
+}
+
+// scrubStatus sums up the nodes' reports. It returns nil if there is none.
+func (v *clusterView) scrubStatus() (sum *adminpb.ScrubStatus) {
+	for _, load := range v.loads {
+		s := load.GetScrub()
+		if s == nil {
+			continue
+		}
+		sum = cmp.Or(sum, &adminpb.ScrubStatus{})
+		if sum.PendingReplicas += s.PendingReplicas; s.OldestUnixMs != 0 {
+			sum.OldestUnixMs = min(cmp.Or(sum.OldestUnixMs, s.OldestUnixMs), s.OldestUnixMs)
+		}
+	}
+	return sum
 }
 
 // store returns the planner's view of a node, or nil.

@@ -44,6 +44,7 @@ func (s *rangeService) addRemoteFigures(ctx context.Context, ranges []*adminpb.R
 				if r := wanted[f.RangeId]; r != nil {
 					r.FiguresNodeId, r.Active, r.Damaged = node, f.Active, f.Damaged
 					r.LiveKeys, r.ApproximateBytes, r.Resolved = f.LiveKeys, f.ApproximateBytes, f.Resolved
+					r.ScrubbedUnixMs = f.ScrubbedUnixMs
 				}
 			}
 		})

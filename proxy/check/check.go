@@ -1,5 +1,5 @@
 // Package check compares the replicas of ranges by hash. It runs on any node or proxy, and asks
-// every voter of a range for the hash of its data at one revision.
+// every voter of a range for the hash of its data at one revision. Each also checks its derived state.
 package check
 
 import (
@@ -57,8 +57,8 @@ func (c *Checker) Check(t *background.Task, spans []rangepb.Span, report func(re
 	if err := report(nil, len(spans)); err != nil {
 		return err
 	}
-	for len(spans) > 0 {
-		checked, result, err := c.checkAt(t, spans[0].Start)
+	for s := scopeOf(spans); len(spans) > 0; {
+		checked, result, err := c.checkAndRecord(t, spans[0].Start, s)
 		if err != nil {
 			return err
 		}
@@ -88,11 +88,11 @@ var errRefused = errors.New("the sequencer keeps refusing the query for a range;
 
 // checkAt checks the range that has a key, and acts on the result. A difference counts only if a
 // second comparison shows it too, so that a fault in one scan costs no replica.
-func (c *Checker) checkAt(t *background.Task, key []byte) (*rangepb.RangeDescriptor, *adminpb.RangeCheck, error) {
+func (c *Checker) checkAt(t *background.Task, key []byte, s *scope) (*rangepb.RangeDescriptor, *adminpb.RangeCheck, error) {
 	var suspects []uint64
 	for attempt, pause := 1, c.RetryPause; ; attempt, pause = attempt+1, 2*pause {
 		d := c.Nodes.Lookup(key)
-		result, aborted, err := c.compare(t, d)
+		result, aborted, err := c.compare(t, d, s)
 		last := attempt >= maxAttempts
 		if err != nil && (last || !errors.Is(err, errRefused)) {
 			return nil, nil, err
@@ -120,7 +120,11 @@ func (c *Checker) checkAt(t *background.Task, key []byte) (*rangepb.RangeDescrip
 
 // compare hashes all voters at the newest revision. aborted says that another attempt may get
 // more hashes.
-func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor) (result *adminpb.RangeCheck, aborted bool, err error) {
+func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor, s *scope) (result *adminpb.RangeCheck, aborted bool, err error) {
+	replicas, err := s.replicas(d)
+	if err != nil {
+		return nil, false, err
+	}
 	at, err := c.Nodes.Query(t, d)
 	if err != nil {
 		return nil, false, err
@@ -129,22 +133,19 @@ func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor) (resul
 		return nil, false, fmt.Errorf("%w (range %d: %s)", errRefused, d.RangeId, at.Reason)
 	}
 	result = &adminpb.RangeCheck{RangeId: d.RangeId, Revision: at.Revision}
-	errs := make([]error, len(d.Voters()))
+	errs := make([]error, len(replicas))
 	var (
 		ended   atomic.Int64
 		changed background.Signal
 	)
-	for i, voter := range d.Voters() {
+	for i, voter := range replicas {
 		r := &adminpb.ReplicaCheck{NodeId: voter.NodeId, ReplicaId: voter.ReplicaId}
 		result.Replicas = append(result.Replicas, r)
 		t.Group().Go(func(t *background.Task) {
 			defer changed.Notify()
 			defer ended.Add(1)
 			var h *placementpb.HashReplicaResponse
-			h, errs[i] = c.Nodes.Hash(t, r.NodeId, &placementpb.HashReplicaRequest{
-				RangeId: d.RangeId, ReplicaId: r.ReplicaId, Epoch: d.Epoch, Start: d.Start, End: d.End,
-				Revision: at.Revision, Compacted: at.Compacted, Resolve: min(at.Revision, at.Marks[0]),
-			})
+			h, errs[i] = c.Nodes.Hash(t, r.NodeId, s.request(d, voter, at))
 			switch {
 			case status.Code(errs[i]) == codes.DataLoss:
 				r.State, r.Error = adminpb.ReplicaCheck_STATE_CORRUPT, status.Convert(errs[i]).Message()
@@ -152,6 +153,13 @@ func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor) (resul
 				r.State, r.Error = adminpb.ReplicaCheck_STATE_UNAVAILABLE, status.Convert(errs[i]).Message()
 			default:
 				r.Hash, r.Versions, r.Bytes = h.Hash, h.Versions, h.Bytes
+				r.DerivedChecked, r.Rebuilt = h.DerivedChecked, h.Rebuilt
+				if h.DerivedError != "" {
+					r.Error = "its derived state was not checked: " + h.DerivedError
+				}
+				if h.DerivedRetry {
+					errs[i] = status.Error(codes.Aborted, h.DerivedError)
+				}
 			}
 		})
 	}
@@ -160,6 +168,7 @@ func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor) (resul
 			return nil, false, t.Context().Err()
 		}
 	}
+	s.note(result)
 	judge(result)
 	return result, slices.ContainsFunc(errs, func(err error) bool { return status.Code(err) == codes.Aborted }), t.Context().Err()
 }
@@ -180,7 +189,9 @@ func judge(result *adminpb.RangeCheck) {
 		switch {
 		case len(r.Hash) == 0:
 		case len(votes) == 1 || string(r.Hash) == majority:
-			r.State = adminpb.ReplicaCheck_STATE_OK
+			if r.State = adminpb.ReplicaCheck_STATE_OK; r.Error != "" {
+				result.Outcome = max(result.Outcome, adminpb.RangeCheck_OUTCOME_INCOMPLETE)
+			}
 		case majority != "":
 			r.State, r.Error = adminpb.ReplicaCheck_STATE_CORRUPT, "its data differs from the majority's"
 		default:

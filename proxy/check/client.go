@@ -73,8 +73,11 @@ func (c *Client) Hash(t *background.Task, node uint64, r *placementpb.HashReplic
 	if r.ClusterId = c.ClusterID; node == c.NodeID {
 		return c.Local.Hash(t, r)
 	}
-	resp := &placementpb.HashReplicaResponse{}
-	return resp, c.call(t, node, placementpb.Nodes_HashReplica_FullMethodName, r, resp, hashTimeout)
+	resp, timeout := &placementpb.HashReplicaResponse{}, hashTimeout
+	if r.Verdict != placementpb.HashReplicaRequest_VERDICT_UNSPECIFIED {
+		timeout = callTimeout
+	}
+	return resp, c.call(t, node, placementpb.Nodes_HashReplica_FullMethodName, r, resp, timeout)
 }
 
 // MarkCorrupt implements Nodes.

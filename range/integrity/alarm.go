@@ -17,14 +17,15 @@ type Alarms interface {
 // alarmInterval is how often the findings are compared with the alarm.
 const alarmInterval = time.Second
 
-// Start keeps the node's CORRUPT alarm. The alarm shows a finding on all nodes, and after a restart
+// keepAlarm keeps the node's CORRUPT alarm. The alarm shows a finding on all nodes, and after a restart
 // too. It is disarmed once the node has erased all its corrupt replicas.
-func (m *Monitor) Start(g *background.Group) {
+func (m *Monitor) keepAlarm(g *background.Group) {
 	var (
 		state   alarmState
 		failing background.Episode
 	)
 	g.Every(alarmInterval, func(t *background.Task) {
+		rescues := m.rescue.count.Load()
 		now := m.count()
 		if !state.due(now) {
 			return
@@ -38,7 +39,9 @@ func (m *Monitor) Start(g *background.Group) {
 			m.log.Warn("failed to change the CORRUPT alarm; retrying", zap.Stringer("action", action), zap.Error(err))
 		}
 		if err == nil {
-			state.reported(now)
+			if state.reported(now); now.corrupt == 0 {
+				m.rescue.disarmed(rescues)
+			}
 		}
 	})
 }
@@ -48,7 +51,7 @@ type findings struct{ corrupt, repaired int64 }
 
 func (m *Monitor) count() findings {
 	// Repairs are read first, so that a replica that is being erased does not count twice.
-	f := findings{repaired: m.erased.Load()}
+	f := findings{repaired: m.erased.Load() + m.rescue.count.Load()}
 	if m.Index.rebuilt {
 		f.repaired++
 	}

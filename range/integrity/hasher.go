@@ -21,29 +21,86 @@ const resolveTimeouts = 5
 type Hasher struct {
 	cfg    *Config
 	engine *engine.Engine
-	// scans allows one scan at a time, however many checks run.
+	scrub  *Scrub
+	leads  leads
+	// scans allows one scan at full speed at a time, however many checks run. Those of the scrub
+	// share a budget instead.
 	scans turns
 }
 
-// Hash hashes a local replica at a revision.
+// Hash hashes a local replica at a revision and checks its derived state, or records a verdict.
 func (h *Hasher) Hash(t *background.Task, r *placementpb.HashReplicaRequest) (*placementpb.HashReplicaResponse, error) {
-	if err := h.admit(r.ClusterId); err != nil {
+	if err := h.cfg.checkCluster(r.ClusterId); err != nil {
 		return nil, err
 	}
 	p := rangepb.Piece{RangeID: r.RangeId, Epoch: r.Epoch, Start: r.Start, End: r.End, Resolve: r.Resolve}
 	if p.Span().IsEmpty() || r.Resolve < 0 || r.Revision < r.Resolve || r.Revision < r.Compacted {
 		return nil, status.Error(codes.InvalidArgument, "the span is empty, or the revisions are out of order")
 	}
+	if r.Verdict != placementpb.HashReplicaRequest_VERDICT_UNSPECIFIED {
+		h.scrub.journal.Record(p.Span(), t.Now(), r.Verdict == placementpb.HashReplicaRequest_VERDICT_PASSED)
+		return &placementpb.HashReplicaResponse{}, nil
+	}
+	if r.Background {
+		pace := h.scrub.budget.Pace(t)
+		defer pace.End()
+		resp, err := h.scan(t, r, p, pace)
+		h.scrub.bytes.Add(resp.GetBytes())
+		return resp, err
+	}
+	if err := h.admit(r.ClusterId); err != nil {
+		return nil, err
+	}
 	release, err := h.scans.take(t)
 	if err != nil {
 		return nil, status.FromContextError(err).Err()
 	}
 	defer release()
-	if err := h.await(t, p, r.ReplicaId); err != nil {
+	return h.scan(t, r, p, h.engine.Breaks())
+}
+
+// scan takes the hash first, since a compaction may soon pass its revision.
+func (h *Hasher) scan(t *background.Task, r *placementpb.HashReplicaRequest, p rangepb.Piece, pace pace) (*placementpb.HashReplicaResponse, error) {
+	err := h.await(t, p, r.ReplicaId)
+	if pace.Begin(); err != nil {
 		return nil, err
 	}
-	resp, err := h.cfg.Ranges.Digest(t.Context(), p, r.Revision, r.Compacted, h.engine.Breaks().Rest)
-	return resp, h.status(r.RangeId, err)
+	resp, err := h.cfg.Ranges.Digest(t.Context(), p, r.Revision, r.Compacted, pace.Rest)
+	if err != nil {
+		return nil, h.status(r.RangeId, err)
+	}
+	found, err := h.checkDerived(t, r, p, pace)
+	if resp.Rebuilt = uint64(found); err == nil && r.Shared {
+		found, err = h.scrub.derived.shared(t, pace)
+		resp.Rebuilt += uint64(found)
+	}
+	switch {
+	case err == nil:
+		resp.DerivedChecked = true
+	case h.cfg.Ranges.Damaged.Has(r.RangeId):
+		return nil, h.status(r.RangeId, err)
+	default:
+		var ofRange *rangepb.Error
+		resp.DerivedError, resp.DerivedRetry = err.Error(), errors.Is(err, errRangeChanged) || errors.As(err, &ofRange)
+	}
+	return resp, nil
+}
+
+// checkDerived checks the derived state of a piece. The scrub skips what its last part has covered.
+func (h *Hasher) checkDerived(t *background.Task, r *placementpb.HashReplicaRequest, p rangepb.Piece, pace pace) (found int, err error) {
+	if r.Background {
+		if checked, ok := h.leads.take(p, t.Now()); ok && checked.Covers(p.Span()) {
+			h.leads.put(p, checked.End, t.Now())
+			return 0, nil
+		} else if ok {
+			p.Start = checked.End
+		}
+	}
+	next, found, err := h.scrub.derived.check(t, p, r.Revision, pace)
+	if err == nil && r.Background {
+		h.leads.put(p, next, t.Now())
+	}
+	return found, err
 }
 
 // await waits for the replica to resolve a piece. It may have been down while its range quiesced,

@@ -1,7 +1,7 @@
 // Package integrity looks after the correctness of one node's data. It collects findings of
 // corruption, has other nodes serve the affected ranges, keeps the node's CORRUPT alarm, rebuilds
-// the revision index, hashes replicas for proxy/check, and keeps compaction from passing a replica
-// that is corrupt or new.
+// the revision index, hashes replicas and checks their derived state for proxy/check, and keeps
+// compaction from passing a replica that is corrupt or new.
 //
 // It never repairs a replica: the planner replaces it, and range/host erases it.
 package integrity
@@ -12,6 +12,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/scrub"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -53,7 +55,7 @@ type Compactor interface {
 	AwaitStep()
 }
 
-// Config connects a Monitor to the rest of its node. All fields are required.
+// Config connects a Monitor to the rest of its node. Fields are required unless they say otherwise.
 type Config struct {
 	ClusterID       uint64
 	ElectionTimeout time.Duration
@@ -70,6 +72,10 @@ type Config struct {
 	// FeedLost has another node feed the watchers of a range. EndWatchers ends those of a span.
 	FeedLost    func(*rangepb.RangeDescriptor)
 	EndWatchers func(start, end []byte)
+	// Query asks the sequencer for R and a range's m. It may be nil.
+	Query func(*background.Task, *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error)
+	// ThreadClock measures the work of the scrub. It may be nil.
+	ThreadClock scrub.ThreadClock
 }
 
 // Monitor knows what is corrupt on a node. It is safe for concurrent use once it is connected.
@@ -77,6 +83,8 @@ type Monitor struct {
 	Index       Index
 	Hasher      Hasher
 	Compactions Compactions
+	Scrub       Scrub
+	Mismatches  Mismatches
 
 	engine *engine.Engine
 	log    *zap.Logger
@@ -86,18 +94,33 @@ type Monitor struct {
 	outside atomic.Bool
 	// erased counts the corrupt replicas that were erased.
 	erased atomic.Int64
+	rescue rescue
 }
 
-// NewMonitor returns the monitor of an engine. Until Connect, only Index and Reroute may be used.
+// NewMonitor returns the monitor of an engine. Until Connect, only Index, Mismatches and Reroute
+// may be used.
 func NewMonitor(e *engine.Engine, log *zap.Logger) *Monitor {
-	return &Monitor{Index: Index{engine: e, log: log}, engine: e, log: log}
+	m := &Monitor{Index: Index{engine: e, log: log}, engine: e, log: log, rescue: rescue{engine: e}}
+	m.Mismatches.log, m.Mismatches.rescue, m.Mismatches.limit.Interval = log, &m.rescue, mismatchLogInterval
+	m.rescue.load()
+	return m
 }
 
 // Connect completes the monitor. It must be called before any replica runs.
 func (m *Monitor) Connect(cfg Config) {
 	m.cfg = &cfg
-	m.Hasher.cfg, m.Hasher.engine = m.cfg, m.engine
+	m.Hasher.cfg, m.Hasher.engine, m.Hasher.scrub = m.cfg, m.engine, &m.Scrub
+	m.Scrub.cfg, m.Scrub.derived = m.cfg, derived{m.cfg, m.engine, &m.Index}
+	m.Scrub.journal, m.Scrub.budget.Clock = scrub.OpenJournal(m.engine.DB, m.engine.Fault.Write), cfg.ThreadClock
 	m.Compactions.connect(m.cfg)
+}
+
+// Start starts the tasks that keep the alarm and rebuild derived state.
+func (m *Monitor) Start(g *background.Group) {
+	m.Mismatches.setClock(g.Now)
+	m.keepAlarm(g)
+	g.Every(distrustInterval, m.Scrub.derived.rebuildDistrusted)
+	g.Go(m.Scrub.summarize)
 }
 
 // Damaged returns the ranges whose local replica is corrupt and not served, in ascending order, and

@@ -51,8 +51,8 @@ func TestEachAlertHasATestAndASectionOfTheManual(t *testing.T) {
 }
 
 var (
-	// notMetric matches label matchers, durations, label lists and function names in PromQL.
-	notMetric  = regexp.MustCompile(`\{[^}]*\}|\[[^\]]*\]|\w+ (by|without) \([^)]*\)|\w+\(`)
+	// notMetric matches label matchers, durations, label lists, keywords and function names in PromQL.
+	notMetric  = regexp.MustCompile(`\{[^}]*\}|\[[^\]]*\]|\w+ (by|without) \([^)]*\)|\w+\(|\b(or|unless|offset)\b`)
 	identifier = regexp.MustCompile(`\b[a-z_]\w*`)
 
 	histogramSeries = regexp.MustCompile(`_(bucket|count|sum)$`)

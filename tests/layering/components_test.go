@@ -17,7 +17,7 @@ var components = []string{
 	"placement", "placement/discovery", "placement/join", "placement/membership", "range/metagroup",
 	"placement/autocompact", "placement/catchup", "placement/contact", "placement/expiry", "proxy/stall",
 	"placement/leaders", "placement/retention", "placement/retry", "space/alarm", "space/prefixquota", "space/quota", "space/reclaim",
-	"proxy/admission", "proxy/watch", "range/compactor", "range/materialiser", "range/stats",
+	"proxy/admission", "proxy/watch", "range/compactor", "range/materialiser", "range/stats", "internal/scrub",
 }
 
 // bypasses lists the functions that start a goroutine or a timer, or read the system clock.

@@ -1,0 +1,43 @@
+package main
+
+import (
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// scrubStatusJSON covers the replicas of the nodes that answer.
+type scrubStatusJSON struct {
+	// OldestPass is null until a replica has passed.
+	OldestPass      *string `json:"oldest_pass"`
+	PendingReplicas uint64  `json:"pending_replicas"`
+}
+
+func scrubStatusOf(s *adminpb.ScrubStatus) *scrubStatusJSON {
+	if s == nil {
+		return nil
+	}
+	return &scrubStatusJSON{passTime(s.OldestUnixMs), s.PendingReplicas}
+}
+
+func (s scrubStatusJSON) text() string {
+	switch {
+	case s.OldestPass == nil:
+		return "no range has passed yet"
+	case s.PendingReplicas == 0:
+		return "every range has passed since " + *s.OldestPass
+	}
+	return counted(s.PendingReplicas, "replica") + " pending; the others have passed since " + *s.OldestPass
+}
+
+// passTime returns nil for "never".
+func passTime(unixMs int64) *string {
+	if unixMs == 0 {
+		return nil
+	}
+	return new(timeText(time.UnixMilli(unixMs)))
+}
+
+func (r rangeInfoJSON) scrubbedText() string {
+	return known(r.Scrubbed, "-", func(at string) string { return at })
+}

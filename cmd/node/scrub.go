@@ -1,0 +1,59 @@
+package node
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/scrub"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/check"
+	"github.com/hawser-kv/hawser/range/host"
+	"github.com/hawser-kv/hawser/range/integrity"
+)
+
+func scrubOf(c *Core) scrub.Schedule {
+	local, checker := &c.Integrity.Scrub, checkClientOf(c.Frontend).Checker(c.log)
+	return scrub.Schedule{
+		NodeID: c.NodeID, Interval: c.cfg.ScrubInterval, Journal: local.Journal(), Replicas: local.Replicas, Shared: local.Shared,
+		Check: func(t *background.Task, rangeID uint64, from []byte) ([]byte, error) {
+			span, err := local.Part(t, rangeID, from, c.cfg.ScrubPartBytes)
+			if err != nil {
+				return nil, err
+			}
+			return checker.Scrub(t, check.Part{Span: span, NodeID: c.NodeID, Alone: c.Version.Current() < placementpb.Version2})
+		},
+	}
+}
+
+// scrubbedReplicas adds to the figures of the local replicas when they last passed.
+type scrubbedReplicas struct {
+	*host.Host
+	journal *scrub.Journal
+}
+
+func replicasOf(c *Core) scrubbedReplicas {
+	return scrubbedReplicas{c.Ranges, c.Integrity.Scrub.Journal()}
+}
+
+// Info implements proxy.Replicas.
+func (r scrubbedReplicas) Info(id uint64, info *adminpb.RangeInfo) {
+	if r.Host.Info(id, info); info.Desc != nil {
+		info.ScrubbedUnixMs = r.journal.PassedUnixMilli(info.Desc.Span())
+	}
+}
+
+func registerScrubMetrics(reg prometheus.Registerer, m *integrity.Monitor) {
+	counter := func(name, help string, labels prometheus.Labels, value func() float64) {
+		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{Name: name, Help: help, ConstLabels: labels}, value))
+	}
+	for _, kind := range mvcc.DerivedKinds() {
+		counter("hawser_derived_mismatches_total", "Times that derived state differed from the versions.",
+			prometheus.Labels{"kind": string(kind)}, func() float64 { return float64(m.Mismatches.Count(kind)) })
+	}
+	counter("hawser_scrub_bytes_total", "Bytes of keys and values that the scrub has checked on this node.",
+		nil, func() float64 { return float64(m.Scrub.Bytes()) })
+	counter("hawser_scrub_busy_seconds_total", "Time that the scrub has worked on this node.",
+		nil, func() float64 { return m.Scrub.Busy().Seconds() })
+}

@@ -1,0 +1,126 @@
+package integrity
+
+import (
+	"bytes"
+	"errors"
+	"sort"
+	"time"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+	"github.com/hawser-kv/hawser/range/engine"
+)
+
+const (
+	// distrustInterval is how often distrusted counts are looked for.
+	distrustInterval = 500 * time.Millisecond
+	// A step that the store puts off is repeated up to maxStepRetries times, after a pause that
+	// begins at stepRetryPause and doubles.
+	maxStepRetries = 8
+	stepRetryPause = 10 * time.Millisecond
+)
+
+// pace spreads a scan over time: an *engine.Breaks or a *scrub.Pace.
+type pace interface {
+	Begin()
+	Rest()
+}
+
+func pauseOf(t *background.Task, p pace) func() error {
+	return func() error {
+		p.Rest()
+		return t.Context().Err()
+	}
+}
+
+// derived has the store compare its derived state with the versions, and rebuild what differs.
+type derived struct {
+	cfg    *Config
+	engine *engine.Engine
+	index  *Index
+}
+
+// check covers a piece of a local replica, which is complete at rev once it has resolved p.Resolve.
+// The store chooses the steps, so the last may go beyond the piece. It ends at next.
+func (x *derived) check(t *background.Task, p rangepb.Piece, rev int64, pace pace) (next []byte, found int, err error) {
+	readers := x.cfg.Ranges.Readers
+	for from, retries := p.Start, 0; ; {
+		// The revision comes first: a split after it only makes the span smaller.
+		complete, _ := readers.Resolved(p.RangeID)
+		d := readers.Descriptor(p.RangeID)
+		if d == nil || d.Epoch != p.Epoch {
+			return nil, found, errRangeChanged
+		}
+		if complete >= p.Resolve {
+			complete = max(complete, rev)
+		}
+		rest := rangepb.Piece{RangeID: p.RangeID, Epoch: p.Epoch, Start: from, End: d.Span().End}
+		next, n, err := x.cfg.Ranges.ScrubStep(rest, complete, pauseOf(t, pace))
+		switch found += n; {
+		case errors.Is(err, mvcc.ErrScrubLater) && retries < maxStepRetries && x.cfg.Query != nil:
+			if at, err := x.cfg.Query(t, d); err == nil && !at.Refused && len(at.Marks) == 1 {
+				rev, p.Resolve = at.Revision, min(at.Revision, at.Marks[0])
+			}
+			t.Sleep(stepRetryPause << retries)
+			retries++
+			pace.Begin()
+		case err != nil:
+			if !x.cfg.Ranges.Damaged.Has(p.RangeID) {
+				x.suspect(err)
+			}
+			return nil, found, err
+		case next == nil:
+			return rest.End, found, nil
+		case !p.Span().Contains(next):
+			return next, found, nil
+		default:
+			from, retries = next, 0
+			pace.Rest()
+		}
+		if t.Stopped() {
+			return nil, found, t.Context().Err()
+		}
+	}
+}
+
+// suspect has the revision index checked if err is corruption outside the versions.
+func (x *derived) suspect(err error) {
+	if of := new(mvcc.KeyError); engine.IsDamage(err) && !errors.As(err, &of) {
+		x.index.Suspect()
+	}
+}
+
+// shared checks what belongs to no range.
+func (x *derived) shared(t *background.Task, pace pace) (found int, err error) {
+	readers, served := x.cfg.Ranges.Readers, x.cfg.served()
+	found, err = x.cfg.Store.Scrubber().Shared(func(key []byte) int64 {
+		i := sort.Search(len(served), func(i int) bool { return bytes.Compare(served[i].Start, key) > 0 }) - 1
+		if i < 0 || !served[i].Span().Contains(key) {
+			return 0
+		}
+		d := served[i]
+		resolved, _ := readers.Resolved(d.RangeId)
+		if readers.Check(rangepb.Piece{RangeID: d.RangeId, Epoch: d.Epoch, Start: d.Start, End: d.Span().End}) != nil {
+			return 0
+		}
+		return resolved
+	}, pauseOf(t, pace))
+	x.suspect(err)
+	return found, err
+}
+
+// rebuildDistrusted rebuilds the counts that are known to be wrong. Reads scan there until then, so
+// it does not wait for the scrub's budget.
+func (x *derived) rebuildDistrusted(t *background.Task) {
+	spans, dir := x.cfg.Store.Scrubber().Distrusted(), x.cfg.Directory()
+	if len(spans) == 0 || dir == nil {
+		return
+	}
+	for _, span := range spans {
+		for _, p := range dir.Pieces([]mvcc.Access{span}) {
+			// What fails, or has no replica here, stays distrusted and is tried again.
+			_, _, _ = x.check(t, p, 0, x.engine.Breaks())
+		}
+	}
+}

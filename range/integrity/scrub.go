@@ -1,0 +1,97 @@
+package integrity
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/scrub"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+const (
+	// defaultPartBytes take seconds at the scrub's pace, and the engine's files are pinned that long.
+	defaultPartBytes = 4 << 20
+	// summaryPause, and summaryPausePerReplica for each replica, separate two summaries.
+	summaryPause           = time.Second
+	summaryPausePerReplica = 5 * time.Millisecond
+)
+
+var errRangeChanged = errors.New("the range was split, merged or moved")
+
+// Scrub is the work of the scrub on this node's data. internal/scrub schedules it.
+type Scrub struct {
+	cfg     *Config
+	derived derived
+	journal *scrub.Journal
+	budget  scrub.Budget
+	bytes   atomic.Uint64
+	summary atomic.Pointer[placementpb.ScrubSummary]
+}
+
+// Journal returns the record of the checks.
+func (s *Scrub) Journal() *scrub.Journal { return s.journal }
+
+// Bytes returns the size of the keys and values that were checked since the start.
+func (s *Scrub) Bytes() uint64 { return s.bytes.Load() }
+
+// Busy returns how long the scrub has worked since the start.
+func (s *Scrub) Busy() time.Duration { return s.budget.Spent() }
+
+// Replicas returns the local replicas that serve, in key order.
+func (s *Scrub) Replicas() []*rangepb.RangeDescriptor { return s.cfg.served() }
+
+func (c *Config) served() []*rangepb.RangeDescriptor {
+	all := c.Ranges.Readers.AppendServed(nil)
+	slices.SortFunc(all, func(a, b *rangepb.RangeDescriptor) int {
+		return cmp.Or(bytes.Compare(a.Start, b.Start), cmp.Compare(a.RangeId, b.RangeId))
+	})
+	return all
+}
+
+// Part returns the span of about maxBytes that begins at a key of a local replica. 0 is the default size.
+func (s *Scrub) Part(t *background.Task, rangeID uint64, from []byte, maxBytes int) (rangepb.Span, error) {
+	d := s.cfg.Ranges.Readers.Descriptor(rangeID)
+	if d == nil || !d.Span().Contains(from) || s.cfg.Directory() == nil {
+		return rangepb.Span{}, errRangeChanged
+	}
+	pace := s.budget.Pace(t)
+	defer pace.End()
+	rest := rangepb.Piece{RangeID: rangeID, Epoch: d.Epoch, Start: from, End: d.Span().End}
+	end, err := s.cfg.Ranges.PartEnd(rest, cmp.Or(maxBytes, defaultPartBytes), pace.Rest)
+	return rangepb.Span{Start: from, End: end}, err
+}
+
+// Shared checks the derived state that belongs to no range.
+func (s *Scrub) Shared(t *background.Task) error {
+	pace := s.budget.Pace(t)
+	defer pace.End()
+	_, err := s.derived.shared(t, pace)
+	return err
+}
+
+// Summary says when the local replicas last passed. It is nil until the node's tasks run.
+func (s *Scrub) Summary() *placementpb.ScrubSummary { return s.summary.Load() }
+
+// summarize keeps the summary, which is asked for too often to be computed each time.
+func (s *Scrub) summarize(t *background.Task) {
+	for {
+		sum, all := &placementpb.ScrubSummary{}, s.cfg.Ranges.Readers.AppendServed(nil)
+		for _, d := range all {
+			if passed := s.journal.PassedUnixMilli(d.Span()); passed == 0 {
+				sum.PendingReplicas++
+			} else {
+				sum.OldestUnixMs = min(cmp.Or(sum.OldestUnixMs, passed), passed)
+			}
+		}
+		s.summary.Store(sum)
+		if !t.Sleep(summaryPause + time.Duration(len(all))*summaryPausePerReplica) {
+			return
+		}
+	}
+}
