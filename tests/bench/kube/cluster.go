@@ -17,6 +17,7 @@ import (
 type target struct {
 	name, system string
 	members      int
+	flags        string
 }
 
 // cluster is a target that runs.
@@ -36,7 +37,7 @@ func startCluster(ctx context.Context, o *options, t target) (*cluster, error) {
 		if o.Replicas > 0 {
 			flags = append(flags, "--replicas", fmt.Sprint(o.Replicas))
 		}
-		flags = append(flags, strings.Fields(o.HawserFlags)...)
+		flags = append(flags, strings.Fields(o.HawserFlags+" "+t.flags)...)
 	}
 	c := &cluster{}
 	if c.Cluster, err = harness.Start(ctx, processes.Options{Binary: binary, Dir: o.dir, Members: t.members, Flags: flags, PeerDelay: o.Delay}); err != nil {

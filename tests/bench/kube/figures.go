@@ -38,6 +38,8 @@ type result struct {
 	Steps       []step  `json:"steps,omitempty"`
 	HighestRate int     `json:"highestRate,omitempty"`
 
+	Scrub scrubCost `json:"scrub,omitzero"`
+
 	Soak           []period `json:"soak,omitempty"`
 	StopSeconds    float64  `json:"stopSeconds,omitempty"`
 	RestartSeconds float64  `json:"restartSeconds,omitempty"`
@@ -83,6 +85,10 @@ func report(out io.Writer, o *options, results []*result) {
 		row("  resident memory", "%.0f MiB", func(r *result) float64 { return float64(r.Fixed.ResidentBytes) / (1 << 20) })
 		row("    without mapped files", "%.0f MiB", func(r *result) float64 { return float64(r.Fixed.AnonymousBytes) / (1 << 20) })
 		row("  load generator's CPU per write", "%.0f us", func(r *result) float64 { return r.Fixed.GeneratorMicrosPerWrite })
+	}
+	if o.Scrub {
+		row("scrub: share of a core", "%.2f%%", func(r *result) float64 { return 100 * r.Scrub.CoreShare })
+		row("  checked per day", "%.1f GB", func(r *result) float64 { return r.Scrub.BytesPerDay / 1e9 })
 	}
 	row("stop", "%.2f s", func(r *result) float64 { return r.StopSeconds })
 	row("start, to the first read", "%.2f s", func(r *result) float64 { return r.RestartSeconds })

@@ -77,6 +77,10 @@ func compare(ctx context.Context, l *load, r *result) error {
 	say("  warm-up at %v", warmUp)
 	r.Errors += warmUp.Errors
 
+	scrubbed := func() (scrubCost, error) { return scrubCost{}, nil }
+	if o.Scrub {
+		scrubbed = meterScrub(ctx, l.cluster.Members[0])
+	}
 	m := startMeter(l.cluster.Members)
 	var fixed step
 	sampling(m.sample, func() { fixed, err = l.run(ctx, o.Common, o.Duration, patience) })
@@ -84,6 +88,9 @@ func compare(ctx context.Context, l *load, r *result) error {
 		return err
 	}
 	say("  fixed rate of %v", fixed)
+	if r.Scrub, err = scrubbed(); err != nil {
+		return err
+	}
 	c, err := m.finish(fixed.Writes)
 	r.Fixed, r.ServerMicros = &period{fixed, c}, c.MicrosPerWrite
 	if r.Errors += fixed.Errors; err != nil || !o.Search {

@@ -39,6 +39,7 @@ type options struct {
 	Common        int           `json:"common"`
 	Duration      time.Duration `json:"duration"`
 	Search        bool          `json:"search"`
+	Scrub         bool          `json:"scrub"`
 	Rates         []int         `json:"rates"`
 	Step          time.Duration `json:"step"`
 	P99           time.Duration `json:"p99"`
@@ -76,6 +77,7 @@ func parse(args []string) (*options, error) {
 	flags.IntVar(&o.Common, "common", 500, "the fixed rate, in writes a second")
 	flags.DurationVar(&o.Duration, "duration", time.Minute, "how long the fixed rate is measured")
 	flags.BoolVar(&o.Search, "search", true, "find the highest rate")
+	flags.BoolVar(&o.Scrub, "scrub", false, "compare Hawser without a scrub and with a continuous one, at the fixed rate")
 	flags.Func("rates", "rates to try instead of searching, such as 500,1000", harness.Numbers(&o.Rates))
 	flags.DurationVar(&o.Step, "step", 10*time.Second, "how long each rate is tried")
 	flags.DurationVar(&o.P99, "p99", time.Second, "bound on the p99 of writes and of event delivery")
@@ -120,9 +122,13 @@ func (o *options) chooseTargets(systems string, members []int) error {
 		}
 	}
 	o.Members = members[0]
+	if o.Scrub {
+		o.targets, o.Search = scrubTargets(o.Members), false
+		return nil
+	}
 	for _, n := range members {
 		for system := range strings.SplitSeq(systems, ",") {
-			t := target{system, system, n}
+			t := target{name: system, system: system, members: n}
 			if len(members) > 1 {
 				t.name = fmt.Sprint(system, "-", n)
 			}
