@@ -129,6 +129,9 @@ const maxWindowKeyBytes = 8 << 20
 func (c *compaction) step(maxEvents int) (done bool, err error) {
 	c.Lock()
 	defer c.Unlock()
+	if c.reader.reindexing() {
+		return false, nil
+	}
 	if forgotten := c.reader.forgotten.Load(); c.target != forgotten {
 		c.target, c.next, c.window, c.ended = forgotten, nil, nil, false
 	}

@@ -101,6 +101,7 @@ func (s *Store) walkEvents(from Place, upTo int64, prevKV bool, pick func(EventR
 	if from.Revision > upTo {
 		return nil
 	}
+	epoch := s.reader.indexEpoch.Load()
 	// The iterator over the index is a clone of the one over versions: both show the same
 	// state of the engine.
 	c, err := s.reader.openCursor(nil, nil, false)
@@ -119,6 +120,9 @@ func (s *Store) walkEvents(from Place, upTo int64, prevKV bool, pick func(EventR
 	defer func() { err = errors.Join(err, index.Close()) }()
 	if err := s.reader.checkReadable(from.Revision); err != nil {
 		return err
+	}
+	if !s.reader.indexIntactSince(epoch) {
+		return ErrReindexing
 	}
 	for ok := index.First(); ok; ok = index.Next() {
 		rev, sub, key, err := splitEventKey(index.Key())

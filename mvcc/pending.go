@@ -265,10 +265,15 @@ func (s *Store) hasDeletion(p *pendingDeletion) (has bool, err error) {
 			}
 		}
 	}
+	epoch := s.reader.indexEpoch.Load()
 	lower := appendEventKey(nil, p.rev, p.sub, nil)
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: appendEventKey(nil, p.rev, p.sub+1, nil)})
 	if err != nil {
 		return false, fmt.Errorf("mvcc: events of a deletion: %w", err)
+	}
+	if !s.reader.indexIntactSince(epoch) {
+		has, err = hasVersionAt(s.db, p.start, p.end, Place{p.rev, p.sub})
+		return has, errors.Join(err, it.Close())
 	}
 	has = it.First()
 	return has, errors.Join(it.Error(), it.Close())

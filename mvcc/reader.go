@@ -15,6 +15,9 @@ import (
 // list into them; what is forgotten is looked at last, as a revision is forgotten
 // before its versions go (revisions.md R9). Safe for concurrent use.
 type reader struct {
+	// indexEpoch is odd while the revision index is being rebuilt.
+	indexEpoch atomic.Uint64
+
 	db      *pebble.DB
 	pending *pendings
 	recent  *recent

@@ -11,6 +11,7 @@ import (
 )
 
 // This file rebuilds the revision index from the versions, in an engine that has no open Store.
+// Reindexer does so in one that has.
 
 // reindexKey is present, with the value reindexFormat, while the index is incomplete.
 var reindexKey = keys.MVCCMeta("reindex")
@@ -39,36 +40,29 @@ func CheckIndexComplete(r pebble.Reader) error {
 }
 
 // CheckIndex reads the whole revision index, and returns the first error.
-func CheckIndex(r pebble.Reader) (err error) {
+func CheckIndex(r pebble.Reader) error { return checkIndex(r, nil) }
+
+func indexSpan() (lower, upper []byte) { return []byte{keys.EventPrefix}, []byte{keys.EventPrefix + 1} }
+
+func checkIndex(r pebble.Reader, pause func() error) error {
 	if err := CheckIndexComplete(r); err != nil {
 		return err
 	}
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.EventPrefix}, UpperBound: []byte{keys.EventPrefix + 1}})
-	if err != nil {
+	lower, upper := indexSpan()
+	return walkRows(r, lower, upper, pause, func(key, row []byte) error {
+		rev, _, _, err := splitEventKey(key)
+		if err == nil {
+			_, err = decodeEventValue(row, rev)
+		}
 		return err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	for ok := it.First(); ok; ok = it.Next() {
-		rev, _, _, err := splitEventKey(it.Key())
-		if err != nil {
-			return err
-		}
-		if _, err := decodeEventValue(it.Value(), rev); err != nil {
-			return err
-		}
-	}
-	return nil // Close returns the iterator's error
+	})
 }
 
 // RebuildIndex replaces the revision index with one derived from the versions. It changes nothing
 // if a version is unreadable or the old index cannot be excised. If it is interrupted later, Open
 // fails until it has been called again.
 func RebuildIndex(db *pebble.DB, x Exciser) (err error) {
-	lower, upper := []byte{keys.EventPrefix}, []byte{keys.EventPrefix + 1}
-	if err := x.CheckExcise(lower, upper); err != nil {
-		return err
-	}
-	if err := deriveEvents(db, func(_, _ []byte) error { return nil }); err != nil {
+	if err := checkRebuild(db, x, nil); err != nil {
 		return err
 	}
 	b := db.NewBatch()
@@ -81,11 +75,28 @@ func RebuildIndex(db *pebble.DB, x Exciser) (err error) {
 	if err := errors.Join(b.Set(reindexKey, []byte{reindexFormat}, nil), b.Commit(pebble.Sync)); err != nil {
 		return err
 	}
-	b.Reset()
-	if err := x.Excise(lower, upper); err != nil {
+	if err := replaceIndex(db, x, nil); err != nil {
 		return err
 	}
-	if err := deriveEvents(db, func(key, value []byte) error {
+	return db.Delete(reindexKey, pebble.Sync)
+}
+
+// checkRebuild returns the error that would stop replaceIndex half way.
+func checkRebuild(r pebble.Reader, x Exciser, pause func() error) error {
+	if err := x.CheckExcise(indexSpan()); err != nil {
+		return err
+	}
+	return deriveEvents(r, pause, func(_, _ []byte) error { return nil })
+}
+
+// replaceIndex drops the index and writes a new one, without a sync.
+func replaceIndex(db *pebble.DB, x Exciser, pause func() error) (err error) {
+	if err := x.Excise(indexSpan()); err != nil {
+		return err
+	}
+	b := db.NewBatch()
+	defer func() { err = errors.Join(err, b.Close()) }()
+	if err := deriveEvents(db, pause, func(key, value []byte) error {
 		if b.Len() >= replaceBatchBytes {
 			if err := b.Commit(pebble.NoSync); err != nil {
 				return err
@@ -96,20 +107,11 @@ func RebuildIndex(db *pebble.DB, x Exciser) (err error) {
 	}); err != nil {
 		return err
 	}
-	if err := b.Delete(reindexKey, nil); err != nil {
-		return err
-	}
-	return b.Commit(pebble.Sync)
+	return b.Commit(pebble.NoSync)
 }
 
 // deriveEvents calls set with the event row of every version.
-func deriveEvents(r pebble.Reader, set func(key, value []byte) error) (err error) {
-	lower, upper := VersionSpan(nil, nil)
-	it, err := r.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: IsHeadKey})
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
+func deriveEvents(r pebble.Reader, pause func() error, set func(key, value []byte) error) error {
 	var d Deriver
 	setEvent := func(key, value []byte) error {
 		if key[0] != keys.EventPrefix {
@@ -117,16 +119,12 @@ func deriveEvents(r pebble.Reader, set func(key, value []byte) error) (err error
 		}
 		return set(key, value)
 	}
-	for ok := it.First(); ok; ok = it.Next() {
-		row, err := it.ValueAndErr()
-		if err != nil {
-			return err
+	lower, upper := VersionSpan(nil, nil)
+	return walkRows(r, lower, upper, pause, func(key, row []byte) error {
+		isVersion, err := d.Rows(key, row, setEvent)
+		if err == nil && !isVersion {
+			return fmt.Errorf("%w: version key %x", errCorruptRow, key)
 		}
-		if isVersion, err := d.Rows(it.Key(), row, setEvent); err != nil {
-			return err
-		} else if !isVersion {
-			return fmt.Errorf("%w: version key %x", errCorruptRow, it.Key())
-		}
-	}
-	return nil // Close returns the iterator's error
+		return err
+	})
 }

@@ -151,7 +151,8 @@ const (
 type repairs struct {
 	s            *Store
 	pause        func() error
-	replacements int64 // of the store, before anything was read
+	replacements int64  // of the store, before anything was read
+	indexEpoch   uint64 // likewise
 	batch        *pebble.Batch
 	staged       []Mismatch
 	err          error // of staging
@@ -160,7 +161,7 @@ type repairs struct {
 }
 
 func (sc Scrubber) newRepairs(pause func() error) *repairs {
-	return &repairs{s: sc.s, pause: pause, replacements: sc.s.replacements.Load(), batch: sc.s.db.NewBatch()}
+	return &repairs{s: sc.s, pause: pause, replacements: sc.s.replacements.Load(), indexEpoch: sc.s.reader.indexEpoch.Load(), batch: sc.s.db.NewBatch()}
 }
 
 func (r *repairs) close() { _ = r.batch.Close() } // committed or given up
@@ -196,6 +197,8 @@ func (r *repairs) maybePause() error {
 func (r *repairs) commit() error {
 	s := r.s
 	switch {
+	case !s.reader.indexIntactSince(r.indexEpoch):
+		return ErrReindexing
 	case r.err != nil || len(r.staged) == 0:
 		return r.err
 	case s.replacements.Load() != r.replacements:

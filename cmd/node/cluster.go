@@ -50,9 +50,19 @@ func (x *Cluster) loseHistory(err error) bool {
 		return false
 	}
 	if x.history.Lose() {
-		x.core.Integrity.Report("the revision index; watch history is read from other nodes", err)
+		x.core.Integrity.IndexLost(err)
 	}
 	return true
+}
+
+// useIndex is integrity.Config.UseIndex.
+func (x *Cluster) useIndex(usable bool) {
+	if !usable {
+		x.history.Lose()
+		return
+	}
+	x.history.Regain()
+	x.core.Compactor.Again() // the new index has rows below the GC threshold
 }
 
 func (x *Cluster) directory() *router.Directory { return x.core.Router.Directory() }

@@ -1,11 +1,24 @@
 package node
 
-import "github.com/hawser-kv/hawser/mvcc"
+import (
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/mvcc"
+)
 
 // compacting is the data as the compactor and the materialiser write to it. After a fault
 // of the engine it refuses them; a fault that they meet themselves it returns as an
 // error.
 type compacting struct{ c *Core }
+
+// run runs the compactor, and again if a rebuild of the revision index follows its corruption error.
+func (s compacting) run(t *background.Task) error {
+	for {
+		if err := s.c.Compactor.Run(t); !isDamage(err) || !s.c.Integrity.CompactionStopped(t, err) {
+			return err
+		}
+		s.c.Compactor.Resume()
+	}
+}
 
 func (s compacting) Forgotten() int64 { return s.c.MVCC.Forgotten() }
 

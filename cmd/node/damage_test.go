@@ -239,7 +239,7 @@ func TestStartOnMetaGroupWithoutItsRowsFails(t *testing.T) {
 func TestStartOnDamagedRowOfTheNodeFails(t *testing.T) {
 	for name, key := range map[string][]byte{
 		"session": keys.Node("session"), "identity": keys.Node("identity"),
-		"forgotten": mvcckeys.MVCCMeta("forgotten"), "counts": mvcckeys.MVCCMeta("counts.floor"),
+		"forgotten": mvcckeys.MVCCMeta("forgotten"),
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk, _ := filled(t)

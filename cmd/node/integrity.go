@@ -22,7 +22,7 @@ func wireIntegrity(c *Core, ids []uint64) {
 		ClusterID: c.ClusterID, ElectionTimeout: c.cfg.electionTimeout(), Version: c.Version.Current,
 		Store: c.MVCC, Ranges: c.Ranges, Compactor: c.Compactor, Routes: c.Cluster.Ranges, Frontier: c.Frontier,
 		FeedLost: c.Cluster.Feeds.Lost, EndWatchers: c.Watch.Damaged, Alarms: c.Alarms,
-		Query: checkClientOf(c.Frontend).Query, ThreadClock: c.cfg.threadClock,
+		Query: checkClientOf(c.Frontend).Query, ThreadClock: c.cfg.threadClock, UseIndex: c.Cluster.useIndex,
 		Directory: func() integrity.Directory {
 			if dir := c.Router.Directory(); dir != nil {
 				return dir

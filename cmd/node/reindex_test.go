@@ -13,20 +13,16 @@ import (
 	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
+// addMalformedEvent adds a row to the revision index that names no key.
+func addMalformedEvent(db *pebble.DB) error {
+	key, _ := mvcc.EventSpan(2, 2)
+	return db.Set(key, []byte{0xff}, pebble.Sync)
+}
+
 // After a crash, the start itself reads the newest events.
 func TestStartRebuildsACorruptRevisionIndex(t *testing.T) {
 	disk, _ := filled(t)
-	withEngine(t, disk, func(db *pebble.DB) error {
-		lower, upper := mvcc.EventSpan(2, 2)
-		it, err := db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
-		if err != nil {
-			return err
-		}
-		if !it.First() {
-			return errors.Join(errors.New("revision 2 has no event"), it.Close())
-		}
-		return errors.Join(db.Set(it.Key(), []byte{0xff}, pebble.Sync), it.Close())
-	})
+	withEngine(t, disk, addMalformedEvent)
 	n, err := Start(t.Context(), testConfig(disk))
 	if err != nil {
 		t.Fatal(err)
@@ -91,5 +87,52 @@ func TestFailedIndexRebuildIsRepeatedAtTheNextStart(t *testing.T) {
 	})
 	if rebuilt, corrupt := start(); !rebuilt || corrupt {
 		t.Errorf("after the repair: rebuilt %t, corrupt %t", rebuilt, corrupt)
+	}
+}
+
+// heldExciser calls meanwhile once the old index is gone.
+type heldExciser struct {
+	mvcc.Exciser
+	meanwhile func()
+}
+
+func (x heldExciser) Excise(lower, upper []byte) error {
+	defer x.meanwhile()
+	return x.Exciser.Excise(lower, upper)
+}
+
+func TestWatcherOfASingleNodeWaitsForTheIndex(t *testing.T) {
+	disk, _ := filled(t)
+	var n *Node
+	for i := range 2 { // After a clean stop, no event is in memory.
+		var err error
+		if n, err = Start(t.Context(), testConfig(disk)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := dial(t, n).Get(t.Context(), "z"); err != nil {
+			t.Fatal(err)
+		}
+		if i == 0 {
+			closeTest(t, n)
+		}
+	}
+	defer closeTest(t, n)
+	c := dial(t, n)
+	var watch clientv3.WatchChan
+	err := mvcc.Reindexer{Store: n.core.MVCC}.Rebuild(heldExciser{n.core.engine, func() {
+		watch = c.Watch(t.Context(), "a", clientv3.WithRev(2))
+		for n.core.Watch.Stats().Reads < 2 {
+			if _, err := c.Put(t.Context(), "a", "later"); err != nil {
+				t.Fatal(err)
+			}
+			select {
+			case resp := <-watch:
+				t.Fatalf("during the rebuild: %v, %v", resp.Events, resp.Err())
+			default:
+			}
+		}
+	}})
+	if resp := deadline.Receive(t, watch); err != nil || len(resp.Events) == 0 || resp.Events[0].Kv.ModRevision != 2 {
+		t.Errorf("watch: %v, %v; rebuild: %v", resp.Events, resp.Err(), err)
 	}
 }

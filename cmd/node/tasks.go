@@ -42,7 +42,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 			}
 		}
 	}
-	g.GoChecked(c.Compactor.Run, faulted("compaction, which has stopped"))
+	g.GoChecked(compacting{c}.run, faulted("compaction, which has stopped"))
 	g.GoChecked(c.Materialiser.Run, faulted("a large deletion, which has stopped"))
 	c.record.Start(g, c.DB, c.engine.Fault.Write, faulted("the cluster record, which is no longer stored"))
 	if c.cfg.Sequencer.SeparateLeaseTicks {

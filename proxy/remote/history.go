@@ -52,6 +52,9 @@ var (
 // where they have any. It reports whether that is news.
 func (h *History) Lose() (first bool) { return !h.lost.Swap(true) }
 
+// Regain undoes Lose.
+func (h *History) Regain() { h.lost.Store(false) }
+
 const (
 	// maxHistoryPieces in one request: with more, a range is one piece from the first key
 	// that is wanted to the last.

@@ -148,6 +148,14 @@ func (c *Compactor) Again() {
 	c.Kick()
 }
 
+// Resume forgets the fault that ended Run, which may then be called again.
+func (c *Compactor) Resume() {
+	c.mu.Lock()
+	c.mu.err = nil
+	c.mu.Unlock()
+	c.Kick()
+}
+
 // Kick has the compactor look whether it can go on: the frontier moved.
 func (c *Compactor) Kick() { c.kick.Notify() }
 

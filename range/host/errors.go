@@ -82,7 +82,7 @@ func ErrorOf(rangeID uint64, err error) error {
 	case errors.Is(err, replica.ErrTooManyRequests):
 		out.Kind = rangepb.Busy
 	case errors.Is(err, replica.ErrNotResolved), errors.Is(err, mvcc.ErrPending), errors.Is(err, mvcc.ErrReplaced),
-		errors.Is(err, replica.ErrAwaitExpired):
+		errors.Is(err, replica.ErrAwaitExpired), errors.Is(err, mvcc.ErrReindexing):
 		out.Kind = rangepb.Unresolved
 	case errors.Is(err, replica.ErrNoReplica):
 		out.Kind = rangepb.Stale

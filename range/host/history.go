@@ -38,6 +38,9 @@ func (x History) PickEvents(spans []rangepb.Span, after, upTo int64, pick func(m
 	if replaced || !opened && x.h.Readers.Replacements() != replacements {
 		return errNotHere
 	}
+	if errors.Is(err, mvcc.ErrReindexing) {
+		return ErrorOf(0, err)
+	}
 	return x.failed(err)
 }
 
@@ -105,7 +108,7 @@ func (x History) chunk(rangeID uint64, after int64, limit mvcc.EventsLimit) (chu
 	}
 	part, err := h.cfg.MVCC.FeedEvents(chunk.Span.Start, chunk.Span.End, after, resolved, limit)
 	switch {
-	case errors.Is(err, mvcc.ErrLargeRevision), errors.Is(err, mvcc.ErrCompacted):
+	case errors.Is(err, mvcc.ErrLargeRevision), errors.Is(err, mvcc.ErrCompacted), errors.Is(err, mvcc.ErrReindexing):
 		return skip()
 	case err != nil:
 		return chunk, nil, false, guard{h, piece}.checkEvents(err)

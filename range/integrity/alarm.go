@@ -52,9 +52,6 @@ type findings struct{ corrupt, repaired int64 }
 func (m *Monitor) count() findings {
 	// Repairs are read first, so that a replica that is being erased does not count twice.
 	f := findings{repaired: m.erased.Load() + m.rescue.count.Load()}
-	if m.Index.rebuilt {
-		f.repaired++
-	}
 	ranges, outside := m.Damaged()
 	if f.corrupt = int64(len(ranges)); outside {
 		f.corrupt++

@@ -43,8 +43,8 @@ func (c *Compactions) Complete() int64 {
 	return min(c.indexed(), applied)
 }
 
-// Hold reports whether the compactor must wait for a new replica.
-func (c *Compactions) Hold() bool { return c.newReplicas.hold() }
+// Hold reports whether the compactor must wait for a new replica, or for the revision index.
+func (c *Compactions) Hold() bool { return c.newReplicas.hold() || c.cfg.Store.Reindexing() }
 
 // Loaded takes a replica that was found at startup. It may have been catching up when the node
 // stopped.

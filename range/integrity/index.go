@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -17,14 +18,16 @@ import (
 // suspectIndexKey is an empty row that asks the next start to check the revision index.
 var suspectIndexKey = keys.Node("suspect-index")
 
-// Index repairs a corrupt revision index. It does so at a start, when nothing else uses it.
+// Index repairs a corrupt revision index. A start does what the running node has left undone.
 type Index struct {
 	engine *engine.Engine
 	log    *zap.Logger
 	// suspected is true once the row is stored.
 	suspected atomic.Bool
-	// rebuilt and beyondRepair are set by OpenStore.
-	rebuilt, beyondRepair bool
+	// lost is true from a reader's finding until the rebuild, and beyondRepair after a failed one.
+	lost, rebuilt, beyondRepair atomic.Bool
+	// wake asks for a check, and restored tells of a rebuild.
+	wake, restored background.Signal
 }
 
 // mayRebuild is false while an earlier release could open the directory, since it would not
@@ -33,19 +36,23 @@ func (x *Index) mayRebuild() bool {
 	return placementpb.Version(x.engine.ClusterVersion()) >= placementpb.Version2
 }
 
-// Rebuilt reports whether this start has rebuilt the index.
-func (x *Index) Rebuilt() bool { return x.rebuilt }
+// Rebuilt reports whether the index was rebuilt at this start or since.
+func (x *Index) Rebuilt() bool { return x.rebuilt.Load() }
 
-// Suspect has the next start check the index.
+// Suspect has the index checked, by the next start if need be.
 func (x *Index) Suspect() {
-	if !x.mayRebuild() || x.suspected.Swap(true) {
+	if !x.mayRebuild() {
+		return
+	}
+	defer x.wake.Notify()
+	if x.suspected.Swap(true) {
 		return
 	}
 	if err := x.engine.Fault.Write(func() error { return x.engine.DB.Set(suspectIndexKey, nil, pebble.Sync) }); err != nil {
 		x.suspected.Store(false) // the next finding tries again
 		return
 	}
-	x.log.Warn("the revision index may be corrupt; restart this node to check and rebuild it")
+	x.log.Warn("the revision index may be corrupt; checking it")
 }
 
 // OpenStore opens the engine's store. It repairs the index first if that is suspect, or if the
@@ -58,7 +65,7 @@ func (x *Index) OpenStore(opts mvcc.Options) (*mvcc.Store, error) {
 			return nil, err
 		}
 		// After a failed rebuild the row stays, so that the next start tries again.
-		if !x.beyondRepair {
+		if !x.beyondRepair.Load() {
 			if err := db.Delete(suspectIndexKey, pebble.Sync); err != nil {
 				return nil, err
 			}
@@ -67,13 +74,13 @@ func (x *Index) OpenStore(opts mvcc.Options) (*mvcc.Store, error) {
 		return nil, err
 	}
 	store, err := mvcc.Open(db, opts)
-	if !host.IsDamage(err) || !x.mayRebuild() || x.beyondRepair {
+	if !host.IsDamage(err) || !x.mayRebuild() || x.beyondRepair.Load() {
 		return store, err
 	}
 	if err := x.repair(); err != nil {
 		return nil, err
 	}
-	if !x.rebuilt {
+	if !x.rebuilt.Load() {
 		return nil, err
 	}
 	return mvcc.Open(db, opts)
@@ -89,14 +96,18 @@ func (x *Index) repair() error {
 	x.log.Warn("rebuilding the corrupt revision index; this reads all data twice", zap.Error(err))
 	switch err = mvcc.RebuildIndex(x.engine.DB, x.engine); {
 	case err == nil:
-		x.rebuilt = true
+		x.rebuilt.Store(true)
 		x.log.Info("rebuilt the revision index")
 	case host.IsDamage(err):
-		x.beyondRepair = true
-		x.log.Error("cannot rebuild the revision index; restart this node once its corrupt replicas have been replaced; "+
-			"if this repeats, replace it with 'etcdctl member remove' and 'etcdctl member add', or restore a single node from a backup", zap.Error(err))
+		x.giveUp(err)
 	default:
 		return err
 	}
 	return nil
+}
+
+func (x *Index) giveUp(err error) {
+	x.beyondRepair.Store(true)
+	x.log.Error("cannot rebuild the revision index until this node's corrupt replicas have been replaced; run 'hawser range check'; "+
+		"if this repeats, replace the node with 'etcdctl member remove' and 'etcdctl member add', or restore a single node from a backup", zap.Error(err))
 }

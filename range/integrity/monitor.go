@@ -72,6 +72,8 @@ type Config struct {
 	// FeedLost has another node feed the watchers of a range. EndWatchers ends those of a span.
 	FeedLost    func(*rangepb.RangeDescriptor)
 	EndWatchers func(start, end []byte)
+	// UseIndex is told when the revision index goes out of use, and when it is rebuilt. It may be nil.
+	UseIndex func(usable bool)
 	// Query asks the sequencer for R and a range's m. It may be nil.
 	Query func(*background.Task, *rangepb.RangeDescriptor) (*placementpb.QueryAnswer, error)
 	// ThreadClock measures the work of the scrub. It may be nil.
@@ -92,6 +94,8 @@ type Monitor struct {
 	cfg *Config
 	// outside is set by corruption that belongs to no single range.
 	outside atomic.Bool
+	// compactionStopped is such corruption too, but a rebuild of the index may end it.
+	compactionStopped atomic.Bool
 	// erased counts the corrupt replicas that were erased.
 	erased atomic.Int64
 	rescue rescue
@@ -109,6 +113,12 @@ func NewMonitor(e *engine.Engine, log *zap.Logger) *Monitor {
 // Connect completes the monitor. It must be called before any replica runs.
 func (m *Monitor) Connect(cfg Config) {
 	m.cfg = &cfg
+	if cfg.UseIndex == nil {
+		cfg.UseIndex = func(bool) {}
+	}
+	if m.Index.Rebuilt() {
+		m.rescue.note()
+	}
 	m.Hasher.cfg, m.Hasher.engine, m.Hasher.scrub = m.cfg, m.engine, &m.Scrub
 	m.Scrub.cfg, m.Scrub.derived = m.cfg, derived{m.cfg, m.engine, &m.Index}
 	m.Scrub.journal, m.Scrub.budget.Clock = scrub.OpenJournal(m.engine.DB, m.engine.Fault.Write), cfg.ThreadClock
@@ -121,18 +131,23 @@ func (m *Monitor) Start(g *background.Group) {
 	m.keepAlarm(g)
 	g.Every(distrustInterval, m.Scrub.derived.rebuildDistrusted)
 	g.Go(m.Scrub.summarize)
+	g.Go(m.reindex)
 }
 
 // Damaged returns the ranges whose local replica is corrupt and not served, in ascending order, and
 // whether there is corruption that belongs to no single range.
 func (m *Monitor) Damaged() (ranges []uint64, outside bool) {
 	ranges, _ = m.cfg.Ranges.Damaged.List()
-	return ranges, m.outside.Load() || m.Index.beyondRepair
+	return ranges, m.outside.Load() || m.compactionStopped.Load() || m.Index.lost.Load() || m.Index.beyondRepair.Load()
 }
 
 // Report records corruption that belongs to no single range.
 func (m *Monitor) Report(what string, err error) {
 	m.outside.Store(true)
+	m.detected(what, err)
+}
+
+func (m *Monitor) detected(what string, err error) {
 	m.log.Error("data corruption detected", zap.String("what", what), zap.Error(err))
 	m.Index.Suspect()
 }
@@ -171,4 +186,9 @@ func (m *Monitor) Reroute() {
 }
 
 // Erased records that a corrupt replica was erased.
-func (m *Monitor) Erased() { m.erased.Add(1) }
+func (m *Monitor) Erased() {
+	m.erased.Add(1)
+	if m.Index.beyondRepair.Load() || m.Index.suspected.Load() {
+		m.Index.Suspect() // the replica may have prevented a rebuild
+	}
+}

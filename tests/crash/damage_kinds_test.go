@@ -135,17 +135,32 @@ func TestCorruptRaftLogIsReplaced(t *testing.T) {
 	awaitHealthy(t, bad)
 }
 
-// Other nodes serve the history until a restart rebuilds the index.
+// Other nodes serve the history until the running node has rebuilt its index.
 func TestCorruptRevisionIndexIsRebuilt(t *testing.T) {
 	t.Parallel()
 	_, bad := stoppedMember(t)
 	flipBlock(t, bad.Dir(), []byte{mvcckeys.EventPrefix})
 	bad.Restart()
 	watchAll(t, bad.Client(), smallKeys)
-	await(t, "the alarm", func() bool { return len(bad.Inside().Core().Alarms.Raised()) > 0 })
-	bad.Kill()
-	bad.Restart()
+	await(t, "the rebuild", bad.Inside().Core().Integrity.Index.Rebuilt)
 	awaitHealthy(t, bad)
+}
+
+func TestCompactionResumesAfterTheIndexIsRebuilt(t *testing.T) {
+	t.Parallel()
+	_, bad := stoppedMember(t)
+	flipBlock(t, bad.Dir(), []byte{mvcckeys.EventPrefix})
+	bad.Restart()
+	cl, core := bad.Client(), bad.Inside().Core()
+	put, err := cl.Put(within(t), "z", "last")
+	must(t, err)
+	_, err = cl.Compact(within(t), put.Header.Revision)
+	must(t, err)
+	await(t, "the compaction", func() bool { return core.Compactor.Removed() >= put.Header.Revision && len(core.Alarms.Raised()) == 0 })
+	left, err := core.MVCC.Garbage()
+	if _, outside := core.Damaged(); err != nil || left != 0 || outside || !core.Integrity.Index.Rebuilt() {
+		t.Errorf("%d versions are left; corrupt: %t; %v", left, outside, err)
+	}
 }
 
 // A member has one replica id in the meta group for life, so it cannot forget its log.

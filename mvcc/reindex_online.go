@@ -1,0 +1,128 @@
+package mvcc
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/mvcc/keys"
+)
+
+// ErrReindexing refuses to read events while the revision index is being rebuilt.
+var ErrReindexing = errors.New("mvcc: the revision index is being rebuilt")
+
+const (
+	// A walk pauses after reindexPauseBytes, and takes a new iterator after reindexPinBytes so that
+	// it pins no files for long.
+	reindexPauseBytes = 64 << 10
+	reindexPinBytes   = 16 << 20
+)
+
+// Reindexer checks and rebuilds the revision index of a store that serves. Only one may work at a time.
+type Reindexer struct {
+	Store *Store
+	// Pause is called between steps. Its error ends the work.
+	Pause func() error
+}
+
+// Reindexing reports whether the revision index is incomplete. CompactStep makes no progress meanwhile.
+func (s *Store) Reindexing() bool { return s.reader.reindexing() }
+
+func (r *reader) reindexing() bool { return r.indexEpoch.Load()%2 == 1 }
+
+// indexIntactSince reports whether the index has been complete ever since indexEpoch had a value.
+func (r *reader) indexIntactSince(epoch uint64) bool {
+	return epoch%2 == 0 && r.indexEpoch.Load() == epoch
+}
+
+// Check reads the whole revision index, and returns the first error.
+func (x Reindexer) Check() error { return checkIndex(x.Store.db, x.Pause) }
+
+// Rebuild is RebuildIndex beside writes. An event commits with its version, so it either survives
+// the excise or is derived after it. If Rebuild fails once the old index is gone, Reindexing stays
+// true, and Open fails, until a rebuild has succeeded.
+func (x Reindexer) Rebuild(e Exciser) error {
+	s := x.Store
+	if err := checkRebuild(s.db, e, x.Pause); err != nil {
+		return err
+	}
+	if err := s.db.Set(reindexKey, []byte{reindexFormat}, pebble.Sync); err != nil {
+		return err
+	}
+	s.compaction.Lock() // no step is in flight
+	s.reader.indexEpoch.Or(1)
+	s.compaction.Unlock()
+	if err := replaceIndex(s.db, e, x.Pause); err != nil {
+		return err
+	}
+	if err := x.markComplete(); err != nil {
+		return err
+	}
+	s.compaction.again()
+	s.reader.indexEpoch.Add(1)
+	return nil
+}
+
+// markComplete removes the marker with a checkpoint of the counts. The new index lacks the events of
+// versions that a compaction has removed, so no start may replay from an earlier one.
+func (x Reindexer) markComplete() error {
+	last, err := x.Store.lastRevision()
+	if err != nil {
+		return err
+	}
+	c := &x.Store.counts
+	c.skipEventsUpTo(last)
+	c.Lock()
+	defer c.Unlock()
+	return c.checkpointLocked(pebble.Sync, func(b *pebble.Batch) error { return b.Delete(reindexKey, nil) })
+}
+
+// hasVersionAt is the slow way to learn whether [start, end) has an event at a place.
+func hasVersionAt(r pebble.Reader, start, end []byte, at Place) (has bool, err error) {
+	lower, upper := VersionSpan(start, end)
+	err = walkRows(r, lower, upper, nil, func(key, _ []byte) error {
+		_, rev, sub, ok := splitVersionKey(key)
+		has = has || ok && at == Place{rev, sub}
+		return nil
+	})
+	return has, err
+}
+
+// walkRows visits the rows of [lower, upper) but for head rows. It sees no single state of the
+// engine. pause may be nil.
+func walkRows(r pebble.Reader, lower, upper []byte, pause func() error, visit func(key, row []byte) error) (err error) {
+	for from := lower; from != nil && err == nil; {
+		from, err = walkSomeRows(r, &pebble.IterOptions{LowerBound: lower, UpperBound: upper}, from, pause, visit)
+	}
+	return err
+}
+
+func walkSomeRows(r pebble.Reader, bounds *pebble.IterOptions, from []byte, pause func() error, visit func(key, row []byte) error) (next []byte, err error) {
+	it, err := r.NewIter(bounds)
+	if err != nil {
+		return nil, fmt.Errorf("mvcc: open iterator: %w", err)
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	read, paused := 0, 0
+	for ok := it.SeekGE(from); ok; ok = it.Next() {
+		if read >= reindexPinBytes {
+			return bytes.Clone(it.Key()), nil
+		}
+		if it.Key()[0] == keys.VersionPrefix && IsHeadKey(it.Key()) {
+			continue
+		}
+		row, err := it.ValueAndErr()
+		if err == nil {
+			err = visit(it.Key(), row)
+		}
+		if read += len(it.Key()) + len(row); err == nil && pause != nil && read-paused >= reindexPauseBytes {
+			paused, err = read, pause()
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil // Close returns the iterator's error
+}
