@@ -39,6 +39,11 @@ PLATFORMS    ?= linux/amd64 linux/arm64 darwin/arm64
 UNIT_TESTS   ?= $(filter-out $(MODULE)/tests/%,$(shell go list ./...))
 KUBE_TESTS   ?= $(addprefix k8s.io/apiserver/pkg/,storage/etcd3 storage/cacher registry/generic/registry)
 
+# INVARIANTS=1 builds everything with the checks of shortcuts, and fails if any process panics.
+ifeq ($(INVARIANTS),1)
+SHELL := $(CURDIR)/.ci/invariants
+endif
+
 UI_TEST := cd tests/ui && HAWSER_BINARY=$(CURDIR)/bin/hawser HAWSER_UI_SCREENSHOTS=$(CURDIR)/bin/screenshots go test -count=1 -vet=off
 
 .DEFAULT_GOAL := help
@@ -126,6 +131,10 @@ race-concurrent: ## race-unit without the slow packages that start no goroutine
 .PHONY: race-cluster
 race-cluster: ## concurrent clients of three nodes, during splits and leader transfers, under the race detector
 	go test -race -short -count=1 -vet=off -timeout $(TEST_TIMEOUT) -run '^TestConcurrentHistories$$' $(TESTFLAGS) ./tests/integration
+
+.PHONY: test-invariants
+test-invariants: ## a few seeds of the simulation, as with INVARIANTS=1
+	.ci/invariants -c 'go run ./tests/simulation/explore -from 1 -count 4 -with thresholds,fills,large-values -without outage,divergence'
 
 ##@ Long suites
 
@@ -371,7 +380,7 @@ generate-check: $(TOOLS)/.generate
 	$(TOOLS)/protogen -check -plugins $(TOOLS) .
 
 .PHONY: ci-short
-ci-short: fmt-check lint generate-check build test race-cluster upgrade-latest ## format, lint, generated code, tests, a cluster under the race detector, an upgrade
+ci-short: fmt-check lint generate-check build test test-invariants race-cluster upgrade-latest ## format, lint, generated code, tests, a cluster under the race detector, an upgrade
 
 .PHONY: ci
 ci: ci-short test-long race-concurrent ## what a commit must pass: ci-short, the long runs, and unit tests under the race detector

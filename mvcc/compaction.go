@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // Compaction removes what no read at or above the forgotten revision can see. It
@@ -264,6 +266,9 @@ func (g *garbage) ofKey(events []namedVersion) error {
 	}
 	switch oldest := events[0]; {
 	case oldest.prior != Place{}:
+		if invariants.Enabled {
+			g.c.verifyPrior(oldest)
+		}
 		return g.remove(oldest.key, oldest.prior)
 	case oldest.kind == eventCreate && oldest.rev < g.c.target:
 		// Before the creation there is nothing, or a tombstone. An event of its own

@@ -6,6 +6,8 @@ import (
 	"sync"
 
 	"github.com/golang/snappy"
+
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // A compressed value is the same bytes in a Raft entry and in a version row:
@@ -39,6 +41,9 @@ func Compress(effs []Effect) {
 	for i := range effs {
 		if e := &effs[i]; len(e.Value) >= MinCompressedBytes && e.compressed == nil {
 			e.compressed = compress(e.Value)
+			if invariants.Enabled {
+				e.verifyCompressed()
+			}
 		}
 	}
 }

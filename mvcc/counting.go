@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -38,6 +39,8 @@ type liveCounts struct {
 	index  *counts.Index
 	db     *pebble.DB
 	reader *reader
+	// interval is Options.CheckpointEvents.
+	interval int64
 
 	sync.Mutex // held by who writes a checkpoint or maintains
 
@@ -65,7 +68,7 @@ func (c *liveCounts) load(opts counts.Options, mismatches mismatchReporter) erro
 		mismatches.report(Mismatch{Kind: DerivedCounts, Start: m.Start, End: m.End, Detail: m.Detail})
 	})
 	c.index = x
-	c.due.Store(checkEvery)
+	c.due.Store(cmp.Or(c.interval, checkEvery))
 	if err := c.replay(from); err != nil {
 		return err
 	}
@@ -128,7 +131,7 @@ func (c *liveCounts) maybeCheckpointLocked() error {
 	if events < c.due.Load() {
 		return nil // somebody was faster
 	}
-	if events < max(minCheckpointEvents, checkpointEventsPerRun*int64(c.index.Runs())) {
+	if c.interval == 0 && events < max(minCheckpointEvents, checkpointEventsPerRun*int64(c.index.Runs())) {
 		c.due.Store(events + checkEvery)
 		return nil
 	}
@@ -159,7 +162,7 @@ func (c *liveCounts) checkpointLocked(sync *pebble.WriteOptions, stage func(b *p
 	if err != nil {
 		return fmt.Errorf("mvcc: checkpoint of the counts: %w", err)
 	}
-	c.due.Store(c.events.Add(-events) + checkEvery)
+	c.due.Store(c.events.Add(-events) + cmp.Or(c.interval, checkEvery))
 	return nil
 }
 

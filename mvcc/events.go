@@ -7,6 +7,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // Event is one change of a key, as a watcher sees it (etcd/W11). Whoever gets one
@@ -194,9 +196,12 @@ func (c *cursor) event(key []byte, rev int64, sub uint32, prevKV bool, forgotten
 
 // PrevKV returns the key-value of a key just before a revision: what a watcher
 // with prev_kv gets for a live event. Nil if there was none or it is forgotten.
-func (s *Store) PrevKV(key []byte, rev int64) (*mvccpb.KeyValue, error) {
+func (s *Store) PrevKV(key []byte, rev int64) (kv *mvccpb.KeyValue, err error) {
+	if invariants.Enabled {
+		defer s.plainAt(rev-1).verifyGet(key, &kv, &err)
+	}
 	l := Latest{s, rev - 1}
-	kv, err := l.Get(key)
+	kv, err = l.Get(key)
 	if errors.Is(err, ErrCompacted) {
 		return nil, nil
 	}

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // Materialised says what a step of writing out large deletions did.
@@ -55,6 +57,9 @@ func (s *Store) MaterialiseStep(maxKeys int) (did Materialised, err error) {
 	m := materialising{s: s, b: b, p: *p}
 	if err := m.stage(maxKeys); err != nil {
 		return Materialised{}, p.failed(err)
+	}
+	if invariants.Enabled {
+		defer m.verifyWrittenOut(p)
 	}
 	return m.commit()
 }

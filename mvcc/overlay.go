@@ -9,6 +9,8 @@ import (
 
 	"github.com/google/btree"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 const overlayDegree = 16
@@ -201,7 +203,10 @@ func (v *overlayView) keyValue(e *Effect, rev int64, keysOnly bool) *mvccpb.KeyV
 }
 
 // Get implements View.
-func (v *overlayView) Get(key []byte) (*mvccpb.KeyValue, error) {
+func (v *overlayView) Get(key []byte) (kv *mvccpb.KeyValue, err error) {
+	if invariants.Enabled {
+		defer v.plain().verifyGet(key, &kv, &err)
+	}
 	e, rev := v.lookup(key)
 	switch {
 	case e == nil:
@@ -216,7 +221,10 @@ func (v *overlayView) Get(key []byte) (*mvccpb.KeyValue, error) {
 	return v.keyValue(e, rev, false), nil
 }
 
-func (v *overlayView) head(key []byte) (head, error) {
+func (v *overlayView) head(key []byte) (h head, err error) {
+	if invariants.Enabled {
+		defer v.plain().verifyHead(key, &h, &err)
+	}
 	e, rev := v.lookup(key)
 	switch {
 	case e == nil:
@@ -228,7 +236,7 @@ func (v *overlayView) head(key []byte) (head, error) {
 	case e.Tombstone:
 		return head{}, nil
 	}
-	h := head{e.CreateRevision, rev, e.Version, e.Lease, Place{rev, e.Sub}}
+	h = head{e.CreateRevision, rev, e.Version, e.Lease, Place{rev, e.Sub}}
 	if h.createRevision == 0 {
 		h.createRevision = rev
 	}
@@ -239,7 +247,10 @@ func (v *overlayView) head(key []byte) (head, error) {
 }
 
 // Scan implements View.
-func (v *overlayView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
+func (v *overlayView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) (err error) {
+	if invariants.Enabled {
+		defer v.plain().verifyScan(start, end, opt, &fn)(&err)
+	}
 	if emptyInterval(start, end) {
 		return nil
 	}
@@ -267,7 +278,7 @@ func (v *overlayView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.K
 		return fn(kv)
 	}
 	stopped := false
-	err := v.base.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) {
+	err = v.base.Scan(start, end, opt, func(kv *mvccpb.KeyValue) (bool, error) {
 		for ok && bytes.Compare(it.key, kv.Key) < 0 {
 			if more, err := take(); err != nil || !more {
 				stopped = true
@@ -298,6 +309,9 @@ func (v *overlayView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.K
 // Count implements View. The base may already count a part of the overlay, so it is counted at the
 // revision before the overlay. If that is no longer readable, the keys are scanned.
 func (v *overlayView) Count(start, end []byte) (n int64, err error) {
+	if invariants.Enabled {
+		defer v.plain().verifyCount(start, end, &n, &err)
+	}
 	if v.own != nil || len(v.o.queue) == 0 || v.o.queue[0].rev > v.base.Revision() {
 		return v.countUpTo(v.base, start, end, v.rev)
 	}

@@ -9,6 +9,8 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // RangePlan is how a range request is answered from one or more pieces of its
@@ -223,6 +225,9 @@ func EvaluateRange(v View, r *pb.RangeRequest, response Holder) (*pb.RangeRespon
 		return nil, err
 	}
 	resp := p.Assemble(piece)
+	if invariants.Enabled && piece.Short {
+		p.verifyShortPage(at, resp)
+	}
 	if rev := v.Revision(); rev != latestRevision {
 		resp.Header.Revision = rev
 	}

@@ -27,7 +27,7 @@ func EvaluateRevokeWithin(v View, lease int64, keys [][]byte, spanKeys int64, la
 	r := revoking{evaluator: evaluator{base: v, result: &Result{}}, lease: lease, latched: latched}
 	if n := int64(len(keys)); spanKeys > 0 && n > spanKeys {
 		// Every read looks through the spans that are pending: they are few.
-		r.minSpan = max(minRevokedSpan, len(keys)/maxRevokedSpans)
+		r.minSpan = max(min(minRevokedSpan, minPartKeys*int(spanKeys)), len(keys)/maxRevokedSpans)
 		size := 0
 		for _, key := range keys {
 			size += len(key)
@@ -50,7 +50,7 @@ func EvaluateRevokeWithin(v View, lease int64, keys [][]byte, spanKeys int64, la
 }
 
 // minRevokedSpan is how many keys are worth a span, and maxRevokedSpans about how many
-// spans a revoke may be.
+// spans a revoke may be. The very low spanKeys of a test lowers the former too.
 const (
 	minRevokedSpan  = 1024
 	maxRevokedSpans = 64

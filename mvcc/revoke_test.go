@@ -36,7 +36,7 @@ func TestRevokeDeletesAdjacentKeysAsSpans(t *testing.T) {
 					others++
 				}
 			}
-			effs, err := EvaluateRevoke(h.s.Latest(), 5, keys, 2)
+			effs, err := EvaluateRevoke(h.s.Latest(), 5, keys, 64)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -83,7 +83,7 @@ func TestRevokeKeepsSpansWithinLatches(t *testing.T) {
 	for _, l := range [][2]int{{0, 499}, {500, 500}, {501, 502}, {503, 999}, {1000, 1299}} {
 		latched = append(latched, Access{Start: keys[l[0]], End: append(slices.Clone(keys[l[1]]), 0), Write: true})
 	}
-	effs, err := EvaluateRevokeWithin(h.s.Latest(), 5, keys, 2, latched)
+	effs, err := EvaluateRevokeWithin(h.s.Latest(), 5, keys, 64, latched)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 )
 
@@ -92,7 +93,10 @@ func (n *StateView) Close() error {
 func (n *StateView) Revision() int64 { return n.rev }
 
 // Get implements View.
-func (n *StateView) Get(key []byte) (*mvccpb.KeyValue, error) {
+func (n *StateView) Get(key []byte) (kv *mvccpb.KeyValue, err error) {
+	if invariants.Enabled {
+		defer n.plain().verifyGet(key, &kv, &err)
+	}
 	if n.usesRecent() {
 		// No need to look at what is forgotten: the version is the one at rev.
 		if kv, ok, err := n.s.reader.recentGet(key, n.rev); ok || err != nil {
@@ -106,7 +110,10 @@ func (n *StateView) Get(key []byte) (*mvccpb.KeyValue, error) {
 	return newKeyValue(key, &v, modRevision)
 }
 
-func (n *StateView) head(key []byte) (head, error) {
+func (n *StateView) head(key []byte) (h head, err error) {
+	if invariants.Enabled {
+		defer n.plain().verifyHead(key, &h, &err)
+	}
 	if n.usesRecent() {
 		if h, ok := n.s.reader.recentHead(key, n.rev); ok {
 			return h, nil
@@ -148,7 +155,10 @@ func (n *StateView) seek(key []byte, need detail) (v version, modRevision int64,
 }
 
 // Scan implements View.
-func (n *StateView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) error {
+func (n *StateView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyValue) (bool, error)) (err error) {
+	if invariants.Enabled {
+		defer n.plain().verifyScan(start, end, opt, &fn)(&err)
+	}
 	return n.within(start, end, func(c *cursor) error {
 		settled := n.base.rev != latestRevision
 		if !settled && !n.base.latched { // the counts may be ahead of what is pinned
@@ -196,12 +206,15 @@ func (n *StateView) within(start, end []byte, fn func(c *cursor) error) error {
 
 // Count implements View. At math.MaxInt64 it counts the newest state, which may
 // be newer than the view.
-func (n *StateView) Count(start, end []byte) (int64, error) {
+func (n *StateView) Count(start, end []byte) (count int64, err error) {
+	if invariants.Enabled {
+		defer n.plain().verifyCount(start, end, &count, &err)
+	}
 	keys := counts.Scanner(n.s.counts.keys())
 	if n.rev != latestRevision {
 		keys = viewKeys{n.s.counts.keys(), n}
 	}
-	count, err := n.s.counts.countWith(keys, start, end, n.rev)
+	count, err = n.s.counts.countWith(keys, start, end, n.rev)
 	return count, cmp.Or(n.steady(), err)
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/mvcc/keys"
 )
@@ -45,12 +46,18 @@ type Options struct {
 	// CompactionWindow is how many events a compaction puts in order at a time,
 	// each some 150 bytes of memory; 0 means DefaultCompactionWindow.
 	CompactionWindow int
+	// CheckpointEvents is the number of events between two checkpoints of the counts. 0 means
+	// 64 Ki, and more in a large store.
+	CheckpointEvents int
 	// SeparatesValues reports whether the engine keeps large values in blob files. From then on
 	// the store writes head rows, which releases before cluster version 2 cannot read. May be nil.
 	SeparatesValues func() bool
 	// OnMismatch is told of derived state that differs from the versions. It is called from any
 	// goroutine, also during Open, and must not call the store. May be nil.
 	OnMismatch func(Mismatch)
+	// DamagedForTesting says that a test damages this store or its peers, so that a build with
+	// invariants must not check it.
+	DamagedForTesting bool
 }
 
 // DefaultCompactionWindow takes about 3 MiB with the keys of Kubernetes, and 10 ms
@@ -77,6 +84,8 @@ type Store struct {
 	mismatches   mismatchReporter
 	// damaged is set by DamageForTesting.
 	damaged atomic.Bool
+	// plainDebt is how many rows the checks of invariants have read beyond their allowance.
+	plainDebt atomic.Int64
 }
 
 // Open opens the MVCC data of an engine made with EngineOptions, also a new one. Data
@@ -87,9 +96,13 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	}
 	s := &Store{db: db, pending: &pendings{}, recent: newRecent(opts.RecentBytes), mismatches: opts.OnMismatch}
 	s.recent.fixed = opts.FixedHash
+	s.damaged.Store(opts.DamagedForTesting)
+	if invariants.Enabled {
+		s.panicOnMismatch()
+	}
 	s.CompactionHashes.store = s
 	s.reader.db, s.reader.pending, s.reader.recent = db, s.pending, s.recent
-	s.counts.db, s.counts.reader = db, &s.reader
+	s.counts.db, s.counts.reader, s.counts.interval = db, &s.reader, int64(opts.CheckpointEvents)
 	s.compaction.reader, s.compaction.counts = &s.reader, &s.counts
 	s.compaction.windowEvents = cmp.Or(max(opts.CompactionWindow, 0), DefaultCompactionWindow)
 	format, err := s.readFormat()

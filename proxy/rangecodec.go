@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -38,6 +39,9 @@ func encodeRange(resp *pb.RangeResponse, pool mem.BufferPool) (mem.BufferSlice, 
 	}
 	if err := e.message(&pb.RangeResponse{More: resp.More, Count: resp.Count}); err != nil {
 		return nil, nil, err
+	}
+	if invariants.Enabled {
+		e.verify(resp)
 	}
 	// gRPC returns only large buffers to their pool.
 	last := append(make([]byte, 0, rangeChunkBytes), e.chunk...)

@@ -288,7 +288,7 @@ func (x *Index) loadRuns(engine pebble.Reader) error {
 		x.cutterLocked().weigh(r)
 		x.maxRev.Store(max(x.maxRev.Load(), r.asOf))
 	}
-	x.mu.dir = newDirectory(runs)
+	x.mu.dir = newDirectory(runs, x.mu.dir.pageRuns)
 	return nil
 }
 

@@ -19,13 +19,15 @@ import (
 // exclusively.
 type directory struct {
 	pages []*page
+	// pageRuns bounds the runs of a page.
+	pageRuns int
 	// dead are the starts of the stored runs that are no more.
 	dead map[string]struct{}
 }
 
 // newDirectory takes runs, which are in the order that a directory wants.
-func newDirectory(runs []*run) directory {
-	return directory{pages: paged(runs), dead: make(map[string]struct{})}
+func newDirectory(runs []*run, pageRuns int) directory {
+	return directory{pages: paged(runs, pageRuns), pageRuns: pageRuns, dead: make(map[string]struct{})}
 }
 
 // page returns the index of the page that holds key.
@@ -116,11 +118,11 @@ func (d *directory) replace(pi, from, to int, runs ...*run) {
 	}
 	d.adopt(runs)
 	p.runs = slices.Replace(p.runs, from, to, runs...)
-	if len(p.runs) <= maxPageRuns {
+	if len(p.runs) <= d.pageRuns {
 		p.sum()
 		return
 	}
-	d.pages = slices.Replace(d.pages, pi, pi+1, paged(p.runs)...)
+	d.pages = slices.Replace(d.pages, pi, pi+1, paged(p.runs, d.pageRuns)...)
 }
 
 // replaceSpan puts runs in place of those from the one that starts at lo
@@ -149,7 +151,7 @@ func (d *directory) replaceSpan(lo, hi []byte, runs []*run) {
 		}
 	}
 	d.adopt(all)
-	d.pages = slices.Replace(d.pages, from, to, paged(all)...)
+	d.pages = slices.Replace(d.pages, from, to, paged(all, d.pageRuns)...)
 }
 
 // adopt is told of runs that are part of the index now.
@@ -214,8 +216,8 @@ func (d *directory) merge(small int64) {
 		last.takeOver(r)
 		d.discard(r)
 	}
-	if len(out) == len(runs) && len(d.pages) <= 1+4*len(runs)/maxPageRuns {
+	if len(out) == len(runs) && len(d.pages) <= 1+4*len(runs)/d.pageRuns {
 		return
 	}
-	d.pages = paged(out)
+	d.pages = paged(out, d.pageRuns)
 }

@@ -14,7 +14,7 @@ func TestDirectoryAgreesWithAList(t *testing.T) {
 	for seed := range uint64(20) {
 		d := &directoryTest{t: t, rng: rand.New(rand.NewPCG(seed, 1)), rows: map[string]bool{}}
 		d.list = []*run{newRun(nil, 8)}
-		d.dir = newDirectory(slices.Clone(d.list))
+		d.dir = newDirectory(slices.Clone(d.list), maxPageRuns)
 		for range 400 {
 			switch d.rng.IntN(8) {
 			case 0, 1, 2, 3:

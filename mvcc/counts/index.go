@@ -14,6 +14,7 @@ package counts
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -38,6 +39,13 @@ type Options struct {
 	// above which a run wants to be split. Smaller runs make the edges of a
 	// count cheaper and cost memory. Default DefaultRunKeys.
 	RunKeys int
+	// StepKeys is the number of keys in a step. Default RunKeys/32.
+	StepKeys int
+	// PageRuns bounds the runs of a page, and is at least 2. Default 128.
+	PageRuns int
+	// ListRoomBytes is how many bytes of keys may be created or deleted before their key list is
+	// dropped. Default 4 KiB.
+	ListRoomBytes int
 }
 
 // Scanner looks at the keys themselves. It sees at least everything that was
@@ -75,6 +83,7 @@ type Change struct {
 // checkpoint has all of a revision in a run or nothing.
 type Index struct {
 	runKeys int64
+	opts    Options
 	report  func(Mismatch) // may be nil
 
 	checkpointMu sync.RWMutex
@@ -111,12 +120,12 @@ const maxPendingChanges = 8192
 
 // New returns the index of an empty keyspace.
 func New(opts Options) *Index {
-	x := &Index{runKeys: int64(opts.RunKeys)}
+	x := &Index{runKeys: int64(opts.RunKeys), opts: opts}
 	if x.runKeys <= 0 {
 		x.runKeys = DefaultRunKeys
 	}
 	x.checkpoint.seq = 1
-	x.mu.dir = newDirectory([]*run{newRun(nil, x.runKeys)})
+	x.mu.dir = newDirectory([]*run{newRun(nil, x.runKeys)}, max(cmp.Or(opts.PageRuns, maxPageRuns), 2))
 	return x
 }
 

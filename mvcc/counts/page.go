@@ -25,10 +25,10 @@ type page struct {
 }
 
 // paged cuts runs into pages that have room to grow.
-func paged(runs []*run) []*page {
+func paged(runs []*run, pageRuns int) []*page {
 	var pages []*page
 	for rest := runs; len(rest) > 0; {
-		n := min(len(rest), maxPageRuns/2)
+		n := min(len(rest), pageRuns/2)
 		p := &page{runs: slices.Clone(rest[:n])}
 		p.sum()
 		pages = append(pages, p)

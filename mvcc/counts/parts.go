@@ -2,6 +2,7 @@ package counts
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"sync/atomic"
 )
@@ -165,7 +166,7 @@ func (x *Index) ListsFull() bool { return x.listedBytes.Load() > maxListedBytes-
 // replace every list before it is used.
 func (x *Index) Remember(part Part, at Reading) {
 	start, end := part.Start, part.End
-	l := &keyList{span: span{slices.Clone(start), slices.Clone(end)}, keys: part.Keys, sparse: part.Sparse, room: listRoomBytes}
+	l := &keyList{span: span{slices.Clone(start), slices.Clone(end)}, keys: part.Keys, sparse: part.Sparse, room: cmp.Or(x.opts.ListRoomBytes, listRoomBytes)}
 	size := len(start) + len(end) + l.room
 	for _, key := range l.keys {
 		size += len(key) + keyOverheadBytes

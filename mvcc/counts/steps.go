@@ -2,6 +2,7 @@ package counts
 
 import (
 	"bytes"
+	"cmp"
 	"math"
 	"slices"
 	"sort"
@@ -123,7 +124,7 @@ func (x *Index) look(e edge, rev int64, scan Scanner) (int64, error) {
 	return n, err
 }
 
-func (x *Index) stepKeys() int64 { return max(x.runKeys/runSteps, 1) }
+func (x *Index) stepKeys() int64 { return max(cmp.Or(int64(x.opts.StepKeys), x.runKeys/runSteps), 1) }
 
 // learn puts what was seen of an edge at a revision into its run, if the run has not
 // changed since.

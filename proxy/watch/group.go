@@ -49,7 +49,7 @@ func (h *Hub) groupOf(start, end []byte) *group {
 	h.groups = append(h.groups, g)
 	h.match.add(start, end, g)
 	g.floor = h.follow(rangepb.Span{Start: start, End: end})
-	if h.buffer.n > h.lookThrough {
+	if h.buffer.n > h.limits.SearchedEvents {
 		g.floor = max(g.floor, h.buffer.newest)
 		g.lastEvent = h.emitted(g)
 		return g

@@ -4,6 +4,7 @@ import (
 	"math"
 	"sync"
 
+	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -43,9 +44,6 @@ type Hub struct {
 	visited int
 	// waiting is how many events wait in groups, one for each group.
 	waiting int
-	// lookThrough bounds the events that are looked through for a new group; if more
-	// wait for the frontier, the group leaves them to history.
-	lookThrough int
 	// tasks are watchers that wait for a catch-up read; waits numbers them.
 	tasks []*watcher
 	waits int64
@@ -101,6 +99,9 @@ type Limits struct {
 	// ReadRows bounds the rows of the revision index that one read walks,
 	// except that one revision is never cut. Default 65,536.
 	ReadRows int
+	// SearchedEvents bounds the buffered events that a new group searches. With more, its
+	// watchers start from history. Default 4,096.
+	SearchedEvents int
 }
 
 func (l *Limits) ensureDefaults() {
@@ -116,6 +117,7 @@ func (l *Limits) ensureDefaults() {
 	set(&l.CatchUpBytes, 1<<20)
 	set(&l.ReadBytes, 4<<20)
 	set(&l.ReadRows, 1<<16)
+	set(&l.SearchedEvents, 4096)
 }
 
 // inbox takes the events that feeds bring, from any goroutine. It is
@@ -132,7 +134,7 @@ type inbox struct {
 func NewHub(f *Frontier, limits Limits) *Hub {
 	limits.ensureDefaults()
 	return &Hub{
-		frontier: f, limits: limits, view: newView(), match: newMatcher[*group](), lookThrough: 4096, streams: make(map[int64]*Stream),
+		frontier: f, limits: limits, view: newView(), match: newMatcher[*group](), streams: make(map[int64]*Stream),
 		eventsComplete: func(_, _ []byte, _ int64) int64 { return math.MaxInt64 },
 	}
 }
@@ -222,6 +224,9 @@ func (h *Hub) Step() {
 	// meanwhile is measured by what was dispatched, so by the view as it was.
 	news := h.frontier.takeNews()
 	h.drain()
+	if invariants.Enabled {
+		h.verifyGroups()
+	}
 	h.view.learn(news, h.visit)
 	for _, g := range h.visits {
 		g.visiting = false

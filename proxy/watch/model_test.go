@@ -433,12 +433,12 @@ func TestWatchersGetExactlyTheHistory(t *testing.T) {
 	for seed := range uint64(60) {
 		limits := Limits{}
 		if seed%3 == 1 {
-			limits = Limits{BufferBytes: 2000, StreamBytes: 1500, CatchUpRevisions: 3, CatchUpBytes: 600, ReadBytes: 2000, ReadRows: 20}
+			limits = Limits{BufferBytes: 2000, StreamBytes: 1500, QueuedBytes: 2000 * int(seed%2), CatchUpRevisions: 3, CatchUpBytes: 600, ReadBytes: 2000, ReadRows: 20}
 		}
 		w := newWorld(t, seed, limits)
 		w.gaps, w.pulled = seed%2 == 1, seed%5 < 2
 		if seed%4 == 1 {
-			w.h.lookThrough = 3
+			w.h.limits.SearchedEvents = 3
 		}
 		w.deliverCut()
 		run := &watchRun{t: t, seed: seed, w: w}

@@ -6,6 +6,8 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/internal/invariants"
 )
 
 // The events of one revision are one response, however many they are: a delete may have
@@ -66,6 +68,9 @@ func (p *packer) add(e *mvccpb.Event) (run, error) {
 		return run{}, err
 	}
 	c.b = b
+	if invariants.Enabled {
+		run{c, int32(from), int32(len(b))}.verify(e)
+	}
 	return run{c, int32(from), int32(len(b))}, nil
 }
 

@@ -36,6 +36,9 @@ background                                                                 !net 
 # where a request's time goes; it has no clock of its own, so any package may use it
 stages                                                                     !net !os
 
+# the switch for expensive checks, which any package may use
+internal/invariants                                                        !time !net
+
 # the limit on repeated log lines
 loglimit                                                                   !net !os
 
@@ -227,7 +230,7 @@ func violations(rules []rule, pkg, imported string) (remedy string, bad bool) {
 		}
 		return "", false
 	}
-	if ours == "stages" || ours == "background" && !slices.Contains(r.forbidden, "time") {
+	if ours == "stages" || ours == "internal/invariants" || ours == "background" && !slices.Contains(r.forbidden, "time") {
 		return "", false
 	}
 	for _, a := range r.allowed {
