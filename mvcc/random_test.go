@@ -279,12 +279,15 @@ type storeUnderTest struct {
 	separates bool
 	// recentBytes is the size of the recent versions; 0 means a few entries.
 	recentBytes int64
+	// counts are the options of the counts; zero means runs of 8 keys.
+	counts           counts.Options
+	checkpointEvents int
 }
 
 func (u *storeUnderTest) open() {
-	u.db, u.s = openStore(u.t, u.fs, Options{Counts: counts.Options{RunKeys: 8}, RecentBytes: cmp.Or(u.recentBytes, 32*2*200), CompactionWindow: 30,
-		SeparatesValues: func() bool { return u.separates },
-		OnMismatch:      func(m Mismatch) { u.t.Errorf("%+v", m) }})
+	u.db, u.s = openStore(u.t, u.fs, Options{Counts: cmp.Or(u.counts, counts.Options{RunKeys: 8}), RecentBytes: cmp.Or(u.recentBytes, 32*2*200), CompactionWindow: 30,
+		CheckpointEvents: u.checkpointEvents, SeparatesValues: func() bool { return u.separates },
+		OnMismatch: func(m Mismatch) { u.t.Errorf("%+v", m) }})
 }
 
 func (u *storeUnderTest) view() View { return u.overlay.Over(u.s.Latest()) }
@@ -510,6 +513,9 @@ func (u *storeUnderTest) checkReads() {
 		return
 	}
 	rev := oldest + u.rng.Int64N(u.applied-oldest+1)
+	if g.one(2) {
+		rev = u.applied // only such a read fills the caches
+	}
 	snap, err := u.s.View(rev)
 	if err != nil {
 		u.t.Fatal(err)
@@ -705,6 +711,7 @@ func TestRandomHistoriesEqualTheModel(t *testing.T) {
 				t.Parallel()
 				rng := rand.New(rand.NewPCG(seed, uint64(lag)))
 				u := &storeUnderTest{t: t, rng: rng, m: newModel(), fs: vfs.NewCrashableMem(), overlay: NewOverlay(), lag: lag, applied: 1}
+				u.drawThresholds()
 				u.open()
 				u.m.leases = map[int64]bool{-2: true, 1: true, 2: true}
 				g := requestMaker{rng, u.m}

@@ -139,7 +139,11 @@ func TestMaxTxnOpsIsConfigured(t *testing.T) {
 // TestRangeStreamIsTheRange: etcd/RS1 to etcd/RS5. The chunks together are the answer of
 // Range; header, more and count come with the last one only.
 func TestRangeStreamIsTheRange(t *testing.T) {
-	b := newBackend(t, router.Config{}, "k020", "k05", "k3")
+	boundaries := []string{"k020", "k05"}
+	for i := range 140 { // more ranges than one query of a stream names
+		boundaries = append(boundaries, fmt.Sprint("k", 100+i))
+	}
+	b := newBackend(t, router.Config{}, append(boundaries, "k3")...)
 	_, addr := startServer(t, b)
 	kv := pb.NewKVClient(dial(t, addr))
 	ctx := t.Context()

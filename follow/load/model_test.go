@@ -15,6 +15,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -162,7 +163,7 @@ func newFollower(t *testing.T) *follower {
 	var err error
 	f.db, err = pebble.Open("", opts)
 	must(t, err)
-	f.store, err = mvcc.Open(f.db, mvcc.Options{RecentBytes: 1 << 20})
+	f.store, err = mvcc.Open(f.db, mvcc.Options{Counts: counts.Options{RunKeys: 8, StepKeys: 2, PageRuns: 4}, RecentBytes: 1 << 20})
 	must(t, err)
 	t.Cleanup(func() { must(t, errors.Join(f.store.Close(), f.db.Close())) })
 	return f

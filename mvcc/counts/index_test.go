@@ -51,6 +51,7 @@ type event struct {
 func newHistoryTest(t *testing.T, seed uint64) *historyTest {
 	h := &historyTest{t: t, rng: rand.New(rand.NewPCG(seed, 1)), m: newModel(), bounds: []string{""}}
 	h.opts.RunKeys = 4 + h.rng.IntN(12)
+	h.opts.StepKeys, h.opts.PageRuns = 1+int(seed%3), []int{2, 4, 16, maxPageRuns}[seed%4]
 	h.keys = []int{20, 200, 1000}[h.rng.IntN(3)]
 	h.granted = map[string][]event{}
 	h.x = New(h.opts)

@@ -42,8 +42,11 @@ func TestHistoryOfSeveralNodes(t *testing.T) {
 		here := &node{t: t, store: store}
 		cfg.Local = here
 		h := &History{Feeds: NewFeeds(newRanges(t, cfg), taken(last), nil), Here: hereHistory{store}, HereEvents: here.Events}
-		for range 40 {
+		for round := range 40 {
 			var spans []rangepb.Span
+			for i := 0; round == 0 && i < maxHistoryPieces; i++ { // the later spans of a range are then joined
+				spans = append(spans, rangepb.Span{Start: fmt.Appendf(nil, "%04d", i), End: fmt.Appendf(nil, "%04d+", i)})
+			}
 			for range 1 + rnd.Intn(5) {
 				s := rangepb.Span{Start: randomKey(rnd), End: randomKey(rnd)}
 				if rnd.Intn(6) == 0 {

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	rangeremote "github.com/hawser-kv/hawser/range/remote"
@@ -37,7 +38,7 @@ func newStore(t *testing.T, rnd *rand.Rand) (*mvcc.Store, int64) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = db.Close() })
-	store, err := mvcc.Open(db, mvcc.Options{})
+	store, err := mvcc.Open(db, mvcc.Options{Counts: counts.Options{RunKeys: 8, StepKeys: 2, PageRuns: 4}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -109,7 +110,7 @@ func newWorld(t testing.TB, seed int64, boundaries ...string) *world {
 			t.Error(err)
 		}
 	})
-	store, err := mvcc.Open(db, mvcc.Options{})
+	store, err := mvcc.Open(db, mvcc.Options{Counts: counts.Options{RunKeys: 8, StepKeys: 2, PageRuns: 4}})
 	if err != nil {
 		t.Fatal(err)
 	}

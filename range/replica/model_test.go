@@ -168,7 +168,7 @@ func newWorld(t *testing.T, nodes int, seed int64, dieAt int) *world {
 	w.elect()
 	for _, id := range ids {
 		p := &process{w: w}
-		p.node = &node{tb: t, id: id, counts: counts.Options{RunKeys: 3}, logger: warnings(&w.trace), limits: replica.Limits{
+		p.node = &node{tb: t, id: id, counts: counts.Options{RunKeys: 3, PageRuns: 2}, logger: warnings(&w.trace), limits: replica.Limits{
 			IdleTicks: 6, SilentTicks: 4, RetryTicks: 2, WaitTicks: 60, TargetEntryBytes: 200, MaxInflightBytes: 4000,
 		}}
 		p.link, p.dieAt, p.transport = processLink{p}, dieAt, networkEnd{w.net, id}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftlog"
@@ -61,7 +62,7 @@ func (n *node) open() {
 	db, err := pebble.Open("db", n.opts)
 	must(n.t, err)
 	n.db = db
-	n.store, err = mvcc.Open(db, mvcc.Options{})
+	n.store, err = mvcc.Open(db, mvcc.Options{Counts: counts.Options{RunKeys: 8, StepKeys: 2, PageRuns: 4}})
 	must(n.t, err)
 	n.logs = make(map[uint64]*raftlog.Log)
 }
