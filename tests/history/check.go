@@ -126,7 +126,7 @@ func (c *checker) checkAnswers(ops []*Op) {
 		// events of rev.
 		if o.writes() && c.owners[rev] == nil {
 			answer, effects := c.t.apply(o, rev-1)
-			if len(effects) > 0 && sameEvents(effects, c.t.events[rev]) && proto.Equal(clean(o.Answer), answer) {
+			if len(effects) > 0 && o.made(effects, c.t.events[rev]) && o.answers(answer) {
 				c.owners[rev] = o
 				continue
 			}
@@ -137,7 +137,7 @@ func (c *checker) checkAnswers(ops []*Op) {
 			c.failf("%v: at %d it changes something: %s; but the events of %d are: %s (history/K1)", o, rev, show(effects), rev, show(c.t.events[rev]))
 			continue
 		}
-		if !proto.Equal(clean(o.Answer), answer) {
+		if !o.answers(answer) {
 			c.failf("%v: at %d the answer is %v (history/K1)", o, rev, answer)
 		}
 	}
@@ -217,7 +217,7 @@ func (m *makers) find(rev int64, tried map[any]bool) bool {
 func (m *makers) candidates(rev int64) iter.Seq[any] {
 	return func(yield func(any) bool) {
 		for _, o := range m.unknown {
-			if _, effects := m.t.apply(o, rev-1); sameEvents(effects, m.t.events[rev]) && !m.seenBefore(rev, o) && !yield(o) {
+			if _, effects := m.t.apply(o, rev-1); o.made(effects, m.t.events[rev]) && !m.seenBefore(rev, o) && !yield(o) {
 				return
 			}
 		}

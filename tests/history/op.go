@@ -54,6 +54,9 @@ type Op struct {
 
 	// Answer is the response of an OK request.
 	Answer proto.Message
+	// WrongCounts says that a test had damaged key counts while the request ran. Check then accepts any
+	// rows and counts of intervals in its answer. Its effects must still be right.
+	WrongCounts bool
 }
 
 // ordered reports whether the request was answered with a revision that respects real time (I3).

@@ -235,7 +235,7 @@ func spanAt(s *mvcc.Store, span rangepb.Span, rev int64) (kvs []*mvccpb.KeyValue
 		return nil, err
 	}
 	defer func() { _ = v.Close() }() // read only
-	err = v.Scan(span.Start, span.End, mvcc.ScanOptions{}, func(kv *mvccpb.KeyValue) (bool, error) {
+	err = v.Scan(span.Start, span.End, mvcc.ScanOptions{Plain: true}, func(kv *mvccpb.KeyValue) (bool, error) {
 		kvs = append(kvs, kv)
 		return true, nil
 	})

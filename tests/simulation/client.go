@@ -241,11 +241,13 @@ func (c *simClient) serverGone(n *simNode) {
 	}
 }
 
-func (c *simClient) split() {
+func (c *simClient) split() { c.splitAt(c.key) }
+
+func (c *simClient) splitAt(drawKey func() []byte) {
 	w := c.w
 	if n := w.pickServer(); n != nil {
 		w.stats.Splits++
-		answered, key := n.asks(), c.key()
+		answered, key := n.asks(), drawKey()
 		done := func(res *placementpb.SplitResult, err error) {
 			answered()
 			w.sizer.splitAnswered(key, res, err)

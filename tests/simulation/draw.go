@@ -128,7 +128,7 @@ func (d drawing) has(f Feature) bool { return slices.Contains(d.features, f) }
 func (d drawing) workload(o *Options) {
 	o.Clients, o.Keys = oneOf(d.Case, "clients", 6, 10, 16), oneOf(d.Case, "keys", 6, keyCount, keyCount, 90)
 	o.Leases, o.Auth, o.LargeValues, o.Merges = d.has(leaseUse), d.has(authUse), d.has(largeValues), d.has(merges)
-	o.Tenants = d.has(tenantUse)
+	o.Tenants, o.Fills = d.has(tenantUse), d.has(fills)
 	if d.has(splits) {
 		o.Splits = oneOf(d.Case, "split count", 2, 6, 12)
 	}
@@ -156,6 +156,9 @@ func (d drawing) workload(o *Options) {
 
 func (d drawing) storage(o *Options) {
 	o.Compactions, o.Pressure, o.Idle = d.has(lsmCompactions), d.has(writePressure), d.has(idleNodes)
+	if d.has(lowThresholds) {
+		o.thresholds = drawThresholds(d.Case)
+	}
 	if d.has(shortLogs) {
 		o.KeepEntries, o.MaxLogBytes = oneOf[uint64](d.Case, "log entries", 4, 4, 32), 1
 	}

@@ -53,6 +53,8 @@ const (
 	lastingOutage  Feature = "outage"
 	longOutage     Feature = "long-outage"
 	lostRanges     Feature = "lost-ranges"
+	lowThresholds  Feature = "thresholds"
+	fills          Feature = "fills"
 
 	crashes       Feature = "crashes"
 	blackouts     Feature = "blackouts"
@@ -131,6 +133,8 @@ var featureRules = []featureRule{
 	{feature: slowPlanning, percent: 10},
 	{feature: slowSnapshots, percent: 50},
 	{feature: lastingOutage, percent: 40},
+	{feature: lowThresholds, percent: 80, local: true},
+	{feature: fills, percent: 50, excludes: []Feature{followSource, autoSplits}, local: true},
 
 	{feature: crashes, percent: 70, fault: true, local: true},
 	{feature: blackouts, percent: 40, fault: true},

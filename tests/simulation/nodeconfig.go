@@ -61,7 +61,7 @@ func (n *simNode) connect(*node.Core) (*node.Peers, error) {
 		TuneKeyspace: func(c *proxy.KeyspaceConfig) {
 			p := n.peers
 			c.Ranges.Dial, c.Ranges.Sequential, c.History.LaterPause = p.dial, true, -1
-			c.Ranges.ChunkBytes = 200 // a few rows
+			c.Ranges.ChunkBytes = n.w.opt.thresholds.remoteChunkBytes()
 			c.WrapRanges = func(r router.Ranges) router.Ranges { return plantedRanges{r, p} }
 		},
 	}, nil
@@ -69,7 +69,7 @@ func (n *simNode) connect(*node.Core) (*node.Peers, error) {
 
 func (n *simNode) config() node.CoreConfig {
 	w, life := n.w, n.life
-	return node.CoreConfig{
+	cfg := node.CoreConfig{
 		CorruptCheckTime: w.diverger.rest(),
 		Backups:          w.backups.access(n),
 		Follow:           w.following.options(n),
@@ -140,4 +140,11 @@ func (n *simNode) config() node.CoreConfig {
 		Materialiser:   materialiser.Config{StepKeys: 1, Pause: 50 * time.Millisecond},
 		AutoCompaction: w.compactionPolicy(),
 	}
+	w.opt.thresholds.tune(&cfg)
+	if w.opt.Fills { // Its deletes have dozens of keys.
+		cfg.Materialiser.StepKeys = 4 << (w.opt.Seed % 3)
+	}
+	cfg.MVCC.DamagedForTesting = w.opt.Diverge || w.opt.Plant != NoPlant
+	cfg.MVCC.OnMismatch = reports{n, life}.mismatch
+	return cfg
 }

@@ -16,6 +16,10 @@ type Options struct {
 	Steps, Answers int
 	// Keys is how many keys the clients use; 0: keyCount. Ballast is the number of further keys.
 	Keys, Ballast int
+	// Fills adds ordered writes, with reads of the keys just written.
+	Fills bool
+	// thresholds replace the fixed ones of nodeconfig.go and the defaults. May be nil.
+	thresholds *thresholds
 	// Registers has all nodes register at each start, as servers do. Scripts do that themselves.
 	Registers bool
 	// Nodes of the world; 0: one.

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"go.uber.org/zap/zapcore"
+
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // reports is the log of a life of a node, of which the errors count: a node reports one when
@@ -49,3 +51,16 @@ func (r reports) Write(e zapcore.Entry, fields []zapcore.Field) error {
 
 // Sync implements zapcore.Core.
 func (reports) Sync() error { return nil }
+
+// mismatch fails the run unless the world has planted the difference: a repair must not hide a fault.
+// It sees every mismatch, whereas the log limits its warnings.
+func (r reports) mismatch(m mvcc.Mismatch) {
+	n, w := r.n, r.n.w
+	if n.life != r.life || n.crashed || w.opt.Plant != NoPlant { // a planted bug tests another checker
+		return
+	}
+	diverged := w.diverger != nil && w.diverger.victim == n && m.Kind == mvcc.DerivedRecent
+	if !diverged {
+		w.failed(fmt.Errorf("derived state differs on node %d: %s of [%q, %q): %s", n.index, m.Kind, m.Start, m.End, m.Detail))
+	}
+}

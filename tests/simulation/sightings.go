@@ -57,6 +57,7 @@ const (
 	removedTenant
 	heavyLoad
 	silentCut
+	finishedFill
 	sightingCount
 )
 
@@ -74,6 +75,7 @@ var sightingNames = [sightingCount]string{
 	"progress response for several watchers", "transactions that retry on a healthy key and a lost one", "fence that a stalled range keeps",
 	"put refused by a prefix quota", "snapshot whose sender falls silent", "promotion beside a lost range",
 	"read below a tenant's floor", "removal of a tenant", "round in place of witnesses", "lasting cut that closes no connection",
+	"finished fill",
 }
 
 // sightings watches the messages between nodes for rare states. It changes nothing.

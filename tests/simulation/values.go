@@ -28,6 +28,9 @@ func (w *world) enlarge(value []byte) []byte {
 // page. With large values it may hold nothing, or only the start of a few rows, so that reads and
 // writes need head rows and blob files.
 func (w *world) recentBytes() int64 {
+	if t := w.opt.thresholds; t != nil {
+		return t.recentBytes
+	}
 	if !w.opt.LargeValues {
 		return 256 << 10
 	}

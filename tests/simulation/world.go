@@ -66,6 +66,8 @@ type world struct {
 	// backups is nil unless the options ask for them.
 	backups  *backups
 	landlord *landlord
+	// filler is nil unless the options ask for fills.
+	filler *filler
 	// following is nil unless the cluster follows a source.
 	following *following
 	// merger merges ranges, nil if nobody does.
@@ -147,6 +149,9 @@ func newWorld(opt Options) (*world, error) {
 	}
 	w.loadWritePath()
 	w.loadBallast(0)
+	if opt.Fills {
+		w.filler = newFiller(w)
+	}
 	if opt.SharedStream {
 		w.shareStream()
 	}
@@ -331,7 +336,7 @@ func (w *world) play() error {
 	if err := w.pursue(); err != nil {
 		return err
 	}
-	for i := 0; i < w.opt.Steps || i < maxStretch*w.opt.Steps && w.stats.Answered < w.opt.Answers; i++ {
+	for i := 0; i < w.opt.Steps || i < maxStretch*w.opt.Steps && w.stats.Answered < w.opt.Answers+w.filler.requests(); i++ {
 		if i == maxStretch/2*w.opt.Steps { // the faults have left the clients too little time
 			w.opt.Rare *= 8
 		}

@@ -1,0 +1,61 @@
+package simulation
+
+import (
+	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/mvcc/counts"
+	"github.com/hawser-kv/hawser/proxy/watch"
+)
+
+// thresholds are the sizes at which the product begins or ends a shortcut. They are drawn so low
+// that a few dozen keys cross them. Zero is the product's default.
+type thresholds struct {
+	counts                             counts.Options
+	checkpointEvents, compactionWindow int
+	recentBytes                        int64
+	// spanKeys is the most that a delete ends one by one.
+	spanKeys                        int
+	evaluationRows, evaluationBytes int
+	// chunkBytes bounds an answer to a remote read.
+	chunkBytes uint32
+	watch      watch.Limits
+}
+
+func drawThresholds(c Case) *thresholds {
+	return &thresholds{
+		counts: counts.Options{
+			RunKeys: oneOf(c, "run keys", 2, 4, 8, 16, 32), StepKeys: oneOf(c, "step keys", 1, 2, 3),
+			PageRuns: oneOf(c, "page runs", 2, 4, 8, 0), ListRoomBytes: oneOf(c, "list room", 100, 400, 0),
+		},
+		checkpointEvents: oneOf(c, "checkpoint events", 4, 32, 256, 0),
+		compactionWindow: oneOf(c, "compaction window", 7, 30, 0),
+		recentBytes:      oneOf[int64](c, "recent bytes", 1, 4<<10, 16<<10, 256<<10),
+		spanKeys:         oneOf(c, "span keys", 1, 1, 1, 2, 8),
+		evaluationRows:   oneOf(c, "evaluation rows", 16, 64, 0),
+		evaluationBytes:  oneOf(c, "evaluation bytes", 256, 0, 0),
+		chunkBytes:       oneOf[uint32](c, "chunk bytes", 50, 200, 4<<10),
+		watch: watch.Limits{
+			BufferBytes: oneOf(c, "watch buffer", 4<<10, 16<<10, 0), StreamBytes: oneOf(c, "watch stream", 4<<10, 64<<10),
+			QueuedBytes: oneOf(c, "watch queues", 32<<10, 0), SearchedEvents: oneOf(c, "searched events", 1, 8, 0),
+			CatchUpRevisions: oneOf(c, "catch-up revisions", 10, 40), CatchUpBytes: oneOf(c, "catch-up bytes", 2<<10, 0),
+			ReadBytes: oneOf(c, "history bytes", 8<<10, 0), ReadRows: oneOf(c, "history rows", 64, 0),
+		},
+	}
+}
+
+// tune sets the thresholds of a server. t may be nil.
+func (t *thresholds) tune(c *node.CoreConfig) {
+	if t == nil {
+		return
+	}
+	c.MVCC.Counts, c.MVCC.CheckpointEvents, c.MVCC.CompactionWindow = t.counts, t.checkpointEvents, t.compactionWindow
+	c.Router.SpanKeys, c.Limits.MaxDeletedKeys = int64(t.spanKeys), t.spanKeys
+	c.Limits.MaxEvaluationRows, c.Limits.MaxEvaluationBytes = t.evaluationRows, t.evaluationBytes
+	c.Watch.Limits = t.watch
+}
+
+func (t *thresholds) remoteChunkBytes() uint32 {
+	if t == nil {
+		return 200 // a few rows
+	}
+	return t.chunkBytes
+}
