@@ -32,6 +32,9 @@ func (w workshop) judge(ctx context.Context, m mutant, budget time.Duration, unm
 	if err != nil {
 		return result{mutant: m, err: err}
 	}
+	if m.test != nil {
+		return w.judgeByTest(ctx, m, overlay)
+	}
 	mutated, err := w.build(ctx, m.name, overlay)
 	if err != nil {
 		return result{mutant: m, err: err}

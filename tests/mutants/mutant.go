@@ -14,20 +14,22 @@ import (
 // mutant is a small wrong change of the product that breaks one of its guarantees.
 type mutant struct {
 	name string
-	// rule is a rule of the revision protocol, or a point of the availability promise.
+	// rule is a rule of the revision protocol, a point of the availability promise, or shortcutRule.
 	rule string
 	// change says in one sentence what the product then does wrong.
 	change string
 	// required: a run fails if this one survives, however many others are caught.
 	required bool
 	edits    []edit
+	// test, unless nil, takes the place of the simulation.
+	test *unitTest
 }
 
 // edit replaces a text that occurs exactly once in a file, whose path starts at the module's root.
 type edit struct{ file, old, new string }
 
 func allMutants() []mutant {
-	return slices.Concat(protocolMutants, tenantMutants, availabilityMutants, scaleMutants)
+	return slices.Concat(protocolMutants, tenantMutants, availabilityMutants, scaleMutants, shortcutMutants)
 }
 
 // apply returns the changed files by their paths in the module at root.

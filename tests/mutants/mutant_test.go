@@ -47,7 +47,8 @@ func TestEveryRuleHasAMutant(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var want, got []string
+	var got []string
+	want := []string{shortcutRule}
 	for _, match := range regexp.MustCompile(`(?m)^\*\*(R\d+) `).FindAllSubmatch(page, -1) {
 		want = append(want, string(match[1]))
 	}

@@ -15,6 +15,8 @@ func (r result) String() string {
 	text := fmt.Sprintf("%s: survived %v of CPU time. %s", r.name, r.cpu.Round(time.Second), r.change)
 	if r.err != nil {
 		text = fmt.Sprintf("%s: not judged: %v", r.name, r.err)
+	} else if r.catch != nil && r.test != nil {
+		text = fmt.Sprintf("%s: caught by %s", r.name, r.test.name)
 	} else if r.catch != nil {
 		text = fmt.Sprintf("%s: caught after %v by seed %s: %s", r.name, r.cpu.Round(time.Second), r.catch.seed, r.catch.line)
 	}
@@ -33,6 +35,8 @@ func table(results []result) string {
 		outcome, detail := "survived", ""
 		if r.err != nil {
 			outcome, detail = "not judged", firstLine(r.err.Error())
+		} else if r.catch != nil && r.test != nil {
+			outcome, detail = "unit test", r.test.name
 		} else if r.catch != nil {
 			outcome, detail = fmt.Sprintf("%.0f s", max(r.cpu.Seconds(), 1)), r.catch.line
 		}

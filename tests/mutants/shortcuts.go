@@ -1,0 +1,155 @@
+package main
+
+// shortcutRule is that no cache, hint, skip or size threshold changes an answer.
+const shortcutRule = "shortcuts"
+
+// shortcutMutants each break one of the shortcuts that docs/internals/testing.md lists.
+var shortcutMutants = []mutant{
+	{
+		name: "run-counts-outside-itself", rule: shortcutRule, required: true,
+		change: "A shortened run counts the following runs too, by its old steps.",
+		edits: []edit{
+			{"mvcc/counts/steps.go", "\ts = s.within(r.start, end)\n", ""},
+			{"mvcc/counts/steps.go", "edge{s, learn}", "edge{s.within(r.start, end), learn}"},
+		},
+	},
+	{
+		name: "step-ignores-revision", rule: shortcutRule,
+		change: "A count at an old revision uses the newest count of a step.",
+		edits:  []edit{{"mvcc/counts/steps.go", "case t.asOf <= rev && e.equal(all):", "case e.equal(all):"}},
+	},
+	{
+		name: "page-ignores-revision", rule: shortcutRule,
+		change: "A count at an old revision uses the newest sum of a page.",
+		edits:  []edit{{"mvcc/counts/page.go", "if p.asOf <= rev {", "if true {"}},
+	},
+	{
+		name: "checkpoint-counts-twice", rule: shortcutRule,
+		change: "After a start, a run counts its last stored change again.",
+		edits:  []edit{{"mvcc/counts/run.go", "return rev <= r.ignoreUpTo ||", "return rev < r.ignoreUpTo ||"}},
+	},
+	{
+		name: "skip-ignores-revision", rule: shortcutRule,
+		change: "A scan at an old revision skips a run that is empty now.",
+		edits:  []edit{{"mvcc/counts/parts.go", "r.countAt(at.Revision) > 0", "r.count > 0"}},
+	},
+	{
+		name: "key-list-misses-creation", rule: shortcutRule,
+		change: "A key list does not learn of new keys.",
+		edits:  []edit{{"mvcc/counts/parts.go", "!found && delta > 0", "!found && delta > 1"}},
+	},
+	{
+		name: "recent-survives-deletion", rule: shortcutRule,
+		change: "A cached version outlives the span deletion of its key.",
+		edits:  []edit{{"mvcc/materialise.go", "s.recent.supersede(k.key, m.p.rev, k.sub)", "_ = k"}},
+	},
+	{
+		name: "link-skips-a-version", rule: shortcutRule,
+		change: "A cached version links to the one before its prior.",
+		edits:  []edit{{"mvcc/recent_prior.go", "\ts.put(h, key, rev, sub, row, false, link)", "\tif e, ok := s.find(h, key); ok && e.prior.serial != 0 { link = e.prior }; s.put(h, key, rev, sub, row, false, link)"}},
+	},
+	{
+		name: "head-row-names-any-version", rule: shortcutRule,
+		change: "A head row answers for every version of its key.",
+		edits:  []edit{{"mvcc/heads.go", "at == c.hint.at &&", "c.hint.at != Place{} &&"}},
+	},
+	{
+		name: "prior-loses-its-sub", rule: shortcutRule,
+		change: "Compaction looks for a prior at the first sub of its revision.",
+		edits:  []edit{{"mvcc/compaction.go", "g.remove(oldest.key, oldest.prior)", "g.remove(oldest.key, Place{Revision: oldest.prior.Revision})"}},
+	},
+	{
+		name: "compaction-stops-at-window", rule: shortcutRule,
+		change: "Compaction ends after its first window.",
+		edits:  []edit{{"mvcc/compaction.go", "return c.window != nil || !c.ended, nil", "return c.window != nil, nil"}},
+	},
+	{
+		name: "deletion-hides-later-put", rule: shortcutRule,
+		change: "A pending deletion also hides keys that were put after it.",
+		edits:  []edit{{"mvcc/pending.go", "if rev < p.rev && p.covers(prefix) {", "if p.covers(prefix) {"}},
+	},
+	{
+		name: "revoked-span-ends-early", rule: shortcutRule,
+		change: "The span deletion of a revoke leaves out its last key.",
+		edits:  []edit{{"mvcc/revoke.go", "End: r.after(j - 1), Sub", "End: r.keys[j-1], Sub"}},
+	},
+	{
+		name: "lease-index-misses-change", rule: shortcutRule,
+		change: "A key that changes its lease is not indexed under the new one.",
+		edits:  []edit{{"mvcc/apply.go", "if e.Lease != 0 {", "if e.Lease != 0 && e.OldLease == 0 {"}},
+	},
+	{
+		name: "compression-drops-a-byte", rule: shortcutRule,
+		change: "A compressed value lacks its last byte.",
+		edits:  []edit{{"mvcc/compression.go", "[:cap(*buffer)], value)", "[:cap(*buffer)], value[:len(value)-1])"}},
+	},
+	{
+		name: "overlay-counts-updates", rule: shortcutRule,
+		change: "The overlay counts every put as a new key.",
+		edits:  []edit{{"mvcc/overlay.go", "case it.eff.Version == 1:", "case it.eff.Version >= 1:"}},
+	},
+	{
+		name: "budget-ends-scan-quietly", rule: shortcutRule,
+		change: "A scan that has used up its budget returns the rows so far.",
+		edits:  []edit{{"mvcc/cursor.go", "if err := opt.step(); err != nil {\n\t\t\treturn err", "if err := opt.step(); err != nil {\n\t\t\treturn nil"}},
+	},
+	{
+		name: "prefetch-mixes-keys", rule: shortcutRule,
+		change: "All prefetched keys of a remote range get the version of the first.",
+		edits:  []edit{{"proxy/remote/points.go", "v.points[string(b.keys[j])] = kv", "v.points[string(b.keys[j])], _ = b.versions[0], kv"}},
+	},
+	{
+		name: "shed-events-are-skipped", rule: shortcutRule,
+		change: "Watchers continue after the events that the buffer has shed.",
+		edits:  []edit{{"proxy/watch/hub.go", "h.fallBehind(g.synced[n-1], emitted)", "h.fallBehind(g.synced[n-1], base-1)"}},
+	},
+	{
+		name: "full-stream-drops-events", rule: shortcutRule,
+		change: "A watcher skips the first revision that its stream had no room for.",
+		edits:  []edit{{"proxy/watch/hub.go", "pos := events[0].revision - 1;", "pos := events[0].revision;"}},
+	},
+	{
+		name: "new-group-skips-buffer", rule: shortcutRule,
+		change: "A new group neither searches a large buffer nor reads it from history.",
+		edits:  []edit{{"proxy/watch/group.go", "g.floor = max(g.floor, h.buffer.newest)", ""}},
+	},
+	{
+		name: "matcher-skips-whole-prefix", rule: shortcutRule,
+		change: "A prefix does not match the key that equals it.",
+		edits:  []edit{{"proxy/watch/matcher.go", "if n > len(key) {", "if n >= len(key) {"}},
+	},
+	{
+		name: "packed-run-stays-short", rule: shortcutRule,
+		change: "Only the first of adjacent packed events is sent.",
+		edits:  []edit{{"proxy/watch/packed.go", "p.runs[last].to = r.to", ""}},
+	},
+	{
+		name: "previous-value-too-new", rule: shortcutRule,
+		change: "The previous value that watchers share is that of the event itself.",
+		edits:  []edit{{"proxy/watch/event.go", "read(e.kv.Key, e.revision-1)", "read(e.kv.Key, e.revision)"}},
+	},
+	{
+		name: "short-page-lacks-more", rule: shortcutRule,
+		change: "A page that ends early looks like the last one.",
+		edits:  []edit{{"mvcc/ranges.go", "resp.More = resp.More || pieces[i].Short", ""}},
+		test:   &unitTest{"./proxy", "TestAPageThatDoesNotFitEndsEarly"},
+	},
+	{
+		name: "large-list-loses-leases", rule: shortcutRule,
+		change: "The encoder of large lists leaves out the leases.",
+		edits:  []edit{{"proxy/rangecodec.go", "e.number(leaseField, kv.Lease)", ""}},
+		test:   &unitTest{"./proxy", "TestListsAreEncodedAsProtobufDoes"},
+	},
+	{
+		name: "hash-stops-at-window", rule: shortcutRule,
+		change: "A hash covers only the versions that fit in memory at once.",
+		edits:  []edit{{"mvcc/hasher.go", "again = h.upTo != lastHashPlace", ""}},
+		test:   &unitTest{"./mvcc", "TestHashHoldsABoundedNumberOfVersions"},
+	},
+	{
+		name: "long-log-misses-terms", rule: shortcutRule,
+		change: "Loading a long log dates each new term at the next sample.",
+		edits:  []edit{{"range/raftlog/long.go", "case lo.index+1 == hi.index:", "case lo.index < hi.index:"}},
+		test:   &unitTest{"./range/raftlog", "TestLongLogLoadsWithoutBeingRead"},
+	},
+}
