@@ -82,7 +82,38 @@ func (s *session) comparePage(t *background.Task, start []byte, limit, revision 
 	for _, kv := range ours.Kvs {
 		p.keys, p.bytes = p.keys+1, p.bytes+int64(len(kv.Key)+len(kv.Value))
 	}
+	if key := firstUnmatched(ours.Kvs, theirs.Kvs); key != nil {
+		return p, s.confirmUnmatched(t, key, revision)
+	}
 	return p, compareKeys(ours.Kvs, theirs.Kvs, revision)
+}
+
+// firstUnmatched returns the first key that only one of two ascending lists has, or nil.
+func firstUnmatched(a, b []*mvccpb.KeyValue) []byte {
+	for i := range max(len(a), len(b)) {
+		switch {
+		case i == len(b) || i < len(a) && bytes.Compare(a[i].Key, b[i].Key) < 0:
+			return a[i].Key
+		case i == len(a) || !bytes.Equal(a[i].Key, b[i].Key):
+			return b[i].Key
+		}
+	}
+	return nil
+}
+
+// confirmUnmatched gets a key that one side did not list, because wrong counts can hide a key from a
+// list but not from a get. It returns the difference, or else an error that is worth a retry.
+func (s *session) confirmUnmatched(t *background.Task, key []byte, revision int64) error {
+	get := &pb.RangeRequest{Key: key, Revision: revision}
+	ours, err := s.Range(t, get)
+	if err != nil {
+		return fmt.Errorf("read this cluster's keys: %w", err)
+	}
+	theirs, err := s.source.Range(t, get)
+	if err != nil {
+		return fmt.Errorf("read the source's keys: %w", err)
+	}
+	return cmp.Or(compareKeys(ours.Kvs, theirs.Kvs, revision), fmt.Errorf("a list omitted the key %.100q; run 'hawser range check'", key))
 }
 
 // compareKeys returns the first difference between two ascending lists.

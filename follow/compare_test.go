@@ -11,17 +11,19 @@ import (
 	"github.com/hawser-kv/hawser/follow/ingest"
 )
 
-// countedKeys answers every read with its keys and its count, which may be wrong.
+// countedKeys has keys and a count, which may be wrong. Lists omit the keys beyond the count.
 type countedKeys struct {
 	Source
 	keys  []string
 	count int64
 }
 
-func (c countedKeys) Range(*background.Task, *pb.RangeRequest) (*pb.RangeResponse, error) {
+func (c countedKeys) Range(_ *background.Task, r *pb.RangeRequest) (*pb.RangeResponse, error) {
 	resp := &pb.RangeResponse{Count: c.count}
-	for _, key := range c.keys {
-		resp.Kvs = append(resp.Kvs, &mvccpb.KeyValue{Key: []byte(key)})
+	for i, key := range c.keys {
+		if key == string(r.Key) || r.RangeEnd != nil && int64(i) < c.count {
+			resp.Kvs = append(resp.Kvs, &mvccpb.KeyValue{Key: []byte(key)})
+		}
 	}
 	return resp, nil
 }
@@ -33,6 +35,10 @@ func TestOnlyKeysConfirmADifferentCount(t *testing.T) {
 		s.source = countedKeys{keys: []string{"a"}, count: 2}
 		if err := s.checkCount(task, 0); err != nil {
 			t.Errorf("a wrong count halted the follower: %v", err)
+		}
+		s.source = countedKeys{keys: []string{"a"}, count: 0}
+		if err := s.checkCount(task, 0); err == nil || !strings.Contains(err.Error(), "a list omitted") {
+			t.Errorf("a hidden key gave %v", err)
 		}
 		s.source = countedKeys{keys: []string{"a", "b"}, count: 2}
 		if err := s.checkCount(task, 0); err == nil || !strings.Contains(err.Error(), "restored or replaced") {

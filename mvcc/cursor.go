@@ -168,7 +168,7 @@ func (c *cursor) scan(rev int64, opt ScanOptions, need detail, fn func(row) (mor
 		// older version of the same key, a jump over the rest.
 		c.prefix = append(c.prefix[:0], r.prefix...)
 		if ok = c.it.Next(); ok && bytes.HasPrefix(c.it.Key(), c.prefix) {
-			if r.version.version >= chainVersions {
+			if !opt.Plain && r.version.version >= chainVersions {
 				c.waste.chains++
 			}
 			ok = c.it.NextPrefix()

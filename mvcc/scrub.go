@@ -63,7 +63,12 @@ func (sc Scrubber) Step(from, end []byte, complete int64, pause func() error) (n
 		end = next
 	}
 	err = scrubRows(repairs, from, end, complete)
-	return next, found + repairs.found, err
+	if found += repairs.found; err != nil || !differed || repairs.found == 0 {
+		return next, found, err
+	}
+	// The counts may have been rebuilt from a head row that was wrong.
+	_, again, err := sc.Step(from, end, complete, pause)
+	return next, found + again, err
 }
 
 // Shared scrubs what no walk over versions can reach. It removes event rows that have no version,

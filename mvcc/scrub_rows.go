@@ -17,6 +17,8 @@ type rowScrub struct {
 	index *pebble.Iterator
 	// floor is the revision up to which compaction may have removed event rows.
 	floor, complete int64
+	// firstEvent is the key of the oldest event row.
+	firstEvent []byte
 
 	key, prefix []byte
 	// head is the key's head row until the version that it names is checked.
@@ -42,6 +44,9 @@ func scrubRows(repairs *repairs, start, end []byte, complete int64) (err error) 
 		return err
 	}
 	defer func() { err = errors.Join(err, r.index.Close()) }()
+	if first, _ := EventSpan(0, 0); r.index.SeekGE(first) {
+		r.firstEvent = bytes.Clone(r.index.Key())
+	}
 	for ok := c.it.First(); ok; ok = c.it.Next() {
 		if err := r.visit(); err != nil {
 			return err
@@ -166,14 +171,16 @@ func (r *rowScrub) checkLease(v version, at Place) error {
 // checkEvent checks the event row of the version above, if any. prior is the next older version.
 func (r *rowScrub) checkEvent(prior Place) error {
 	at := r.above
-	// Below the floor, an event row is needed only to lead compaction to garbage.
-	garbage := prior != Place{} || r.aboveKind == eventDelete
-	if at == (Place{}) || at.Revision < r.floor && !garbage {
+	if at == (Place{}) {
 		return nil
 	}
-	r.scratch = appendEventKey(r.scratch[:0], at.Revision, at.Sub, r.key)
+	// Below the floor, an event row is needed only to lead compaction to garbage.
+	needed := at.Revision >= r.floor || prior != Place{} || r.aboveKind == eventDelete
+	if r.scratch = appendEventKey(r.scratch[:0], at.Revision, at.Sub, r.key); !needed && bytes.Compare(r.scratch, r.firstEvent) < 0 {
+		return nil
+	}
 	row, found, err := r.lookUp(r.scratch)
-	if err != nil {
+	if err != nil || !found && !needed {
 		return err
 	}
 	var detail string

@@ -228,3 +228,25 @@ func TestRebuildKeepsUncommittedChanges(t *testing.T) {
 		t.Errorf("counted %d of %d keys, and the next scrub found %d differences", n, derivedKeys-3, again)
 	}
 }
+
+func TestScrubLeavesNoCountsFromAWrongHeadRow(t *testing.T) {
+	d := newDerivedStore(t)
+	wrong := appendHeadValue(nil, version{createRevision: 2, version: 2}, Place{Revision: d.rev})
+	d.must(d.s.db.Set(appendHeadKey(nil, derivedKey(derivedKeys-1)), wrong, nil))
+	if first, second := scrubAll(t, d.s, d.rev), scrubAll(t, d.s, d.rev); first == 0 || second != 0 {
+		t.Errorf("two scrubs found %d and %d differences", first, second)
+	}
+}
+
+func TestScrubRepairsAnEventThatCompactionIsAboutToUse(t *testing.T) {
+	d := newDerivedStore(t)
+	d.put("k100", "v")
+	d.damage(DerivedEvents, 100, 1)
+	d.put("z", "v")
+	d.must(d.s.SetForgotten(d.rev))
+	scrubAll(t, d.s, d.rev)
+	d.compactAll()
+	if kvs := d.list(&pb.RangeRequest{Key: []byte("k100"), RangeEnd: []byte("l")}).Kvs; len(kvs) != 1 {
+		t.Error("the compaction removed a live key")
+	}
+}

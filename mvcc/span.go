@@ -23,7 +23,7 @@ func (e *evaluator) isWide(v View, d *pb.DeleteRangeRequest, start, end []byte) 
 // everything older than its revision, and nothing else.
 func (e *evaluator) deleteSpan(v View, d *pb.DeleteRangeRequest, start, end []byte, resp *pb.DeleteRangeResponse) error {
 	if d.GetPrevKv() {
-		err := v.Scan(start, end, ScanOptions{Budget: e.env.Budget}, func(kv *mvccpb.KeyValue) (bool, error) {
+		err := v.Scan(start, end, ScanOptions{Budget: e.env.Budget, Plain: true}, func(kv *mvccpb.KeyValue) (bool, error) {
 			if err := hold(e.env.Response, kv); err != nil {
 				return false, err
 			}

@@ -14,20 +14,22 @@ import (
 const (
 	// overflowSubs is the first sub of the overflow area. Counts reserve only subs below it.
 	overflowSubs = 1 << 30
-	// overflowPerSub is a deletion's share of that area for each sub that it has reserved.
-	overflowPerSub = 32
+	// fibonacciHash is 2^32 divided by the golden ratio. It spreads the deletions of a revision over
+	// that area: two whose first subs differ by d start at least 2^29/d apart, and mostly much further.
+	fibonacciHash = 0x9e3779b9
 )
 
 // nextSub returns the sub of the deletion's next tombstone.
 func (p *pendingDeletion) nextSub() uint32 {
 	if p.left == 0 && p.next < overflowSubs {
-		return overflowSubs + p.sub%(2*overflowSubs/overflowPerSub)*overflowPerSub
+		return overflowSubs + p.sub*fibonacciHash/2
 	}
 	return p.next
 }
 
 // takeSub returns the sub of the next tombstone and advances. If the same revision puts the key again,
-// the tombstone must stay below that put, so a surplus key shares the deletion's first sub.
+// the tombstone must stay below that put, so a surplus key shares the deletion's first sub. CutSpans
+// prevents that case, so only an entry of release 0.5.0 or earlier can have it.
 func (p *pendingDeletion) takeSub(putAgain bool) uint32 {
 	sub := p.nextSub()
 	p.next, p.left = sub+1, max(p.left-1, 0)
@@ -42,7 +44,7 @@ func (p *pendingDeletion) miscount() string {
 	switch {
 	case p.left > 0:
 		return fmt.Sprintf("the delete at revision %d found %d keys fewer than were counted", p.rev, p.left)
-	case p.next > overflowSubs:
+	case p.sub < overflowSubs && p.next > overflowSubs:
 		return fmt.Sprintf("the delete at revision %d found more keys than were counted", p.rev)
 	}
 	return ""
@@ -86,13 +88,14 @@ func recountEmpty(v View, parts []Effect) error {
 
 // CutSpans cuts deletions of spans at the keys cuts, which ascend, and returns the effects in the
 // same order, so that they can be given to the ranges that begin there. v is the view that they were
-// evaluated on. If the parts of a span have more keys than it has, later effects get higher subs.
+// evaluated on. If the parts of a span have another number of keys than it has, later subs shift.
 func CutSpans(v View, effs []Effect, cuts [][]byte) ([]Effect, error) {
 	if !HasSpan(effs) {
 		return effs, nil
 	}
 	var out []Effect
 	var shift uint32
+	puts := slices.DeleteFunc(slices.Clone(effs), func(e Effect) bool { return e.Tombstone })
 	for _, e := range effs {
 		if e.Sub += shift; !e.IsSpan() {
 			out = append(out, e)
@@ -100,6 +103,15 @@ func CutSpans(v View, effs []Effect, cuts [][]byte) ([]Effect, error) {
 		}
 		parts, err := cutSpan(v, e, cuts)
 		if err != nil {
+			return nil, err
+		}
+		for i, part := range parts {
+			// A tombstone must stay below a later put of its key, so such a part may have no surplus.
+			if slices.ContainsFunc(puts, func(put Effect) bool { return inSpans([]Access{{Start: part.Key, End: part.End}}, put.Key) }) {
+				parts[i].Count = 0
+			}
+		}
+		if err := recountEmpty(v, parts); err != nil {
 			return nil, err
 		}
 		sub := e.Sub
@@ -114,7 +126,7 @@ func CutSpans(v View, effs []Effect, cuts [][]byte) ([]Effect, error) {
 	return out, nil
 }
 
-// cutSpan returns the parts of a span deletion, without subs. Their counts add up to at least its own.
+// cutSpan returns the parts of a span deletion, without subs. Their counts add up to its own.
 func cutSpan(v View, e Effect, cuts [][]byte) (parts []Effect, err error) {
 	i, found := slices.BinarySearchFunc(cuts, e.Key, bytes.Compare)
 	if found {
@@ -132,6 +144,5 @@ func cutSpan(v View, e Effect, cuts [][]byte) (parts []Effect, err error) {
 		parts = append(parts, Effect{Key: start, End: cuts[i], Tombstone: true, Count: n})
 		start, left = cuts[i], left-n
 	}
-	parts = append(parts, Effect{Key: start, End: e.End, Tombstone: true, Count: left})
-	return parts, recountEmpty(v, parts)
+	return append(parts, Effect{Key: start, End: e.End, Tombstone: true, Count: left}), nil
 }

@@ -28,7 +28,7 @@ func (d *derivedStore) versionKeys() (all []string) {
 	return all
 }
 
-// wantDeleted checks that the last revision has deleted n keys at distinct subs, and left so many.
+// wantDeleted checks that the last revision has n changes at distinct subs, and left so many keys.
 func (d *derivedStore) wantDeleted(n int, left int64) {
 	d.t.Helper()
 	d.materialise()
@@ -44,7 +44,7 @@ func (d *derivedStore) wantDeleted(n int, left int64) {
 }
 
 func TestSpanDeletionWithAWrongCountDeletesWhatItFinds(t *testing.T) {
-	for _, count := range []int64{2, 49, 51, 10977} {
+	for _, count := range []int64{1, 49, 51, 10977} {
 		t.Run(fmt.Sprint(count), func(t *testing.T) {
 			d := newDerivedStore(t)
 			d.rev++
@@ -119,6 +119,15 @@ func TestNoCountChangesWhatADeleteRemoves(t *testing.T) {
 			d.wantDeleted(91, 9)
 		})
 	}
+}
+
+func TestAPutIntoAnUndercountedSpanLeavesSubsUnique(t *testing.T) {
+	d := newDerivedStore(t)
+	effects, err := CutSpans(d.s.Latest(), []Effect{{Key: derivedKey(0), Tombstone: true, Count: 10}, {Key: derivedKey(60), Sub: 10, Version: 1}}, nil)
+	d.must(err)
+	d.rev++
+	d.apply(d.rev, effects)
+	d.wantDeleted(derivedKeys+1, 1)
 }
 
 func TestWritesReadRunsThatAreCountedAsEmpty(t *testing.T) {

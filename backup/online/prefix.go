@@ -73,7 +73,7 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 		found, err := call(ctx, c, w.kv.Range, &pb.RangeRequest{Key: w.next, RangeEnd: w.end, KeysOnly: true, Limit: 1})
 		if err != nil {
 			return PrefixResult{}, err
-		} else if len(found.Kvs) > 0 {
+		} else if found.Count > 0 || len(found.Kvs) > 0 {
 			return PrefixResult{}, ErrPrefixNotEmpty
 		}
 	}

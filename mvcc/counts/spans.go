@@ -48,7 +48,9 @@ func (x *Index) spanEdges(changes []Change, rev int64, replay bool) (edges []dyi
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	late := rev < x.checkpoint.floor
-	x.eachDyingLocked(changes, func(c *Change, _ *page, r *run, part span) {
+	x.eachDyingLocked(changes, func(c *Change, p *page, r *run, part span) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
 		if part.start != nil && !r.knows(rev, late, replay) {
 			edges = append(edges, dyingPart{span: part, of: c})
 		}

@@ -36,7 +36,7 @@ func runMiscount(t *testing.T, binary string, members int, split string) *miscou
 	t.Cleanup(cancel)
 	m := &miscount{rolling: rolling{t: t, link: filepath.Join(dir, "hawser")}, ctx: ctx}
 	m.install(binary)
-	m.Cluster = processes.Run(t, processes.Options{Binary: m.link, Dir: dir, Members: members})
+	m.Cluster = processes.Run(t, processes.Options{Binary: m.link, Dir: dir, Members: members, Flags: []string{"--replicas", "3"}})
 	c := m.Client(t, m.Members[0])
 	must(t)(c.Put(ctx, "a", "kept"))
 	m.fill(c, 0, 500)
@@ -103,10 +103,10 @@ func TestUpgradeRescuesAClusterThatAWrongCountStopped(t *testing.T) {
 		for _, layout := range []struct {
 			members int
 			split   string
-		}{{1, ""}, {3, ""}, {3, "k/08"}} {
+		}{{1, ""}, {3, ""}, {3, "k/08"}, {5, ""}} {
 			t.Run(fmt.Sprintf("%s-%d-split=%t", from.commit, layout.members, layout.split != ""), func(t *testing.T) {
 				m := runMiscount(t, releasedBinary(t, from.commit), layout.members, layout.split)
-				m.awaitAlarms(func(n int) bool { return n == layout.members })
+				m.awaitAlarms(func(n int) bool { return n >= min(layout.members, 3) })
 				if _, err := m.Client(t).Get(m.ctx, "k/5999"); !errors.Is(err, rpctypes.ErrCorrupt) {
 					t.Fatalf("the release has not stopped: %v", err)
 				}
