@@ -104,10 +104,10 @@ func TestCheckWithoutAMajorityOnlyRaisesTheAlarm(t *testing.T) {
 	}
 }
 
-// Nodes compact at their own pace, and ranges change under the check.
+// Nodes compact at their own pace, and ranges change under the check and the scrub.
 func TestCheckBlamesNobodyWhileTheStoreChanges(t *testing.T) {
 	t.Parallel()
-	e := startElastic(t, 3, testcluster.Options{})
+	e := startElastic(t, 3, frequentScrub)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -137,6 +137,7 @@ func TestCheckBlamesNobodyWhileTheStoreChanges(t *testing.T) {
 		}
 	}
 	e.wantConsistent()
+	wantNoMismatch(t, e.Nodes...)
 }
 
 func TestCheckIsForRoot(t *testing.T) {

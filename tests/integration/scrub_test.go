@@ -90,9 +90,16 @@ func TestScrubRebuildsAWrongCountAndReplacesAWrongReplica(t *testing.T) {
 	old := e.rangeOf("k5").ReplicaOn(idOf(e.Nodes[2])).ReplicaId
 	diverge(t, e.Nodes[2], "k5-wrong")
 	e.awaitRepair(e.Nodes[2], "k5-wrong", old)
-	for _, kind := range mvcc.DerivedKinds() {
-		if n := e.Nodes[0].Inside().Core().Integrity.Mismatches.Count(kind); n > 0 {
-			t.Errorf("the healthy node has %d mismatches of %s", n, kind)
+	wantNoMismatch(t, e.Nodes[0])
+}
+
+func wantNoMismatch(t *testing.T, nodes ...*testcluster.Node) {
+	t.Helper()
+	for _, n := range nodes {
+		for _, kind := range mvcc.DerivedKinds() {
+			if found := n.Inside().Core().Integrity.Mismatches.Count(kind); found > 0 {
+				t.Errorf("healthy node %x has %d mismatches of %s", idOf(n), found, kind)
+			}
 		}
 	}
 }
