@@ -98,13 +98,18 @@ func (p placementAdmin) Checker() *check.Checker { return checkClientOf(p.front)
 
 // HashReplica implements placementpb.NodesServer.
 func (s nodesServer) HashReplica(ctx context.Context, r *placementpb.HashReplicaRequest) (resp *placementpb.HashReplicaResponse, err error) {
-	background.Run(ctx, func(t *background.Task) { resp, err = s.core.Integrity.Hasher.Hash(t, r) })
+	hasher := &s.core.Integrity.Hasher
+	err = hasher.Serve(func() (err error) {
+		background.Run(ctx, func(t *background.Task) { resp, err = hasher.Hash(t, r) })
+		return err
+	})
 	return resp, err
 }
 
 // MarkCorrupt implements placementpb.NodesServer.
 func (s nodesServer) MarkCorrupt(_ context.Context, r *placementpb.MarkCorruptRequest) (*placementpb.MarkCorruptResponse, error) {
-	return &placementpb.MarkCorruptResponse{}, s.core.Integrity.Hasher.MarkCorrupt(r)
+	hasher := &s.core.Integrity.Hasher
+	return &placementpb.MarkCorruptResponse{}, hasher.Serve(func() error { return hasher.MarkCorrupt(r) })
 }
 
 // CompactionHash implements placementpb.NodesServer.

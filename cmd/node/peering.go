@@ -210,6 +210,7 @@ func (p *peering) stop() {
 	p.link.Stop()
 	if p.server != nil {
 		p.server.Stop()
+		p.core.Integrity.Hasher.Close()
 	}
 	p.transport.Stop()
 	p.snapshots.Wait()

@@ -56,4 +56,12 @@ func registerScrubMetrics(reg prometheus.Registerer, m *integrity.Monitor) {
 		nil, func() float64 { return float64(m.Scrub.Bytes()) })
 	counter("hawser_scrub_busy_seconds_total", "Time that the scrub has worked on this node.",
 		nil, func() float64 { return m.Scrub.Busy().Seconds() })
+	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "hawser_scrub_passed_timestamp_seconds", Help: "Time since which every local replica has passed the scrub, or 0 if one never has.",
+	}, func() float64 {
+		if sum := m.Scrub.Summary(); sum.GetPendingReplicas() == 0 {
+			return float64(sum.GetOldestUnixMs()) / 1000
+		}
+		return 0
+	}))
 }

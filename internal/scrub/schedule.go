@@ -21,6 +21,8 @@ const (
 	maxPoll = time.Minute
 	// maxGrace is how long a voter leaves a range to the one before it.
 	maxGrace = 5 * time.Minute
+	// maxTurn keeps a range that grows faster than it is checked from holding up the others.
+	maxTurn = 30 * time.Minute
 	// retriesPerInterval is how much sooner a part that did not pass is checked again.
 	retriesPerInterval = 8
 )
@@ -122,10 +124,10 @@ func (s Schedule) round(t *background.Task, started time.Time) {
 	}
 }
 
-// checkRange checks parts until the range ends or the next is not due. After an error the next
-// round goes on.
+// checkRange checks parts until the range ends or the next is not due. After an error or
+// maxTurn, the next round goes on.
 func (s Schedule) checkRange(t *background.Task, w work) {
-	for from := w.from; t.Sleep(0); {
+	for from, began := w.from, t.Now(); t.Sleep(0) && t.Now().Sub(began) < maxTurn; {
 		end, err := s.Check(t, w.desc.RangeId, from)
 		if err != nil || len(end) == 0 || !w.desc.Span().Contains(end) {
 			return

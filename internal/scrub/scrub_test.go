@@ -136,3 +136,25 @@ func TestScansShareOneBudget(t *testing.T) {
 		})
 	}
 }
+
+func TestAGrowingRangeHoldsUpNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := &Journal{rows: rows{guard: func(func() error) error { return nil }}}
+		j.mu.parts = []part{{}}
+		checked := map[uint64]bool{}
+		runFor(3*maxTurn, Schedule{
+			Interval: 24 * time.Hour, Journal: j, Shared: func(*background.Task) error { return nil },
+			Replicas: func() []*rangepb.RangeDescriptor {
+				return []*rangepb.RangeDescriptor{{RangeId: 1, End: []byte("m")}, {RangeId: 2, Start: []byte("m")}}
+			},
+			Check: func(t *background.Task, id uint64, from []byte) ([]byte, error) {
+				checked[id] = true
+				t.Sleep(time.Minute)
+				return append(from, 'a'), nil
+			},
+		}.Start)
+		if len(checked) != 2 {
+			t.Errorf("checked the ranges %v", checked)
+		}
+	})
+}

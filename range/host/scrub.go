@@ -47,7 +47,7 @@ func (h *Host) PartEnd(p rangepb.Piece, maxBytes int, pause func()) (end []byte,
 	return p.End, nil
 }
 
-// ScrubStep is mvcc.Scrubber.Step for a piece that ends with its replica. Unreadable versions stop
+// ScrubStep is mvcc.Scrubber.Step for a piece of a replica. Unreadable versions stop
 // the replica.
 func (h *Host) ScrubStep(p rangepb.Piece, complete int64, pause func() error) (next []byte, found int, err error) {
 	pieces := []rangepb.Piece{p}

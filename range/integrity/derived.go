@@ -19,6 +19,8 @@ const (
 	// begins at stepRetryPause and doubles.
 	maxStepRetries = 8
 	stepRetryPause = 10 * time.Millisecond
+	// maxCheckTime ends a check that follows ascending puts and never reaches the last.
+	maxCheckTime = 30 * time.Minute
 )
 
 // pace spreads a scan over time: an *engine.Breaks or a *scrub.Pace.
@@ -42,20 +44,19 @@ type derived struct {
 }
 
 // check covers a piece of a local replica, which is complete at rev once it has resolved p.Resolve.
-// The store chooses the steps, so the last may go beyond the piece. It ends at next.
-func (x *derived) check(t *background.Task, p rangepb.Piece, rev int64, pace pace) (next []byte, found int, err error) {
-	readers := x.cfg.Ranges.Readers
+func (x *derived) check(t *background.Task, p rangepb.Piece, rev int64, pace pace) (found int, err error) {
+	readers, began := x.cfg.Ranges.Readers, t.Now()
 	for from, retries := p.Start, 0; ; {
 		// The revision comes first: a split after it only makes the span smaller.
 		complete, _ := readers.Resolved(p.RangeID)
 		d := readers.Descriptor(p.RangeID)
 		if d == nil || d.Epoch != p.Epoch {
-			return nil, found, errRangeChanged
+			return found, errRangeChanged
 		}
 		if complete >= p.Resolve {
 			complete = max(complete, rev)
 		}
-		rest := rangepb.Piece{RangeID: p.RangeID, Epoch: p.Epoch, Start: from, End: d.Span().End}
+		rest := rangepb.Piece{RangeID: p.RangeID, Epoch: p.Epoch, Start: from, End: p.End}
 		next, n, err := x.cfg.Ranges.ScrubStep(rest, complete, pauseOf(t, pace))
 		switch found += n; {
 		case errors.Is(err, mvcc.ErrScrubLater) && retries < maxStepRetries && x.cfg.Query != nil:
@@ -69,17 +70,17 @@ func (x *derived) check(t *background.Task, p rangepb.Piece, rev int64, pace pac
 			if !x.cfg.Ranges.Damaged.Has(p.RangeID) {
 				x.suspect(err)
 			}
-			return nil, found, err
+			return found, err
 		case next == nil:
-			return rest.End, found, nil
-		case !p.Span().Contains(next):
-			return next, found, nil
+			return found, nil
+		case t.Now().Sub(began) > maxCheckTime:
+			return found, errors.New("keys arrive faster than they are checked")
 		default:
 			from, retries = next, 0
 			pace.Rest()
 		}
 		if t.Stopped() {
-			return nil, found, t.Context().Err()
+			return found, t.Context().Err()
 		}
 	}
 }
@@ -106,6 +107,9 @@ func (x *derived) shared(t *background.Task, pace pace) (found int, err error) {
 		}
 		return resolved
 	}, pauseOf(t, pace))
+	if of := new(mvcc.KeyError); engine.IsDamage(err) && errors.As(err, &of) {
+		return found, nil // the check of the key's own range reports it
+	}
 	x.suspect(err)
 	return found, err
 }
@@ -120,7 +124,7 @@ func (x *derived) rebuildDistrusted(t *background.Task) {
 	for _, span := range spans {
 		for _, p := range dir.Pieces([]mvcc.Access{span}) {
 			// What fails, or has no replica here, stays distrusted and is tried again.
-			_, _, _ = x.check(t, p, 0, x.engine.Breaks())
+			_, _ = x.check(t, p, 0, x.engine.Breaks())
 		}
 	}
 }

@@ -2,6 +2,7 @@ package integrity
 
 import (
 	"errors"
+	"sync"
 	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
@@ -22,10 +23,32 @@ type Hasher struct {
 	cfg    *Config
 	engine *engine.Engine
 	scrub  *Scrub
-	leads  leads
+	// calls is read-locked by Serve, so that Close can wait for it.
+	calls struct {
+		sync.RWMutex
+		closed bool
+	}
 	// scans allows one scan at full speed at a time, however many checks run. Those of the scrub
 	// share a budget instead.
 	scans turns
+}
+
+// Close waits for the calls of Serve, whose contexts must have ended, and rejects later ones.
+// Nothing else keeps the engine open for a peer's call.
+func (h *Hasher) Close() {
+	h.calls.Lock()
+	defer h.calls.Unlock()
+	h.calls.closed = true
+}
+
+// Serve runs a peer's call unless the hasher is closed.
+func (h *Hasher) Serve(call func() error) error {
+	h.calls.RLock()
+	defer h.calls.RUnlock()
+	if h.calls.closed {
+		return status.Error(codes.Unavailable, "the node is stopping")
+	}
+	return call()
 }
 
 // Hash hashes a local replica at a revision and checks its derived state, or records a verdict.
@@ -69,7 +92,7 @@ func (h *Hasher) scan(t *background.Task, r *placementpb.HashReplicaRequest, p r
 	if err != nil {
 		return nil, h.status(r.RangeId, err)
 	}
-	found, err := h.checkDerived(t, r, p, pace)
+	found, err := h.scrub.derived.check(t, p, r.Revision, pace)
 	if resp.Rebuilt = uint64(found); err == nil && r.Shared {
 		found, err = h.scrub.derived.shared(t, pace)
 		resp.Rebuilt += uint64(found)
@@ -84,23 +107,6 @@ func (h *Hasher) scan(t *background.Task, r *placementpb.HashReplicaRequest, p r
 		resp.DerivedError, resp.DerivedRetry = err.Error(), errors.Is(err, errRangeChanged) || errors.As(err, &ofRange)
 	}
 	return resp, nil
-}
-
-// checkDerived checks the derived state of a piece. The scrub skips what its last part has covered.
-func (h *Hasher) checkDerived(t *background.Task, r *placementpb.HashReplicaRequest, p rangepb.Piece, pace pace) (found int, err error) {
-	if r.Background {
-		if checked, ok := h.leads.take(p, t.Now()); ok && checked.Covers(p.Span()) {
-			h.leads.put(p, checked.End, t.Now())
-			return 0, nil
-		} else if ok {
-			p.Start = checked.End
-		}
-	}
-	next, found, err := h.scrub.derived.check(t, p, r.Revision, pace)
-	if err == nil && r.Background {
-		h.leads.put(p, next, t.Now())
-	}
-	return found, err
 }
 
 // await waits for the replica to resolve a piece. It may have been down while its range quiesced,

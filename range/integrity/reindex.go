@@ -62,6 +62,7 @@ func (m *Monitor) rebuildIndex(t *background.Task) error {
 		}
 	}
 	m.log.Warn("rebuilding the corrupt revision index; this reads all data twice")
+	m.Mismatches.add(mvcc.DerivedEvents)
 	m.cfg.UseIndex(false)
 	if err := store.Rebuild(m.engine); err != nil {
 		return err
