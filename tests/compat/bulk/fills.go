@@ -33,11 +33,20 @@ func (r *run) drawFill(width int) fill {
 
 // grow adds new keys at one end of a table.
 func (r *run) grow() {
-	t, width := oneOf(r.rng, r.tables...), between(r.rng, runKeys, max(3*runKeys, r.mix.Keys/8))
+	t := oneOf(r.rng, r.tables...)
 	if r.chance(r.mix.NewTables) {
-		t = r.addTable()
+		t = r.addTable(oneOf(r.rng, 'b', 'k', lastGroup))
 	}
-	f := fill{block: block{t, t.hi, t.hi + width}, order: oneOf(r.rng, r.mix.Orders...)}
+	r.extend(t, oneOf(r.rng, r.mix.Orders...))
+}
+
+// appendTable writes ascending keys above all others, as a log does. The store has shortcuts for
+// that which no other fill reliably takes.
+func (r *run) appendTable() { r.extend(r.addTable(lastGroup), ascending) }
+
+func (r *run) extend(t *table, o order) {
+	width := between(r.rng, 2*runKeys, max(5*runKeys, r.mix.Keys/10))
+	f := fill{block: block{t, t.hi, t.hi + width}, order: o}
 	if f.order == descending {
 		f.block = block{t, t.lo - width, t.lo}
 	}
@@ -79,7 +88,7 @@ func (r *run) fill(f fill) {
 	for numbers := range slices.Chunk(r.numbers(f), batch) {
 		r.putAll(f, numbers)
 		if r.chance(r.mix.Aim) {
-			r.countToEdge(r.focus)
+			r.countToEdge(place{f.table, r.focus.n + between(r.rng, -runKeys/2, runKeys/2)})
 		}
 	}
 	for n := f.lo; n < f.hi; n += between(r.rng, 1, runKeys) {

@@ -19,11 +19,14 @@ type table struct {
 	lo, hi         int
 }
 
-// addTable adds an empty table, after all others or among them.
-func (r *run) addTable() *table {
+// lastGroup is the highest first letter of a table.
+const lastGroup = 't'
+
+// addTable adds an empty table after the others with that first letter.
+func (r *run) addTable(group rune) *table {
 	const middle = 50_000_000
 	t := &table{
-		prefix: fmt.Sprintf("%c%03d%s", oneOf(r.rng, 'b', 'k', 't', 't', 't'), len(r.tables), oneOf(r.rng, "/", "/pods/default/", "\x00\xff/")),
+		prefix: fmt.Sprintf("%c%03d%s", group, len(r.tables), oneOf(r.rng, "/", "/pods/default/", "\x00\xff/")),
 		suffix: oneOf(r.rng, "", "", "\x00", strings.Repeat("-long", 12)),
 		lo:     middle, hi: middle,
 	}

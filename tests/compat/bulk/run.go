@@ -45,7 +45,7 @@ type Stats struct{ Replies, Events, Hashes, Splits, Merges, Restarts, WidestDele
 type action func(*run)
 
 var actions = []action{
-	(*run).grow, (*run).refill, (*run).writeLargeValues, (*run).writeChains, (*run).thinOut,
+	(*run).grow, (*run).appendTable, (*run).refill, (*run).writeLargeValues, (*run).writeChains, (*run).thinOut,
 	(*run).deleteWide, (*run).deleteInTxn, (*run).fillLease, (*run).revokeLease,
 	(*run).paginate, (*run).watchLive, (*run).watchHistory, (*run).compact, (*run).compactAll, (*run).compareHashes,
 	(*run).split, (*run).merge, (*run).restartCleanly, (*run).crash, (*run).checkRanges,
@@ -55,14 +55,12 @@ var actions = []action{
 func Run(t *testing.T, opt Options) Stats {
 	rng := rand.New(rand.NewPCG(opt.Seed, 0))
 	r := &run{t: t, rng: rng, mix: drawMix(rng, opt), history: history{current: 1, writes: []int64{1}}}
-	first := r.addTable()
-	r.focus = place{first, first.lo}
 	t.Logf("mix: %+v", r.mix)
 	defer r.report()
 	r.startServers()
 
 	deck := weighted(rng, r.mix.Repeats, actions...)
-	for r.grow(); r.liveKeys() < r.mix.Keys; r.grow() {
+	for r.appendTable(); r.liveKeys() < r.mix.Keys; r.grow() {
 		r.perform(oneOf(rng, deck...))
 	}
 	for _, a := range deck {

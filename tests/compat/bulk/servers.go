@@ -1,6 +1,7 @@
 package bulk
 
 import (
+	"fmt"
 	"math"
 
 	"google.golang.org/grpc"
@@ -25,13 +26,13 @@ type server struct {
 
 func (r *run) startServers() {
 	const largeTxns = "--max-txn-ops=1024"
-	etcd := etcdtools.StartEtcd(r.t, largeTxns, "--quota-backend-bytes=8000000000")
+	// etcd gives a request 5 s and two election timeouts, which must suffice to delete all keys.
+	// It also waits up to one at its start.
+	election := fmt.Sprintf("--election-timeout=%d", min(max(1000, r.mix.Keys/8), 40_000))
+	etcd := etcdtools.StartEtcd(r.t, largeTxns, election, "--quota-backend-bytes=8000000000")
 	r.etcd = r.dial(etcd.Endpoint, nil)
-	flags := []string{largeTxns}
-	if r.mix.Members > 1 {
-		// An election on an overloaded machine would leave a write with an ambiguous result.
-		flags = append(flags, "--election-timeout=5000")
-	}
+	// An election on an overloaded machine would leave a write with an ambiguous result.
+	flags := []string{largeTxns, "--election-timeout=5000"}
 	r.cluster = processes.Run(r.t, processes.Options{
 		Binary: compat.ShippedBinary(r.t), Dir: r.t.TempDir(), Members: r.mix.Members, Flags: flags,
 	})
