@@ -185,9 +185,14 @@ func (m *Monitor) Reroute() {
 	}
 }
 
-// Erased records that a corrupt replica was erased.
+// Erased records that a corrupt replica was erased. If it was the last, the alarm is disarmed even
+// if the node restarts first.
 func (m *Monitor) Erased() {
-	m.erased.Add(1)
+	if ranges, outside := m.Damaged(); len(ranges) == 0 && !outside {
+		m.rescue.note()
+	} else {
+		m.erased.Add(1)
+	}
 	if m.Index.beyondRepair.Load() || m.Index.suspected.Load() {
 		m.Index.Suspect() // the replica may have prevented a rebuild
 	}

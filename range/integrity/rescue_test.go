@@ -9,6 +9,7 @@ import (
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/engine"
+	"github.com/hawser-kv/hawser/range/host"
 )
 
 func TestRescueIsRememberedUntilTheAlarmIsDisarmed(t *testing.T) {
@@ -34,6 +35,9 @@ func TestRescueIsRememberedUntilTheAlarmIsDisarmed(t *testing.T) {
 	expect("before the alarm is disarmed for all", 1)
 	m.rescue.disarmed(2)
 	expect("afterwards", 0)
+	m.cfg = &Config{Ranges: &host.Host{Damaged: &host.DamagedRanges{}}}
+	m.Erased()
+	expect("after the last corrupt replica was erased", 1)
 	if n, lines := m.Mismatches.Count(mvcc.DerivedDeletion), logs.FilterMessageSnippet("derived state differs").Len(); n != 3 || lines != 1 {
 		t.Errorf("%d mismatches in %d lines", n, lines)
 	}

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/deadline"
 	"github.com/hawser-kv/hawser/tests/processes"
@@ -63,18 +65,19 @@ func (m *miscount) fill(c *clientv3.Client, from, to int) {
 	}
 }
 
-func (m *miscount) awaitAlarms(want func(n int) bool) {
+// awaitAlarms waits for a number of alarms.
+func (m *miscount) awaitAlarms(n int) {
 	c := m.Client(m.t)
-	testcluster.Wait(m.t, func() string { return "the alarms to change" }, func() bool {
+	testcluster.Wait(m.t, func() string { return fmt.Sprint(n, " alarms") }, func() bool {
 		resp, err := c.AlarmList(m.ctx)
-		return err == nil && want(len(resp.Alarms))
+		return err == nil && len(resp.Alarms) == n
 	})
 }
 
 // verify checks that every member is healthy, takes writes, and has carried out the delete.
 func (m *miscount) verify() {
 	t := m.t
-	m.awaitAlarms(func(n int) bool { return n == 0 })
+	m.awaitAlarms(0)
 	for _, member := range m.Members {
 		c := m.Client(t, member)
 		events := c.Watch(m.ctx, "k/", clientv3.WithPrefix(), clientv3.WithRev(m.before+1))
@@ -106,15 +109,22 @@ func TestUpgradeRescuesAClusterThatAWrongCountStopped(t *testing.T) {
 		}{{1, ""}, {3, ""}, {3, "k/08"}, {5, ""}} {
 			t.Run(fmt.Sprintf("%s-%d-split=%t", from.commit, layout.members, layout.split != ""), func(t *testing.T) {
 				m := runMiscount(t, releasedBinary(t, from.commit), layout.members, layout.split)
-				m.awaitAlarms(func(n int) bool { return n >= min(layout.members, 3) })
+				stopped := min(layout.members, 3)
+				m.awaitAlarms(stopped)
 				if _, err := m.Client(t).Get(m.ctx, "k/5999"); !errors.Is(err, rpctypes.ErrCorrupt) {
 					t.Fatalf("the release has not stopped: %v", err)
 				}
 				m.install(compat.ShippedBinary(t))
-				for i, member := range m.Members {
+				for _, member := range m.Members {
+					if stopped > 0 && strings.Contains(member.Log(1<<20), "counted") {
+						stopped--
+					}
+					if stopped == 1 && from.version >= placementpb.Version2 {
+						stopped = 0 // the planner replaces the last replica once the others serve
+					}
 					member.Kill()
 					check(t, member.Start())
-					m.awaitAlarms(func(n int) bool { return n < layout.members-i })
+					m.awaitAlarms(stopped)
 				}
 				m.verify()
 			})
