@@ -36,6 +36,10 @@ func (r *run) read(kind compat.Kind, request proto.Message) compat.Reply {
 		if kind == compat.LeaseTimeToLive && got.Code() == codes.OK {
 			// As in etcd, this header has the revision that the member knows, which may lag.
 			headerOf(got).Revision = r.history.current
+			// An election adds its timeout to every lease, as it would in etcd.
+			if lease := got.Response().(*pb.LeaseTimeToLiveResponse); lease.TTL <= lease.GrantedTTL+maxElectionSeconds {
+				lease.TTL = min(lease.TTL, lease.GrantedTTL)
+			}
 		}
 		r.compare(op, s, want, got)
 	}

@@ -9,6 +9,9 @@ import (
 // leaseSeconds outlasts any run, because the two servers would expire a lease at different revisions.
 const leaseSeconds = 1_000_000
 
+// maxElectionSeconds is the longest election timeout of a member.
+const maxElectionSeconds = 5
+
 // fillLease attaches thousands of keys to a lease. Some may have had another.
 func (r *run) fillLease() {
 	if len(r.leases) == 0 || r.chance(60) {
