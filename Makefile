@@ -134,7 +134,7 @@ race-cluster: ## concurrent clients of three nodes, during splits and leader tra
 
 .PHONY: test-invariants
 test-invariants: ## a few seeds of the simulation, as with INVARIANTS=1
-	.ci/invariants -c 'go run ./tests/simulation/explore -from 1 -count 4 -with thresholds,fills,large-values -without outage,divergence'
+	.ci/invariants -c 'go run ./tests/simulation/explore -from 1 -count 4 -with thresholds,fills,large-values,scrubs -without outage,divergence,derived-damage'
 
 ##@ Long suites
 

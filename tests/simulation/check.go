@@ -207,7 +207,7 @@ func (c *checker) sameRange(w *world, id uint64, nodes []*simNode) error {
 		if err != nil {
 			return fmt.Errorf("node %d at revision %d: %w", n.index, rev, err)
 		}
-		if count, scanned, err := n.countAndScan(span, rev); err != nil || count != scanned {
+		if count, scanned, err := n.countAndScan(span, rev); err != nil || count != scanned && !w.damager.taints(n) {
 			return errors.Join(err, fmt.Errorf("at revision %d, node %d counts %d keys, and a scan finds %d", rev, n.index, count, scanned))
 		}
 		if err := w.following.sameAsSource(kvs, span, rev); err != nil {

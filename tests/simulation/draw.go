@@ -159,6 +159,10 @@ func (d drawing) storage(o *Options) {
 	if d.has(lowThresholds) {
 		o.thresholds = drawThresholds(d.Case)
 	}
+	if o.DamageDerived = d.has(derivedDamage); d.has(scrubs) {
+		o.ScrubInterval = oneOf(d.Case, "scrub interval", time.Second, 2*time.Second, 4*time.Second)
+		o.ScrubPartBytes = oneOf(d.Case, "scrub part", 8<<10, 64<<10, 0)
+	}
 	if d.has(shortLogs) {
 		o.KeepEntries, o.MaxLogBytes = oneOf[uint64](d.Case, "log entries", 4, 4, 32), 1
 	}

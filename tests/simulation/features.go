@@ -55,6 +55,8 @@ const (
 	lostRanges     Feature = "lost-ranges"
 	lowThresholds  Feature = "thresholds"
 	fills          Feature = "fills"
+	scrubs         Feature = "scrubs"
+	derivedDamage  Feature = "derived-damage"
 
 	crashes       Feature = "crashes"
 	blackouts     Feature = "blackouts"
@@ -135,6 +137,10 @@ var featureRules = []featureRule{
 	{feature: lastingOutage, percent: 40},
 	{feature: lowThresholds, percent: 80, local: true},
 	{feature: fills, percent: 50, excludes: []Feature{followSource, autoSplits}, local: true},
+	{feature: scrubs, percent: 40, excludes: []Feature{longOutage}, local: true},
+	{feature: derivedDamage, percent: 25, needs: []Feature{scrubs}, local: true, excludes: []Feature{
+		followSource, lateFounder, divergence, recoveries, backupSchedule, readErrors, wipes,
+	}},
 
 	{feature: crashes, percent: 70, fault: true, local: true},
 	{feature: blackouts, percent: 40, fault: true},

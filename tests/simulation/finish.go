@@ -18,9 +18,10 @@ func (w *world) unknown() (errs []string) {
 	return errs
 }
 
-// finishOperations lets the current change of replicas, members or the version end, without faults.
+// finishOperations lets the current change of replicas, members or the version end, and the last repair
+// of counts, without faults.
 func (w *world) finishOperations() error {
-	for _, finish := range []func() error{w.pods.finish, w.mover.finish, w.operator.finish, w.upgrader.finish} {
+	for _, finish := range []func() error{w.pods.finish, w.mover.finish, w.operator.finish, w.upgrader.finish, w.damager.finish} {
 		if err := finish(); err != nil {
 			return err
 		}

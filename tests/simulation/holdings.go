@@ -54,7 +54,7 @@ func (m *mover) erasing(n *simNode, work func() error) (erased bool, err error) 
 // changes that its log has yet to apply again, so they need only be exact at its resolved revision.
 func (n *simNode) checkCounts() error {
 	count, scanned, err := n.countAndScan(rangepb.Span{}, math.MaxInt64)
-	if err != nil || count == scanned {
+	if err != nil || count == scanned || n.w.damager.taints(n) {
 		return err
 	}
 	spans, readers := n.core.Ranges.Readers.Spans(), n.core.Ranges.Readers

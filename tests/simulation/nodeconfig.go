@@ -71,6 +71,8 @@ func (n *simNode) config() node.CoreConfig {
 	w, life := n.w, n.life
 	cfg := node.CoreConfig{
 		CorruptCheckTime: w.diverger.rest(),
+		ScrubInterval:    w.opt.ScrubInterval,
+		ScrubPartBytes:   w.opt.ScrubPartBytes,
 		Backups:          w.backups.access(n),
 		Follow:           w.following.options(n),
 
@@ -144,7 +146,7 @@ func (n *simNode) config() node.CoreConfig {
 	if w.opt.Fills { // Its deletes have dozens of keys.
 		cfg.Materialiser.StepKeys = 4 << (w.opt.Seed % 3)
 	}
-	cfg.MVCC.DamagedForTesting = w.opt.Diverge || w.opt.Plant != NoPlant
+	cfg.MVCC.DamagedForTesting = w.opt.DamageDerived || w.opt.Diverge || w.opt.Plant != NoPlant
 	cfg.MVCC.OnMismatch = reports{n, life}.mismatch
 	return cfg
 }

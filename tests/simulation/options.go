@@ -61,6 +61,11 @@ type Options struct {
 	script func(*world) error
 	// Diverge runs the periodic check, and has the mover change data on single nodes. It needs Moves.
 	Diverge bool
+	// ScrubInterval and ScrubPartBytes are those of node.CoreConfig.
+	ScrubInterval  time.Duration
+	ScrubPartBytes int
+	// DamageDerived makes derived state wrong on single nodes. It needs ScrubInterval.
+	DamageDerived bool
 	// Disasters is about how often a new cluster is recovered from some disks.
 	Disasters int
 	// Backups turns scheduled backups on, and restores each of them.

@@ -60,7 +60,7 @@ func (r reports) mismatch(m mvcc.Mismatch) {
 		return
 	}
 	diverged := w.diverger != nil && w.diverger.victim == n && m.Kind == mvcc.DerivedRecent
-	if !diverged {
+	if !diverged && !w.damager.explains(n, m) {
 		w.failed(fmt.Errorf("derived state differs on node %d: %s of [%q, %q): %s", n.index, m.Kind, m.Start, m.End, m.Detail))
 	}
 }

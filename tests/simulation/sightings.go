@@ -58,6 +58,13 @@ const (
 	heavyLoad
 	silentCut
 	finishedFill
+	damagedCounts
+	repairedCounts
+	miscountedDelete
+	damagedEvent
+	damagedLeaseRow
+	damagedHeadRow
+	damagedRecent
 	sightingCount
 )
 
@@ -75,7 +82,8 @@ var sightingNames = [sightingCount]string{
 	"progress response for several watchers", "transactions that retry on a healthy key and a lost one", "fence that a stalled range keeps",
 	"put refused by a prefix quota", "snapshot whose sender falls silent", "promotion beside a lost range",
 	"read below a tenant's floor", "removal of a tenant", "round in place of witnesses", "lasting cut that closes no connection",
-	"finished fill",
+	"finished fill", "damaged counts", "counts repaired by the scrub", "delete with a wrong count",
+	"damaged event row", "damaged lease row", "damaged head row", "damaged recent version",
 }
 
 // sightings watches the messages between nodes for rare states. It changes nothing.

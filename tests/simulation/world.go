@@ -68,6 +68,8 @@ type world struct {
 	landlord *landlord
 	// filler is nil unless the options ask for fills.
 	filler *filler
+	// damager is nil unless derived state is damaged.
+	damager *damager
 	// following is nil unless the cluster follows a source.
 	following *following
 	// merger merges ranges, nil if nobody does.
@@ -151,6 +153,9 @@ func newWorld(opt Options) (*world, error) {
 	w.loadBallast(0)
 	if opt.Fills {
 		w.filler = newFiller(w)
+	}
+	if opt.DamageDerived {
+		w.damager = newDamager(w)
 	}
 	if opt.SharedStream {
 		w.shareStream()
@@ -315,6 +320,7 @@ func Simulate(opt Options) (stats Stats, err error) {
 		return stats, err
 	}
 	w.run.LeaseLives = w.leases.lives
+	w.damager.excuse(w.run.Ops)
 	ended, errs := history.CheckLeases(&w.run)
 	w.stats.Ended = len(ended)
 	return stats, errors.Join(append(errs, w.leases.check(ended))...)
