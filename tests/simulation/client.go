@@ -83,10 +83,14 @@ func (c *simClient) act() {
 	case c.op == nil:
 		c.request()
 	case w.stats.Steps-c.started > w.opt.Patience && n >= 40 && n < 42 && (w.outage == nil || !w.outage.live.covers(c)):
-		c.leave()
-		w.left++
-		c.end(history.Unknown, nil, errors.New("the client left"))
+		c.giveUp()
 	}
+}
+
+func (c *simClient) giveUp() {
+	c.leave()
+	c.w.left++
+	c.end(history.Unknown, nil, errors.New("the client left"))
 }
 
 func (c *simClient) value() []byte {

@@ -136,7 +136,7 @@ var featureRules = []featureRule{
 	{feature: slowSnapshots, percent: 50},
 	{feature: lastingOutage, percent: 40},
 	{feature: lowThresholds, percent: 80, local: true},
-	{feature: fills, percent: 50, excludes: []Feature{followSource, autoSplits}, local: true},
+	{feature: fills, percent: 70, excludes: []Feature{followSource, autoSplits}, local: true},
 	{feature: scrubs, percent: 40, excludes: []Feature{longOutage}, local: true},
 	{feature: derivedDamage, percent: 25, needs: []Feature{scrubs}, local: true, excludes: []Feature{
 		followSource, lateFounder, divergence, recoveries, backupSchedule, readErrors, wipes,

@@ -12,10 +12,10 @@ import (
 
 const (
 	// A filler sends at most fillRequests, with pauses of up to fillPause.
-	fillRequests = 300
+	fillRequests = 200
 	fillPause    = 20 * time.Millisecond
-	// A fill has up to fillKeys, under one of fillPrefixes.
-	fillKeys, fillPrefixes = 64, 3
+	// A fill has up to fillKeys. Pages begin at the last pagedKeys.
+	fillKeys, pagedKeys = 64, 12
 )
 
 // filler writes keys in ascending, descending or random order, and between the writes reads pages
@@ -26,7 +26,13 @@ type filler struct {
 	clients [2]*simClient
 	sent    int
 
-	prefix int
+	// server takes all requests while it is a running member, so that reads meet what earlier ones have cached.
+	server *simNode
+	// reads has the spans that were read during the current fill.
+	reads [][2][]byte
+
+	// prefix numbers the current fill's prefix, and prefixes counts all so far.
+	prefix, prefixes int
 	// order has the numbers of the current fill's keys, of which so many are written.
 	order   []int
 	written int
@@ -49,14 +55,21 @@ func (f *filler) requests() int {
 	return f.sent
 }
 
-// begin starts a fill, perhaps over the live and dead keys of an earlier one.
+// begin starts a fill. Most append to the keyspace, and the others go over the live and dead keys of
+// an earlier one.
 func (f *filler) begin() {
 	rng := f.w.rng
-	f.prefix, f.order, f.written, f.lease = rng.IntN(fillPrefixes), rng.Perm(fillKeys-rng.IntN(fillKeys*3/4)), 0, nil
-	if rng.IntN(4) > 0 {
+	if f.prefix = f.prefixes; f.prefix > 0 && rng.IntN(3) == 0 {
+		f.prefix = rng.IntN(f.prefixes)
+	} else {
+		f.prefixes++
+	}
+	f.order, f.written = rng.Perm(fillKeys-rng.IntN(fillKeys*3/4)), 0
+	f.lease, f.server, f.reads = nil, nil, nil
+	if rng.IntN(6) > 0 {
 		slices.Sort(f.order)
 	}
-	if rng.IntN(3) == 0 {
+	if rng.IntN(5) == 0 {
 		slices.Reverse(f.order)
 	}
 	if rng.IntN(2) == 0 {
@@ -64,7 +77,7 @@ func (f *filler) begin() {
 	}
 }
 
-func (f *filler) key(i int) []byte { return fmt.Appendf(nil, "f%d/%02d", f.prefix, max(i, 0)) }
+func (f *filler) key(i int) []byte { return fmt.Appendf(nil, "l%02d/%02d", f.prefix, max(i, 0)) }
 
 // recentKey is at or beside one of the last keys that were written.
 func (f *filler) recentKey() []byte {
@@ -87,6 +100,10 @@ func (f *filler) span() (start, end []byte) {
 func (f *filler) act() {
 	w := f.w
 	c := f.clients[w.rng.IntN(len(f.clients))]
+	if c.op != nil && w.stats.Steps-c.started > w.opt.Patience {
+		c.giveUp()
+		f.server = nil
+	}
 	if c.op != nil || f.sent >= fillRequests || w.restsUntil > w.time.now || w.sequencer() == nil {
 		return
 	}
@@ -95,16 +112,22 @@ func (f *filler) act() {
 	case n < 2 && w.stats.Splits < w.opt.Splits:
 		c.splitAt(f.recentKey)
 		return
-	case n < 7:
+	case n < 4:
 		op.Delete = &pb.DeleteRangeRequest{PrevKv: w.rng.IntN(4) == 0}
 		op.Delete.Key, op.Delete.RangeEnd = f.span()
 	case n < 40:
 		op.Txn = f.write(c)
+	case n < 80:
+		op.Txn = f.pages()
 	default:
 		if op.Range = f.read(); w.rng.IntN(5) == 0 {
 			op.Range.Revision = max(1, w.lastAnswered-w.rng.Int64N(20))
 		}
 	}
+	if f.server == nil || !f.server.up() || f.server.proxy != nil {
+		f.server = w.pickServer()
+	}
+	c.server = f.server
 	f.sent++
 	c.begin(op)
 }
@@ -125,14 +148,34 @@ func (f *filler) write(c *simClient) *pb.TxnRequest {
 		f.written++
 	}
 	if f.w.rng.IntN(4) == 0 {
-		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: f.read()}})
+		txn.Success = append(txn.Success, rangeRequest(f.read()))
 	}
 	return txn
+}
+
+// pages reads a page from each of the last keys on, so that one begins at every edge of a run or step.
+func (f *filler) pages() *pb.TxnRequest {
+	txn := &pb.TxnRequest{Success: []*pb.RequestOp{rangeRequest(f.read())}}
+	for _, i := range f.order[max(f.written-pagedKeys, 0):f.written] {
+		end := f.key(fillKeys + f.w.rng.IntN(3))
+		txn.Success = append(txn.Success, rangeRequest(&pb.RangeRequest{Key: f.key(i), RangeEnd: end, Limit: 1, CountOnly: f.w.rng.IntN(2) == 0}))
+	}
+	return txn
+}
+
+func rangeRequest(r *pb.RangeRequest) *pb.RequestOp {
+	return &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: r}}
 }
 
 func (f *filler) read() *pb.RangeRequest {
 	rng := f.w.rng
 	r := &pb.RangeRequest{Limit: rng.Int64N(5), CountOnly: rng.IntN(5) == 0, KeysOnly: rng.IntN(3) == 0}
-	r.Key, r.RangeEnd = f.span()
+	if n := len(f.reads); n > 0 && rng.IntN(2) == 0 {
+		again := f.reads[n-1-rng.IntN(min(n, 4))]
+		r.Key, r.RangeEnd = again[0], again[1]
+	} else {
+		r.Key, r.RangeEnd = f.span()
+		f.reads = append(f.reads, [2][]byte{r.Key, r.RangeEnd})
+	}
 	return r
 }
