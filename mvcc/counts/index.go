@@ -191,7 +191,7 @@ func (x *Index) applyOne(c Change, rev int64, replay bool) (done bool, lateRuns 
 	if r.knows(rev, late, replay) {
 		return true, nil
 	}
-	if c.Delta > 0 && !r.distrusted() && r.weight >= x.runKeys && bytes.Compare(c.Key, r.maxKey) > 0 {
+	if c.Delta > 0 && x.startsRun(r, c.Key) {
 		return false, nil
 	}
 	if late && !replay && r.lateSeq != x.checkpoint.seq {
@@ -221,6 +221,12 @@ func (x *Index) applyOne(c Change, rev int64, replay bool) (done bool, lateRuns 
 	return true, lateRuns
 }
 
+// startsRun reports whether a new key of r begins a run of its own. Even with a wrong maxKey, no two
+// runs may have the same start.
+func (x *Index) startsRun(r *run, key []byte) bool {
+	return !r.distrusted() && r.weight >= x.runKeys && bytes.Compare(key, r.maxKey) > 0 && !bytes.Equal(key, r.start)
+}
+
 // startRun lets a run begin at key, if the run that holds it is full and has no
 // key at or above it: so keys that come in ascending order fill runs and need no
 // look at the keys to cut them.
@@ -231,7 +237,7 @@ func (x *Index) startRun(key []byte) {
 	p := x.mu.dir.pages[pi]
 	i := p.find(key)
 	r := p.runs[i]
-	if r.distrusted() || r.weight < x.runKeys || bytes.Compare(key, r.maxKey) <= 0 {
+	if !x.startsRun(r, key) {
 		return // somebody was faster
 	}
 	n := newRun(slices.Clone(key), x.runKeys)

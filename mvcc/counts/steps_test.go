@@ -154,3 +154,16 @@ func TestAShortenedRunCountsOnlyItsOwnKeys(t *testing.T) {
 		})
 	}
 }
+
+func TestWrongBoundsMakeNoSecondRunAtOneKey(t *testing.T) {
+	s := newStepsTest(t, 0)
+	for i := range 2 * DefaultRunKeys {
+		s.change(i, +1)
+	}
+	s.change(DefaultRunKeys, -1) // the start of the second run
+	s.x.DamageForTesting(key(DefaultRunKeys), 2)
+	s.change(DefaultRunKeys, +1)
+	if n := s.x.Runs(); n != 2 {
+		t.Errorf("%d runs, want 2", n)
+	}
+}
