@@ -136,17 +136,8 @@ func (d *Directory) StoreReported(nodeID uint64, report *placementpb.StoreReport
 			delete(d.table.overloadedOn, st.RangeId)
 		}
 	}
-	// A replica stays corrupt for as long as it is listed, whatever later reports say.
-	for _, ref := range report.Corrupt {
-		x := d.table.get(ref.RangeId)
-		if x != nil && x.Desc.Replica(ref.ReplicaId).GetNodeId() == nodeID && !slices.Contains(x.corrupt, ref.ReplicaId) {
-			corrupt := append(slices.Clip(x.corrupt), ref.ReplicaId)
-			d.table.edit(x).corrupt = corrupt
-			d.reconciler.stale = d.reconciler.stale || !x.mayHaveQuorum(d.view.layout) // nobody waits for it now
-			d.reconciler.enqueue(x)
-		}
-	}
 	st := d.view.stores[nodeID]
+	st.corrupt = d.corruptReported(nodeID, st.corrupt, report.Corrupt)
 	st.report = &placementpb.StoreReport{DiskUsed: report.DiskUsed, DiskFree: report.DiskFree, Quota: report.Quota}
 	d.view.stores[nodeID] = st
 }

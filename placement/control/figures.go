@@ -27,6 +27,8 @@ const (
 type store struct {
 	// report is the newest, without its ranges. It is nil before the first.
 	report *placementpb.StoreReport
+	// corrupt are the ranges in which its replica counts as corrupt.
+	corrupt []uint64
 	// downSince is valid while down is set.
 	down      bool
 	downSince planner.Millis

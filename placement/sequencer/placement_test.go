@@ -192,6 +192,22 @@ func TestReportedCorruptionIsRepairedWithoutASpareNode(t *testing.T) {
 	m.wantVoters(3, 3)
 }
 
+// All replicas had stopped over one delete, and an upgrade has revived two of them.
+func TestAWithdrawnMajorityOfCorruptReplicasAllowsTheRepair(t *testing.T) {
+	m := newElasticModel(t, 1, 3, 5, 1)
+	last := &placementpb.ReplicaRef{RangeId: 1, ReplicaId: 3}
+	m.deaf = true
+	m.reportStores(0, &placementpb.ReplicaRef{RangeId: 1, ReplicaId: 1}, &placementpb.ReplicaRef{RangeId: 1, ReplicaId: 2}, last)
+	m.deaf = false
+	m.until("the repair", func() bool {
+		m.reportStores(0, last)
+		return m.ranges[1].HasVoterOn(3) && m.ranges[1].Replica(3) == nil
+	})
+	if m.wantVoters(3, 3); m.ranges[1].Replica(2) == nil {
+		t.Error("a revived replica was replaced")
+	}
+}
+
 func TestSplitOrdersBackOff(t *testing.T) {
 	m := newElasticModel(t, 1, 1, 5, 1)
 	orders := 0

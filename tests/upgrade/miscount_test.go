@@ -74,6 +74,25 @@ func (m *miscount) awaitAlarms(n int) {
 	})
 }
 
+// sequenceOn moves the sequencer to a member. Once that is upgraded, it hears of the others' corrupt
+// replicas, and no later failover makes it forget them.
+func (m *miscount) sequenceOn(member *processes.Member) {
+	var clients []*clientv3.Client
+	for _, other := range m.Members {
+		clients = append(clients, m.Client(m.t, other))
+	}
+	testcluster.Wait(m.t, func() string { return member.Name + " to run the sequencer" }, func() bool {
+		st, err := clients[0].Status(m.ctx, member.ClientURL())
+		if err != nil || st.Leader == st.Header.MemberId {
+			return err == nil
+		}
+		for _, c := range clients {
+			_, _ = c.MoveLeader(m.ctx, st.Header.MemberId) // only the leader can
+		}
+		return false
+	})
+}
+
 // verify checks that every member is healthy, takes writes, and has carried out the delete.
 func (m *miscount) verify() {
 	t := m.t
@@ -124,6 +143,7 @@ func TestUpgradeRescuesAClusterThatAWrongCountStopped(t *testing.T) {
 					}
 					member.Kill()
 					check(t, member.Start())
+					m.sequenceOn(m.Members[0])
 					m.awaitAlarms(stopped)
 				}
 				m.verify()
