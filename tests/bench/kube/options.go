@@ -77,7 +77,7 @@ func parse(args []string) (*options, error) {
 	flags.IntVar(&o.Common, "common", 500, "the fixed rate, in writes a second")
 	flags.DurationVar(&o.Duration, "duration", time.Minute, "how long the fixed rate is measured")
 	flags.BoolVar(&o.Search, "search", true, "find the highest rate")
-	flags.BoolVar(&o.Scrub, "scrub", false, "compare Hawser without a scrub and with a continuous one, at the fixed rate")
+	flags.BoolVar(&o.Scrub, "scrub", false, "compare Hawser without a scrub and during its first pass, at the fixed rate")
 	flags.Func("rates", "rates to try instead of searching, such as 500,1000", harness.Numbers(&o.Rates))
 	flags.DurationVar(&o.Step, "step", 10*time.Second, "how long each rate is tried")
 	flags.DurationVar(&o.P99, "p99", time.Second, "bound on the p99 of writes and of event delivery")

@@ -12,11 +12,12 @@ import (
 	"github.com/hawser-kv/hawser/tests/processes"
 )
 
-// scrubTargets are Hawser without a scrub, and with one that never waits for its next pass.
+// scrubTargets are Hawser without a scrub, and with the default one. Its first pass begins after a
+// minute, within the default warm-up, and takes longer than the measurement.
 func scrubTargets(members int) []target {
 	return []target{
 		{name: "no scrub", system: "hawser", members: members, flags: "--scrub-interval=0"},
-		{name: "scrub", system: "hawser", members: members, flags: "--scrub-interval=10s"},
+		{name: "scrub", system: "hawser", members: members},
 	}
 }
 
