@@ -271,7 +271,7 @@ bench-programs:
 
 # With BENCH_STORES_MB or BENCHCOUNT, bench-micro follows.
 .PHONY: bench
-bench: bench-programs ## bin/hawser beside etcd; writes docs/benchmarks.md (an hour, 25 GB of disk; BENCHFLAGS=-h)
+bench: bench-programs ## bin/hawser beside etcd; writes docs/reference/benchmarks.md (an hour, 25 GB of disk; BENCHFLAGS=-h)
 	bin/benchmarks/report -run all $(BENCHFLAGS)
 	$(if $(BENCH_STORES_MB)$(filter-out file,$(origin BENCHCOUNT)),$(MAKE) bench-micro STATIC=$(or $(STATIC),1))
 
@@ -280,19 +280,19 @@ bench-quick: bench-programs ## check bench, bench-six-members and bench-soak wit
 	bin/benchmarks/report -quick -run all,six-members,soak $(BENCHFLAGS)
 
 .PHONY: bench-six-members
-bench-six-members: bench-programs ## the Kubernetes workload on three members and on six; updates docs/benchmarks.md
+bench-six-members: bench-programs ## the Kubernetes workload on three members and on six; updates docs/reference/benchmarks.md
 	bin/benchmarks/report -run six-members $(BENCHFLAGS)
 
 .PHONY: bench-soak
-bench-soak: bench-programs ## 30 minutes of the Kubernetes workload on one node with 30 GB; updates docs/benchmarks.md
+bench-soak: bench-programs ## 30 minutes of the Kubernetes workload on one node with 30 GB; updates docs/reference/benchmarks.md
 	bin/benchmarks/report -run soak $(BENCHFLAGS)
 
 .PHONY: bench-isolation
-bench-isolation: bench-programs bin/releases/740263f/hawser ## a quiet client beside heavy ones, then ten minutes under a memory limit; updates docs/benchmarks.md
+bench-isolation: bench-programs bin/releases/740263f/hawser ## a quiet client beside heavy ones, then ten minutes under a memory limit; updates docs/reference/benchmarks.md
 	bin/benchmarks/report -run isolation,memory-limit $(BENCHFLAGS)
 
 .PHONY: bench-follow
-bench-follow: bench-programs ## CPU, lag and memory of a follower 50 ms from etcd; updates docs/benchmarks.md
+bench-follow: bench-programs ## CPU, lag and memory of a follower 50 ms from etcd; updates docs/reference/benchmarks.md
 	bin/benchmarks/report -run follow $(BENCHFLAGS)
 
 .PHONY: bench-micro

@@ -1,4 +1,4 @@
-# Three Hawser members without TLS. See docs/install.md before you apply it.
+# Three Hawser members without TLS. See docs/reference/helm.md before you apply it.
 apiVersion: v1
 kind: Service
 metadata:

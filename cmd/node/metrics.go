@@ -35,7 +35,7 @@ const (
 var writeKindNames = [writeKinds]string{"Put", "DeleteRange", "Txn"}
 
 // newMeasures registers the metrics with reg. Names, labels and buckets are
-// etcd's; a meaning that differs is in docs/metrics.md.
+// etcd's; a meaning that differs is in docs/reference/metrics.md.
 func newMeasures(reg prometheus.Registerer) *measures {
 	seconds := prometheus.ExponentialBuckets(0.001, 2, 14)
 	histogram := func(name, help string, buckets []float64) prometheus.Observer {

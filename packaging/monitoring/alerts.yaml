@@ -23,7 +23,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: A corrupt replica on this node has not been replaced.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/corruption.md#what-to-do
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/troubleshooting.md#corrupt-data
       - alert: HawserDerivedStateDiffers
         # The second half finds a mismatch before the first scrape.
         expr: increase(hawser_derived_mismatches_total{job=~"hawser.*"}[1h]) > 0 or (hawser_derived_mismatches_total{job=~"hawser.*"} > 0 unless hawser_derived_mismatches_total{job=~"hawser.*"} offset 1h)
@@ -31,7 +31,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: This node has rebuilt derived state ({{ $labels.kind }}) that differed from its data. Check its memory and disk, and report the log line.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/corruption.md#derived-state
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/corruption.md#derived-state
   - name: hawser-replication
     rules:
       - alert: HawserNodeDown
@@ -62,7 +62,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Some ranges have fewer working voters than the target.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scaling.md#repair
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scaling.md#repair
       - alert: HawserPeerRelayed
         expr: hawser_peer_relayed{job=~"hawser.*"} > 0
         for: 5m
@@ -78,14 +78,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: A move, merge, drain or repair cannot make progress.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/cli.md#list-and-cancel-jobs
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/cli.md#list-and-cancel-jobs
       - alert: HawserPlannerOff
         expr: hawser_cluster_planner_enabled{job=~"hawser.*"} == 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: The planner is off or the upgrade is unfinished, so nothing is repaired or split.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scaling.md#settings
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scaling.md#settings
   - name: hawser-sequencer
     rules:
       - alert: HawserNoSequencer
@@ -131,28 +131,28 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The NOSPACE alarm is on, so puts are rejected.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/disk-space.md#the-quota-is-exceeded
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/troubleshooting.md#the-quota-is-exceeded
       - alert: HawserDiskNearlyFull
         expr: hawser_disk_free_bytes{job=~"hawser.*"} / hawser_disk_total_bytes < 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Less than 10% of the data disk is free.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/disk-space.md#the-disk-is-nearly-full
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/troubleshooting.md#the-disk-is-nearly-full
       - alert: HawserQuotaNearlyUsed
         expr: etcd_mvcc_db_total_size_in_use_in_bytes{job=~"hawser.*"} / (etcd_server_quota_backend_bytes > 0) > 0.85
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: The store uses more than 85% of its quota.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/disk-space.md#the-quota-is-exceeded
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/troubleshooting.md#the-quota-is-exceeded
       - alert: HawserPrefixQuotaNearlyFull
         expr: max by (job, prefix, resource) (hawser_prefix_quota_used{job=~"hawser.*"} / hawser_prefix_quota_limit{job=~"hawser.*"}) > 0.85
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: A prefix uses more than 85% of its quota.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/quotas.md#monitoring
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/quotas.md#monitoring
       - alert: HawserSlowFsync
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~"hawser.*"}[5m])) > 0.25
         for: 10m
@@ -166,21 +166,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Flushes and LSM compactions are behind, so writes are throttled.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/sizing.md#memory
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/sizing.md#memory
       - alert: HawserRejectsRequests
         expr: sum without (lane) (rate(hawser_admission_rejected_total{job=~"hawser.*"}[5m])) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: Clients send more than the node can serve, and some are rejected.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/overload.md#find-the-cause
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/overload.md#find-the-cause
       - alert: HawserWriteStalls
         expr: rate(hawser_engine_write_stall_seconds_total{job=~"hawser.*"}[5m]) > 0.05
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The engine blocks all writers more than 5% of the time.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/sizing.md#memory
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/sizing.md#memory
   - name: hawser-audit
     rules:
       - alert: HawserAuditLogBlocked
@@ -188,13 +188,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The audit log cannot be written, so its records wait in memory.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/audit.md#a-full-or-stalled-disk
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/audit.md#a-full-or-stalled-disk
       - alert: HawserAuditRecordsDropped
         expr: increase(hawser_audit_dropped_records_total{job=~"hawser.*"}[15m]) > 0
         labels: {severity: critical}
         annotations:
           summary: Calls were served without an audit record.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/audit.md#a-full-or-stalled-disk
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/audit.md#a-full-or-stalled-disk
   - name: hawser-certificates
     rules:
       - alert: HawserCertificateExpiresSoon
@@ -217,14 +217,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: No scheduled backup has finished for three intervals and ten minutes.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scheduled-backups.md#monitor-backups
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scheduled-backups.md#monitor-backups
       - alert: HawserBackupFailing
         expr: max by (job) (hawser_backup_failing{job=~"hawser.*"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: Scheduled backups, or the removal of expired ones, keep failing.
-          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scheduled-backups.md#monitor-backups
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scheduled-backups.md#monitor-backups
   - name: hawser-follower
     rules:
       - alert: HawserFollowerBehind

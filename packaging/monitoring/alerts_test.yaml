@@ -63,7 +63,7 @@ tests:
           - exp_labels: {job: hawser, instance: n1, severity: critical}
             exp_annotations:
               summary: A corrupt replica on this node has not been replaced.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/corruption.md#what-to-do
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/troubleshooting.md#corrupt-data
   - interval: 1m
     input_series:
       - {series: 'hawser_derived_mismatches_total{job="hawser", instance="n1", kind="counts"}', values: 0+0x80 1+0x80}
@@ -76,14 +76,14 @@ tests:
           - exp_labels: {job: hawser, instance: n2, kind: counts, severity: warning}
             exp_annotations:
               summary: This node has rebuilt derived state (counts) that differed from its data. Check its memory and disk, and report the log line.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/corruption.md#derived-state
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/corruption.md#derived-state
       - alertname: HawserDerivedStateDiffers
         eval_time: 90m
         exp_alerts:
           - exp_labels: {job: hawser, instance: n1, kind: counts, severity: warning}
             exp_annotations:
               summary: This node has rebuilt derived state (counts) that differed from its data. Check its memory and disk, and report the log line.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/corruption.md#derived-state
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/corruption.md#derived-state
   - interval: 1m
     input_series:
       - {series: 'up{job="hawser", instance="n1"}', values: 1+0x10 0+0x60}
@@ -132,7 +132,7 @@ tests:
           - exp_labels: {job: hawser, instance: n1, severity: warning}
             exp_annotations:
               summary: Some ranges have fewer working voters than the target.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scaling.md#repair
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scaling.md#repair
   - interval: 1m
     input_series:
       - {series: 'hawser_peer_relayed{job="hawser", instance="n1"}', values: 0+0x10 1+0x60}
@@ -156,7 +156,7 @@ tests:
           - exp_labels: {job: hawser, instance: n1, severity: warning}
             exp_annotations:
               summary: A move, merge, drain or repair cannot make progress.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/cli.md#list-and-cancel-jobs
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/cli.md#list-and-cancel-jobs
   - interval: 1m
     input_series:
       - {series: 'hawser_cluster_planner_enabled{job="hawser", instance="n1"}', values: 1+0x10 0+0x60}
@@ -168,7 +168,7 @@ tests:
           - exp_labels: {job: hawser, instance: n1, severity: warning}
             exp_annotations:
               summary: The planner is off or the upgrade is unfinished, so nothing is repaired or split.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scaling.md#settings
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scaling.md#settings
   - interval: 1m
     input_series:
       - {series: 'etcd_server_has_leader{job="hawser", instance="n1"}', values: 1+0x10 0+0x60}
@@ -216,7 +216,7 @@ tests:
           - exp_labels: {job: hawser, instance: n1, severity: critical, alarm_type: NOSPACE}
             exp_annotations:
               summary: The NOSPACE alarm is on, so puts are rejected.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/disk-space.md#the-quota-is-exceeded
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/troubleshooting.md#the-quota-is-exceeded
   - interval: 1m
     input_series:
       - {series: 'hawser_disk_free_bytes{job="hawser", instance="n1"}', values: 50+0x10 5+0x60}
@@ -229,7 +229,7 @@ tests:
           - exp_labels: {job: hawser, instance: n1, severity: warning}
             exp_annotations:
               summary: Less than 10% of the data disk is free.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/disk-space.md#the-disk-is-nearly-full
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/troubleshooting.md#the-disk-is-nearly-full
   - interval: 1m
     input_series:
       - {series: 'etcd_mvcc_db_total_size_in_use_in_bytes{job="hawser", instance="n1"}', values: 50+0x10 90+0x60}
@@ -242,7 +242,7 @@ tests:
           - exp_labels: {job: hawser, instance: n1, severity: warning}
             exp_annotations:
               summary: The store uses more than 85% of its quota.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/disk-space.md#the-quota-is-exceeded
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/troubleshooting.md#the-quota-is-exceeded
   - interval: 1m
     input_series:
       - {series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="hawser", instance="n1", le="0.008"}', values: 0+100x10 1000+0x60}
@@ -268,7 +268,7 @@ tests:
           - exp_labels: {job: hawser, instance: n1, severity: warning}
             exp_annotations:
               summary: Flushes and LSM compactions are behind, so writes are throttled.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/sizing.md#memory
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/sizing.md#memory
   - interval: 1m
     input_series:
       - {series: 'hawser_admission_rejected_total{job="hawser", instance="n1", lane="write"}', values: 0+0x10 10+10x60}
@@ -280,7 +280,7 @@ tests:
           - exp_labels: {job: hawser, instance: n1, severity: warning}
             exp_annotations:
               summary: Clients send more than the node can serve, and some are rejected.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/overload.md#find-the-cause
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/overload.md#find-the-cause
   - interval: 1m
     input_series:
       - {series: 'hawser_engine_write_stall_seconds_total{job="hawser", instance="n1"}', values: 0+0x10 10+10x60}
@@ -292,7 +292,7 @@ tests:
           - exp_labels: {job: hawser, instance: n1, severity: warning}
             exp_annotations:
               summary: The engine blocks all writers more than 5% of the time.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/sizing.md#memory
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/sizing.md#memory
   - interval: 1m
     input_series:
       - {series: 'hawser_audit_blocked_seconds{job="hawser", instance="n1"}', values: 0+0x10 60+60x60}
@@ -304,7 +304,7 @@ tests:
           - exp_labels: {job: hawser, instance: n1, severity: warning}
             exp_annotations:
               summary: The audit log cannot be written, so its records wait in memory.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/audit.md#a-full-or-stalled-disk
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/audit.md#a-full-or-stalled-disk
   - interval: 1m
     input_series:
       - {series: 'hawser_audit_dropped_records_total{job="hawser", instance="n1"}', values: 0+0x10 5+5x60}
@@ -316,7 +316,7 @@ tests:
           - exp_labels: {job: hawser, instance: n1, severity: critical}
             exp_annotations:
               summary: Calls were served without an audit record.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/audit.md#a-full-or-stalled-disk
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/audit.md#a-full-or-stalled-disk
   - interval: 1m
     input_series:
       - {series: 'hawser_prefix_quota_used{job="hawser", instance="n1", prefix="/a/", resource="keys"}', values: 50+0x10 90+0x60}
@@ -332,7 +332,7 @@ tests:
           - exp_labels: {job: hawser, prefix: /a/, resource: keys, severity: warning}
             exp_annotations:
               summary: A prefix uses more than 85% of its quota.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/quotas.md#monitoring
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/quotas.md#monitoring
   - interval: 1m
     input_series:
       - {series: 'hawser_backup_age_seconds{job="hawser", instance="n1"}', values: 0+0x10 60+60x60}
@@ -345,7 +345,7 @@ tests:
           - exp_labels: {job: hawser, severity: warning}
             exp_annotations:
               summary: No scheduled backup has finished for three intervals and ten minutes.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scheduled-backups.md#monitor-backups
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scheduled-backups.md#monitor-backups
   - interval: 1m
     input_series:
       - {series: 'hawser_backup_failing{job="hawser", instance="n1"}', values: 0+0x10 1+0x60}
@@ -357,7 +357,7 @@ tests:
           - exp_labels: {job: hawser, severity: warning}
             exp_annotations:
               summary: Scheduled backups, or the removal of expired ones, keep failing.
-              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/scheduled-backups.md#monitor-backups
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scheduled-backups.md#monitor-backups
   # n2 is cut off from the start, which says nothing about its cluster.
   - interval: 1m
     input_series:

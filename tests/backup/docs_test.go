@@ -27,7 +27,7 @@ var (
 	hashLine    = regexp.MustCompile(`(?m)^127\.0\.0\.1:\d+, (\d+), `)
 )
 
-// runPage runs the shell blocks of manual pages as one script, and returns its output. Their
+// runPage runs the shell blocks of reference pages as one script, and returns its output. Their
 // first server is the given one, and their other addresses become reserved ports.
 func runPage(t *testing.T, server string, pages ...string) string {
 	var text string
@@ -38,7 +38,7 @@ func runPage(t *testing.T, server string, pages ...string) string {
 }
 
 func readPage(t *testing.T, page string) string {
-	return string(must(os.ReadFile(filepath.Join("../../docs", page)))(t))
+	return string(must(os.ReadFile(filepath.Join("../../docs/reference", page)))(t))
 }
 
 // runBlocks is runPage for any text.

@@ -30,7 +30,7 @@ func importedNode(t *testing.T) *testcluster.Node {
 	return n
 }
 
-// putEtcdFilesBack follows docs/migration.md.
+// putEtcdFilesBack follows docs/reference/migration.md.
 func putEtcdFilesBack(t *testing.T, dir string) {
 	t.Helper()
 	snap := filepath.Join(dir, "member", "snap")

@@ -45,7 +45,7 @@ type authPair struct {
 	grants map[string]int
 }
 
-// maxOrderedPermissions is how many permissions of a role etcd keeps in a defined order (docs/differences.md).
+// maxOrderedPermissions is how many permissions of a role etcd keeps in a defined order (docs/reference/differences.md).
 const maxOrderedPermissions = 12
 
 func newAuthPair(t *testing.T, seed uint64, ranges int, flags ...string) *authPair {

@@ -12,9 +12,9 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// TestDocumentListsTheExceptions: docs/differences.md and the exceptions that the comparison makes are one list.
+// TestDocumentListsTheExceptions: docs/reference/differences.md and the exceptions that the comparison makes are one list.
 func TestDocumentListsTheExceptions(t *testing.T) {
-	document, err := os.ReadFile("../../docs/differences.md")
+	document, err := os.ReadFile("../../docs/reference/differences.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +23,7 @@ func TestDocumentListsTheExceptions(t *testing.T) {
 		documented = append(documented, exception{heading[1], heading[2]})
 	}
 	if !slices.Equal(documented, exceptions) {
-		t.Errorf("docs/differences.md lists %q, exceptions.go %q", documented, exceptions)
+		t.Errorf("docs/reference/differences.md lists %q, exceptions.go %q", documented, exceptions)
 	}
 }
 

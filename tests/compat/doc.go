@@ -4,7 +4,7 @@
 // A Runner sends each step to two endpoints over raw gRPC stubs, the real etcd first in every report, and compares the answers
 // field by field, and what every watcher has received. Splits of Hawser's ranges are steps too; etcd does not see them.
 //
-// Only what exceptions.go lists may differ; docs/differences.md gives the reasons. A difference is reported with its seed and
+// Only what exceptions.go lists may differ; docs/reference/differences.md gives the reasons. A difference is reported with its seed and
 // step and written to a file of steps that can be replayed and is shrunk on request:
 //
 //	HAWSER_COMPAT_OPS=100000    steps in a run (default 3000)

@@ -5,7 +5,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// An exception is a difference from etcd that is wanted, or that etcd does not define. docs/differences.md has a section for
+// An exception is a difference from etcd that is wanted, or that etcd does not define. docs/reference/differences.md has a section for
 // each, under the same id; a test compares the two lists.
 type exception struct {
 	id string

@@ -424,7 +424,7 @@ func TestUnstartedVoterDoesNotCostTheQuorum(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	if _, err := pb.NewKVClient(s.conns[m]).Put(ctx, put); status.Code(err) == codes.OK {
-		t.Error("etcd serves too; remove this difference from docs/differences.md")
+		t.Error("etcd serves too; remove this difference from docs/reference/differences.md")
 	}
 
 	s, m, id := addVoter(HawserBinary(t))

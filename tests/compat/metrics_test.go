@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// missingMetrics are those of etcd that Hawser does not have, by reason; the same groups are in docs/metrics.md.
+// missingMetrics are those of etcd that Hawser does not have, by reason; the same groups are in docs/reference/metrics.md.
 var missingMetrics = map[string][]string{
 	"clusters of several nodes are not built": {
 		"etcd_server_snapshot_apply_in_progress_total",

@@ -26,7 +26,7 @@ import (
 
 // TestTenantEqualsEtcd is the same promise for a tenant whose neighbour writes and compacts after each
 // of its writes. So etcd's revision r is the tenant's 2r - 2, and the client converts. The run leaves
-// out what docs/tenants.md lists: hashes, changes of alarms, and lease IDs outside a tenant's bounds.
+// out what docs/reference/tenants.md lists: hashes, changes of alarms, and lease IDs outside a tenant's bounds.
 func TestTenantEqualsEtcd(t *testing.T) {
 	t.Parallel()
 	settings := ReadSettings(t)

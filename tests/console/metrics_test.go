@@ -26,7 +26,7 @@ import (
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
-const metricsPage = "docs/metrics.md"
+const metricsPage = "docs/reference/metrics.md"
 
 var rewrite = flag.Bool("rewrite", false, "regenerate the tables of "+metricsPage)
 

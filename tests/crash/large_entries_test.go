@@ -163,7 +163,7 @@ func (c *largeEntries) noStreamBroke() {
 	}
 }
 
-// logPeaks logs each member's peak memory, from which docs/sizing.md has its figure for large writes.
+// logPeaks logs each member's peak memory, from which docs/reference/sizing.md has its figure for large writes.
 func (c *largeEntries) logPeaks() {
 	for _, m := range c.Members {
 		if usage, err := m.Usage(); err != nil {

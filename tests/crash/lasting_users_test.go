@@ -137,7 +137,7 @@ func (u *user) transact() error {
 
 // watchProgress asks for the progress of a quiet key, as often as Kubernetes does for a
 // consistent list, until it has reached the current revision. The load compacts within a second, which
-// can overtake a new watcher on a server without a replica (docs/differences.md). It then starts once more.
+// can overtake a new watcher on a server without a replica (docs/reference/differences.md). It then starts once more.
 func (u *user) watchProgress() error {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(u.ctx()))
 	defer cancel()
@@ -196,7 +196,7 @@ func (u *user) stillHoldsItsLease() error {
 	return nil
 }
 
-// compact may also wait for the removal of the versions, which a lost range holds up (docs/availability.md).
+// compact may also wait for the removal of the versions, which a lost range holds up (docs/reference/availability.md).
 func (u *user) compact(physical bool) error {
 	_, err := pb.NewKVClient(u.client.ActiveConnection()).Compact(u.ctx(), &pb.CompactionRequest{Revision: u.recorded.truth.position() - 1, Physical: physical})
 	if err != nil && !errors.Is(rpctypes.Error(err), rpctypes.ErrCompacted) {

@@ -32,7 +32,7 @@ type load struct {
 	keys   int
 	// start and end are the span of the recorded history. It contains all keys that the clients use.
 	start, end string
-	// losesRanges: no compaction is physical, because it would wait for them (docs/availability.md).
+	// losesRanges: no compaction is physical, because it would wait for them (docs/reference/availability.md).
 	losesRanges bool
 	// moment is the clock of the recorded history.
 	moment atomic.Int64

@@ -96,7 +96,7 @@ func TestReplaceANodeAsTheManualSays(t *testing.T) {
 	const unhealthy, electing = "unhealthy cluster", "leader"
 	lost := o.find(o.run(next("etcdctl member list"), electing), `(?m)^(\w+), started, n3,`)
 	o.run(next("etcdctl member remove", "ID", lost), unhealthy)
-	added := o.run(next("etcdctl member add", "10.0.0.3:2380", n3.Peer), unhealthy)
+	added := o.run(next("etcdctl member add", "https://10.0.0.3:2380", "http://"+n3.Peer), unhealthy)
 	id := o.find(added, `Member +(\w+) added`)
 
 	listJobs := next("hawser job list")

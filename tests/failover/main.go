@@ -1,5 +1,5 @@
 // Command failover measures what clients notice when a member of a cluster of three fails: of real etcd and of Hawser, in turn, with
-// default flags. It prints how long a key was not written at most, for each kind of fault, as a table for docs/benchmarks.md. It
+// default flags. It prints how long a key was not written at most, for each kind of fault, as a table for docs/reference/benchmarks.md. It
 // judges nothing: no figure makes it fail.
 //
 //	go run ./tests/failover       everything, about an hour

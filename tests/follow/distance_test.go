@@ -160,7 +160,7 @@ func TestALargeDistantSource(t *testing.T) {
 	})
 	status, err := etcd.Status(r.ctx, etcd.Endpoints()[0])
 	if r.must(status, err); strings.HasPrefix(status.Version, "3.4.") {
-		// The delete has made it slow. docs/standby.md advises this restart.
+		// The delete has made it slow. docs/reference/standby.md advises this restart.
 		m := etcd.cluster.Members[0]
 		r.must(m, errors.Join(m.Terminate(r.ctx), m.Start(), etcd.cluster.Await(r.ctx, m)))
 		r.must(etcd.Put(r.ctx, "restarted", ""))

@@ -27,7 +27,7 @@ func rules(t *testing.T) map[string]bool {
 	for name, definition := range map[string]string{
 		"docs/internals/contract.md":  `(?m)^- \*\*((?:etcd|history)/[A-Z]{1,2}\d{1,2})\*\* `,
 		"docs/internals/revisions.md": `(?m)^(?:\*\*(R\d{1,2}) \(|(I\d) )`,
-		"docs/differences.md":         `(?m)^### (D\d{1,2}) `,
+		"docs/reference/differences.md":         `(?m)^### (D\d{1,2}) `,
 	} {
 		text, err := os.ReadFile(filepath.Join(moduleRoot(t), filepath.FromSlash(name)))
 		if err != nil {
@@ -87,7 +87,7 @@ func TestCitedRulesExist(t *testing.T) {
 			cited++
 			if !defined[m[1]] {
 				t.Errorf("%s: %s stands in no document: cite etcd's behaviour as etcd/%s (docs/internals/contract.md), what a history must show as history/%s, "+
-					"the protocol as R0 to R13 and I1 to I8 (docs/internals/revisions.md), a difference as in docs/differences.md", where, m[1], m[1], m[1])
+					"the protocol as R0 to R13 and I1 to I8 (docs/internals/revisions.md), a difference as in docs/reference/differences.md", where, m[1], m[1], m[1])
 			}
 		}
 	})

@@ -11,10 +11,10 @@ import (
 	"testing"
 )
 
-// Operators search docs/troubleshooting.md for the text in their log, so every message in
+// Operators search docs/reference/messages.md for the text in their log, so every message in
 // its "Message" columns must be part of a string in the product.
 func TestTroubleshootingQuotesRealMessages(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(moduleRoot(t), "docs", "troubleshooting.md"))
+	page, err := os.ReadFile(filepath.Join(moduleRoot(t), "docs", "reference", "messages.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -40,11 +40,11 @@ func TestTroubleshootingQuotesRealMessages(t *testing.T) {
 		for _, span := range codeSpan.FindAllString(strings.Split(line, "|")[1], -1) {
 			quoted++
 			if message := strings.Trim(span, "`"); !slices.ContainsFunc(literals, func(l string) bool { return strings.Contains(l, message) }) {
-				t.Errorf("docs/troubleshooting.md quotes %s, which the product does not print: update the row", span)
+				t.Errorf("docs/reference/messages.md quotes %s, which the product does not print: update the row", span)
 			}
 		}
 	}
 	if quoted == 0 {
-		t.Error("docs/troubleshooting.md has no table with a Message column")
+		t.Error("docs/reference/messages.md has no table with a Message column")
 	}
 }

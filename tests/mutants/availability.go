@@ -1,6 +1,6 @@
 package main
 
-// availabilityMutants break the promise of docs/availability.md. Each takes back the fix of an outage.
+// availabilityMutants break the promise of docs/reference/availability.md. Each takes back the fix of an outage.
 var availabilityMutants = []mutant{
 	{
 		name: "fence-never-lifts", rule: "promise 1", required: true,

@@ -21,7 +21,7 @@ const (
 	maxNeededSnapshots = 3
 )
 
-// liveness checks the promise of docs/availability.md for every request, watch and lease of an outage.
+// liveness checks the promise of docs/reference/availability.md for every request, watch and lease of an outage.
 // The time of each runs only while all its ranges are available.
 type liveness struct {
 	o *outage

@@ -45,7 +45,7 @@ func (o *outage) promote() error {
 	if _, lost := o.divideKeys(); len(lost) == 0 || op == nil || op.doing != "" || w.pods != nil || len(w.remaining()) >= maxMembers {
 		return nil
 	}
-	if slices.ContainsFunc(o.directory(), o.awaitsLostLeftHalf) { // an exception in docs/availability.md
+	if slices.ContainsFunc(o.directory(), o.awaitsLostLeftHalf) { // an exception in docs/reference/availability.md
 		return nil
 	}
 	w.stats.Sightings[promotionInOutage]++

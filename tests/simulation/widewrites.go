@@ -10,7 +10,7 @@ import (
 	"github.com/hawser-kv/hawser/tests/history"
 )
 
-// These quantify two exceptions of docs/availability.md.
+// These quantify two exceptions of docs/reference/availability.md.
 const (
 	// wideWriteRanges is "dozens of ranges".
 	wideWriteRanges = 24

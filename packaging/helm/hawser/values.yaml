@@ -1,4 +1,4 @@
-# See docs/kubernetes.md.
+# See docs/helm.md.
 
 # The number of members. Change it with `helm upgrade`, not with `kubectl scale`.
 replicaCount: 3

@@ -1,6 +1,6 @@
 // Command leases gives a cluster of Hawser many leases and prints what its clients notice:
 // when the node of the sequencer is killed, and when very many leases expire at once.
-// docs/benchmarks.md has its figures.
+// docs/reference/benchmarks.md has its figures.
 package main
 
 import (

@@ -62,5 +62,5 @@ func (p *page) Chart(name, title string, ids ...string) string {
 	text(x(1), bottom+16, "middle", "etcd (1x)")
 	file := "benchmarks/" + name + ".svg"
 	p.files[file] = b.String() + "</svg>\n"
-	return fmt.Sprintf("\n\n![%s](%s)", title, file)
+	return fmt.Sprintf("\n\n![%s](../%s)", title, file)
 }

@@ -1,5 +1,5 @@
 // Command report runs the sections of the benchmark, records their figures in
-// docs/benchmarks/results.json, and generates docs/benchmarks.md, its charts and the README's
+// docs/benchmarks/results.json, and generates docs/reference/benchmarks.md, its charts and the README's
 // headline figures from that file. `make bench` builds the programs that it runs.
 //
 //	go run ./tests/bench/report                                       only generate
@@ -24,7 +24,7 @@ import (
 
 // Paths are relative to the docs directory.
 const (
-	pageFile    = "benchmarks.md"
+	pageFile    = "reference/benchmarks.md"
 	resultsFile = "benchmarks/results.json"
 	targetsFile = "internals/targets.md"
 	readmeFile  = "../README.md"

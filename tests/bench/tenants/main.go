@@ -1,5 +1,5 @@
 // Command tenants measures what a tenant costs beside a private etcd, what its neighbours notice of
-// its removal, and the CPU of its puts. docs/tenants.md has the method and the figures.
+// its removal, and the CPU of its puts. docs/reference/tenants.md has the method and the figures.
 package main
 
 import (
