@@ -2,7 +2,10 @@ package main
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
+	"strconv"
+	"strings"
 )
 
 // headline renders the README's columns for a figure of a section: etcd and Hawser.
@@ -36,18 +39,64 @@ func (p *page) QuietClient() string {
 	})
 }
 
-// WorstLoss names and renders the figure in which Hawser is furthest behind etcd in `make bench`.
+// BulkWriters renders the throughput of the quiet client's neighbours.
+func (p *page) BulkWriters() string {
+	megabytes := func(target string) float64 {
+		run := p.results.of(isolationID).Isolation.of("bulk", target)
+		if len(run.Loads) == 0 {
+			return 0
+		}
+		return divide(run.Loads[0].Bytes/1e6, run.Seconds)
+	}
+	base, value := megabytes("etcd"), megabytes("hawser")
+	return p.headline(isolationID, cell{
+		column: column{quantity: quantity{unit: " MB/s", higher: true}},
+		figure: figure{base, value, divide(value, base)},
+	})
+}
+
+// againstEtcd is false for a section that compares Hawser with itself.
+func (s *section) againstEtcd() bool { return strings.HasPrefix(s.base, "etcd") }
+
+// OtherLosses renders a line of the table for each loss of a section outside the quoted rows.
+func (p *page) OtherLosses(id string, quoted ...int) (lines string) {
+	for i, cells := range p.rows(id) {
+		c := cells[0]
+		if c.disadvantage() <= 1 || slices.Contains(quoted, i) {
+			continue
+		}
+		columns := p.headline(id, c)
+		if !c.section.againstEtcd() {
+			columns = notMeasured + " | " + strings.Replace(columns, " | ", ", then ", 1)
+		}
+		lines += fmt.Sprintf("\n| That run: %s | %s |", c.row.label, columns)
+	}
+	return lines
+}
+
+// lossInText matches a sentence of another run up to a loss, such as "Writes pause for **1.2 s** (etcd: 0.1 s)".
+var lossInText = regexp.MustCompile(`((?:[^.]|\.\d)*?) \*\*(([\d.]+) (\S+))\*\* \((?:etcd: )?(([\d.]+) ([^\s,)]+))`)
+
+// WorstLoss names and renders the figure in which Hawser is furthest behind etcd, among the page's
+// comparisons and the other runs that give both figures in one unit.
 func (p *page) WorstLoss() string {
-	var worst cell
+	worst, text := 1.0, "None among the measured figures | - | -"
 	for _, s := range sections {
 		for _, c := range slices.Concat(p.rows(s.id)...) {
-			if !s.optional && c.disadvantage() > worst.disadvantage() {
-				worst = c
+			if s.againstEtcd() && c.disadvantage() > worst {
+				worst, text = c.disadvantage(), c.title()+" | "+p.headline(s.id, c)
 			}
 		}
 	}
-	if worst.disadvantage() <= 1 {
-		return "None among the measured figures | - | -"
+	for _, r := range p.OtherRuns() {
+		for _, m := range lossInText.FindAllStringSubmatch(r.Text, -1) {
+			value, _ := strconv.ParseFloat(m[3], 64) // 0 is no loss
+			base, _ := strconv.ParseFloat(m[6], 64)
+			if loss := max(divide(value, base), divide(base, value)); m[4] == m[7] && loss > worst {
+				worst = loss
+				text = fmt.Sprintf("%s: %s | %s | **%s**%s", r.Title, strings.TrimSpace(m[1]), m[5], m[2], p.OtherBuild(r.ID))
+			}
+		}
 	}
-	return worst.title() + " | " + p.headline(worst.section.id, worst)
+	return text
 }
