@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/durations"
 )
 
 // A group is a heading of --help. An option whose meaning depends on another comes after it.
@@ -208,7 +210,7 @@ func parseRetention(c *Config, text string) error {
 		}
 		window = time.Duration(n) * time.Hour
 	} else {
-		window, err = time.ParseDuration(text)
+		window, err = durations.Parse(text)
 		if err != nil || window < 0 || window > maxRetention {
 			return fmt.Errorf("must be a number of hours from 0 to %d, or a duration such as 30m, in periodic mode", maxHours)
 		}

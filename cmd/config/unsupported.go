@@ -6,7 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
+
+	"github.com/hawser-kv/hawser/internal/durations"
 )
 
 // A foreignOption is an option that etcd has or had, and Hawser does not. etcd's default is
@@ -160,7 +161,7 @@ func (k kind) normal(value string) (string, error) {
 		}
 		return strconv.FormatInt(n, 10), nil
 	case duration:
-		d, err := time.ParseDuration(value)
+		d, err := durations.Parse(value)
 		if err != nil {
 			return "", errors.New("must be a duration with a unit, such as 500ms or 10s")
 		}

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/hawser-kv/hawser/internal/durations"
 )
 
 // An option is one flag: how its text becomes a field, and back. set checks
@@ -58,7 +60,7 @@ func clamped(o option) option {
 		v, ok := parseInteger(text)
 		format := func(v int64) string { return strconv.FormatInt(v, 10) }
 		if o.kind == duration {
-			d, err := time.ParseDuration(text)
+			d, err := durations.Parse(text)
 			v, ok, format = int64(d), err == nil, func(v int64) string { return time.Duration(v).String() }
 		}
 		switch {
@@ -193,7 +195,7 @@ func durationOption(name, usage string, field func(*Config) *time.Duration, lowe
 		name: name, usage: usage, kind: duration, lowest: int64(lowest), highest: int64(highest),
 		get: func(c *Config) string { return field(c).String() },
 		set: func(c *Config, text string) error {
-			v, err := time.ParseDuration(text)
+			v, err := durations.Parse(text)
 			if err != nil || v < lowest || v > highest {
 				return fmt.Errorf("must be a duration with a unit, such as 500ms or 10s, from %s to %s", lowest, highest)
 			}
@@ -214,7 +216,7 @@ func switchableDurationOption(name, usage string, field func(*Config) *time.Dura
 		return get(c)
 	}
 	o.set = func(c *Config, text string) error {
-		if v, err := time.ParseDuration(text); err == nil && v == 0 {
+		if v, err := durations.Parse(text); err == nil && v == 0 {
 			*field(c) = Disabled
 			return nil
 		}

@@ -40,10 +40,10 @@ func (c *connection) addFlags(cmd *cobra.Command) {
 	f := cmd.PersistentFlags()
 	c.flags = f
 	f.StringSliceVar(&c.endpoints, "endpoints", []string{"127.0.0.1:2379"}, "server addresses; the first that responds is used")
-	f.DurationVar(&c.dialTimeout, "dial-timeout", 2*time.Second, "timeout for connecting to each endpoint")
+	durationVar(f, &c.dialTimeout, "dial-timeout", 2*time.Second, "timeout for connecting to each endpoint")
 	f.StringVar(&c.user, "user", "", "NAME[:PASSWORD] of a user with the root role, if authentication is enabled")
 	f.StringVar(&c.password, "password", "", "password, if --user has none")
-	f.DurationVar(&c.commandTimeout, "command-timeout", 5*time.Second, "timeout for each request")
+	durationVar(f, &c.commandTimeout, "command-timeout", 5*time.Second, "timeout for each request")
 	f.StringVar(&c.tls.TrustedCAFile, "cacert", "", "CA bundle that verifies servers (default: the system's)")
 	f.StringVar(&c.tls.CertFile, "cert", "", "client certificate")
 	f.StringVar(&c.tls.KeyFile, "key", "", "private key of --cert")

@@ -31,10 +31,10 @@ func (a *app) backupCreateCommand() *cobra.Command {
 	format.addFlag(cmd)
 	flags := cmd.Flags()
 	flags.BoolVar(&opts.Follow, "follow", false, "keep adding changes until SIGINT or SIGTERM")
-	flags.DurationVar(&opts.Interval, "interval", 10*time.Second, "pause between two reads of the changes")
+	durationVar(flags, &opts.Interval, "interval", 10*time.Second, "pause between two reads of the changes")
 	flags.BoolVar(&opts.Full, "full", false, "start a new full backup")
-	flags.Var((*longDuration)(&opts.FullInterval), "full-interval", "start a new full backup when the last one is this old (default: never)")
-	flags.Var((*longDuration)(&opts.Retention), "retention", "remove the backups that a restore within this period does not need (default: keep all)")
+	durationVar(flags, &opts.FullInterval, "full-interval", 0, "start a new full backup when the last one is this old (default: never)")
+	durationVar(flags, &opts.Retention, "retention", 0, "remove the backups that a restore within this period does not need (default: keep all)")
 	recipients := flags.StringArray("recipient", nil, "encrypt to this age public key; may be repeated")
 	recipientFiles := flags.StringArray("recipients-file", nil, "encrypt to the age public keys in this file; may be repeated")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {

@@ -21,7 +21,7 @@ func (a *app) backupPruneCommand() *cobra.Command {
 	var format outputFormat
 	format.addFlag(cmd)
 	retention := new(time.Duration)
-	cmd.Flags().Var((*longDuration)(retention), "retention", "how far back a restore must be able to reach (required)")
+	durationVar(cmd.Flags(), retention, "retention", 0, "how far back a restore must be able to reach (required)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !cmd.Flags().Changed("retention") || *retention < 0 {
 			return failf(exitUsage, "give --retention, such as 168h or 7d; 0s keeps only the newest backup")

@@ -54,7 +54,7 @@ With --prefix, the keys are written to the cluster at --endpoints as new writes.
 	flags.Int64Var(&r.selector.Revision, "revision", 0, "revision to restore (default: the newest)")
 	flags.StringVar(&r.time, "time", "", "restore the newest file written at or before this RFC 3339 time")
 	flags.StringVar(&r.selector.Backup, "backup", "", "consider only the backup with this ID")
-	flags.DurationVar(&r.unknownTTL, "unknown-lease-ttl", backup.DefaultUnknownLeaseTTL*time.Second, "TTL of a lease that has keys at the revision and is in no file")
+	durationVar(flags, &r.unknownTTL, "unknown-lease-ttl", backup.DefaultUnknownLeaseTTL*time.Second, "TTL of a lease that has keys at the revision and is in no file")
 	addIdentityFlag(cmd, &r.identityFiles)
 	r.format.addFlag(cmd)
 	r.member.addMemberFlags(r.memberFlags)

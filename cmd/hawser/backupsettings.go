@@ -85,12 +85,10 @@ func unquoted(err error) error {
 	return unquotedError{err}
 }
 
-// backupDuration is a setting that also takes whole days.
+// backupDuration is a duration of the backup policy. Several whole days are printed as days.
 func backupDuration(name string, canBeOff bool, field func(*adminpb.ClusterSettings) **uint64, value func(settingsJSON) uint64) setting {
 	parse := func(text string, s *adminpb.ClusterSettings) (err error) {
-		if days, ok := parseDays(text); ok {
-			*field(s) = new(days * dayMs)
-		} else if *field(s), err = parseDelay(text); !canBeOff && (err != nil || text == "off") {
+		if *field(s), err = parseDelay(text); !canBeOff && (err != nil || text == "off") {
 			return errors.New("must be a duration above zero such as 90s, 30m or 1d")
 		} else if err != nil {
 			return err

@@ -38,7 +38,7 @@ type followOptions struct {
 func (o *followOptions) addFlags(cmd *cobra.Command) {
 	o.format.addFlag(cmd)
 	cmd.Flags().BoolVar(&o.noWait, "no-wait", false, "return as soon as the job has started")
-	cmd.Flags().DurationVar(&o.retryFor, "retry-for", time.Minute, "how long to keep following the job while no server answers")
+	durationVar(cmd.Flags(), &o.retryFor, "retry-for", time.Minute, "how long to keep following the job while no server answers")
 }
 
 // jobCall starts a job or, with poll, asks for its progress.

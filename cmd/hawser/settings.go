@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/durations"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -274,7 +275,7 @@ func parseDelay(text string) (*uint64, error) {
 	if text == "off" {
 		return new(uint64(0)), nil
 	}
-	d, err := time.ParseDuration(text)
+	d, err := durations.Parse(text)
 	if err != nil || d < time.Millisecond {
 		return nil, errors.New("must be off, or a duration above zero such as 90s, 30m or 24h")
 	}

@@ -52,7 +52,7 @@ Changes may wait for the source, so their --command-timeout defaults to 30s.`,
 }
 
 func (c *standbyCommands) addRetryFlag(cmd *cobra.Command) {
-	cmd.Flags().DurationVar(&c.retryFor, "retry-for", time.Minute, "how long to keep waiting while no server answers, or while an error lasts")
+	durationVar(cmd.Flags(), &c.retryFor, "retry-for", time.Minute, "how long to keep waiting while no server answers, or while an error lasts")
 }
 
 func (c *standbyCommands) statusCommand() *cobra.Command {

@@ -60,7 +60,7 @@ make it 0 if the command also runs before the first installation.`,
 		f.StringVar(&h.set.name, "name", "", "name of the StatefulSet; required")
 		f.StringVar(&h.set.domain, "domain", "", "DNS name of its headless Service, as in the peer URLs; required")
 		f.IntVar(&h.set.replicas, "replicas", 0, "its new number of pods; required")
-		f.DurationVar(&h.timeout, "timeout", 5*time.Minute, "how long to keep trying")
+		durationVar(f, &h.timeout, "timeout", 5*time.Minute, "how long to keep trying")
 		cmd.AddCommand(sub)
 	}
 	return cmd

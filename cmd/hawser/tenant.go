@@ -35,7 +35,7 @@ become the tenant's. Authentication must be enabled, and the users must exist.`,
 	}
 	for _, sub := range []*cobra.Command{create, set} {
 		sub.Flags().StringSliceVar(&t.users, "users", nil, "all users of the tenant")
-		sub.Flags().Var(&t.retention, "retention", "age at which the tenant's history is compacted (1h for a new tenant)")
+		durationVar(sub.Flags(), &t.retention, "retention", 0, "age at which the tenant's history is compacted (1h for a new tenant)")
 		addLimitFlags(sub, &t.limit)
 	}
 	list := &cobra.Command{
@@ -66,14 +66,14 @@ type tenantCommands struct {
 	format     outputFormat
 	prefix     string
 	users      []string
-	retention  longDuration
+	retention  time.Duration
 	limit      adminpb.Limit
 	deleteKeys bool
 }
 
 // retentionSeconds returns --retention, or 0 if it is not given.
 func (t *tenantCommands) retentionSeconds(cmd *cobra.Command) (int64, error) {
-	d := time.Duration(t.retention)
+	d := t.retention
 	if cmd.Flags().Changed("retention") && (d < time.Second || d%time.Second != 0) {
 		return 0, failf(exitUsage, "--retention: must be whole seconds, and at least one")
 	}

@@ -41,7 +41,7 @@ and proxies. The figures are per second, and estimated from samples.`,
 	f := cmd.Flags()
 	f.Uint32Var(&r.Depth, "depth", 2, "levels below PREFIX by which keys are grouped")
 	f.Uint32Var(&r.Limit, "limit", 10, "length of each list")
-	f.DurationVar(&window, "window", 10*time.Second, "how far to look back, at most 1m")
+	durationVar(f, &window, "window", 10*time.Second, "how far to look back, at most 1m")
 	f.StringVar(&order, "sort", "total", "total, reads, writes, watch or bytes")
 	f.BoolVar(&r.ByConnection, "connections", false, "list each connection of a client by itself")
 	conn.addFlags(cmd)

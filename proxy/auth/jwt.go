@@ -13,6 +13,8 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 	"go.uber.org/zap"
+
+	"github.com/hawser-kv/hawser/internal/durations"
 )
 
 // defaultJWTTTL is etcd's.
@@ -68,7 +70,7 @@ func newJWT(options map[string]string, now func() time.Time, log *zap.Logger) (*
 	t.known.tokens = map[string]jwtClaims{}
 	if text := options[optTTL]; text != "" {
 		var err error
-		if t.ttl, err = time.ParseDuration(text); err != nil {
+		if t.ttl, err = durations.Parse(text); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrInvalidOptions, err)
 		}
 	}
