@@ -25,9 +25,9 @@ func rules(t *testing.T) map[string]bool {
 	t.Helper()
 	defined := make(map[string]bool)
 	for name, definition := range map[string]string{
-		"docs/internals/contract.md":  `(?m)^- \*\*((?:etcd|history)/[A-Z]{1,2}\d{1,2})\*\* `,
-		"docs/internals/revisions.md": `(?m)^(?:\*\*(R\d{1,2}) \(|(I\d) )`,
-		"docs/reference/differences.md":         `(?m)^### (D\d{1,2}) `,
+		"docs/internals/contract.md":    `(?m)^- \*\*((?:etcd|history)/[A-Z]{1,2}\d{1,2})\*\* `,
+		"docs/internals/revisions.md":   `(?m)^(?:\*\*(R\d{1,2}) \(|(I\d) )`,
+		"docs/reference/differences.md": `(?m)^### (D\d{1,2}) `,
 	} {
 		text, err := os.ReadFile(filepath.Join(moduleRoot(t), filepath.FromSlash(name)))
 		if err != nil {

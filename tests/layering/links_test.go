@@ -110,3 +110,25 @@ func TestBrokenLinksAreFound(t *testing.T) {
 		t.Errorf("broken links %q, want %q", got, want)
 	}
 }
+
+// releasedLinks are the pages and headings that released servers, alert rules and manifests name.
+const releasedLinks = `
+audit.md#a-full-or-stalled-disk cli.md#list-and-cancel-jobs corruption.md corruption.md#what-to-do disk-space.md
+disk-space.md#the-disk-is-nearly-full disk-space.md#the-quota-is-exceeded install.md kubernetes.md membership.md
+monitoring.md monitoring.md#outages operations.md#a-disk-stalls operations.md#a-link-between-two-nodes-fails
+operations.md#failures operations.md#no-quorum operations.md#replace-a-node overload.md#find-the-cause
+quotas.md#monitoring recovery.md scaling.md#repair scaling.md#settings scheduled-backups.md
+scheduled-backups.md#monitor-backups security.md#renew-certificates sizing.md#memory standby.md
+standby.md#monitor-a-follower troubleshooting.md#errors-that-clients-see troubleshooting.md#slow-requests-and-shutdown
+upgrade.md
+`
+
+func TestReleasedLinksResolve(t *testing.T) {
+	for link := range strings.FieldsSeq(releasedLinks) {
+		page, anchor, _ := strings.Cut(link, "#")
+		text, err := os.ReadFile(filepath.Join(moduleRoot(t), "docs", page))
+		if err != nil || anchor != "" && !slices.Contains(anchors(string(text)), anchor) {
+			t.Errorf("a release links to docs/%s: keep it, with a link to the new place", link)
+		}
+	}
+}
