@@ -129,9 +129,9 @@ func SplitURL(url string) (bucket, prefix string, _ error) {
 	}
 	switch segments := "/" + prefix; {
 	case !ok:
-		return "", "", errors.New("a backup location must be a directory or s3://bucket/prefix; set AWS_ENDPOINT_URL for another server than Amazon's")
+		return "", "", errors.New("a backup location must be a directory or s3://bucket/prefix; set AWS_ENDPOINT_URL_S3 for another server than Amazon's")
 	case strings.ContainsAny(rest, "@?#") || strings.Contains(bucket, ":"):
-		return "", "", errors.New("a backup URL must not hold credentials, a port or a query; set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL instead")
+		return "", "", errors.New("a backup URL must not hold credentials, a port or a query; set AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_ENDPOINT_URL_S3 instead")
 	case !bucketPattern.MatchString(bucket):
 		return "", "", errors.New("the bucket of a backup URL must have 3 to 63 letters, digits, dots, hyphens or underscores")
 	case len(prefix) > maxPrefixBytes || !prefixPattern.MatchString(prefix) || strings.ToValidUTF8(prefix, "") != prefix ||

@@ -55,7 +55,7 @@ func (s *store) configure(wrap func(http.RoundTripper) http.RoundTripper) error 
 	}
 	opts.Creds, opts.Transport = s.credentials.cached(), checkedTransport{transport, s.bucket}
 	if s.client, err = minio.NewCore(e.base.Host, opts); err != nil {
-		return fmt.Errorf("the S3 endpoint (AWS_ENDPOINT_URL): %w", err)
+		return fmt.Errorf("the S3 endpoint (AWS_ENDPOINT_URL_S3): %w", err)
 	}
 	s.client.SetS3EnableDualstack(e.dualStack)
 	// The client uses this host as it is, but not for a bucket with a dot.

@@ -94,7 +94,7 @@ func TestEndpoints(t *testing.T) {
 		"misspelled key":   {setup{config: "[default]\nendpoint-url = " + url}, "does not give the S3 endpoint"},
 		"other variable":   {setup{env: []string{"AWS_S3_ENDPOINT=" + url}}, "AWS_S3_ENDPOINT is set"},
 		"blank variable":   {setup{env: []string{"AWS_ENDPOINT_URL=\n"}}, "AWS_ENDPOINT_URL is set"},
-		"foreign region":   {setup{env: []string{"AWS_REGION=auto"}}, "not a region of Amazon"},
+		"foreign region":   {setup{env: []string{"AWS_REGION=auto"}}, "not a region of Amazon; set AWS_ENDPOINT_URL_S3,"},
 		"missing file":     {setup{env: []string{"AWS_CONFIG_FILE=" + filepath.Join(t.TempDir(), "absent")}}, "does not exist"},
 		"unreadable file":  {setup{env: []string{"AWS_CONFIG_FILE=", "HOME=" + home}}, "make it readable"},
 		"unneeded file":    {setup{env: []string{"AWS_CONFIG_FILE=", "HOME=" + home, "AWS_ENDPOINT_URL=" + url}}, own},

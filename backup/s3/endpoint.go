@@ -72,7 +72,7 @@ func (s *settings) checkAmazonIsMeant() error {
 	if ignored, _ := s.ignoresEndpoints(); ignored {
 		return nil
 	}
-	const remedy = "set AWS_ENDPOINT_URL, which for Amazon S3 is https://" + globalHost
+	const remedy = "set AWS_ENDPOINT_URL_S3, which for Amazon S3 is https://" + globalHost
 	for _, name := range append([]string{"AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"}, foreignVariables...) {
 		if os.Getenv(name) != "" {
 			return fmt.Errorf("%s is set, but does not give the S3 endpoint; %s", name, remedy)

@@ -125,13 +125,13 @@ func (s *store) explain(kind error, operation, name string, err error) error {
 	text := fmt.Sprintf("cannot %s s3://%s/%s%s at %s: %.500s", operation, s.bucket, s.prefix, name, s.endpoint, s.credentials.redact(cause))
 	switch untrusted := new(tls.CertificateVerificationError); {
 	case errors.As(err, new(foreignAnswer)):
-		text += "; check AWS_ENDPOINT_URL"
+		text += "; check AWS_ENDPOINT_URL_S3"
 	case kind == archive.ErrUnavailable:
 		text += "; finished backups are intact, so try again later"
 	case kind == archive.ErrDamaged:
 		text += "; restore the object from its archive storage class first"
 	case kind == archive.ErrNoBucket:
-		text += "; check its name and AWS_ENDPOINT_URL, or create it"
+		text += "; check its name and AWS_ENDPOINT_URL_S3, or create it"
 	case kind == archive.ErrDenied && r.Code != "":
 		text += "; check the credentials from " + s.credentials.origin + " and their permissions"
 		if operation == "write" && s.encryption == nil {

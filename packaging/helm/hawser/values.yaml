@@ -69,7 +69,7 @@ backup:
   hold: ""
   # age public keys. An empty list changes nothing, and [none] turns encryption off.
   recipients: []
-  # For a server other than AWS.
+  # For a server other than AWS. It is also the token service, unless extraEnv sets AWS_ENDPOINT_URL_STS.
   endpoint: ""
   region: ""
   # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Or use serviceAccount.annotations.
