@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"net"
 	"sync"
 	"testing"
 	"time"
@@ -39,6 +40,8 @@ type Options struct {
 	// PeerDelay is the round-trip time that a forwarder adds on each peer port, for members and
 	// proxies alike. 0: that of HAWSER_PEER_DELAY, if any. It has no effect with ConfigFile.
 	PeerDelay time.Duration
+	// WrapPeer, if not nil, also puts a forwarder on each peer port, and wraps its connections to the member.
+	WrapPeer func(net.Conn) net.Conn
 	// ProbeKey is the key that Await reads. "": the first key.
 	ProbeKey string
 }

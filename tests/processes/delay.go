@@ -8,7 +8,9 @@ import (
 )
 
 // delayed reports whether a forwarder stands at each member's Peer address.
-func (c *Cluster) delayed() bool { return c.opt.PeerDelay > 0 && c.opt.ConfigFile == nil }
+func (c *Cluster) delayed() bool {
+	return (c.opt.PeerDelay > 0 || c.opt.WrapPeer != nil) && c.opt.ConfigFile == nil
+}
 
 // listenPeerURL is where the member's process listens for peers.
 func (m *Member) listenPeerURL() string {
@@ -31,6 +33,9 @@ func (m *Member) forward() (stop func(), err error) {
 	}
 	dial := func() (conn net.Conn, err error) {
 		err = network.at(m.place, func() error { conn, err = net.Dial("tcp", m.behindForwarder); return err })
+		if wrap := m.cluster.opt.WrapPeer; err == nil && wrap != nil {
+			conn = wrap(conn)
+		}
 		return conn, err
 	}
 	go delay.Forward(context.Background(), l, dial, m.cluster.opt.PeerDelay)
