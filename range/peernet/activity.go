@@ -37,8 +37,9 @@ func (c observedConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// Write notes that the peer should soon be heard, unless b is a bare acknowledgement.
 func (c observedConn) Write(b []byte) (int, error) {
-	if c.dialled {
+	if c.dialled && len(b) != segmentHeader {
 		c.activity.add(route.Activity.Sent)
 	}
 	return c.Conn.Write(b)

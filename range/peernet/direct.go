@@ -2,7 +2,6 @@ package peernet
 
 import (
 	"context"
-	"errors"
 	"net"
 )
 
@@ -17,18 +16,14 @@ func (n *Network) DialDirect(ctx context.Context, urls []string) (net.Conn, erro
 	return conn, err
 }
 
-// DialMember is DialDirect for a known member. It fails with a WrongNodeError if another node
-// answers. An older release cannot confirm who it is, so the caller must check that, too.
+// DialMember opens a session with a known member, for a process that is no member. It is never
+// relayed. It fails with a WrongNodeError if another node answers. An older release cannot confirm
+// who it is, so the caller must check that, too.
 func (n *Network) DialMember(ctx context.Context, member Identity, urls []string) (net.Conn, error) {
-	conn, err := n.DialDirect(ctx, urls)
+	endpoints, err := parseEndpoints(urls)
 	if err != nil {
 		return nil, err
 	}
-	switch err := n.greet(ctx, conn, hello{Purpose: purposeDirect, Cluster: member.Cluster, To: member.Node}); {
-	case errors.Is(err, errNoProtocol), errors.Is(err, refusedStranger):
-		return n.DialDirect(ctx, urls)
-	case err != nil:
-		return nil, err
-	}
-	return conn, nil
+	p := &peer{id: member.Node, cluster: member.Cluster, ctx: n.ctx, endpoints: endpoints, path: &path{ctx: n.ctx}}
+	return n.open(ctx, p, p.path)
 }

@@ -24,7 +24,8 @@ const (
 	purposeResume                    // a session's next carrier
 	purposeRelay                     // the receiver shall connect this stream to node To
 	purposeTunnel                    // a relay brings a stream, which begins with a hello of its own
-	purposeDirect                    // a process that is no member sends plain HTTP/2 next
+	purposeDirect                    // a standalone proxy of an older release sends plain HTTP/2 next
+	purposeRecall                    // the receiver shall move a session that it has dialled
 )
 
 // hello is the first message on a connection, in big-endian order.

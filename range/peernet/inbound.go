@@ -15,8 +15,9 @@ type inbound struct {
 	carrier uint64 // hello.Carrier of the last move
 }
 
+// acceptSession answers the hello of a new session and returns its stream.
 func (n *Network) acceptSession(conn net.Conn, h hello) (net.Conn, error) {
-	in := &inbound{session: newSession(conn), from: h.From}
+	in := &inbound{session: n.newWatchedSession(conn, false), from: h.From}
 	n.mu.Lock()
 	taken := n.sessions[h.Session] != nil
 	if !taken {
@@ -34,6 +35,8 @@ func (n *Network) acceptSession(conn net.Conn, h hello) (net.Conn, error) {
 	if err := reply(conn, accepted); err != nil {
 		return nil, in.fail(err)
 	}
+	in.acknowledge()
+	go n.recallWhenStalled(in, h.Session)
 	return in.session, nil
 }
 

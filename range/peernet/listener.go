@@ -120,6 +120,8 @@ func (l *listener) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
 		return n.acceptSession(n.observeInbound(conn, h, via), h)
 	case h.Purpose == purposeResume:
 		return nil, n.resumeSession(n.observeInbound(conn, h, via), h)
+	case h.Purpose == purposeRecall:
+		return nil, errors.Join(n.answerRecall(conn, h), io.EOF)
 	case via != 0:
 		return nil, reply(conn, refusedPurpose)
 	}

@@ -21,6 +21,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/loglimit"
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
 
@@ -90,6 +91,7 @@ type Network struct {
 	cfg                  Config
 	tick                 time.Duration
 	clientTLS, serverTLS func() (*tls.Config, error)
+	warnings             loglimit.Limiter
 
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -99,11 +101,14 @@ type Network struct {
 	peers    map[uint64]*peer
 	table    route.Table
 	sessions map[sessionID]*inbound
+	dialled  map[sessionID]*session
 }
 
 // peer is another member. Network.mu guards its mutable fields.
 type peer struct {
 	id uint64
+	// cluster is set only by DialMember, whose Network belongs to none.
+	cluster uint64
 	// ctx ends when the peer is removed.
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -140,13 +145,14 @@ func New(cfg Config) *Network {
 		cfg: cfg, tick: min(cfg.ElectionTimeout/route.TicksPerElection, maxTick),
 		clientTLS: sync.OnceValues(cfg.ClientTLS), serverTLS: sync.OnceValues(cfg.ServerTLS),
 		peers: make(map[uint64]*peer), sessions: make(map[sessionID]*inbound), table: route.Table{Self: cfg.NodeID},
+		dialled: make(map[sessionID]*session), warnings: loglimit.Limiter{Interval: time.Minute},
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.running.Go(n.keepRoutes)
 	return n
 }
 
-// Stop ends probing and relaying, and closes the streams that Dial returned.
+// Stop ends probing and relaying, and closes the streams that Dial and DialMember returned.
 func (n *Network) Stop() {
 	n.mu.Lock()
 	n.cancel()

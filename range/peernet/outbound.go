@@ -4,8 +4,11 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"net"
 	"time"
+
+	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/range/peernet/route"
 )
@@ -30,23 +33,44 @@ func (n *Network) Dial(ctx context.Context, node uint64) (net.Conn, error) {
 func (n *Network) open(ctx context.Context, p *peer, path *path) (net.Conn, error) {
 	ctx, cancel := either(ctx, path.ctx)
 	defer cancel()
+	stream, err := n.openSession(ctx, p, path)
+	if !errors.Is(err, errNoProtocol) || path.via != 0 {
+		return stream, err
+	}
+	plain, err := n.connect(ctx, p, path)
+	if err != nil {
+		return nil, err
+	}
+	// A forwarder in front of a starting peer resets connections as an older release does. Only a
+	// hello that follows the plain connection shows which of them that has reached.
+	if stream, err = n.openSession(ctx, p, path); errors.Is(err, errNoProtocol) {
+		return &boundConn{plain, closeWith(path.ctx, plain)}, nil
+	}
+	_ = plain.Close() // nothing was sent on it
+	return stream, err
+}
+
+// openSession opens a session, and keeps it on a working carrier until it ends.
+func (n *Network) openSession(ctx context.Context, p *peer, path *path) (net.Conn, error) {
 	conn, err := n.connect(ctx, p, path)
 	if err != nil {
 		return nil, err
 	}
 	var id sessionID
 	rand.Read(id[:])
-	err = n.greet(ctx, conn, hello{Purpose: purposeOpen, To: p.id, Session: id})
-	if errors.Is(err, errNoProtocol) && path.via == 0 {
-		if conn, err = n.connect(ctx, p, path); err != nil {
-			return nil, err
-		}
-		return &boundConn{conn, closeWith(path.ctx, conn)}, nil
-	}
-	if err != nil {
+	if err := n.greet(ctx, conn, hello{Purpose: purposeOpen, Cluster: p.cluster, To: p.id, Session: id}); err != nil {
 		return nil, err
 	}
-	s := newSession(conn)
+	s := n.newWatchedSession(conn, true)
+	n.mu.Lock()
+	n.dialled[id] = s
+	n.mu.Unlock()
+	context.AfterFunc(s.ctx, func() {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		delete(n.dialled, id)
+	})
+	s.acknowledge()
 	go n.follow(s, id, p, path)
 	return s, nil
 }
@@ -64,8 +88,8 @@ func (n *Network) connect(ctx context.Context, p *peer, path *path) (net.Conn, e
 	return observedConn{Conn: conn, activity: &p.activity, dialled: true}, nil
 }
 
-// follow moves a session whenever the path to its peer changes. While a move fails, the session
-// stays on its old carrier.
+// follow moves a session whenever the path to its peer changes or its carrier stalls. While a move
+// fails, the session stays on its old carrier.
 func (n *Network) follow(s *session, id sessionID, p *peer, on *path) {
 	defer s.Close()
 	ctx, cancel := either(s.ctx, p.ctx)
@@ -74,6 +98,10 @@ func (n *Network) follow(s *session, id sessionID, p *peer, on *path) {
 	for attempt := uint64(1); ; attempt++ {
 		select {
 		case <-on.ctx.Done():
+		case <-s.watchdog.alarm:
+			if !n.confirmStall(ctx, s, p, on) {
+				continue
+			}
 		case <-ctx.Done():
 		}
 		if ctx.Err() != nil {
@@ -96,6 +124,26 @@ func (n *Network) follow(s *session, id sessionID, p *peer, on *path) {
 		case <-ctx.Done():
 		}
 	}
+}
+
+// confirmStall reports whether a session's carrier is stalled although the peer answers on a new
+// connection. A paused peer must not be offered a carrier: it would later switch to one that has
+// been given up, which ends the session.
+func (n *Network) confirmStall(ctx context.Context, s *session, p *peer, on *path) bool {
+	c := s.current()
+	if !s.watchdog.stalled(c) {
+		return false
+	}
+	// Every release with sessions refuses this hello, which names none.
+	err := n.tell(ctx, p, on, hello{Purpose: purposeResume, To: p.id})
+	if !errors.Is(err, refusedSession) || !s.watchdog.stalled(c) {
+		return false
+	}
+	if id := fmt.Sprintf("%x", p.id); n.warnings.Allow(id, time.Now()) {
+		n.cfg.Logger.Warn("a connection to a peer has stalled, so it is replaced; if this recurs, check firewalls, NAT and proxies between the two nodes",
+			zap.String("peer", id))
+	}
+	return true
 }
 
 func (n *Network) resume(ctx context.Context, s *session, p *peer, path *path, h hello) error {

@@ -20,7 +20,7 @@ import (
 // count and as many 64-bit node IDs, which it asks about. Its answer is a 16-bit count and the IDs
 // that the peer reaches. Older releases send a count of 0, and list all IDs whatever they are asked.
 
-// keepRoutes drives the route table.
+// keepRoutes drives the route table and the sessions' watchdogs.
 func (n *Network) keepRoutes() {
 	ticker := time.NewTicker(n.tick)
 	defer ticker.Stop()
@@ -46,6 +46,7 @@ func (n *Network) keepRoutes() {
 				n.table.Observe(id, p.activity.take())
 			}
 			changes, excused = n.table.Tick(), 0
+			n.tickSessionsLocked()
 		}
 		for _, c := range changes {
 			if c.From.Via != c.To.Via {

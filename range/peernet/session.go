@@ -18,7 +18,8 @@ type sessionID [16]byte
 
 // A segment is a header and a payload. The header holds the segment's position in the sender's
 // sequence of segments, the position up to which the sender has received, and the payload's length.
-// Positions count bytes, headers included. A segment without payload only acknowledges.
+// Positions count bytes, headers included. A segment without payload only acknowledges, and may
+// hold a notice (acks.go).
 const (
 	segmentHeader = 8 + 8 + 4
 	maxPayload    = 32 << 10
@@ -46,6 +47,11 @@ type session struct {
 	// acked the last one that the other end has sent.
 	received, reported, acked atomic.Uint64
 	acking                    atomic.Bool
+	// awaited is the position up to which this end expects a timely acknowledgement.
+	awaited  atomic.Uint64
+	dialler  bool
+	acks     delayedAck
+	watchdog watchdog
 
 	mu struct {
 		sync.Mutex
@@ -69,6 +75,10 @@ type carrier struct {
 	net.Conn
 	reader *bufio.Reader
 	sent   uint64 // guarded by session.out
+	// silentTicks is how long the session has waited on it without a sign of life.
+	silentTicks atomic.Int64
+	// recalled: the accepting end has found it stalled.
+	recalled atomic.Bool
 }
 
 func newCarrier(conn net.Conn) *carrier {
@@ -79,6 +89,7 @@ func newSession(conn net.Conn) *session {
 	s := &session{local: conn.LocalAddr(), remote: conn.RemoteAddr()}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.mu.carrier = newCarrier(conn)
+	s.acks.send = s.acknowledgeSoon
 	return s
 }
 
@@ -158,8 +169,9 @@ func (s *session) Write(b []byte) (int, error) {
 		if len(s.out.segments) > maxUnacked {
 			return written, s.fail(errSegment)
 		}
-		s.out.segments = append(s.appendHeader(s.out.segments, len(payload)), payload...)
-		s.end.Add(uint64(segmentHeader + len(payload)))
+		position := s.end.Load()
+		s.awaited.Store(s.end.Add(uint64(segmentHeader + len(payload))))
+		s.out.segments = append(s.appendHeader(s.out.segments, position, len(payload)), payload...)
 		if err := s.flush(); err != nil {
 			return written, err
 		}
@@ -168,10 +180,17 @@ func (s *session) Write(b []byte) (int, error) {
 	return written, nil
 }
 
-func (s *session) appendHeader(b []byte, length int) []byte {
+// appendHeader appends a header that acknowledges all that was received. The caller holds s.out.
+//
+// The dialler waits for a segment that acknowledges new bytes, and notices if it or an earlier one is
+// lost. So those need no timely acknowledgement, and a ping and its answer cause no third packet.
+func (s *session) appendHeader(b []byte, position uint64, length int) []byte {
+	s.acks.settle()
 	received := s.received.Load()
-	s.reported.Store(received)
-	b = binary.BigEndian.AppendUint64(b, s.end.Load())
+	if s.reported.Swap(received) < received && !s.dialler {
+		s.awaited.Store(0)
+	}
+	b = binary.BigEndian.AppendUint64(b, position)
 	b = binary.BigEndian.AppendUint64(b, received)
 	return binary.BigEndian.AppendUint32(b, uint32(length))
 }
@@ -211,13 +230,28 @@ func (s *session) flush() error {
 	return context.Cause(s.ctx)
 }
 
-// acknowledge sends pending segments and an acknowledgement.
+// acknowledge sends pending segments and an acknowledgement with this end's notice.
 func (s *session) acknowledge() {
 	s.out.Lock()
 	defer s.out.Unlock()
 	s.acking.Store(false)
-	if s.flush() == nil {
-		_, _ = s.current().Write(s.appendHeader(nil, 0)) // the reader sees a broken carrier, too
+	// On a later carrier, the acknowledgement could overtake segments. Each move sends its own.
+	c := s.current()
+	if s.flush() != nil {
+		return
+	}
+	notice := noticeFlag | uint64(s.watchdog.ackDelay.Microseconds())
+	if !s.dialler && c.recalled.Swap(false) {
+		notice |= recallFlag
+	}
+	_, _ = c.Write(s.appendHeader(nil, notice, 0)) // the reader sees a broken carrier, too
+}
+
+// acknowledgeSoon is acknowledge without waiting. The reader must not write: two ends that both
+// wait to write would never read again.
+func (s *session) acknowledgeSoon() {
+	if !s.acking.Swap(true) {
+		go s.acknowledge()
 	}
 }
 
@@ -252,19 +286,50 @@ func (s *session) readSegment(c *carrier) error {
 	}
 	size := segmentHeader + int(length)
 	s.in.buffer = slices.Grow(s.in.buffer[:0], size)[:size]
-	if _, err := io.ReadFull(c.reader, s.in.buffer); err != nil {
+	if err := s.fill(c, s.in.buffer); err != nil {
 		return err
 	}
-	s.acked.Store(max(ack, s.acked.Load()))
-	if length == 0 || position < received {
-		return nil
+	if length == 0 && position&noticeFlag != 0 {
+		s.acks.delay.Store(int64(uint32(position)) * int64(time.Microsecond))
+		if s.dialler && position&recallFlag != 0 {
+			s.watchdog.recall(c)
+		}
 	}
-	s.in.unread = s.in.buffer[segmentHeader:]
-	// The reader must not write: two ends that both wait to write would never read again.
-	if s.received.Add(uint64(size))-s.reported.Load() >= ackAfter && !s.acking.Swap(true) {
-		go s.acknowledge()
+	if length > 0 {
+		if position == received {
+			s.in.unread = s.in.buffer[segmentHeader:]
+			if s.received.Add(uint64(size))-s.reported.Load() >= ackAfter {
+				s.acknowledgeSoon()
+			}
+		}
+		s.acks.owe()
+	}
+	if ack > s.acked.Load() {
+		s.acked.Store(ack)
+		c.silentTicks.Store(0)
+		if s.dialler {
+			s.acks.settle() // see appendHeader
+		}
 	}
 	return nil
+}
+
+// fill reads a segment. On a slow link that takes long, so each part is a sign of life and earns one.
+// An older release's bytes are no such sign, because it would not report a loss in the other direction.
+func (s *session) fill(c *carrier, segment []byte) error {
+	for {
+		n, err := io.ReadAtLeast(c.reader, segment, 1)
+		if err != nil {
+			return err
+		}
+		if s.acks.agreed() {
+			c.silentTicks.Store(0)
+		}
+		if segment = segment[n:]; len(segment) == 0 {
+			return nil
+		}
+		s.acks.owe()
+	}
 }
 
 func (s *session) LocalAddr() net.Addr  { return s.local }

@@ -10,6 +10,9 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/hawser-kv/hawser/range/peernet"
 )
 
 // memberConn is a gRPC connection to a member that can be made to dial again.
@@ -28,9 +31,18 @@ func (c *memberConn) dialWith(dial func(context.Context) (net.Conn, error)) grpc
 		socket, err := dial(ctx)
 		if err == nil {
 			c.socket.Store(&socket)
+			peernet.SetPrompt(socket, c.prompt)
 		}
 		return socket, err
 	})
+}
+
+// prompt makes the other end write, by calling a method that no release has. gRPC's own pings are
+// limited to one in several seconds.
+func (c *memberConn) prompt() {
+	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
+	defer cancel()
+	_ = c.Invoke(ctx, "/"+serviceName+"/Prompt", &emptypb.Empty{}, &emptypb.Empty{}) // the refusal is the answer
 }
 
 // closer returns a function that closes the socket in use now, and never a later one. Take it

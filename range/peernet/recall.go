@@ -1,0 +1,63 @@
+package peernet
+
+import (
+	"context"
+	"errors"
+	"net"
+)
+
+// recallWhenStalled asks the dialler of a session for a new carrier after each alarm, until the session
+// ends. A dialler that only listens, as to a feed, cannot tell a dropped carrier from an idle one.
+func (n *Network) recallWhenStalled(in *inbound, id sessionID) {
+	for {
+		select {
+		case <-in.ctx.Done():
+			return
+		case <-in.watchdog.alarm:
+		}
+		c := in.current()
+		if !in.watchdog.stalled(c) {
+			continue
+		}
+		// This direction may still work, and it is the only way to a standalone proxy.
+		c.recalled.Store(true)
+		in.acknowledgeSoon()
+		p, err := n.peer(in.from)
+		if err != nil {
+			continue
+		}
+		err = n.tell(in.ctx, p, n.pathTo(p), hello{Purpose: purposeRecall, To: p.id, Session: id})
+		// The dialler has closed the session or has restarted, possibly as an older release.
+		if errors.Is(err, refusedSession) || errors.Is(err, refusedPurpose) {
+			_ = in.fail(refusedSession) // its users get the error
+		}
+	}
+}
+
+// answerRecall has a session that this node has dialled moved to a new carrier.
+func (n *Network) answerRecall(conn net.Conn, h hello) error {
+	if err := n.checkTarget(conn, h); err != nil {
+		return err
+	}
+	n.mu.Lock()
+	s := n.dialled[h.Session]
+	n.mu.Unlock()
+	if s == nil {
+		return reply(conn, refusedSession)
+	}
+	s.watchdog.recall(s.current())
+	return reply(conn, accepted)
+}
+
+// tell sends a hello on a connection of its own and returns the reply. It gives up when the route changes.
+func (n *Network) tell(ctx context.Context, p *peer, path *path, h hello) error {
+	ctx, cancel := context.WithTimeout(ctx, n.DialTimeout())
+	defer cancel()
+	defer context.AfterFunc(path.ctx, cancel)()
+	conn, err := n.connect(ctx, p, path)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return n.greet(ctx, conn, h)
+}

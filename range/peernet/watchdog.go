@@ -1,0 +1,97 @@
+package peernet
+
+import (
+	"net"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// ackTicks is how soon each end wants an acknowledgement. It comes before the route table would
+	// ask for proof, and so replaces a probe and its answer.
+	ackTicks = 4
+	// stallTicks of silence raise the alarm, just before an election timeout has passed.
+	stallTicks = 9
+	// maxDoublings bounds the patience with a session that new carriers do not help.
+	maxDoublings = 5
+)
+
+// watchdog finds a session's carrier that has stalled: this end waits for an acknowledgement, and
+// nothing arrives. Probes cannot show that, because they have another connection, and neither can
+// TCP, which a middlebox may keep acknowledging.
+type watchdog struct {
+	// ackDelay is the length of ackTicks. It is immutable.
+	ackDelay time.Duration
+	// alarm is signalled, repeatedly, while the carrier is stalled.
+	alarm  chan struct{}
+	prompt atomic.Pointer[func()]
+
+	// The rest belongs to tick. At the last alarm, suspect was the carrier and backlog the session's
+	// end. doublings counts the carriers that were replaced without that backlog being acknowledged.
+	suspect   *carrier
+	backlog   uint64
+	doublings int
+}
+
+// newWatchedSession returns one end of a session. The caller has it ticked, and calls acknowledge
+// after the handshake, so that the notice precedes all data.
+func (n *Network) newWatchedSession(conn net.Conn, dialler bool) *session {
+	s := newSession(conn)
+	s.dialler = dialler
+	s.watchdog.ackDelay, s.watchdog.alarm = ackTicks*n.tick, make(chan struct{}, 1)
+	return s
+}
+
+// SetPrompt gives a stream from Dial or DialMember a way to make the other end write something. An
+// older release acknowledges small writes only then, and would otherwise seem stalled. prompt runs
+// in a goroutine of its own.
+func SetPrompt(stream net.Conn, prompt func()) {
+	if s, ok := stream.(*session); ok {
+		s.watchdog.prompt.Store(&prompt)
+	}
+}
+
+// tick advances the watchdog of s. It does not block, and calls must not overlap.
+func (w *watchdog) tick(s *session) {
+	c, acked := s.current(), s.acked.Load()
+	if acked >= w.backlog {
+		w.suspect, w.doublings = nil, 0
+	} else if w.suspect != nil && w.suspect != c {
+		w.suspect, w.doublings = nil, min(w.doublings+1, maxDoublings)
+	}
+	if acked >= s.awaited.Load() || !s.dialler && !s.acks.agreed() {
+		c.silentTicks.Store(0)
+		return
+	}
+	switch silent := c.silentTicks.Add(1); {
+	case silent%(stallTicks<<w.doublings) == 0:
+		w.suspect, w.backlog = c, s.end.Load()
+		signal(w.alarm)
+	case silent == ackTicks+1 && !s.acks.agreed():
+		if prompt := w.prompt.Load(); prompt != nil {
+			go (*prompt)()
+		}
+	}
+}
+
+// recall takes the other end's word that c has stalled.
+func (w *watchdog) recall(c *carrier) {
+	c.recalled.Store(true)
+	signal(w.alarm)
+}
+
+// stalled reports whether the cause of an alarm still holds for c.
+func (w *watchdog) stalled(c *carrier) bool {
+	return c.recalled.Load() || c.silentTicks.Load() >= stallTicks
+}
+
+// tickSessionsLocked advances all watchdogs. They share the route table's ticks, which slow down
+// during large writes and when CPU is short.
+func (n *Network) tickSessionsLocked() {
+	for _, s := range n.dialled {
+		s.watchdog.tick(s)
+	}
+	for _, in := range n.sessions {
+		in.watchdog.tick(in.session)
+	}
+}
