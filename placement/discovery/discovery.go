@@ -165,6 +165,11 @@ func (c *Cluster) refresh(t *background.Task, members *membership.View, node uin
 // has replaced the members, and none of them answers.
 func (c *Cluster) search(t *background.Task, members *membership.View) error {
 	known := members.Known()
+	// A new sequencer announces itself on an idle connection. If that was silently dropped, only a
+	// call from this end has it replaced.
+	for _, m := range known {
+		c.cfg.DescribeMember(m.NodeId, func(*placementpb.MemberDescription, error) {})
+	}
 	found, _ := c.askAll(t, known)
 	if t.Stopped() {
 		return nil

@@ -37,6 +37,7 @@ type servers map[string]*placementpb.MemberDescription
 func (s servers) config() Config {
 	return Config{
 		Seeds: []string{"a", "b"}, Heartbeat: 100 * time.Millisecond, ElectionTimeout: time.Second, Logger: zap.NewNop(),
+		DescribeMember: func(_ uint64, done Described) { done(nil, errors.New("refused")) },
 		DescribeAt: func(urls []string, done Described) {
 			if d := s[urls[0]]; d != nil {
 				done(d, nil)
@@ -88,6 +89,23 @@ func TestProxyOutlastsAnOutageAndEndsOnceWhenItsClusterIsReplaced(t *testing.T) 
 		now.Store(&servers{"a": described(7, placementpb.Version2, "y")})
 		if task.Sleep(time.Minute); failures.Load() != 1 {
 			t.Errorf("%d failures after the cluster was replaced, want 1", failures.Load())
+		}
+	})
+}
+
+func TestProxyWithoutASequencerUsesItsConnectionsToTheMembers(t *testing.T) {
+	run(t, func(t *testing.T, task *background.Task) {
+		cfg := servers{"a": described(7, placementpb.Version2, "x")}.config()
+		var called atomic.Uint64
+		cfg.DescribeMember = func(node uint64, _ Described) { called.Store(node) }
+		c, err := Find(task, cfg)
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		c.Start(task.Group(), membership.NewView(99, nil, c.Description().Members), func() uint64 { return 0 }, func(err error) { t.Error(err) })
+		if task.Sleep(2 * cfg.ElectionTimeout); called.Load() != 1 {
+			t.Error("the member was not called")
 		}
 	})
 }
