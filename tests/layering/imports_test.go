@@ -37,6 +37,7 @@ background                                                                 !net 
 stages                                                                     !net !os
 
 # the switch for expensive checks, which any package may use
+internal/fatal                                                             !net
 internal/invariants                                                        !time !net
 
 # the syntax of durations in flags and settings
@@ -75,7 +76,7 @@ range/cgroup                                                               !time
 range/raftlog          durable range/keys range/shortage                   !time !net !google.golang.org/grpc
 range/raftgroup        range/raftlog range/shortage proto/rangepb          !time !net !google.golang.org/grpc
 range/replica          durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
-range/engine           loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+range/engine           internal/fatal loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/host             durable range/store range/engine range/replica range/raftgroup range/snapshot range/keys range/shortage mvcc proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
 range/metagroup        range/raftgroup range/replica range/shortage range/store  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
@@ -149,7 +150,7 @@ backup/archive/memstore backup/archive                                     !net 
 backup/pasted                                                              !time !net !os
 backup/archive         backup/pasted durable mvcc                          !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 backup/s3              backup/archive backup/pasted                        !go.etcd.io/raft/v3 !google.golang.org/grpc
-backup/datadir         backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/...  !net !go.etcd.io/raft/v3
+backup/datadir         internal/fatal backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/...  !net !go.etcd.io/raft/v3
 backup/export          backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
 backup/schedule        backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 backup/online          backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
@@ -166,7 +167,7 @@ follow/grpcsource      follow follow/ingest follow/load follow/preflight mvcc pr
 cmd/version
 cmd/config             logfile internal/durations                          !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 cmd/node               availability internal/scrub loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
-cmd/hawser             internal/durations availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+cmd/hawser             internal/fatal internal/durations availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # tests may import everything
 tests/...              loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...

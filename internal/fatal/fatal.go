@@ -1,0 +1,60 @@
+// Package fatal ends the process after an error that it must not outlive. There is no orderly stop,
+// because the caller may hold any lock. The state is global, like the process.
+package fatal
+
+import (
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// hookTimeout bounds the hooks, which may wait for a failed disk or for the reader of a pipe.
+const hookTimeout = 2 * time.Second
+
+var (
+	enabled atomic.Bool
+	hooks   struct {
+		// The first Exit locks the mutex for good.
+		sync.Mutex
+		all map[*func(error)]struct{}
+	}
+)
+
+// Enable lets Exit end the process. The owner of the process calls it; tests whose nodes share a
+// process do not.
+func Enable() { enabled.Store(true) }
+
+// OnExit has hook called with the cause before the process ends. Hooks run concurrently, so a
+// blocked one does not hold up the others. Once an exit has begun, OnExit and remove never return.
+func OnExit(hook func(cause error)) (remove func()) {
+	hooks.Lock()
+	defer hooks.Unlock()
+	if hooks.all == nil {
+		hooks.all = make(map[*func(error)]struct{})
+	}
+	hooks.all[&hook] = struct{}{}
+	return func() {
+		hooks.Lock()
+		defer hooks.Unlock()
+		delete(hooks.all, &hook)
+	}
+}
+
+// Exit runs the hooks for at most hookTimeout and exits with code 1. Before Enable it does nothing.
+func Exit(cause error) {
+	if !enabled.Load() {
+		return
+	}
+	time.AfterFunc(hookTimeout, func() { os.Exit(1) })
+	hooks.Lock()
+	var running sync.WaitGroup
+	for hook := range hooks.all {
+		running.Go(func() {
+			defer func() { _ = recover() }() // A panic would change the exit code and cut off other hooks.
+			(*hook)(cause)
+		})
+	}
+	running.Wait()
+	os.Exit(1)
+}
