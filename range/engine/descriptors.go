@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"errors"
 	"io"
 	"sync"
 	"sync/atomic"
@@ -170,10 +171,10 @@ func (s *spareFS) isShort() bool {
 	return s.mu.refused > 0
 }
 
-// failed takes the error of a flush or a merge, which the engine will try again. It is
-// called with the engine's locks held.
+// failed slows the retries of a flush or LSM compaction that met resource exhaustion or a halted
+// engine. Pebble calls it with its locks held.
 func (s *spareFS) failed(err error) {
-	if shortage.Is(err) {
+	if shortage.Is(err) || errors.As(err, new(*FatalError)) {
 		s.interrupted.Store(true)
 	}
 }

@@ -60,8 +60,9 @@ type Config struct {
 	// Stalled is told when the engine begins to make all writers wait, again for
 	// each further reason, and when it ends. May be nil.
 	Stalled func(bool)
-	// Abort ends the process when the disk fails during a WAL rotation, which Guard cannot
-	// recover from. If it is nil or returns, Pebble panics.
+	// Abort is called once after a fatal error, when writes have stopped, to end the process in the
+	// caller's own way. It must not use the engine. If it is nil or returns, the hawser binary exits
+	// with code 1. In other programs the error becomes the Fault, and Pebble may panic.
 	Abort func(error)
 	// Simulated is for a caller with a clock of its own: Pebble's goroutines do not wake Tend, and
 	// flushes and LSM compactions never rest.
@@ -83,7 +84,8 @@ type Engine struct {
 	// Options are those that DB was opened with.
 	Options *pebble.Options
 
-	dir *dataDir
+	dir    *dataDir
+	halter halter
 	// clusterVersion is that of the directory, and raised says that it is 2 or more. raising
 	// orders those who raise it.
 	clusterVersion atomic.Uint32
@@ -92,6 +94,7 @@ type Engine struct {
 	// synced is the notes of what is synced; nil if none are made.
 	synced *syncedTable
 	logs   *logFiles
+	cuts   *cutFS
 	spare  *spareFS
 	pace   *pacer
 
@@ -129,6 +132,10 @@ func Open(cfg Config) (_ *Engine, err error) {
 		return nil, err
 	}
 	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir, memory: memory, simulated: cfg.Simulated}
+	e.halter.abort = cfg.Abort
+	e.halter.survived = func(err error) { e.Fault.Set(err) }
+	e.cuts = &cutFS{FS: haltFS{cfg.FS, &e.halter}, halter: &e.halter}
+	cfg.FS, dir.fs = e.cuts, e.cuts
 	e.setFormat(dir.id.Format)
 	if err := e.Fault.Write(func() error { return e.open(cfg) }); err != nil {
 		return nil, errors.Join(err, e.Close())

@@ -19,7 +19,15 @@ func (e *Engine) Excise(lower, upper []byte) error {
 	if err := e.CheckExcise(lower, upper); err != nil {
 		return err
 	}
+	defer e.BeginExcise()()
 	return e.Fault.Write(func() error { return e.DB.Excise(context.Background(), pebble.KeyRange{Start: lower, End: upper}) })
+}
+
+// BeginExcise must come between CheckExcise and a call of DB that excises. Until end is called, a
+// block that becomes unreadable halts the engine instead of losing rows.
+func (e *Engine) BeginExcise() (end func()) {
+	e.cuts.calls.Add(1)
+	return func() { e.cuts.calls.Add(-1) }
 }
 
 // cutError reports that a table cannot be read at a bound of an excise.
@@ -42,6 +50,7 @@ func (e *cutError) AtUpper() bool { return e.atUpper }
 // tables that cross a bound are opened: at most two per level or L0 sublevel. The error of such a
 // table has an AtUpper method that tells the bound.
 func (e *Engine) CheckExcise(lower, upper []byte) (err error) {
+	e.cuts.checks.Add(1)
 	for range 3 { // an LSM compaction may remove a listed table
 		if err = e.checkCuts(lower, upper); !errors.Is(err, os.ErrNotExist) {
 			break

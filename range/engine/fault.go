@@ -65,14 +65,14 @@ func (f *Fault) Failed() <-chan struct{} { return f.failed }
 // all that is left to do is to end the process.
 func (f *Fault) Locked() <-chan struct{} { return f.locked }
 
-// Write calls fn, which writes to the engine, unless there was a fault, and makes
-// what the engine makes of a failed write the fault.
+// Write calls fn, which writes to the engine, unless there was a fault. If the engine halts
+// meanwhile, it returns the cause.
 func (f *Fault) Write(fn func() error) error {
 	if err := f.Err(); err != nil {
 		return err
 	}
 	err := Guard(fn)
-	if errors.As(err, new(*FatalError)) && f.Set(err) {
+	if fatal, ok := errors.AsType[*FatalError](err); ok && (f.Set(err) || errors.Is(f.Err(), fatal)) {
 		return f.Err()
 	}
 	return err

@@ -18,6 +18,8 @@ func (e *Engine) Flush(ctx context.Context) error {
 	select {
 	case <-flushed:
 		return nil
+	case <-e.Fault.Locked():
+		return e.Fault.Err()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -25,8 +27,8 @@ func (e *Engine) Flush(ctx context.Context) error {
 
 func (e *Engine) beginFlush() (flushed <-chan struct{}, err error) {
 	err = e.Fault.Write(func() (err error) {
-		// A flush begins another log, and the engine ends the process when the one
-		// before fails just then: a sync tells whether the disk works.
+		// A process that outlives a halt can recover from a failed sync, but not from a failure of
+		// the WAL rotation that a flush begins.
 		if err := e.DB.LogData(nil, pebble.Sync); err != nil {
 			return err
 		}

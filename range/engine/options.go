@@ -24,6 +24,7 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 		e.pace.sleep = func(time.Duration) {}
 	}
 	l := newLogger(c.Logger)
+	l.halter = &e.halter
 	blobs := &blobFS{FS: abandonableFS{pacedFS{markerFS{e.spare}, e.pace}, &e.abandoned}, log: l}
 	fs = blobs
 	// A log holds less than the memtable, but a large write is not in that.
@@ -35,7 +36,8 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	o.Logger, o.EventListener = l, events(l, e.spare)
 	failed := o.EventListener.BackgroundError
 	o.EventListener.BackgroundError = func(err error) { e.failed.Store(true); failed(err) }
-	o.EventListener.FlushEnd = func(pebble.FlushInfo) { e.logs.signal() }
+	o.EventListener.FlushBegin = func(info pebble.FlushInfo) { e.cuts.flushing.Store(info.Ingest) }
+	o.EventListener.FlushEnd = func(pebble.FlushInfo) { e.cuts.flushing.Store(false); e.logs.signal() }
 	e.separation.enabled, e.separation.files = &e.raised, blobs
 	e.separation.configure(o)
 	if c.Stalled != nil {
@@ -53,9 +55,6 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 		if e.synced != nil {
 			o.FS = notingFS{o.FS, e.synced}
 		}
-	}
-	if c.Abort != nil {
-		abortOnFailedRotation(o, c.Abort)
 	}
 	if c.Tune != nil {
 		c.Tune(o)

@@ -129,15 +129,15 @@ func TestPebbleSaysThatAFileHasAnotherSize(t *testing.T) {
 	}
 }
 
-// A commit that finds the log broken panics in commitFunc.
-func TestPebblePanicsWhereGuardLooks(t *testing.T) {
+// A commit that finds the WAL broken panics with the file system's error in the chain.
+func TestPebblePanicsWithTheErrorOfTheWAL(t *testing.T) {
 	var broken atomic.Bool
-	db := openPebble(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+	db := openSmall(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if broken.Load() && op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, ".log") {
 			return errorfs.ErrInjected
 		}
 		return nil
-	})))
+	})), nil).DB
 	broken.Store(true)
 	err := Guard(func() error {
 		large := make([]byte, 100<<10)

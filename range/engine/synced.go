@@ -212,15 +212,11 @@ type notingFile struct {
 	table           *syncedTable
 	number          uint64
 	written, synced atomic.Uint64
-	failed          atomic.Bool
 }
 
 func (f *notingFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
 	f.written.Add(uint64(n))
-	if err != nil {
-		f.failed.Store(true)
-	}
 	return n, err
 }
 
@@ -228,16 +224,9 @@ func (f *notingFile) Sync() error { return f.note(f.File.Sync) }
 
 func (f *notingFile) SyncData() error { return f.note(f.File.SyncData) }
 
-// errLogFailed refuses the sync with which the engine closes a log, if that log has failed.
-var errLogFailed = errors.New("engine: the log has failed before")
-
 func (f *notingFile) note(sync func() error) error {
-	if f.failed.Load() {
-		return errLogFailed
-	}
 	written := f.written.Load()
 	if err := sync(); err != nil {
-		f.failed.Store(true)
 		return err
 	}
 	if written > f.synced.Swap(written) {
@@ -246,14 +235,11 @@ func (f *notingFile) note(sync func() error) error {
 	return nil
 }
 
-// Close is called when a log has ended, which is synced then, unless the disk has
-// failed: nothing more is written after that.
+// Close makes the marks of a WAL that has ended durable.
 func (f *notingFile) Close() error {
 	if err := f.File.Close(); err != nil {
 		return err
 	}
-	if !f.failed.Load() {
-		f.table.sync()
-	}
+	f.table.sync()
 	return nil
 }

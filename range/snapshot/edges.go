@@ -27,6 +27,11 @@ type ExciseChecker interface {
 	CheckExcise(lower, upper []byte) error
 }
 
+// exciseWatcher is an ExciseChecker that also guards the reads of the excise, as *engine.Engine does.
+type exciseWatcher interface {
+	BeginExcise() (end func())
+}
+
 // CheckEdges must pass before a span's versions are excised, or Pebble may drop rows beyond the
 // span as well. A table that cannot be cut gives an *EdgeError.
 func CheckEdges(x ExciseChecker, span rangepb.Span) error {

@@ -97,16 +97,7 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 	// One version edit: the versions of before go, and all the new rows come. The
 	// group's rows of before are hidden by a deletion in its table.
 	in.step("synced")
-	lower, upper := mvcc.VersionSpan(span.Start, endOf(span))
-	switch versions := (pebble.KeyRange{Start: lower, End: upper}); {
-	case in.ExciseGroup:
-		err = in.exciseBoth(db, groupTable, versions)
-	case in.header.HasData:
-		_, err = db.IngestAndExcise(context.Background(), append([]string{groupTable}, in.tables...), nil, nil, versions)
-	default:
-		err = db.Ingest(context.Background(), []string{groupTable})
-	}
-	if err != nil {
+	if err := in.ingest(db, groupTable, span); err != nil {
 		return err
 	}
 	in.step("ingested")
@@ -117,6 +108,23 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 	}
 	in.step("finished")
 	return in.fs.RemoveAll(in.dir)
+}
+
+// ingest adds the tables to the engine, and excises what they replace.
+func (in *Incoming) ingest(db *pebble.DB, groupTable string, span rangepb.Span) (err error) {
+	if e, ok := in.excises.(exciseWatcher); ok && (in.ExciseGroup || in.header.HasData) {
+		defer e.BeginExcise()()
+	}
+	lower, upper := mvcc.VersionSpan(span.Start, endOf(span))
+	switch versions := (pebble.KeyRange{Start: lower, End: upper}); {
+	case in.ExciseGroup:
+		err = in.exciseBoth(db, groupTable, versions)
+	case in.header.HasData:
+		_, err = db.IngestAndExcise(context.Background(), append([]string{groupTable}, in.tables...), nil, nil, versions)
+	default:
+		err = db.Ingest(context.Background(), []string{groupTable})
+	}
+	return err
 }
 
 func (in *Incoming) step(name string) {

@@ -13,6 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/hawser-kv/hawser/range/engine"
 )
 
 // crashRun is a random history of puts to three groups, driven by hand, that
@@ -163,7 +165,7 @@ func (f *faultyDisk) inject(op errorfs.Op) error {
 	}
 	switch op.Kind {
 	case errorfs.OpFileWrite, errorfs.OpFileSync, errorfs.OpFileSyncData, errorfs.OpFileSyncTo, errorfs.OpFileFlush, errorfs.OpFileWriteAt, errorfs.OpFilePreallocate:
-		return f.err
+		return &engine.FatalError{Message: f.err.Error(), Cause: f.err, Locked: true} // as in an Engine
 	}
 	return nil
 }
