@@ -20,6 +20,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/fatal"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/range/engine"
 )
@@ -107,9 +108,11 @@ func (j *restoreJob) create(ctx context.Context, what string) (Restored, error) 
 	return restored, err
 }
 
-// run commits or aborts staging.
+// run commits or aborts staging. It also aborts it if the engine ends the process.
 func (j *restoreJob) run(ctx context.Context, staging *engine.Staging) (Restored, error) {
+	removeHook := fatal.OnExit(func(error) { _ = staging.Abort() }) // Whatever remains is marked as unfinished.
 	restored, err := j.build(ctx, staging.Dir())
+	removeHook()
 	if err == nil && j.accept != nil {
 		err = j.accept(restored.ClusterID)
 	}

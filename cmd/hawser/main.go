@@ -16,6 +16,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/cmd/config"
+	"github.com/hawser-kv/hawser/internal/fatal"
 )
 
 // Exit codes, for scripts. They are part of the interface: see docs/cli.md.
@@ -72,8 +73,12 @@ func main() {
 		sameSignal: 250 * time.Millisecond,
 	}
 	a.start = a.startNode
+	fatal.OnExit(a.printError)
+	fatal.Enable()
 	os.Exit(a.run(os.Args[1:]))
 }
+
+func (a *app) printError(err error) { fmt.Fprintln(a.stderr, "Error:", config.PlainText(err.Error())) }
 
 // run executes one command line and returns the exit code.
 func (a *app) run(args []string) int {
@@ -83,7 +88,7 @@ func (a *app) run(args []string) int {
 	if err == nil {
 		return 0
 	}
-	fmt.Fprintln(a.stderr, "Error:", config.PlainText(err.Error()))
+	a.printError(err)
 	var exit *exitError
 	if errors.As(err, &exit) {
 		return exit.code

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
 
 	"go.uber.org/zap"
@@ -11,14 +10,9 @@ import (
 	"github.com/hawser-kv/hawser/cmd/node"
 )
 
-// startNode starts the node of this process. A failed WAL rotation ends the process without a drain.
+// startNode starts the node of this process.
 func (a *app) startNode(ctx context.Context, c config.Config, lg *zap.Logger) (server, error) {
-	abort := func(err error) {
-		lg.Error("storage engine failed", zap.Error(err))
-		fmt.Fprintln(a.stderr, "Error:", config.PlainText(err.Error()))
-		os.Exit(exitFailed)
-	}
-	n, err := node.Start(ctx, node.Config{Config: c, Logger: lg, Heap: processHeap{os.Environ()}, Memory: processMemory{}, OpenBackups: a.openBackupStore, Abort: abort})
+	n, err := node.Start(ctx, node.Config{Config: c, Logger: lg, Heap: processHeap{os.Environ()}, Memory: processMemory{}, OpenBackups: a.openBackupStore})
 	if err != nil {
 		return nil, err // not a nil *node.Node in an interface
 	}

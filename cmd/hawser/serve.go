@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
 	"github.com/hawser-kv/hawser/cmd/version"
+	"github.com/hawser-kv/hawser/internal/fatal"
 )
 
 // drainTimeout bounds how long a stop waits for requests under way; below the
@@ -50,6 +51,7 @@ func (a *app) serve(ctx context.Context, source configSource) error {
 		return failf(exitFailed, "%w", err)
 	}
 	defer syncLog()
+	defer fatal.OnExit(func(cause error) { lg.Error("storage engine failed", zap.Error(cause)) })()
 	for _, w := range warnings {
 		lg.Warn("configuration: " + w)
 	}
