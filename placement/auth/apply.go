@@ -43,7 +43,7 @@ func (s *State) Apply(change *placementpb.AuthChange) (*State, Rows, error) {
 	case *placementpb.AuthChange_SetPassword:
 		return s.setPassword(c.SetPassword)
 	case *placementpb.AuthChange_GrantRole:
-		return s.grantRole(c.GrantRole.GetUser(), c.GrantRole.GetRole())
+		return s.grantRole(c.GrantRole.GetUser(), c.GrantRole.GetRole(), change.At)
 	case *placementpb.AuthChange_RevokeRole:
 		return s.revokeRole(c.RevokeRole.GetUser(), c.RevokeRole.GetRole())
 	case *placementpb.AuthChange_AddRole:
@@ -51,11 +51,11 @@ func (s *State) Apply(change *placementpb.AuthChange) (*State, Rows, error) {
 	case *placementpb.AuthChange_DeleteRole:
 		return s.deleteRole(c.DeleteRole.GetName())
 	case *placementpb.AuthChange_GrantPermission:
-		return s.grantPermission(c.GrantPermission)
+		return s.grantPermission(c.GrantPermission, change.At)
 	case *placementpb.AuthChange_RevokePermission:
 		return s.revokePermission(c.RevokePermission)
 	case *placementpb.AuthChange_Tenant:
-		return s.changeTenant(c.Tenant)
+		return s.changeTenant(c.Tenant, change.At)
 	}
 	return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_INVALID_MANAGEMENT)
 }
@@ -159,7 +159,7 @@ func (s *State) setPassword(c *placementpb.AuthSetPassword) (*State, Rows, error
 	return n, rows, nil
 }
 
-func (s *State) grantRole(user, role string) (*State, Rows, error) {
+func (s *State) grantRole(user, role string, date int64) (*State, Rows, error) {
 	u := s.User(user)
 	if u == nil {
 		return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_USER_NOT_FOUND)
@@ -180,7 +180,7 @@ func (s *State) grantRole(user, role string) (*State, Rows, error) {
 	}
 	n, rows := s.next()
 	changed := *u
-	changed.held = s.current(u, "")
+	changed.held, changed.since = s.current(u, ""), date
 	at, _ := changed.find(role)
 	changed.held = slices.Insert(changed.held, at, heldRole{role, id})
 	n.setUser(&rows, &changed)
@@ -257,7 +257,7 @@ func (s *State) deleteRole(name string) (*State, Rows, error) {
 	return n, rows, nil
 }
 
-func (s *State) grantPermission(c *placementpb.AuthGrantPermission) (*State, Rows, error) {
+func (s *State) grantPermission(c *placementpb.AuthGrantPermission, date int64) (*State, Rows, error) {
 	if c.GetInterval() == nil {
 		return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_PERMISSION_NOT_GIVEN)
 	}
@@ -269,13 +269,16 @@ func (s *State) grantPermission(c *placementpb.AuthGrantPermission) (*State, Row
 		return s.refuse(placementpb.AuthRefusal_AUTH_REFUSAL_ROLE_NOT_FOUND)
 	}
 	n, rows := s.next()
-	p := &placementpb.AuthPermission{RoleId: r.ID, Id: n.revision, Interval: proto.CloneOf(c.Interval), Access: c.Access}
+	p := &placementpb.AuthPermission{RoleId: r.ID, Id: n.revision, Interval: proto.CloneOf(c.Interval), Access: c.Access, Since: date}
 	changed := *r
 	// As etcd does: the first permission of the key is replaced if it is for the same
 	// interval; another one goes behind those of its key.
 	at := r.placeOf(p.Interval.Key)
 	if at < len(r.permissions) && sameInterval(r.permissions[at].Interval, p.Interval) {
 		p.Id = r.permissions[at].Id
+		if old := r.permissions[at]; allowsReads(old) && old.Since != 0 {
+			p.Since = old.Since
+		}
 		changed.permissions = slices.Clone(r.permissions)
 		changed.permissions[at] = p
 	} else {

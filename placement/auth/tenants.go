@@ -3,6 +3,7 @@ package auth
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"regexp"
 	"slices"
 
@@ -53,7 +54,7 @@ func conflict(format string, args ...any) error {
 	return tenantError(placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, format, args...)
 }
 
-func (s *State) changeTenant(c *placementpb.TenantChange) (*State, Rows, error) {
+func (s *State) changeTenant(c *placementpb.TenantChange, date int64) (*State, Rows, error) {
 	old := s.tenants.ByName(c.GetTenant().GetName())
 	t, err := s.tenantAfter(old, c)
 	if err != nil {
@@ -72,9 +73,9 @@ func (s *State) changeTenant(c *placementpb.TenantChange) (*State, Rows, error) 
 	rows.Header, rows.Tenants = n.header(), []*placementpb.Tenant{t}
 	switch {
 	case t.Removing:
-		err = n.setMembers(&rows, t, nil)
+		err = n.setMembers(&rows, t, nil, date)
 	case old == nil || c.SetUsers:
-		err = n.setMembers(&rows, t, c.Users)
+		err = n.setMembers(&rows, t, c.Users, date)
 	}
 	if err != nil {
 		return s, Rows{}, err
@@ -156,7 +157,7 @@ func (s *State) checkNewTenant(t *placementpb.Tenant) error {
 }
 
 // setMembers makes exactly these users those of a tenant, in a state that is being made.
-func (s *State) setMembers(rows *Rows, t *placementpb.Tenant, names []string) error {
+func (s *State) setMembers(rows *Rows, t *placementpb.Tenant, names []string, date int64) error {
 	wanted := make(map[string]bool, len(names))
 	for _, name := range names {
 		switch u := s.User(name); {
@@ -173,7 +174,7 @@ func (s *State) setMembers(rows *Rows, t *placementpb.Tenant, names []string) er
 	s.Users(func(u *User) {
 		if wanted[u.Name] != (u.Tenant == t.Id) {
 			next := *u
-			if next.Tenant = 0; wanted[u.Name] {
+			if next.Tenant, next.since = 0, date; wanted[u.Name] {
 				next.Tenant = t.Id
 			}
 			changed = append(changed, &next)
@@ -213,27 +214,28 @@ func (s *State) loadTenants(tenants []*placementpb.Tenant) (err error) {
 	return err
 }
 
-// CreatedBy returns the state for a cluster that is restored at a revision: a tenant that was
-// created later counts as created then.
+// CreatedBy returns the state for a cluster that is restored at a revision: a tenant or a grant
+// that was made later counts as made then.
 func (s *State) CreatedBy(revision int64) *State {
 	all := slices.Clone(s.tenants.All())
 	for i, t := range all {
 		all[i] = proto.CloneOf(t)
 		all[i].Created = min(t.Created, revision)
 	}
-	n := *s
+	n := s.redated(func(u *User) int64 { return min(u.since, revision) }, func(since int64) int64 { return min(since, revision) })
 	n.tenants = placementpb.NewTenantSet(all)
-	return &n
+	return n
 }
 
 // WithoutTenantsAfter returns the state without the tenants that were created after a revision, and
-// their names. At that revision, their prefixes may hold the keys of a predecessor.
+// their names. At that revision, their prefixes may hold the keys of a predecessor. The roles of their
+// users take effect, which they may never have had, so these get a date after all revisions.
 func (s *State) WithoutTenantsAfter(revision int64) (_ *State, dropped []string) {
 	for _, t := range s.tenants.All() {
 		if t.Created > revision {
 			// Neither change of a tenant that exists is rejected.
-			s, _, _ = s.changeTenant(&placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_BEGIN_REMOVAL, Tenant: t})
-			s, _, _ = s.changeTenant(&placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_FINISH_REMOVAL, Tenant: t})
+			s, _, _ = s.changeTenant(&placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_BEGIN_REMOVAL, Tenant: t}, math.MaxInt64)
+			s, _, _ = s.changeTenant(&placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_FINISH_REMOVAL, Tenant: t}, math.MaxInt64)
 			dropped = append(dropped, t.Name)
 		}
 	}

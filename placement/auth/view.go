@@ -26,6 +26,7 @@ type subject struct {
 	// tenant, unless nil, replaces the permissions.
 	tenant *placementpb.Tenant
 	*permissions
+	grantedAt int64
 }
 
 // NewView returns a view of a state.
@@ -76,6 +77,17 @@ func (v *View) TenantOf(user string) *placementpb.Tenant {
 	return nil
 }
 
+// GrantedAt returns the revision of a user's newest grant, or 0 if it has none with a date.
+func (v *View) GrantedAt(user string) int64 {
+	if !v.enabled {
+		return 0
+	}
+	if p := v.subject(user); p != nil {
+		return p.grantedAt
+	}
+	return 0
+}
+
 // subject returns what a user may do, nil if there is no such user.
 func (v *View) subject(name string) *subject {
 	if p := v.now.get(name); p != nil {
@@ -89,7 +101,7 @@ func (v *View) subject(name string) *subject {
 	if p == nil || !p.of(v.State, u) {
 		p = &subject{permissions: v.permissionsOf(u)}
 	}
-	p = &subject{root: v.IsRoot(u), tenant: v.tenants.ByID(u.Tenant), permissions: p.permissions}
+	p = &subject{root: v.IsRoot(u), tenant: v.tenants.ByID(u.Tenant), permissions: p.permissions, grantedAt: LastGranted(v.grantsOf(u))}
 	v.now.Lock()
 	v.now.byName[name] = p
 	v.now.Unlock()

@@ -96,6 +96,7 @@ func (s *Sequencer) changeAuth(n *node, r *placementpb.AuthRequest) {
 		r.Change, err = s.completeTenantChange(r.Change.GetTenant())
 	}
 	if err == nil {
+		r.Change = &placementpb.AuthChange{Change: r.Change.Change, At: s.bound.revision()} // R16
 		next, _, err = a.proposed.Apply(r.Change)
 	}
 	switch {

@@ -381,9 +381,12 @@ type PromoteRequest struct {
 	// stopped follower writable, or a cluster with an operator's fence.
 	Force bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
 	// bump_revision is added to the revision by a forced promotion. 0 means 1,000,000,000.
-	BumpRevision  int64 `protobuf:"varint,2,opt,name=bump_revision,json=bumpRevision,proto3" json:"bump_revision,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	BumpRevision int64 `protobuf:"varint,2,opt,name=bump_revision,json=bumpRevision,proto3" json:"bump_revision,omitempty"`
+	// allow_exposed_keys accepts that, after a forced promotion, users might read keys that they never
+	// had access to.
+	AllowExposedKeys bool `protobuf:"varint,3,opt,name=allow_exposed_keys,json=allowExposedKeys,proto3" json:"allow_exposed_keys,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PromoteRequest) Reset() {
@@ -428,6 +431,13 @@ func (x *PromoteRequest) GetBumpRevision() int64 {
 		return x.BumpRevision
 	}
 	return 0
+}
+
+func (x *PromoteRequest) GetAllowExposedKeys() bool {
+	if x != nil {
+		return x.AllowExposedKeys
+	}
+	return false
 }
 
 type StopFollowingRequest struct {
@@ -946,7 +956,11 @@ type FollowRecord struct {
 	Suspect bool `protobuf:"varint,13,opt,name=suspect,proto3" json:"suspect,omitempty"`
 	// auth_outdated is true from a rejection by the source that shows the users to have changed, until
 	// they are copied.
-	AuthOutdated  bool `protobuf:"varint,14,opt,name=auth_outdated,json=authOutdated,proto3" json:"auth_outdated,omitempty"`
+	AuthOutdated bool `protobuf:"varint,14,opt,name=auth_outdated,json=authOutdated,proto3" json:"auth_outdated,omitempty"`
+	// auth_at is the source's revision at which the users were copied. auth_blind is true if the source
+	// cannot report changes of them, so that later keys may be newer than the users.
+	AuthAt        int64 `protobuf:"varint,15,opt,name=auth_at,json=authAt,proto3" json:"auth_at,omitempty"`
+	AuthBlind     bool  `protobuf:"varint,16,opt,name=auth_blind,json=authBlind,proto3" json:"auth_blind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1075,6 +1089,20 @@ func (x *FollowRecord) GetSuspect() bool {
 func (x *FollowRecord) GetAuthOutdated() bool {
 	if x != nil {
 		return x.AuthOutdated
+	}
+	return false
+}
+
+func (x *FollowRecord) GetAuthAt() int64 {
+	if x != nil {
+		return x.AuthAt
+	}
+	return 0
+}
+
+func (x *FollowRecord) GetAuthBlind() bool {
+	if x != nil {
+		return x.AuthBlind
 	}
 	return false
 }
@@ -1223,10 +1251,11 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\aforward\x18\x02 \x01(\bR\aforward\x12!\n" +
 	"\freplace_auth\x18\x03 \x01(\bR\vreplaceAuth\x12'\n" +
 	"\x0fallow_anonymous\x18\x04 \x01(\bR\x0eallowAnonymous\"\x18\n" +
-	"\x16GetFollowStatusRequest\"K\n" +
+	"\x16GetFollowStatusRequest\"y\n" +
 	"\x0ePromoteRequest\x12\x14\n" +
 	"\x05force\x18\x01 \x01(\bR\x05force\x12#\n" +
-	"\rbump_revision\x18\x02 \x01(\x03R\fbumpRevision\"\x16\n" +
+	"\rbump_revision\x18\x02 \x01(\x03R\fbumpRevision\x12,\n" +
+	"\x12allow_exposed_keys\x18\x03 \x01(\bR\x10allowExposedKeys\"\x16\n" +
 	"\x14StopFollowingRequest\">\n" +
 	"\fFenceRequest\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x18\n" +
@@ -1281,7 +1310,7 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\x0eSTEP_COMPARING\x10\x01\x12\x12\n" +
 	"\x0eSTEP_SWITCHING\x10\x02\x12\r\n" +
 	"\tSTEP_DONE\x10\x03\x12\x0f\n" +
-	"\vSTEP_FAILED\x10\x04\"\xad\x04\n" +
+	"\vSTEP_FAILED\x10\x04\"\xe5\x04\n" +
 	"\fFollowRecord\x124\n" +
 	"\x06source\x18\x01 \x01(\v2\x1c.hawser.adminpb.FollowSourceR\x06source\x12*\n" +
 	"\x11source_cluster_id\x18\x02 \x01(\x04R\x0fsourceClusterId\x12(\n" +
@@ -1299,7 +1328,10 @@ const file_proto_adminpb_follow_proto_rawDesc = "" +
 	"\vever_loaded\x18\f \x01(\bR\n" +
 	"everLoaded\x12\x18\n" +
 	"\asuspect\x18\r \x01(\bR\asuspect\x12#\n" +
-	"\rauth_outdated\x18\x0e \x01(\bR\fauthOutdated\"\xf9\x02\n" +
+	"\rauth_outdated\x18\x0e \x01(\bR\fauthOutdated\x12\x17\n" +
+	"\aauth_at\x18\x0f \x01(\x03R\x06authAt\x12\x1d\n" +
+	"\n" +
+	"auth_blind\x18\x10 \x01(\bR\tauthBlind\"\xf9\x02\n" +
 	"\fFollowReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x17\n" +
 	"\aunix_ms\x18\x02 \x01(\x03R\x06unixMs\x12'\n" +

@@ -4555,7 +4555,10 @@ type AuthChange struct {
 	//	*AuthChange_GrantPermission
 	//	*AuthChange_RevokePermission
 	//	*AuthChange_Tenant
-	Change        isAuthChange_Change `protobuf_oneof:"change"`
+	Change isAuthChange_Change `protobuf_oneof:"change"`
+	// at is the keyspace's revision when the sequencer proposed the change (R16). Releases up to 0.5.0
+	// ignore it, and leave since at 0 in the rows that they change.
+	At            int64 `protobuf:"varint,20,opt,name=at,proto3" json:"at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4703,6 +4706,13 @@ func (x *AuthChange) GetTenant() *TenantChange {
 		}
 	}
 	return nil
+}
+
+func (x *AuthChange) GetAt() int64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
 }
 
 type isAuthChange_Change interface {
@@ -5541,7 +5551,9 @@ type AuthUser struct {
 	// roles by name. One whose id is not the role's is of a role that was deleted.
 	Roles []*AuthHeldRole `protobuf:"bytes,5,rep,name=roles,proto3" json:"roles,omitempty"`
 	// tenant is the id of its tenant, or 0.
-	Tenant        uint64 `protobuf:"varint,6,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Tenant uint64 `protobuf:"varint,6,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// since is the keyspace's revision when it last got a role, or joined or left a tenant. 0 means unknown.
+	Since         int64 `protobuf:"varint,7,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5614,6 +5626,13 @@ func (x *AuthUser) GetRoles() []*AuthHeldRole {
 func (x *AuthUser) GetTenant() uint64 {
 	if x != nil {
 		return x.Tenant
+	}
+	return 0
+}
+
+func (x *AuthUser) GetSince() int64 {
+	if x != nil {
+		return x.Since
 	}
 	return 0
 }
@@ -5729,9 +5748,11 @@ type AuthPermission struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	RoleId uint64                 `protobuf:"varint,1,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
 	// id is the auth revision that made the permission.
-	Id            uint64        `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
-	Interval      *AuthInterval `protobuf:"bytes,3,opt,name=interval,proto3" json:"interval,omitempty"`
-	Access        AuthAccess    `protobuf:"varint,4,opt,name=access,proto3,enum=hawser.placementpb.AuthAccess" json:"access,omitempty"`
+	Id       uint64        `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	Interval *AuthInterval `protobuf:"bytes,3,opt,name=interval,proto3" json:"interval,omitempty"`
+	Access   AuthAccess    `protobuf:"varint,4,opt,name=access,proto3,enum=hawser.placementpb.AuthAccess" json:"access,omitempty"`
+	// since is the keyspace's revision when it was granted. 0 means unknown.
+	Since         int64 `protobuf:"varint,5,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5792,6 +5813,13 @@ func (x *AuthPermission) GetAccess() AuthAccess {
 		return x.Access
 	}
 	return AuthAccess_AUTH_ACCESS_READ
+}
+
+func (x *AuthPermission) GetSince() int64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
 }
 
 // Alarm is raised for a member until it is disarmed (etcd/MA1). It is also its
@@ -10203,7 +10231,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\brevision\x18\x05 \x01(\x03R\brevision\x12#\n" +
 	"\rauth_revision\x18\x06 \x01(\x04R\fauthRevision\x12\x18\n" +
 	"\aenabled\x18\a \x01(\bR\aenabled\x12\x18\n" +
-	"\amessage\x18\b \x01(\tR\amessage\"\xd7\x06\n" +
+	"\amessage\x18\b \x01(\tR\amessage\"\xe7\x06\n" +
 	"\n" +
 	"AuthChange\x128\n" +
 	"\x06enable\x18\x01 \x01(\v2\x1e.hawser.placementpb.AuthEnableH\x00R\x06enable\x12;\n" +
@@ -10222,7 +10250,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x10grant_permission\x18\n" +
 	" \x01(\v2'.hawser.placementpb.AuthGrantPermissionH\x00R\x0fgrantPermission\x12W\n" +
 	"\x11revoke_permission\x18\v \x01(\v2(.hawser.placementpb.AuthRevokePermissionH\x00R\x10revokePermission\x12:\n" +
-	"\x06tenant\x18\f \x01(\v2 .hawser.placementpb.TenantChangeH\x00R\x06tenantB\b\n" +
+	"\x06tenant\x18\f \x01(\v2 .hawser.placementpb.TenantChangeH\x00R\x06tenant\x12\x0e\n" +
+	"\x02at\x18\x14 \x01(\x03R\x02atB\b\n" +
 	"\x06change\"\f\n" +
 	"\n" +
 	"AuthEnable\"\r\n" +
@@ -10270,7 +10299,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x17\n" +
 	"\aroot_id\x18\x03 \x01(\x04R\x06rootId\x12\x1f\n" +
 	"\vlast_tenant\x18\x04 \x01(\x04R\n" +
-	"lastTenant\"\xbb\x01\n" +
+	"lastTenant\"\xd1\x01\n" +
 	"\bAuthUser\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -10278,18 +10307,20 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vno_password\x18\x04 \x01(\bR\n" +
 	"noPassword\x126\n" +
 	"\x05roles\x18\x05 \x03(\v2 .hawser.placementpb.AuthHeldRoleR\x05roles\x12\x16\n" +
-	"\x06tenant\x18\x06 \x01(\x04R\x06tenant\"2\n" +
+	"\x06tenant\x18\x06 \x01(\x04R\x06tenant\x12\x14\n" +
+	"\x05since\x18\a \x01(\x03R\x05since\"2\n" +
 	"\fAuthHeldRole\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\".\n" +
 	"\bAuthRole\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\xaf\x01\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xc5\x01\n" +
 	"\x0eAuthPermission\x12\x17\n" +
 	"\arole_id\x18\x01 \x01(\x04R\x06roleId\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\x12<\n" +
 	"\binterval\x18\x03 \x01(\v2 .hawser.placementpb.AuthIntervalR\binterval\x126\n" +
-	"\x06access\x18\x04 \x01(\x0e2\x1e.hawser.placementpb.AuthAccessR\x06access\"8\n" +
+	"\x06access\x18\x04 \x01(\x0e2\x1e.hawser.placementpb.AuthAccessR\x06access\x12\x14\n" +
+	"\x05since\x18\x05 \x01(\x03R\x05since\"8\n" +
 	"\x05Alarm\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\x05R\x04kind\x12\x1b\n" +
 	"\tmember_id\x18\x02 \x01(\x04R\bmemberId\">\n" +

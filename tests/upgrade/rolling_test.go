@@ -184,7 +184,11 @@ func rollBack(t *testing.T, to release) {
 		r.lead(m)
 	}
 	r.expect(0, "", "range", "split", "/app/data/2/2")
-	must(t)(connect(t, "root", rootPassword, r.endpoints...).UserAdd(t.Context(), "added", "while upgraded"))
+	root := connect(t, "root", rootPassword, r.endpoints...)
+	must(t)(root.UserAdd(t.Context(), "added", "while upgraded"))
+	// These two rows have dates, which the release does not know.
+	must(t)(root.UserGrantRole(t.Context(), "added", "app"))
+	must(t)(root.RoleGrantPermission(t.Context(), "app", "/dated", "", clientv3.PermissionType(clientv3.PermRead)))
 
 	// A refused finish must leave every member able to roll back.
 	r.lead(r.Members[0])
@@ -195,7 +199,7 @@ func rollBack(t *testing.T, to release) {
 	for _, m := range slices.Backward(r.Members) {
 		r.replace(m, old)
 	}
-	connect(t, "added", "while upgraded", r.endpoints...)
+	must(t)(connect(t, "added", "while upgraded", r.endpoints...).Get(t.Context(), "/dated"))
 
 	// The cluster can still be upgraded afterwards.
 	for _, m := range r.Members {
