@@ -59,7 +59,10 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, prefix []byte
 	if r.Meta.Auth, later = r.Meta.Auth.WithoutTenantsAfter(p.Revision); len(later) > 0 {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("Tenants that were created after revision %d were left out: %s", p.Revision, strings.Join(later, ", ")))
 	}
-	return r.sortPoint(ctx, p, prefix, state.Leases)
+	if err := r.sortPoint(ctx, p, prefix, state.Leases); err != nil {
+		return err
+	}
+	return r.checkAccess(ctx, p)
 }
 
 // sortPoint sorts the versions that have a prefix, and completes the leases of the point's state.

@@ -51,6 +51,8 @@ type RestoreOptions struct {
 	// UnknownLeaseTTL, in seconds, is for a lease that has keys in a backup and a TTL in no file. It
 	// defaults to DefaultUnknownLeaseTTL.
 	UnknownLeaseTTL int64
+	// AllowExposedKeys accepts that users might read keys that they never had access to.
+	AllowExposedKeys bool
 	// Progress, unless nil, is called often with the finished fraction of a stage.
 	Progress func(stage Stage, fraction float64)
 }

@@ -36,6 +36,8 @@ type Force struct {
 	DataDir string
 	// Requested is the flag.
 	Requested bool
+	// AllowExposedKeys accepts that users might read keys that they never had access to.
+	AllowExposedKeys bool
 	// Resolve looks up the hosts of peer URLs, so that a slow nameserver does not use up the time of
 	// the search for running members. May be nil.
 	Resolve func(ctx context.Context, urls []string)
@@ -131,7 +133,7 @@ func (f *Force) leaveOthers(ctx context.Context, stopped *engine.Stopped) error 
 	if alive || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	plan, err := recovery.NewPlan(ctx, []recovery.Survivor{survivorOf(stopped)}, recovery.Options{})
+	plan, err := recovery.NewPlan(ctx, []recovery.Survivor{survivorOf(stopped)}, recovery.Options{AllowExposedKeys: f.AllowExposedKeys})
 	if err != nil {
 		return err
 	}

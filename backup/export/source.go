@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/recovery"
+	"github.com/hawser-kv/hawser/internal/exposure"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/shortage"
@@ -49,7 +50,7 @@ func (s *Saver) openCurrent(ctx context.Context) (*backup.Source, error) {
 			}
 		}
 	}()
-	source, err := s.pin(asking, func() { pinned.Store(true) })
+	source, err := s.pin(asking, &pinned)
 	close(opened)
 	if <-watched; !errors.Is(context.Cause(asking), errNoQuorum) {
 		return source, err
@@ -60,22 +61,47 @@ func (s *Saver) openCurrent(ctx context.Context) (*backup.Source, error) {
 	return nil, errNoQuorum
 }
 
-// pin pins the keyspace at the current revision, calls onPin, and then reads leases and
-// authentication.
-func (s *Saver) pin(ctx context.Context, onPin func()) (*backup.Source, error) {
-	revision, compacted, pinned, err := s.cfg.Pin(ctx)
-	if err != nil {
-		return nil, err
+// A pin is repeated pinAttempts times while the users are newer. On a follower, the pause lets the keys arrive.
+const (
+	pinAttempts = 30
+	pinPause    = 100 * time.Millisecond
+)
+
+// pin pins the keyspace at the current revision, and then reads authentication and leases. pinned is set
+// while it holds a pin. etcd's format cannot show that a grant is newer than the keys, so it starts over then (R16).
+func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source, err error) {
+	for attempt := 1; ; attempt++ {
+		source := new(backup.Source)
+		if source.Revision, source.Compacted, source.Versions, err = s.cfg.Pin(ctx); err != nil {
+			return nil, err
+		}
+		pinned.Store(true)
+		if source.Auth, err = s.cfg.Auth.current(ctx); err != nil {
+			return nil, errors.Join(err, source.Versions.Close())
+		}
+		later := exposure.Report{}
+		for _, g := range source.Auth.Grants() {
+			if g.Since > source.Revision {
+				later[g.User] = g
+			}
+		}
+		if len(later) == 0 {
+			if source.Leases, err = s.cfg.Leases.ttls(ctx); err != nil {
+				return nil, errors.Join(err, source.Versions.Close())
+			}
+			return source, nil
+		}
+		_ = source.Versions.Close() // It only reads.
+		if pinned.Store(false); attempt == pinAttempts {
+			return nil, status.Errorf(codes.FailedPrecondition, "hawser: the users are newer than the keys, so after a restore %v: %v; "+
+				"try again, or use 'hawser backup create' and restore that with --%s", exposure.ErrNeedsConsent, later, exposure.Flag)
+		}
+		select {
+		case <-time.After(pinPause):
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
-	onPin()
-	source := &backup.Source{Revision: revision, Compacted: compacted, Versions: pinned}
-	if source.Auth, err = s.cfg.Auth.current(ctx); err == nil {
-		source.Leases, err = s.cfg.Leases.ttls(ctx)
-	}
-	if err != nil {
-		return nil, errors.Join(err, source.Versions.Close())
-	}
-	return source, nil
 }
 
 func (s *Saver) lacksQuorum(d *rangepb.RangeDescriptor) bool {

@@ -17,6 +17,7 @@ import (
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/scratch"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/auth"
 )
 
 const (
@@ -53,6 +54,8 @@ type PrefixOptions struct {
 	Progress func(backup.Stage, float64)
 	// UnknownLeaseTTL is as in backup.RestoreOptions.
 	UnknownLeaseTTL int64
+	// AllowExposedKeys accepts that users might read keys that they never had access to.
+	AllowExposedKeys bool
 	// GrantedUnknown, unless nil, is told each lease that was granted with UnknownLeaseTTL.
 	GrantedUnknown func(id int64)
 }
@@ -65,7 +68,8 @@ type PrefixResult struct {
 }
 
 // RestorePrefix writes the keys of a prefix at a point into a running cluster, in key order and in
-// many transactions. It writes nothing unless all files of the point are intact.
+// many transactions. It writes nothing unless all files of the point are intact, and the keys get
+// no new readers without consent.
 func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts PrefixOptions) (PrefixResult, error) {
 	w := &prefixWriter{cluster: c, kv: pb.NewKVClient(c.Conn), existing: opts.Existing, leases: make(map[int64]bool)}
 	w.next, w.end = prefixSpan(opts.Prefix)
@@ -82,6 +86,11 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 		return PrefixResult{}, err
 	}
 	defer sorted.Close()
+	if !opts.AllowExposedKeys {
+		if err := sorted.CheckReaders(ctx, p, func() ([]auth.Grant, error) { return c.grants(ctx) }); err != nil {
+			return PrefixResult{}, err
+		}
+	}
 	w.granted = func(id int64) {
 		if _, unknown := slices.BinarySearch(sorted.UnknownLeases, id); unknown && opts.GrantedUnknown != nil {
 			opts.GrantedUnknown(id)

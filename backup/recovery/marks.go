@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/keys"
 )
@@ -40,6 +41,14 @@ type Marks struct {
 	revision int64
 	ranges   map[uint64]*mark
 	changed  bool
+	users    authMarker
+}
+
+// Users takes the node's auth state after a cut at a revision.
+func (m *Marks) Users(state *auth.State, revision int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.users.saw(state, revision)
 }
 
 // Cut takes the next cut of the node's subscription. A partial cut does not show that the ranges which
@@ -76,9 +85,17 @@ func (m *Marks) Cut(cut *placementpb.Cut) {
 	m.revision = cut.Revision
 }
 
-// Store writes the newest cut, without an fsync, unless it is stored already. It returns
+// Store writes the newest cut and auth mark, without an fsync, unless they are stored already. It returns
 // the number of ranges that it wrote.
 func (m *Marks) Store(w pebble.Writer) (ranges int, err error) {
+	m.mu.Lock()
+	users := m.users.nextRow()
+	m.mu.Unlock()
+	if users != nil {
+		if err := w.Set(authMarkKey, users, pebble.NoSync); err != nil {
+			return 0, err
+		}
+	}
 	m.mu.Lock()
 	if !m.changed {
 		m.mu.Unlock()

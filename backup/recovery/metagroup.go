@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -33,6 +34,8 @@ type metaGroup struct {
 	lastIndex uint64
 	// txns are the transactions and the ingests in the retained log.
 	txns []*placementpb.Transaction
+	// authStates are the applied auth state and those that the tail makes of it.
+	authStates []*auth.State
 	// hasQuorum is true if the log has every committed entry.
 	hasQuorum bool
 }
@@ -81,6 +84,7 @@ func newestMeta(survivors []*survivor, warn func(string, ...any)) (*metaGroup, e
 // sequencer proposed, and that the ranges have passed without it.
 func (g *metaGroup) replay(isVoid func(*placementpb.Transaction) (bool, error)) error {
 	g.lastIndex, _ = g.log.Applied()
+	g.authStates = []*auth.State{g.state.Auth()}
 	errVoid, reconfigures := errors.New("void"), false
 	err := eachEntry(g.log, func(e *raftpb.Entry, applied bool) (err error) {
 		if e.GetType() != raftpb.EntryNormal {
@@ -101,6 +105,9 @@ func (g *metaGroup) replay(isVoid func(*placementpb.Transaction) (bool, error)) 
 			if !applied {
 				if _, err := g.state.Apply(e.GetIndex(), e.GetTerm(), cmd); err != nil {
 					return err
+				}
+				if users := g.state.Auth(); users != g.authStates[len(g.authStates)-1] {
+					g.authStates = append(g.authStates, users)
 				}
 			}
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup"
 	"github.com/hawser-kv/hawser/backup/etcdfile"
+	"github.com/hawser-kv/hawser/internal/exposure"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -36,7 +37,9 @@ type Options struct {
 	AllowEmptySpans bool
 	// AllowOldMeta accepts users, roles and leases from a member that had left the meta group.
 	AllowOldMeta bool
-	// CheckFirst has NewPlan return the error of Plan.Check before it reads the keys.
+	// AllowExposedKeys accepts that users might read keys that they never had access to.
+	AllowExposedKeys bool
+	// CheckFirst has NewPlan return the error of Plan.Check before it reads the keys, if it can tell by then.
 	CheckFirst bool
 }
 
@@ -67,6 +70,8 @@ type Plan struct {
 
 	options  Options
 	evidence *evidence
+	// exposed users need consent, and assumed ones get a warning.
+	exposed, assumed exposure.Report
 	// leases maps IDs to TTLs.
 	leases map[int64]int64
 }
@@ -129,6 +134,12 @@ func NewPlan(ctx context.Context, from []Survivor, opts Options) (*Plan, error) 
 		}
 		failed, err := p.measure(ctx)
 		if err == nil {
+			if len(p.exposed) > 0 {
+				warn("%v: %v", exposure.ErrNeedsConsent, p.exposed)
+			}
+			if len(p.assumed) > 0 {
+				warn("the data of an earlier release cannot prove that keys and users are from one moment; if access changed shortly before the loss, check %v", p.assumed)
+			}
 			p.Warnings = warnings
 			return p, nil
 		}
@@ -173,12 +184,15 @@ func (p *Plan) chooseRevision() (err error) {
 	return nil
 }
 
-// measure reads the state once. After an error it returns the piece that it was reading.
+// measure reads the state once, and finds who may read it. After an error it returns the piece that it was reading.
 func (p *Plan) measure(ctx context.Context) (*piece, error) {
 	p.leases = make(map[int64]int64)
 	p.evidence.meta.state.EachLease(func(id int64, l *meta.Lease) { p.leases[id] = l.TTL })
+	audit := newAccessAudit(p)
 	for _, piece := range p.evidence.pieces {
+		audit.beginPiece(piece)
 		dropped, err := p.scan(ctx, piece, func(v *mvcc.Version) error {
+			audit.visit(v)
 			p.Keys++
 			p.Bytes += int64(len(v.Key) + len(v.Value))
 			if _, known := p.leases[v.Lease]; !known && v.Lease != 0 {
@@ -190,9 +204,10 @@ func (p *Plan) measure(ctx context.Context) (*piece, error) {
 		if err != nil {
 			return piece, err
 		}
+		audit.endPiece(dropped)
 		p.Dropped += dropped
 	}
-	p.Leases = len(p.leases)
+	p.Leases, p.exposed, p.assumed = len(p.leases), audit.exposed, audit.assumed
 	return nil, nil
 }
 
@@ -211,6 +226,10 @@ func (p *Plan) scan(ctx context.Context, piece *piece, visit func(*mvcc.Version)
 func (p *Plan) Lost() []Span {
 	return slices.DeleteFunc(slices.Clone(p.Spans), func(s Span) bool { return s.Dir != "" })
 }
+
+// ExposedUsers returns the users who might read keys that they never had access to. The empty name
+// stands for all clients.
+func (p *Plan) ExposedUsers() []string { return p.exposed.Users() }
 
 // ErrNeedsConsent means that the recovery has a loss which the options do not accept.
 var ErrNeedsConsent = errors.New("the recovery needs more data or your consent")
@@ -237,6 +256,10 @@ func (p *Plan) Check() error {
 		return fmt.Errorf("%w: some ranges are complete only up to revision %d, and others are compacted at %d; "+
 			"give 'hawser recover' the directories of more members, or --keep-newest to accept torn transactions",
 			ErrNeedsConsent, p.Consistent, p.Compacted)
+	}
+	err := p.exposed.Err("the keys and the users may be from different moments", "give 'hawser recover' the directories of more members")
+	if err != nil && !p.options.AllowExposedKeys {
+		return fmt.Errorf("%w: %w", ErrNeedsConsent, err)
 	}
 	return nil
 }

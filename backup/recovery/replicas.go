@@ -34,8 +34,9 @@ type survivor struct {
 	pending   changes
 	forgotten int64
 	// cut is the revision of marks, or 0.
-	cut   int64
-	marks []mark
+	cut      int64
+	marks    []mark
+	authMark authMark
 	// partialIndex is true if the revision index may lack any revision.
 	partialIndex bool
 	// lacksReplicas is true if some were too damaged to be listed in replicas.
@@ -107,6 +108,9 @@ func readSurvivor(from Survivor, warn func(string, ...any)) (s *survivor, err er
 		return nil, fmt.Errorf("%s: %w", s.Dir, err)
 	}
 	if s.cut, s.marks, err = readMarks(s.DB); err != nil {
+		warn("%s: %v", s.Dir, err)
+	}
+	if s.authMark, err = readAuthMark(s.DB); err != nil {
 		warn("%s: %v", s.Dir, err)
 	}
 	for _, id := range ids {

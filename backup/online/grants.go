@@ -1,0 +1,81 @@
+package online
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/authpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/internal/exposure"
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// grants is auth.State.Grants, without dates, for a running Hawser or etcd.
+func (c Cluster) grants(ctx context.Context) (all []auth.Grant, err error) {
+	defer func() {
+		if status.Code(err) == codes.PermissionDenied {
+			err = fmt.Errorf("only root can list who reads the prefix, so %w; run the command as root, or give --%s", exposure.ErrNeedsConsent, exposure.Flag)
+		}
+	}()
+	client := pb.NewAuthClient(c.Conn)
+	// etcd 3.4 cannot tell whether authentication is on.
+	if state, err := call(ctx, c, client.AuthStatus, &pb.AuthStatusRequest{}); !state.GetEnabled() && status.Code(err) != codes.Unimplemented {
+		return nil, err
+	}
+	tenants, err := call(ctx, c, adminpb.NewTenantsClient(c.Conn).ListTenants, &adminpb.ListTenantsRequest{})
+	if err != nil && status.Code(err) != codes.Unimplemented {
+		return nil, err
+	}
+	inTenant := map[string]bool{}
+	for _, t := range tenants.GetTenants() {
+		for _, user := range t.Users {
+			inTenant[user] = true
+			all = append(all, auth.Grant{User: user, Tenant: t.Name, Start: t.Prefix, End: (&placementpb.Tenant{Prefix: t.Prefix}).End()})
+		}
+	}
+	users, err := call(ctx, c, client.UserList, &pb.AuthUserListRequest{})
+	if err != nil {
+		return nil, err
+	}
+	roles := map[string]*pb.AuthRoleGetResponse{}
+	for _, user := range slices.DeleteFunc(users.Users, func(user string) bool { return inTenant[user] }) {
+		held, err := call(ctx, c, client.UserGet, &pb.AuthUserGetRequest{Name: user})
+		if err != nil {
+			return nil, err
+		}
+		if slices.Contains(held.Roles, "root") {
+			continue
+		}
+		for _, role := range held.Roles {
+			if roles[role] == nil {
+				if roles[role], err = call(ctx, c, client.RoleGet, &pb.AuthRoleGetRequest{Role: role}); err != nil {
+					return nil, err
+				}
+			}
+			all = append(all, readGrants(user, roles[role].Perm)...)
+		}
+	}
+	return all, nil
+}
+
+func readGrants(user string, permissions []*authpb.Permission) (all []auth.Grant) {
+	for _, p := range permissions {
+		g := auth.Grant{User: user, Start: p.Key, End: p.RangeEnd}
+		switch string(p.RangeEnd) {
+		case "":
+			g.End = append(slices.Clip(p.Key), 0)
+		case "\x00":
+			g.End = nil
+		}
+		if p.PermType != authpb.Permission_WRITE {
+			all = append(all, g)
+		}
+	}
+	return all
+}
