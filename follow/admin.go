@@ -67,7 +67,7 @@ func (a *Admin) Promote(t *background.Task, r *adminpb.PromoteRequest) (*adminpb
 	case r.BumpRevision < 0 || r.BumpRevision > maxBump:
 		return nil, invalid("the revision bump must be between 1 and %d", int64(maxBump))
 	case r.Force:
-		return a.force(t, cmp.Or(r.BumpRevision, DefaultBump))
+		return a.force(t, cmp.Or(r.BumpRevision, DefaultBump), r.AllowExposedKeys)
 	case r.BumpRevision != 0:
 		return nil, invalid("only a forced promotion bumps the revision")
 	}

@@ -64,6 +64,9 @@ func (s *session) copyAuth(t *background.Task, blind bool) (fetched, changed boo
 	}
 	defer s.authTurn.Store(false)
 	known, current, err := s.authIsCurrent(t)
+	if err == nil && (!known || current) {
+		err = s.setBlind(t, !known)
+	}
 	if err != nil || known && current || !known && !blind {
 		return false, false, err
 	}
@@ -75,13 +78,32 @@ func (s *session) copyAuth(t *background.Task, blind bool) (fetched, changed boo
 	return true, changed, err
 }
 
+// setBlind records whether the source cannot report changes of its users, before any key relies on that.
+func (s *session) setBlind(t *background.Task, blind bool) error {
+	if s.order.blind.Load() == blind {
+		return nil
+	}
+	err := s.update(t, func(d *draft) error {
+		d.record.AuthBlind = blind
+		return nil
+	})
+	if err == nil {
+		s.order.blind.Store(blind)
+	}
+	return err
+}
+
 // storeAuth replaces the users and roles with those of a snapshot.
 func (s *session) storeAuth(t *background.Task, auth load.Auth) (changed bool, err error) {
+	if err := s.admitUsers(t, &auth); err != nil {
+		return false, err
+	}
 	if auth.State != nil {
 		if err := s.writer.SetAuth(t, auth.State); err != nil {
 			return false, fmt.Errorf("copy the source's users: %w", err)
 		}
 	}
+	s.order.usersStored(auth)
 	err = s.update(t, func(d *draft) error {
 		changed = d.setAuth(auth) || changed
 		return nil
@@ -104,13 +126,15 @@ func (s *session) authIsCurrent(t *background.Task) (known, current bool, err er
 		return false, false, err
 	}
 	record := RecordOf(here.State)
-	return status.Revision != 0, status == AuthStatus{record.AuthRevision, record.AuthEnabled}, nil
+	// The record is written after the users, so an interrupted load may have left older ones than it names.
+	older := s.Users != nil && s.Users().Revision() < status.Revision
+	return status.Revision != 0, !older && status == AuthStatus{record.AuthRevision, record.AuthEnabled}, nil
 }
 
 func (d *draft) setAuth(auth load.Auth) (changed bool) {
 	before := AuthStatus{d.record.AuthRevision, d.record.AuthEnabled}
 	d.record.AuthRevision, d.record.AuthEnabled = auth.Revision, auth.State.GetHeader().GetEnabled()
-	d.record.AuthOutdated = false
+	d.record.AuthOutdated, d.record.AuthAt = false, auth.At
 	return before != AuthStatus{d.record.AuthRevision, d.record.AuthEnabled}
 }
 

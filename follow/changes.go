@@ -180,9 +180,13 @@ func (s *session) load(t *background.Task, reason error) error {
 	}); err != nil {
 		return err
 	}
+	if err := s.admitUsers(t, &snapshot.Auth); err != nil {
+		return err
+	}
 	if err := load.Load(t, s.Cluster, s.writer, snapshot, opts); err != nil {
 		return fmt.Errorf("load the snapshot: %w", err)
 	}
+	s.order.usersStored(snapshot.Auth)
 	s.logAuthWarnings(snapshot.Auth)
 	s.progress.setLoad(load.Progress{})
 	s.progress.setError(jobChanges, nil)
@@ -229,6 +233,9 @@ func (s *session) applyStream(t *background.Task, from int64, witnessed bool) er
 			continue
 		}
 		if last, err = s.checkOrder(events, from, last); err != nil {
+			return err
+		}
+		if err := s.awaitUsers(t, events); err != nil {
 			return err
 		}
 		if err := s.apply(t, events, max(changes.Through, applied)); err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -43,6 +44,8 @@ type Config struct {
 	Changed func(t *background.Task, after, through int64) (bool, error)
 	// HasAuth reports whether this cluster has a user or a role.
 	HasAuth func() bool
+	// Users returns this node's auth state, which is current after a call of Cluster. nil means no users.
+	Users func() *auth.State
 	// ClientURLs, unless nil, returns those that the members advertise.
 	ClientURLs func() []string
 	Logger     *zap.Logger

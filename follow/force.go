@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -20,9 +21,10 @@ const (
 
 var errSourceAnswers = refuse("the source still answers, so both clusters would accept writes; promote without --force, or run `hawser follow stop` first")
 
-func (a *Admin) force(t *background.Task, bump int64) (*adminpb.FollowStatus, error) {
+// force promotes without the source. allowExposed skips checkExposure.
+func (a *Admin) force(t *background.Task, bump int64, allowExposed bool) (*adminpb.FollowStatus, error) {
 	// Stopping first makes the revision final, so the promotion can record it.
-	if err := a.stopIfSourceIsGone(t); err != nil {
+	if err := a.stopIfSourceIsGone(t, allowExposed); err != nil {
 		return nil, err
 	}
 	return a.update(t, func(d *draft) error {
@@ -40,7 +42,12 @@ func (a *Admin) force(t *background.Task, bump int64) (*adminpb.FollowStatus, er
 		}
 		p := &adminpb.FollowPromotion{Attempt: last.GetAttempt() + 1, Step: stepDone, Forced: true, Revision: d.revision, EndedUnixMs: t.Now().UnixMilli()}
 		if d.state.Mode == modeStopped {
-			p.SourceClusterId, p.SourceRevision = d.record.SourceClusterId, max(report.SourceRevision, d.revision)
+			if !allowExposed {
+				if err := a.checkExposure(t, d.record, d.revision); err != nil {
+					return err
+				}
+			}
+			p.SourceClusterId, p.SourceRevision = d.record.SourceClusterId, max(report.SourceRevision, d.revision, auth.LastGranted(a.cfg.users().Grants()))
 			p.CompleteUnixMs = report.CompleteUnixMs
 		}
 		d.bump = bump + max(p.SourceRevision-d.revision, 0)
@@ -71,7 +78,7 @@ func checkForcible(state *placementpb.FollowState, record *adminpb.FollowRecord)
 
 // stopIfSourceIsGone keeps a mistaken --force from making two writers. Either this node or that of the
 // follower task may be the only one that is cut off, so both must find the source silent.
-func (a *Admin) stopIfSourceIsGone(t *background.Task) error {
+func (a *Admin) stopIfSourceIsGone(t *background.Task, allowExposed bool) error {
 	began := t.Now()
 	current, err := a.cfg.Cluster.Read(t)
 	if err != nil || !active(current.State.GetMode()) {
@@ -87,6 +94,11 @@ func (a *Admin) stopIfSourceIsGone(t *background.Task) error {
 	}
 	if err == nil && id.ClusterID == record.SourceClusterId || errors.Is(err, ErrDenied) {
 		return errSourceAnswers
+	}
+	if !allowExposed { // A refusal at this point leaves the cluster following.
+		if err := a.checkExposure(t, record, current.Revision); err != nil {
+			return err
+		}
 	}
 	tooEarly := refuse("the follower task has not yet reported that the source is silent; try again in a few seconds, or run `hawser follow stop` first")
 	for left := t.Countdown(goneTimeout); ; {

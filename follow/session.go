@@ -38,7 +38,8 @@ type session struct {
 	watchedBacklog int64
 	// leaseChecks has the leases whose TTL is read again.
 	leaseChecks leaseChecks
-	// leasesTurn and authTurn keep a poll and a promotion from copying at the same time.
+	order       userOrder
+	// leasesTurn and authTurn keep two tasks from copying at the same time.
 	leasesTurn, authTurn atomic.Bool
 
 	// wake wakes the task that supervises the session.
@@ -51,6 +52,7 @@ type session struct {
 
 func newSession(cfg *Config, writer *ingest.Writer, first ingest.Status, wake *background.Signal, b *backoffs) *session {
 	s := &session{Config: cfg, writer: writer, first: first, record: RecordOf(first.State), wake: wake, backoffs: b}
+	s.order.blind.Store(s.record.AuthBlind)
 	s.progress.resume(s.record.Report)
 	return s
 }

@@ -39,7 +39,7 @@ type Source interface {
 
 	// Snapshot returns the whole state. The caller closes it.
 	Snapshot(t *background.Task, opts load.Options) (*load.Snapshot, error)
-	// AuthSnapshot returns the users and roles. It costs as much as Snapshot.
+	// AuthSnapshot returns the users and roles. It may cost as much as Snapshot.
 	AuthSnapshot(t *background.Task, opts load.Options) (load.Auth, error)
 	// Auth is linearizable.
 	Auth(t *background.Task) (AuthStatus, error)

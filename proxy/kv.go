@@ -158,6 +158,9 @@ func (s *kvServer) streamAdmitted(ctx context.Context, c *caller, r *pb.RangeReq
 		if _, err := s.aboveFloors(ctx, c, &mvcc.Request{Range: r}); err != nil {
 			return err
 		}
+		if err := s.checkStreamStart(ctx, c, r); err != nil {
+			return err
+		}
 		return s.router.RangeStream(ctx, c.view.Permit(), r, s.maxRequestBytes, send)
 	})
 }
@@ -199,6 +202,7 @@ func (s *kvServer) run(ctx context.Context, c caller, tenant uint64, req *mvcc.R
 		req.Permit = c.view.Permit()
 		var res *mvcc.Result
 		var share *router.Share
+		oldest := s.oldestReadable(ctx, &c, req)
 		floored, err := s.aboveFloors(ctx, &c, req)
 		if err == nil {
 			res, share, err = s.router.DoShared(ctx, floored)
@@ -206,6 +210,10 @@ func (s *kvServer) run(ctx context.Context, c caller, tenant uint64, req *mvcc.R
 		if err == nil && reads && s.guard.outdated(&c) && req.IsSerializable() {
 			share.Release()
 			err = router.ErrStalePermit
+		}
+		if err == nil && oldest > 0 && res.Response().GetHeader().GetRevision() < oldest {
+			share.Release()
+			return nil, nil, errGrantAhead
 		}
 		if !s.guard.again(ctx, &c, err) {
 			sampling{s.sampler, ctx, c.User}.request(req, res)

@@ -170,6 +170,9 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 				Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(ctx, s.cfg.Limiter, c, s.refusals),
 			}
 			if denied == "" {
+				if err := checkWatchStart(s.cfg.Standby, &c, revision); err != nil {
+					return err
+				}
 				if err := stream.bind(c); err != nil {
 					return err
 				}

@@ -230,11 +230,3 @@ func unlessIdle[T any](recv func() (T, error), cancel func(), first, next time.D
 		return message, err
 	}
 }
-
-func (s *source) AuthSnapshot(t *background.Task, opts load.Options) (load.Auth, error) {
-	snapshot, err := s.Snapshot(t, opts)
-	if err != nil {
-		return load.Auth{}, err
-	}
-	return snapshot.Auth, snapshot.Close()
-}

@@ -128,7 +128,7 @@ func open(ctx context.Context, file *os.File, size int64, opts Options) (_ *Snap
 	}
 	s := &Snapshot{
 		Revision: state.Revision, Compacted: state.Compacted, Versions: r.Versions, Bytes: size, file: file,
-		Auth: Auth{State: users.Snapshot(), Revision: state.Auth.Revision, Warnings: warnings},
+		Auth: Auth{State: users.Snapshot(), Revision: state.Auth.Revision, At: state.Revision, Warnings: warnings},
 	}
 	for _, l := range state.Leases {
 		s.Leases = append(s.Leases, ingest.Lease{ID: l.ID, TTL: max(l.TTL, 1)})

@@ -46,6 +46,8 @@ type Auth struct {
 	State *placementpb.AuthSnapshot
 	// Revision is the source's auth revision.
 	Revision uint64
+	// At is a revision of the source's keys. State has all changes that precede it.
+	At int64
 	// Warnings tell the operator where State differs from the source's.
 	Warnings []string
 }

@@ -1,0 +1,148 @@
+package follow
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/exposure"
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+// This file keeps the copy's users from reading keys of another time (R16). A key that a user may
+// read never gets ahead of the users. The users may get ahead of the keys, and their dates show that.
+
+// userOrder is a session's state for that rule.
+type userOrder struct {
+	// received is the revision of the last event that may have been applied.
+	received atomic.Int64
+	// covered is a revision up to which the copy has all changes of the users.
+	covered atomic.Int64
+	// replacing is set from the arrival of other users until the copy has some. All keys wait meanwhile.
+	replacing atomic.Bool
+	// blind is set if the source cannot report changes of its users. No key waits then.
+	blind atomic.Bool
+
+	// The fields below belong to the task that applies the stream.
+
+	// readable covers the grants of users.
+	users    *auth.State
+	readable func(key, rangeEnd []byte) bool
+	// fetchDue limits the fetches to half of the time.
+	fetchDue time.Time
+}
+
+// probeTimeout lets a refusal arrive within the timeout of the operator's command.
+const probeTimeout = 500 * time.Millisecond
+
+var errUsersOvertaken = errors.New("the source's users have changed again during their download")
+
+// users returns this node's copy of the auth state.
+func (c *Config) users() *auth.State {
+	if c.Users == nil {
+		return auth.New()
+	}
+	return c.Users()
+}
+
+// awaitUsers returns once the copy has every change of the users that precedes the events, or at once if
+// only root may read these.
+func (s *session) awaitUsers(t *background.Task, events []*mvccpb.Event) error {
+	o := &s.order
+	if len(events) == 0 {
+		return nil
+	}
+	// admitUsers does these two steps in the other order, so one of the tasks notices the other.
+	last := events[len(events)-1].Kv.ModRevision
+	o.received.Store(last)
+	replacing := o.replacing.Load()
+	if users := s.users(); users != o.users {
+		o.users, o.readable = users, auth.Coverage(users.Grants())
+	}
+	readable := func(e *mvccpb.Event) bool { return o.readable(e.Kv.Key, nil) }
+	if o.blind.Load() || last <= o.covered.Load() || !replacing && !slices.ContainsFunc(events, readable) {
+		return nil
+	}
+	if rest := min(o.fetchDue.Sub(t.Now()), maxBackoff); rest > 0 {
+		if _, current, err := s.authIsCurrent(t); err != nil || current {
+			return err
+		}
+		if !s.pause(t, rest) {
+			return errEnded
+		}
+	}
+	began := t.Now()
+	fetched, _, err := s.copyAuth(t, false)
+	if now := t.Now(); fetched && err != nil {
+		s.backoffs.apply.worked(began, now, min(now.Sub(began), maxBackoff))
+	} else if fetched {
+		o.fetchDue = now.Add(now.Sub(began))
+	}
+	return err
+}
+
+// admitUsers dates the users of a snapshot. It rejects them if the copy has later keys, which they may
+// have lost by then. The caller stores them and then calls usersStored.
+func (s *session) admitUsers(t *background.Task, from *load.Auth) error {
+	if from.State == nil {
+		return nil
+	}
+	users, err := auth.FromSnapshot(from.State)
+	if err != nil || len(users.Grants()) == 0 {
+		return err
+	}
+	from.State = users.DatedAfter(s.users(), from.At).Snapshot()
+	s.order.replacing.Store(true)
+	if max(s.order.received.Load(), s.writer.Revision()) <= from.At {
+		return nil
+	}
+	status, err := s.source.Auth(t)
+	if err == nil && status.Revision != 0 && status.Revision != from.Revision {
+		return errUsersOvertaken
+	}
+	return err
+}
+
+func (o *userOrder) usersStored(from load.Auth) {
+	o.covered.Store(from.At)
+	o.replacing.Store(false)
+}
+
+// checkExposure refuses to promote a copy at a revision if a user may read keys there that it never
+// could at the source.
+func (a *Admin) checkExposure(t *background.Task, record *adminpb.FollowRecord, revision int64) error {
+	exposed, answers := exposure.Report{}, true
+	for _, g := range a.cfg.users().Grants() {
+		probe := &pb.RangeRequest{Key: g.Start, RangeEnd: g.RangeEnd(), Limit: 1, KeysOnly: true, Serializable: true}
+		switch {
+		case g.Since > revision: // Any key may have been deleted before the grant.
+		case record.AuthBlind && record.AuthAt < revision:
+			probe.MinModRevision = record.AuthAt + 1
+		default:
+			continue
+		}
+		if answers { // Only one probe waits for a range that is unavailable.
+			found, err := background.Await(t, probeTimeout, func(done func(*pb.RangeResponse, error)) func() {
+				t.Group().Go(func(t *background.Task) { done(a.cfg.Range(t, probe)) })
+				return nil
+			})
+			if answers = err == nil; answers && len(found.Kvs) == 0 && found.Header.GetRevision() >= revision {
+				continue
+			}
+		}
+		exposed[g.User] = g
+	}
+	cause := fmt.Sprintf("this copy has the keys of revision %d and the users of another moment", revision)
+	if err := exposed.Err(cause, "let it catch up if the source can return"); err != nil {
+		return refuse("%v", err)
+	}
+	return nil
+}
