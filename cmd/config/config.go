@@ -378,6 +378,9 @@ func (c *Config) Warnings() []string {
 	if c.MaxConcurrentStreams == math.MaxUint32 {
 		w = append(w, "--max-concurrent-streams is unlimited: one connection can exhaust memory")
 	}
+	if c.Backups.AllowExposedKeys {
+		w = append(w, "--allow-exposed-keys is set: remove it after the restore or recovery, or it also applies to the next one")
+	}
 	if c.ForceNewCluster {
 		w = append(w, "--force-new-cluster is set: remove it after the recovery; it has no effect on a single node")
 	}

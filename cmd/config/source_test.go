@@ -96,6 +96,7 @@ var accepted = []struct {
 	{"restore-from", "s3://b/p", func(c Config) bool {
 		return c.Backups.RestoreFrom == "s3://b/p" && c.Backups.Bump() == DefaultRestoreBump
 	}},
+	{"allow-exposed-keys", "true", func(c Config) bool { return c.Backups.AllowExposedKeys }},
 	{"restore-allow-empty", "true", func(c Config) bool { return c.Backups.RestoreAllowEmpty }},
 	{"restore-identity-file", "key", func(c Config) bool { return c.Backups.RestoreIdentityFile == "key" }},
 	{"restore-revision", "7", func(c Config) bool { return c.Backups.RestoreRevision == 7 }},

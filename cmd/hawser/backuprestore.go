@@ -55,6 +55,7 @@ With --prefix, the keys are written to the cluster at --endpoints as new writes.
 	flags.StringVar(&r.time, "time", "", "restore the newest file written at or before this RFC 3339 time")
 	flags.StringVar(&r.selector.Backup, "backup", "", "consider only the backup with this ID")
 	durationVar(flags, &r.unknownTTL, "unknown-lease-ttl", backup.DefaultUnknownLeaseTTL*time.Second, "TTL of a lease that has keys at the revision and is in no file")
+	addExposureFlag(cmd, &r.member.AllowExposedKeys)
 	addIdentityFlag(cmd, &r.identityFiles)
 	r.format.addFlag(cmd)
 	r.member.addMemberFlags(r.memberFlags)
@@ -180,6 +181,9 @@ func (r *backupRestore) restoreMember(ctx context.Context, point *archive.Point)
 	if bar.end(err == nil); err != nil {
 		return err
 	}
+	for _, warning := range done.Warnings {
+		fmt.Fprintln(r.stderr, "Warning:", warning)
+	}
 	r.warnOfUnknownLeases(done.UnknownLeases)
 	if r.format == outputJSON {
 		return writeJSON(r.stdout, restoredMemberJSON{
@@ -208,6 +212,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	done, err := online.RestorePrefix(ctx, cluster, point, online.PrefixOptions{
 		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Temporary(fallbacks...), Progress: bar.update,
 		UnknownLeaseTTL: int64(r.unknownTTL / time.Second), GrantedUnknown: func(id int64) { unknown = append(unknown, id) },
+		AllowExposedKeys: r.member.AllowExposedKeys,
 	})
 	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)
 	bar.end(err == nil)

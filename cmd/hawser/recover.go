@@ -11,9 +11,10 @@ import (
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/internal/exposure"
 )
 
-// exitNeedsConsent means that a recovery would lose more than its flags accept.
+// exitNeedsConsent means that a recovery or a restore would lose or expose more than its flags accept.
 const exitNeedsConsent = 11
 
 func (a *app) recoverCommand() *cobra.Command {
@@ -40,7 +41,12 @@ func (f *recoverFlags) add(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&f.AllowOldMeta, "allow-old-meta", false, "take users, roles and leases from a member that had left the meta group")
 	cmd.Flags().BoolVar(&f.AllowEmptySpans, "allow-empty-spans", false, "lose the keys of which no directory has a replica")
 	cmd.Flags().BoolVar(&f.KeepNewest, "keep-newest", false, "keep every write in the directories, even if transactions are torn")
+	addExposureFlag(cmd, &f.AllowExposedKeys)
 	f.output.addFlag(cmd)
+}
+
+func addExposureFlag(cmd *cobra.Command, allow *bool) {
+	cmd.Flags().BoolVar(allow, exposure.Flag, false, "accept that users might read keys that they never had access to")
 }
 
 func (a *app) recoverPlanCommand() *cobra.Command {

@@ -31,6 +31,8 @@ source. "hawser follow status" shows how far behind the copy is.`,
 			switch {
 			case !r.Force && cmd.Flags().Changed("bump-revision"):
 				return failf(exitUsage, "--bump-revision needs --force")
+			case !r.Force && r.AllowExposedKeys:
+				return failf(exitUsage, "--allow-exposed-keys needs --force")
 			case !r.Force:
 				r.BumpRevision, c.checkFirst = 0, new(adminpb.CheckFollowingRequest)
 			case r.BumpRevision <= 0:
@@ -48,6 +50,7 @@ source. "hawser follow status" shows how far behind the copy is.`,
 	}
 	cmd.Flags().BoolVar(&r.Force, "force", false, "promote without the source, and lose what has not arrived")
 	cmd.Flags().Int64Var(&r.BumpRevision, "bump-revision", 1_000_000_000, "with --force, add this to the revision; it must exceed the number of lost revisions")
+	addExposureFlag(cmd, &r.AllowExposedKeys)
 	c.addRetryFlag(cmd)
 	return cmd
 }

@@ -68,7 +68,7 @@ func forceOf(n *Node) *datadir.Force {
 	}
 	return &datadir.Force{
 		DataDir: c.DataDir, Requested: c.ForceNewCluster, HeartbeatInterval: c.HeartbeatInterval, ElectionTimeout: c.ElectionTimeout, Logger: n.log,
-		Resolve: peernet.DNS.Prefetch,
+		Resolve: peernet.DNS.Prefetch, AllowExposedKeys: c.Backups.AllowExposedKeys,
 		Connect: func() (_ datadir.Discover, err error) {
 			n.peerTLS, err = n.certificates("peer", c.PeerTLS, c.PeerAutoTLS, c.ListenPeerURLs)
 			return discover, err

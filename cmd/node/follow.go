@@ -13,6 +13,7 @@ import (
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -35,6 +36,7 @@ func (f *Frontend) followConfig() follow.Config {
 			}
 			return urls
 		},
+		Users: func() *auth.State { return f.Auth.View().State },
 		HasAuth: func() bool {
 			users, roles := f.Auth.View().Len()
 			return users+roles > 0

@@ -48,7 +48,7 @@ func readIdentities(path string) (none archive.Identities, _ error) {
 
 func seedTarget(n *process, founder datadir.Founder) datadir.Target {
 	target := datadir.Target{FS: n.cfg.FS, Dir: n.cfg.DataDir, Founder: founder}
-	target.BumpRevision = n.cfg.Backups.Bump()
+	target.BumpRevision, target.AllowExposedKeys = n.cfg.Backups.Bump(), n.cfg.Backups.AllowExposedKeys
 	return target
 }
 
