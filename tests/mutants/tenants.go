@@ -1,6 +1,6 @@
 package main
 
-// tenantMutants break the rule for tenants.
+// tenantMutants break the rules for tenants and for access to copies.
 var tenantMutants = []mutant{
 	{
 		name: "root-compacts-tenants", rule: "R15",
@@ -34,5 +34,30 @@ var tenantMutants = []mutant{
 		name: "lease-block-is-open", rule: "R15",
 		change: "Anybody is granted a lease with a tenant's id.",
 		edits:  []edit{{"placement/sequencer/leasing.go", "!users.proposed.MayGrant(q.User, q.Lease)", "false"}},
+	},
+	{
+		name: "recovery-trusts-new-users", rule: "R16",
+		change: "A recovery gives a user the keys of a range that stopped before the grant.",
+		edits:  []edit{{"backup/recovery/access.go", " || g.Since > max(a.complete, v.Revision)", ""}},
+	},
+	{
+		name: "grants-are-backdated", rule: "R16",
+		change: "Every grant counts as made at the first revision.",
+		edits:  []edit{{"placement/sequencer/auth.go", "At: s.bound.revision()}", "At: 1}"}},
+	},
+	{
+		name: "keys-overtake-users", rule: "R16",
+		change: "A follower applies keys without asking whether the users have changed.",
+		edits:  []edit{{"follow/access.go", "if len(events) == 0 {", "if true {"}},
+	},
+	{
+		name: "copied-users-keep-no-date", rule: "R16",
+		change: "A follower does not date the grants in a snapshot.",
+		edits:  []edit{{"follow/access.go", "users.DatedAfter(s.users(), from.At)", "users"}},
+	},
+	{
+		name: "promotion-trusts-new-users", rule: "R16",
+		change: "A forced promotion accepts users that are newer than the keys.",
+		edits:  []edit{{"follow/access.go", "case g.Since > revision:", "case false:"}},
 	},
 }

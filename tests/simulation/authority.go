@@ -17,6 +17,7 @@ import (
 // authority is what users may do, as one administrator changes it, and what the checker
 // knows of that: which states there were, and which must hold by now.
 type authority struct {
+	record accessRecord
 	// states in which authentication is on, by their revisions, as nodes have had them;
 	// newest is the highest.
 	states map[uint64]*auth.View
@@ -62,7 +63,7 @@ func (a *authority) saw(v *auth.View) {
 // change has the administrator change something, or ask for the revision.
 func (w *world) changeAuthority() {
 	a, n := &w.authority, w.pickServer()
-	if n == nil || a.asked != nil && a.asked.life == a.life && !a.asked.down {
+	if n == nil || w.following.copying() || a.asked != nil && a.asked.life == a.life && !a.asked.down {
 		return
 	}
 	line := a.draw(w)
@@ -71,9 +72,8 @@ func (w *world) changeAuthority() {
 		change = authtext.MustParse(line)
 	}
 	a.asked, a.life = n, n.life
-	life, before, answered := n.life, a.acknowledged, n.asks()
-	n.front().Client.ChangeAuth("root", change, func(res *placementpb.AuthResult, err error) {
-		answered()
+	life, before := n.life, a.acknowledged
+	n.changeAuth(change, func(res *placementpb.AuthResult, err error) {
 		if n.life != life {
 			return
 		}
@@ -219,7 +219,7 @@ func (c *simClient) send(op *history.Op, req *mvcc.Request) {
 			again()
 		default:
 			if err == nil {
-				w.failedIf(w.authority.check(&c.as, req))
+				w.failedIf(w.authority.check(&c.as, req, op.Call))
 			}
 			c.answered(res, err)
 		}
@@ -230,10 +230,14 @@ func (c *simClient) send(op *history.Op, req *mvcc.Request) {
 }
 
 // check looks whether a request that was done might be: one of the states that there were
-// from before it began until now allows it. A serializable read may rest on an older one.
-func (a *authority) check(as *asking, req *mvcc.Request) error {
+// from before it began until now allows it, and so does the harness's own record.
+// A serializable read may rest on an older one.
+func (a *authority) check(as *asking, req *mvcc.Request, began int64) error {
 	if req.IsSerializable() || as.user == "" || !as.on {
 		return nil
+	}
+	if err := a.record.checkRequest(as.user, req, began); err != nil {
+		return err
 	}
 	for r := as.acknowledged; r <= a.newest; r++ {
 		if v := a.states[r]; v == nil || as.proves(v) && as.mayDo(v, req) {

@@ -170,7 +170,7 @@ func (b *backups) restoreNewest(n *simNode) error {
 		stats.Increments++
 	}
 	space := scratch.Space{Dir: os.TempDir(), Free: func() (uint64, error) { return 1 << 40, nil }}
-	restore, err := backup.NewPointRestore(context.Background(), newest.End(), space, backup.RestoreOptions{})
+	restore, err := backup.NewPointRestore(context.Background(), newest.End(), space, backup.RestoreOptions{AllowExposedKeys: true}) // Only the keys are checked.
 	if err != nil {
 		return fmt.Errorf("restore %s: %w", r.file, err)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -19,7 +20,11 @@ import (
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/recovery"
 	"github.com/hawser-kv/hawser/cmd/node"
+	"github.com/hawser-kv/hawser/internal/exposure"
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/placement/meta"
+	"github.com/hawser-kv/hawser/placement/planner"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/store"
@@ -38,6 +43,8 @@ type DisasterStats struct {
 	Unproven, Uncommitted int
 	// Shortened recoveries dropped changes to reach a consistent state.
 	Shortened int
+	// Exposing recoveries, and forced promotions, named users who might read keys that they never could.
+	Exposing, ExposingPromotions int
 }
 
 // disasters loses the cluster now and then: it takes the disks of some nodes as a power failure
@@ -58,11 +65,16 @@ type recovered struct {
 	// kept, proven and dropped are those of the plan, and revision is the new cluster's.
 	kept, proven, dropped, revision int64
 	kvs                             map[string]*mvccpb.KeyValue
+	// users are the new cluster's, and exposed those for whom the recovery asked for consent.
+	users   *auth.View
+	exposed []string
 }
 
 func newDisasters(w *world) *disasters {
 	d := &disasters{w: w}
-	d.later()
+	if d.later(); w.opt.Auth {
+		d.startHandovers()
+	}
 	return d
 }
 
@@ -122,21 +134,31 @@ func (n *simNode) uneven() bool {
 }
 
 // strike recovers a cluster from some nodes. It returns nil if the recovery rightly refuses or asks for consent.
-func (d *disasters) strike(survivors []*simNode) (_ *recovered, err error) {
-	w, fs := d.w, vfs.NewMem()
+func (d *disasters) strike(survivors []*simNode) (*recovered, error) {
+	return d.strikeOn(vfs.NewMem(), survivors, 0)
+}
+
+func (n *simNode) copyName() string { return fmt.Sprint("node", n.index) }
+
+// strikeOn is strike on a file system that already has the disks of the first survivors.
+func (d *disasters) strikeOn(fs vfs.FS, survivors []*simNode, copied int) (*recovered, error) {
+	w := d.w
 	r := &recovered{moment: w.tick(), watched: w.clients[0].lastRevision()}
 	var dirs []string
 	holders := 0
-	for _, n := range survivors {
-		dir := fmt.Sprint("node", n.index)
-		if err := n.copyDisk(fs, dir); err != nil {
-			return nil, err
+	for i, n := range survivors {
+		dir := n.copyName()
+		if i >= copied {
+			if err := n.copyDisk(fs, dir); err != nil {
+				return nil, err
+			}
 		}
 		if dirs, r.survivors = append(dirs, dir), append(r.survivors, n.index); n.index < w.replicas() {
 			holders++
 		}
 	}
-	r.majority = 2*holders > w.replicas() && 2*len(survivors) > len(w.nodes)
+	outside := max(len(w.nodes)-planner.MaxMetaVoters, 0) // Any nodes may be those outside the meta group.
+	r.majority = 2*holders > w.replicas() && 2*(len(survivors)-outside) > len(w.nodes)-outside
 	if w.operator != nil { // Replicas move, so only all nodes are sure to be a majority of each range.
 		r.majority, holders = len(survivors) == len(w.remaining()), len(survivors)
 	}
@@ -145,8 +167,8 @@ func (d *disasters) strike(survivors []*simNode) (_ *recovered, err error) {
 		w.stats.Disasters.Refused++
 		return nil, nil
 	case err != nil && strings.Contains(err.Error(), "no directory has a usable replica of the meta group") &&
-		!slices.ContainsFunc(survivors, func(n *simNode) bool { return n.joined == nil }):
-		return nil, nil // they have joined, and wait for their first snapshot
+		(outside > 0 && !r.majority || !slices.ContainsFunc(survivors, func(n *simNode) bool { return n.joined == nil })):
+		return nil, nil // they are outside the meta group, or have joined and wait for their first snapshot
 	case err != nil:
 		return nil, fmt.Errorf("recovery from nodes %v: %w", r.survivors, err)
 	case holders == 0:
@@ -155,6 +177,9 @@ func (d *disasters) strike(survivors []*simNode) (_ *recovered, err error) {
 		w.stats.Disasters.FromMajority++
 	default:
 		w.stats.Disasters.FromMinority++
+	}
+	if len(r.exposed) > 0 {
+		w.stats.Disasters.Exposing++
 	}
 	if r.dropped > 0 {
 		w.stats.Disasters.Shortened++
@@ -179,10 +204,17 @@ func (n *simNode) copyDisk(to vfs.FS, dir string) (err error) {
 	return err
 }
 
-// build creates a cluster of one node from the directories, opens it and reads its keys.
+// build creates a cluster of one node from the directories, opens it and reads its keys and users. It
+// consents to exposed keys only when asked.
 func (r *recovered) build(fs vfs.FS, dirs []string) error {
 	ctx := context.Background()
 	plan, err := datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{})
+	if err == nil && errors.Is(plan.Check(), exposure.ErrNeedsConsent) {
+		r.exposed = plan.ExposedUsers()
+		if err = plan.Close(); err == nil {
+			plan, err = datadir.PlanRecoveryOn(ctx, fs, dirs, recovery.Options{AllowExposedKeys: true})
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -205,10 +237,14 @@ func (r *recovered) build(fs vfs.FS, dirs []string) error {
 	for _, kv := range kvs {
 		r.kvs[string(kv.Key)] = kv
 	}
+	state, metaErr := meta.Load(core.DB)
+	if metaErr == nil {
+		r.users = auth.NewView(state.Auth())
+	}
 	core.Router.Stop()
 	core.Store.Stop()
 	core.Client.Stop()
-	return errors.Join(err, core.Close())
+	return errors.Join(err, metaErr, core.Close())
 }
 
 // finish loses the cluster once more, at rest, and compares all recoveries with the history.
@@ -225,6 +261,9 @@ func (d *disasters) finish() error {
 	survivors := w.remaining()
 	if w.operator == nil {
 		survivors = survivors[w.rng.IntN(w.replicas()):][:1]
+		if s := w.sequencer(); s != nil && !s.knowsAsMetaVoter(survivors[0]) {
+			survivors = append(survivors, s)
+		}
 	}
 	for _, n := range survivors {
 		if err := n.core.DB.LogData(nil, pebble.Sync); err != nil {
@@ -239,11 +278,11 @@ func (d *disasters) finish() error {
 	if truth := w.run.Truth; len(truth) > 0 {
 		changedAt = truth[len(truth)-1].Kv.ModRevision
 	}
-	if last == nil || last.proven < changedAt {
+	if last == nil || last.proven < changedAt || len(last.exposed) > 0 {
 		return fmt.Errorf("%w: the nodes %v are at rest at revision %d, but cannot prove that: %+v", errBadRecovery, indexes(survivors), changedAt, last)
 	}
 	for _, r := range d.recovered {
-		if err := d.check(r); err != nil {
+		if err := errors.Join(d.check(r), d.checkReaders(r)); err != nil {
 			return fmt.Errorf("%w: nodes %v at moment %d keep revision %d and prove %d: %w", errBadRecovery, r.survivors, r.moment, r.kept, r.proven, err)
 		}
 	}
@@ -270,6 +309,8 @@ func (d *disasters) check(r *recovered) error {
 	for _, kv := range r.kvs { // in any order: it fills a set
 		present[kv.ModRevision] = true
 	}
+	// Where replicas or votes move, any nodes may be a majority.
+	minority := !r.majority && d.w.operator == nil && len(d.w.nodes) <= planner.MaxMetaVoters
 	// atProven has the last event of each key that must be there. matched keys have a later one.
 	atProven, matched, used := map[string]history.Event{}, map[string]bool{}, map[int64]bool{}
 	for _, e := range run.Truth {
@@ -278,7 +319,7 @@ func (d *disasters) check(r *recovered) error {
 		switch seen := known[rev] || rev <= r.watched; {
 		case r.majority && seen && rev > r.proven:
 			return fmt.Errorf("a write that a client has seen is lost: %v", e)
-		case rev <= r.proven && (!r.majority && d.w.operator == nil || seen || present[rev]): // where replicas move, any nodes may be a majority
+		case rev <= r.proven && (minority || seen || present[rev]):
 			atProven[key], matched[key] = e, false
 		case rev <= r.kept && proto.Equal(r.kvs[key], liveAfter(e)):
 			matched[key] = true
@@ -296,6 +337,20 @@ func (d *disasters) check(r *recovered) error {
 			d.w.stats.Disasters.Uncommitted++
 		default:
 			return fmt.Errorf("key %q is {%v}, and the history has %v", key, got, e)
+		}
+	}
+	return nil
+}
+
+// checkReaders requires that only the users whom the recovery has named can read more than they ever could.
+func (d *disasters) checkReaders(r *recovered) error {
+	for _, key := range slices.Sorted(maps.Keys(r.kvs)) {
+		kv, truth, replaced := r.kvs[key], d.w.run.Truth, int64(math.MaxInt64)
+		if i := slices.IndexFunc(truth, func(e history.Event) bool { return e.Kv.ModRevision > kv.ModRevision && string(e.Kv.Key) == key }); i >= 0 {
+			replaced = truth[i].Kv.ModRevision
+		}
+		if err := d.w.authority.record.checkCopy(r.users, kv, replaced, func(user string) bool { return slices.Contains(r.exposed, user) }); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -80,10 +82,14 @@ type following struct {
 	ranges map[uint64]bool
 	// merges and moves are the world's counts at the last step.
 	merges, moves int
+	// served has the pairs of an auth revision and a revision that checkServed has seen.
+	served map[[2]int64]bool
+	// refusal names the users to whom the operator has agreed to expose keys.
+	refusal string
 }
 
 func newFollowing(w *world) *following {
-	f := &following{w: w, ranges: map[uint64]bool{}}
+	f := &following{w: w, ranges: map[uint64]bool{}, served: map[[2]int64]bool{}}
 	w.following = f
 	f.source = newSource(w)
 	w.time.after(0, f.listLeases)
@@ -149,9 +155,11 @@ func (f *following) observe() {
 		}
 		if state := n.core.Follow.State(); state.GetVersion() > f.state.GetVersion() {
 			if f.changed(state); f.promotion != nil {
+				f.source.checkReaders(n.core.Auth.View(), f.promotion.Revision, func(user string) bool { return strings.Contains(f.refusal, strconv.Quote(user)) })
 				return
 			}
 		}
+		f.checkServed(n)
 		// The clients choose their revisions by the truth.
 		f.revision = max(f.revision, n.core.Router.LocalRevision())
 		w.clients[0].watches[0].next = f.revision + 1
@@ -190,7 +198,7 @@ func (f *following) promoted(p *adminpb.FollowPromotion) {
 		w.failed(fmt.Errorf("the follower has become writable without a promotion: %v", p))
 		return
 	}
-	f.promotion = p
+	f.promotion, w.authority.on = p, w.opt.Auth
 	f.copyTruth(p.Revision)
 	truth := w.clients[0].watches[0]
 	truth.From = max(p.Revision, f.state.BumpedTo) + 1
@@ -407,9 +415,9 @@ func (n *simNode) serving() context.Context {
 	return n.front().Standby.Watch(ended)
 }
 
-// finish checks that all nodes have the source's users.
+// finish checks that all nodes have the source's users, unless the world has changed them since.
 func (f *following) finish() error {
-	if f == nil || f.promotion.Forced {
+	if f == nil || f.promotion.Forced || f.w.opt.Auth {
 		return nil
 	}
 	for _, n := range f.w.remaining() {

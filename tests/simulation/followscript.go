@@ -3,6 +3,7 @@ package simulation
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
@@ -23,6 +24,7 @@ const (
 
 // followAndPromote is the script of an operator who starts to follow, may stop and resume, and
 // promotes the cluster. In a fifth of the seeds the source is lost, before the promotion or within it.
+// With users, half of the seeds lose it when these are ahead of the keys.
 // The promoted cluster may then be fenced and released, as by a follower of its own.
 func followAndPromote(w *world) error {
 	f := w.following
@@ -34,7 +36,9 @@ func followAndPromote(w *world) error {
 		script = append(script, f.seeMove)
 	}
 	f.doomed = w.opt.Seed%5 == 0 && w.opt.Plant == NoPlant
-	if f.doomed && w.opt.Seed%3 == 1 {
+	if w.opt.Auth && w.opt.Seed%2 == 1 && w.opt.Plant == NoPlant {
+		script = append(script, f.pass, f.loaded, f.outrunKeys, f.loaded, f.force)
+	} else if f.doomed && w.opt.Seed%3 == 1 {
 		script = append(script, f.pass, f.loaded, f.force)
 	} else {
 		script = append(script, f.pass, f.promote)
@@ -201,11 +205,23 @@ func (f *following) promote() error {
 	}
 }
 
-// force loses the source. The copy must be complete.
+// force loses the source. The copy must be complete. The operator consents to exposed keys only when asked.
 func (f *following) force() error {
 	f.source.gone = true
+	stopped := false
 	if _, err := f.command("promote by force", func(t *background.Task, a *follow.Admin) (*adminpb.FollowStatus, error) {
-		return a.Promote(t, &adminpb.PromoteRequest{Force: true, BumpRevision: forcedBump})
+		status, err := a.Promote(t, &adminpb.PromoteRequest{Force: true, BumpRevision: forcedBump, AllowExposedKeys: f.refusal != ""})
+		if err == nil || !strings.Contains(err.Error(), "--allow-exposed-keys") {
+			return status, err
+		}
+		if !stopped { // Only the refusal of a stopped copy is sure to name all users.
+			_, stopErr := a.Stop(t)
+			stopped = stopErr == nil
+			return nil, err
+		}
+		f.refusal = err.Error()
+		f.w.stats.Disasters.ExposingPromotions++
+		return nil, err
 	}); err != nil {
 		return err
 	}

@@ -40,7 +40,11 @@ type source struct {
 	// leases maps the IDs of the living leases to their TTLs.
 	leases    map[int64]int64
 	lastLease int64
-	auth      *auth.State
+	// auth has no dates, as in a snapshot. dated is what Hawser sends when it is asked for its users.
+	auth, dated *auth.State
+	handovers   int
+	// withholds keeps the streams from sending.
+	withholds bool
 	fences    []uint64
 	// fencedAt is when the last fence took effect.
 	fencedAt time.Duration
@@ -58,8 +62,11 @@ type source struct {
 
 func newSource(w *world) *source {
 	s := &source{
-		w: w, hawser: w.rng.IntN(3) == 0, revision: 1, compacted: -1, auth: auth.New(),
+		w: w, hawser: w.rng.IntN(3) == 0 || w.opt.Tenants, revision: 1, compacted: -1, auth: auth.New(), dated: auth.New(),
 		live: map[string]*mvcc.Version{}, leases: map[int64]int64{}, lastLease: firstSourceLease,
+	}
+	if w.opt.Auth {
+		s.startUsers()
 	}
 	for range []int{0, 20, 100, 300}[w.rng.IntN(4)] {
 		s.act()
@@ -205,10 +212,7 @@ func (s *source) compact() {
 }
 
 func (s *source) addRole() {
-	next, _, err := s.auth.Apply(authtext.MustParse(fmt.Sprint("add-role r", s.auth.Revision())))
-	if s.w.failedIf(err); err == nil {
-		s.auth = next
-	}
+	s.changeAuth(authtext.MustParse(fmt.Sprint("add-role r", s.auth.Revision())))
 }
 
 // from returns the index of the first version at or above a revision.
@@ -260,7 +264,7 @@ func (s *source) snapshot() *load.Snapshot {
 }
 
 func (s *source) users() load.Auth {
-	return load.Auth{State: s.auth.Snapshot(), Revision: s.auth.Revision()}
+	return load.Auth{State: s.auth.Snapshot(), Revision: s.auth.Revision(), At: s.revision}
 }
 
 // ttls omits the leases that have ended.

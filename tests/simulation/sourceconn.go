@@ -171,11 +171,19 @@ func (c *sourceConn) Size(t *background.Task) (follow.Size, error) {
 }
 
 func (c *sourceConn) AuthSnapshot(t *background.Task, _ load.Options) (load.Auth, error) {
-	return askSource(c, t, c.users)
+	return askSource(c, t, func() load.Auth {
+		users := c.users()
+		if c.hawser {
+			users.State = c.dated.Snapshot()
+		}
+		return users
+	})
 }
 
 func (c *sourceConn) Auth(t *background.Task) (follow.AuthStatus, error) {
-	return askSource(c, t, func() follow.AuthStatus { return follow.AuthStatus{Revision: c.auth.Revision()} })
+	return askSource(c, t, func() follow.AuthStatus {
+		return follow.AuthStatus{Revision: c.auth.Revision(), Enabled: c.auth.Enabled()}
+	})
 }
 
 func (c *sourceConn) Leases(t *background.Task) ([]int64, error) { return askSource(c, t, c.leaseIDs) }
@@ -272,7 +280,7 @@ func (st *sourceStream) send() {
 	case st.through+1 < s.compacted && st.next < len(s.history) && s.history[st.next].Revision < s.compacted:
 		st.end(mvcc.ErrCompacted)
 		return
-	case s.hidesBacklog():
+	case s.hidesBacklog(), s.withholds:
 		return
 	}
 	end := len(s.history)

@@ -41,7 +41,7 @@ func newLandlord(w *world) *landlord {
 func (l *landlord) act() {
 	w := l.w
 	n := w.pickServer()
-	if n == nil || w.outage != nil { // each change makes the requests in flight begin again (R9)
+	if n == nil || w.following.copying() || w.outage != nil { // each change makes the requests in flight begin again (R9)
 		return
 	}
 	view := n.front().Auth.View()
@@ -69,9 +69,7 @@ func (l *landlord) act() {
 
 // change may be rejected, or have an ambiguous result. The next action sees what has become of it.
 func (l *landlord) change(n *simNode, c *placementpb.TenantChange) {
-	answered := n.asks()
-	n.front().Client.ChangeAuth("root", &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: c}}, func(res *placementpb.AuthResult, err error) {
-		answered()
+	n.changeAuth(&placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: c}}, func(res *placementpb.AuthResult, err error) {
 		l.w.sightings.count(removedTenant, err == nil && !res.Refused && c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL)
 	})
 }
