@@ -12,6 +12,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"runtime/pprof"
 	"strings"
 	"time"
 
@@ -52,6 +53,7 @@ func featureFlag(to *[]simulation.Feature) func(string) error {
 	}
 }
 
+// run executes the command, and returns its exit code.
 func run(args []string, stdout, stderr io.Writer, sim simulator) int {
 	flags := flag.NewFlagSet("explore", flag.ContinueOnError)
 	flags.SetOutput(stderr)
@@ -70,6 +72,7 @@ func run(args []string, stdout, stderr io.Writer, sim simulator) int {
 	shrinks := flags.Bool("shrink", false, "with -seed: shrink its failure")
 	logs := flags.Bool("log", false, "with -seed: print the servers' logs to stderr")
 	asJSON := flags.Bool("json", false, "print only the result as JSON, and each seed to stderr when it begins")
+	profile := flags.String("cpuprofile", "", "write a CPU profile to this `file`")
 	switch err := flags.Parse(args); {
 	case errors.Is(err, flag.ErrHelp):
 		return 0
@@ -89,6 +92,18 @@ func run(args []string, stdout, stderr io.Writer, sim simulator) int {
 	if flags.NArg() > 0 || s.workers < 1 || s.wallLimit < 0 || s.cpuLimit < 0 || s.seedLimit < 0 {
 		fmt.Fprintln(stderr, "explore: takes only flags, with positive values; see -h")
 		return exitUsage
+	}
+	if *profile != "" {
+		file, err := os.Create(*profile)
+		if err == nil {
+			defer file.Close()
+			err = pprof.StartCPUProfile(file)
+		}
+		if err != nil {
+			fmt.Fprintln(stderr, "explore:", err)
+			return exitUsage
+		}
+		defer pprof.StopCPUProfile()
 	}
 	if *seed != 0 {
 		if s.first.Seed = *seed; *logs {
