@@ -1082,9 +1082,12 @@ type ClusterStatusResponse struct {
 	// follow is absent unless the cluster is a follower or is fenced.
 	Follow *FollowStatus `protobuf:"bytes,31,opt,name=follow,proto3" json:"follow,omitempty"`
 	// scrub is absent if no node reports on it.
-	Scrub         *ScrubStatus `protobuf:"bytes,32,opt,name=scrub,proto3" json:"scrub,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Scrub *ScrubStatus `protobuf:"bytes,32,opt,name=scrub,proto3" json:"scrub,omitempty"`
+	// failures_survived is the smaller of these two. Releases up to 0.5.0 send neither.
+	MetaFailuresSurvived  *uint32 `protobuf:"varint,33,opt,name=meta_failures_survived,json=metaFailuresSurvived,proto3,oneof" json:"meta_failures_survived,omitempty"`
+	RangeFailuresSurvived *uint32 `protobuf:"varint,34,opt,name=range_failures_survived,json=rangeFailuresSurvived,proto3,oneof" json:"range_failures_survived,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *ClusterStatusResponse) Reset() {
@@ -1264,6 +1267,20 @@ func (x *ClusterStatusResponse) GetScrub() *ScrubStatus {
 	return nil
 }
 
+func (x *ClusterStatusResponse) GetMetaFailuresSurvived() uint32 {
+	if x != nil && x.MetaFailuresSurvived != nil {
+		return *x.MetaFailuresSurvived
+	}
+	return 0
+}
+
+func (x *ClusterStatusResponse) GetRangeFailuresSurvived() uint32 {
+	if x != nil && x.RangeFailuresSurvived != nil {
+		return *x.RangeFailuresSurvived
+	}
+	return 0
+}
+
 // FenceStatus says what a new sequencer waits for: its predecessor's node, or else a new leader
 // in each of the ranges.
 type FenceStatus struct {
@@ -1345,7 +1362,10 @@ type NodeStatus struct {
 	DiskUsed        *uint64  `protobuf:"varint,11,opt,name=disk_used,json=diskUsed,proto3,oneof" json:"disk_used,omitempty"`
 	DiskFree        *uint64  `protobuf:"varint,12,opt,name=disk_free,json=diskFree,proto3,oneof" json:"disk_free,omitempty"`
 	// catching_up: it is alive, but its votes cannot be counted on yet.
-	CatchingUp    bool `protobuf:"varint,13,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
+	CatchingUp bool `protobuf:"varint,13,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
+	// unfit_reason is empty unless the node answers but makes no progress: "disk-stalled",
+	// "snapshots-fail" or "unreachable". A problem of the kind "node-unfit" has the details.
+	UnfitReason   string `protobuf:"bytes,14,opt,name=unfit_reason,json=unfitReason,proto3" json:"unfit_reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1469,6 +1489,13 @@ func (x *NodeStatus) GetCatchingUp() bool {
 		return x.CatchingUp
 	}
 	return false
+}
+
+func (x *NodeStatus) GetUnfitReason() string {
+	if x != nil {
+		return x.UnfitReason
+	}
+	return ""
 }
 
 // Problem is something that an operator should look at.
@@ -1672,7 +1699,7 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x10CancelJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x13\n" +
 	"\x11CancelJobResponse\"\x16\n" +
-	"\x14ClusterStatusRequest\"\x90\a\n" +
+	"\x14ClusterStatusRequest\"\xbf\b\n" +
 	"\x15ClusterStatusResponse\x12\x16\n" +
 	"\x06health\x18\x01 \x01(\tR\x06health\x12\x1d\n" +
 	"\n" +
@@ -1697,15 +1724,19 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"metaVoters\x124\n" +
 	"\x06backup\x18\x1e \x01(\v2\x1c.hawser.adminpb.BackupStatusR\x06backup\x124\n" +
 	"\x06follow\x18\x1f \x01(\v2\x1c.hawser.adminpb.FollowStatusR\x06follow\x121\n" +
-	"\x05scrub\x18  \x01(\v2\x1b.hawser.adminpb.ScrubStatusR\x05scrubB\b\n" +
+	"\x05scrub\x18  \x01(\v2\x1b.hawser.adminpb.ScrubStatusR\x05scrub\x129\n" +
+	"\x16meta_failures_survived\x18! \x01(\rH\x03R\x14metaFailuresSurvived\x88\x01\x01\x12;\n" +
+	"\x17range_failures_survived\x18\" \x01(\rH\x04R\x15rangeFailuresSurvived\x88\x01\x01B\b\n" +
 	"\x06_bytesB\f\n" +
 	"\n" +
 	"_imbalanceB\a\n" +
-	"\x05_jobs\"\x86\x01\n" +
+	"\x05_jobsB\x19\n" +
+	"\x17_meta_failures_survivedB\x1a\n" +
+	"\x18_range_failures_survived\"\x86\x01\n" +
 	"\vFenceStatus\x12*\n" +
 	"\x11sequencer_node_id\x18\x01 \x01(\x04R\x0fsequencerNodeId\x12.\n" +
 	"\x13predecessor_node_id\x18\x02 \x01(\x04R\x11predecessorNodeId\x12\x1b\n" +
-	"\trange_ids\x18\x03 \x03(\x04R\brangeIds\"\xc7\x03\n" +
+	"\trange_ids\x18\x03 \x03(\x04R\brangeIds\"\xea\x03\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
@@ -1722,7 +1753,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\tdisk_used\x18\v \x01(\x04H\x03R\bdiskUsed\x88\x01\x01\x12 \n" +
 	"\tdisk_free\x18\f \x01(\x04H\x04R\bdiskFree\x88\x01\x01\x12\x1f\n" +
 	"\vcatching_up\x18\r \x01(\bR\n" +
-	"catchingUpB\b\n" +
+	"catchingUp\x12!\n" +
+	"\funfit_reason\x18\x0e \x01(\tR\vunfitReasonB\b\n" +
 	"\x06_bytesB\x14\n" +
 	"\x12_writes_per_secondB\n" +
 	"\n" +

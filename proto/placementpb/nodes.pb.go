@@ -32,7 +32,9 @@ type IntroduceRequest struct {
 	Incarnation []byte `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	To          uint64 `protobuf:"varint,4,opt,name=to,proto3" json:"to,omitempty"`
 	// members as the caller knows them, if they have ever changed.
-	Members       *NodeList `protobuf:"bytes,70,opt,name=members,proto3" json:"members,omitempty"`
+	Members *NodeList `protobuf:"bytes,70,opt,name=members,proto3" json:"members,omitempty"`
+	// has_quorum: a sequencer answers the caller. Releases up to 0.5.0 leave it out.
+	HasQuorum     bool `protobuf:"varint,71,opt,name=has_quorum,json=hasQuorum,proto3" json:"has_quorum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -102,6 +104,13 @@ func (x *IntroduceRequest) GetMembers() *NodeList {
 	return nil
 }
 
+func (x *IntroduceRequest) GetHasQuorum() bool {
+	if x != nil {
+		return x.HasQuorum
+	}
+	return false
+}
+
 type IntroduceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// other: the node that is asked knows the caller in another incarnation.
@@ -116,8 +125,10 @@ type IntroduceResponse struct {
 	// meta_voters are the nodes that vote in the meta group, as the replica of the node that is asked
 	// has it. Releases before it was added leave it out.
 	MetaVoters []uint64 `protobuf:"fixed64,5,rep,packed,name=meta_voters,json=metaVoters,proto3" json:"meta_voters,omitempty"`
-	// members as the node that is asked knows them, if they have ever changed.
-	Members       *NodeList `protobuf:"bytes,70,opt,name=members,proto3" json:"members,omitempty"`
+	// members as the node that is asked knows them. Releases up to 0.5.0 send them only if they have changed.
+	Members *NodeList `protobuf:"bytes,70,opt,name=members,proto3" json:"members,omitempty"`
+	// has_quorum: a sequencer answers the node that is asked. Releases up to 0.5.0 leave it out.
+	HasQuorum     bool `protobuf:"varint,71,opt,name=has_quorum,json=hasQuorum,proto3" json:"has_quorum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -192,6 +203,13 @@ func (x *IntroduceResponse) GetMembers() *NodeList {
 		return x.Members
 	}
 	return nil
+}
+
+func (x *IntroduceResponse) GetHasQuorum() bool {
+	if x != nil {
+		return x.HasQuorum
+	}
+	return false
 }
 
 type DiscoverRequest struct {
@@ -372,6 +390,9 @@ type NodeLoad struct {
 	// max_version and stored_version are as in Subscribe.
 	MaxVersion    uint32 `protobuf:"varint,20,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
 	StoredVersion uint32 `protobuf:"varint,21,opt,name=stored_version,json=storedVersion,proto3" json:"stored_version,omitempty"`
+	// disk_free_known and disk_stalled are as in StoreReport.
+	DiskFreeKnown bool `protobuf:"varint,22,opt,name=disk_free_known,json=diskFreeKnown,proto3" json:"disk_free_known,omitempty"`
+	DiskStalled   bool `protobuf:"varint,23,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -495,6 +516,20 @@ func (x *NodeLoad) GetStoredVersion() uint32 {
 		return x.StoredVersion
 	}
 	return 0
+}
+
+func (x *NodeLoad) GetDiskFreeKnown() bool {
+	if x != nil {
+		return x.DiskFreeKnown
+	}
+	return false
+}
+
+func (x *NodeLoad) GetDiskStalled() bool {
+	if x != nil {
+		return x.DiskStalled
+	}
+	return false
 }
 
 // LedRange is a range and the Raft term in which it is led.
@@ -668,14 +703,16 @@ var File_proto_placementpb_nodes_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/availability.proto\x1a\x1dproto/placementpb/check.proto\x1a\x1fproto/placementpb/figures.proto\x1a!proto/placementpb/placement.proto\x1a proto/placementpb/planning.proto\x1a\x19proto/rangepb/range.proto\"\xb4\x01\n" +
+	"\x1dproto/placementpb/nodes.proto\x12\x12hawser.placementpb\x1a$proto/placementpb/availability.proto\x1a\x1dproto/placementpb/check.proto\x1a\x1fproto/placementpb/figures.proto\x1a!proto/placementpb/placement.proto\x1a proto/placementpb/planning.proto\x1a\x19proto/rangepb/range.proto\"\xd3\x01\n" +
 	"\x10IntroduceRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\x12 \n" +
 	"\vincarnation\x18\x03 \x01(\fR\vincarnation\x12\x0e\n" +
 	"\x02to\x18\x04 \x01(\x04R\x02to\x126\n" +
-	"\amembers\x18F \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\"\xdf\x01\n" +
+	"\amembers\x18F \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\x12\x1d\n" +
+	"\n" +
+	"has_quorum\x18G \x01(\bR\thasQuorum\"\xfe\x01\n" +
 	"\x11IntroduceResponse\x12\x14\n" +
 	"\x05other\x18\x01 \x01(\bR\x05other\x12 \n" +
 	"\vincarnation\x18\x02 \x01(\fR\vincarnation\x12\x1d\n" +
@@ -684,7 +721,9 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\breplicas\x18\x04 \x01(\rR\breplicas\x12\x1f\n" +
 	"\vmeta_voters\x18\x05 \x03(\x06R\n" +
 	"metaVoters\x126\n" +
-	"\amembers\x18F \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\"2\n" +
+	"\amembers\x18F \x01(\v2\x1c.hawser.placementpb.NodeListR\amembers\x12\x1d\n" +
+	"\n" +
+	"has_quorum\x18G \x01(\bR\thasQuorum\"2\n" +
 	"\x0fDiscoverRequest\x12\x1f\n" +
 	"\vmax_version\x18\x01 \x01(\rR\n" +
 	"maxVersion\"\x90\x01\n" +
@@ -695,7 +734,7 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\x0estored_version\x18\x03 \x01(\rR\rstoredVersion\",\n" +
 	"\vLoadRequest\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xef\x04\n" +
+	"cluster_id\x18\x01 \x01(\x04R\tclusterId\"\xba\x05\n" +
 	"\bNodeLoad\x122\n" +
 	"\x05leads\x18\x01 \x03(\v2\x1c.hawser.placementpb.LedRangeR\x05leads\x12\x1b\n" +
 	"\tdisk_used\x18\x02 \x01(\x04R\bdiskUsed\x12\x1b\n" +
@@ -714,7 +753,9 @@ const file_proto_placementpb_nodes_proto_rawDesc = "" +
 	"\x05scrub\x18\x10 \x01(\v2 .hawser.placementpb.ScrubSummaryR\x05scrub\x12\x1f\n" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
-	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\"9\n" +
+	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12&\n" +
+	"\x0fdisk_free_known\x18\x16 \x01(\bR\rdiskFreeKnown\x12!\n" +
+	"\fdisk_stalled\x18\x17 \x01(\bR\vdiskStalled\"9\n" +
 	"\bLedRange\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"p\n" +

@@ -98,6 +98,8 @@ const (
 	RefusalReason_REFUSAL_REASON_INCOMPLETE RefusalReason = 163
 	// The lease id is in the block of a tenant that is not the user's, or outside that of the user's.
 	RefusalReason_REFUSAL_REASON_FOREIGN_LEASE RefusalReason = 170
+	// The node has used this session number, or a higher one, before: its data is an older copy.
+	RefusalReason_REFUSAL_REASON_SESSION_REUSED RefusalReason = 180
 )
 
 // Enum value maps for RefusalReason.
@@ -137,6 +139,7 @@ var (
 		162: "REFUSAL_REASON_NOT_EMPTY",
 		163: "REFUSAL_REASON_INCOMPLETE",
 		170: "REFUSAL_REASON_FOREIGN_LEASE",
+		180: "REFUSAL_REASON_SESSION_REUSED",
 	}
 	RefusalReason_value = map[string]int32{
 		"REFUSAL_REASON_UNSPECIFIED":        0,
@@ -173,6 +176,7 @@ var (
 		"REFUSAL_REASON_NOT_EMPTY":          162,
 		"REFUSAL_REASON_INCOMPLETE":         163,
 		"REFUSAL_REASON_FOREIGN_LEASE":      170,
+		"REFUSAL_REASON_SESSION_REUSED":     180,
 	}
 )
 
@@ -10635,7 +10639,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x0eFoundingMember\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1b\n" +
-	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\xfe\b\n" +
+	"\tpeer_urls\x18\x03 \x03(\tR\bpeerUrls*\xa2\t\n" +
 	"\rRefusalReason\x12\x1e\n" +
 	"\x1aREFUSAL_REASON_UNSPECIFIED\x10\x00\x12!\n" +
 	"\x1dREFUSAL_REASON_NOT_REGISTERED\x10\x01\x12\x1e\n" +
@@ -10671,7 +10675,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x1eREFUSAL_REASON_FOLLOW_CONFLICT\x10\xa1\x01\x12\x1d\n" +
 	"\x18REFUSAL_REASON_NOT_EMPTY\x10\xa2\x01\x12\x1e\n" +
 	"\x19REFUSAL_REASON_INCOMPLETE\x10\xa3\x01\x12!\n" +
-	"\x1cREFUSAL_REASON_FOREIGN_LEASE\x10\xaa\x01*\xe1\x05\n" +
+	"\x1cREFUSAL_REASON_FOREIGN_LEASE\x10\xaa\x01\x12\"\n" +
+	"\x1dREFUSAL_REASON_SESSION_REUSED\x10\xb4\x01*\xe1\x05\n" +
 	"\vAuthRefusal\x12\x1c\n" +
 	"\x18AUTH_REFUSAL_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eAUTH_REFUSAL_ROOT_USER_MISSING\x10\x01\x12\"\n" +

@@ -171,7 +171,7 @@ func (x PlacementRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementRequest_Action.Descriptor instead.
 func (PlacementRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{5, 0}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{6, 0}
 }
 
 type PlacementJob_Kind int32
@@ -237,7 +237,7 @@ func (x PlacementJob_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementJob_Kind.Descriptor instead.
 func (PlacementJob_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{6, 0}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{7, 0}
 }
 
 // Settings are the replicated settings of the planner. An absent field has its default.
@@ -398,9 +398,15 @@ type StoreReport struct {
 	// session. A node with many replicas spreads them over several reports.
 	Ranges []*RangeStats `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`
 	// corrupt lists the local replicas that are known to be corrupt, in every report.
-	Corrupt       []*ReplicaRef `protobuf:"bytes,5,rep,name=corrupt,proto3" json:"corrupt,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Corrupt []*ReplicaRef `protobuf:"bytes,5,rep,name=corrupt,proto3" json:"corrupt,omitempty"`
+	// disk_free_known tells a full disk from one that cannot be read. disk_stalled: a sync has not
+	// returned for an election timeout. Releases up to 0.5.0 send neither, nor stuck_snapshots.
+	DiskFreeKnown bool `protobuf:"varint,6,opt,name=disk_free_known,json=diskFreeKnown,proto3" json:"disk_free_known,omitempty"`
+	DiskStalled   bool `protobuf:"varint,7,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
+	// stuck_snapshots are some of those that the node tries to send, in every report.
+	StuckSnapshots []*StuckSnapshot `protobuf:"bytes,8,rep,name=stuck_snapshots,json=stuckSnapshots,proto3" json:"stuck_snapshots,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *StoreReport) Reset() {
@@ -468,6 +474,89 @@ func (x *StoreReport) GetCorrupt() []*ReplicaRef {
 	return nil
 }
 
+func (x *StoreReport) GetDiskFreeKnown() bool {
+	if x != nil {
+		return x.DiskFreeKnown
+	}
+	return false
+}
+
+func (x *StoreReport) GetDiskStalled() bool {
+	if x != nil {
+		return x.DiskStalled
+	}
+	return false
+}
+
+func (x *StoreReport) GetStuckSnapshots() []*StuckSnapshot {
+	if x != nil {
+		return x.StuckSnapshots
+	}
+	return nil
+}
+
+// StuckSnapshot names a replica whose snapshots keep failing, or do not advance.
+type StuckSnapshot struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// range_id is 0 for the meta group.
+	RangeId       uint64 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	ReplicaId     uint64 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	Cause         string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StuckSnapshot) Reset() {
+	*x = StuckSnapshot{}
+	mi := &file_proto_placementpb_planning_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StuckSnapshot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StuckSnapshot) ProtoMessage() {}
+
+func (x *StuckSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_planning_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StuckSnapshot.ProtoReflect.Descriptor instead.
+func (*StuckSnapshot) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *StuckSnapshot) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *StuckSnapshot) GetReplicaId() uint64 {
+	if x != nil {
+		return x.ReplicaId
+	}
+	return 0
+}
+
+func (x *StuckSnapshot) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 // ReplicaRef names one replica.
 type ReplicaRef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -479,7 +568,7 @@ type ReplicaRef struct {
 
 func (x *ReplicaRef) Reset() {
 	*x = ReplicaRef{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[2]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -491,7 +580,7 @@ func (x *ReplicaRef) String() string {
 func (*ReplicaRef) ProtoMessage() {}
 
 func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[2]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -504,7 +593,7 @@ func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRef.ProtoReflect.Descriptor instead.
 func (*ReplicaRef) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{2}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ReplicaRef) GetRangeId() uint64 {
@@ -543,7 +632,7 @@ type RangeStats struct {
 
 func (x *RangeStats) Reset() {
 	*x = RangeStats{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[3]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +644,7 @@ func (x *RangeStats) String() string {
 func (*RangeStats) ProtoMessage() {}
 
 func (x *RangeStats) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[3]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +657,7 @@ func (x *RangeStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeStats.ProtoReflect.Descriptor instead.
 func (*RangeStats) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{3}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RangeStats) GetRangeId() uint64 {
@@ -634,7 +723,7 @@ type SplitOrder struct {
 
 func (x *SplitOrder) Reset() {
 	*x = SplitOrder{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[4]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -646,7 +735,7 @@ func (x *SplitOrder) String() string {
 func (*SplitOrder) ProtoMessage() {}
 
 func (x *SplitOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[4]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -659,7 +748,7 @@ func (x *SplitOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitOrder.ProtoReflect.Descriptor instead.
 func (*SplitOrder) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{4}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SplitOrder) GetRangeId() uint64 {
@@ -710,7 +799,7 @@ type PlacementRequest struct {
 
 func (x *PlacementRequest) Reset() {
 	*x = PlacementRequest{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[5]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -722,7 +811,7 @@ func (x *PlacementRequest) String() string {
 func (*PlacementRequest) ProtoMessage() {}
 
 func (x *PlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[5]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -735,7 +824,7 @@ func (x *PlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementRequest.ProtoReflect.Descriptor instead.
 func (*PlacementRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{5}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PlacementRequest) GetId() uint64 {
@@ -852,7 +941,7 @@ type PlacementJob struct {
 
 func (x *PlacementJob) Reset() {
 	*x = PlacementJob{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[6]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +953,7 @@ func (x *PlacementJob) String() string {
 func (*PlacementJob) ProtoMessage() {}
 
 func (x *PlacementJob) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[6]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +966,7 @@ func (x *PlacementJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementJob.ProtoReflect.Descriptor instead.
 func (*PlacementJob) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{6}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PlacementJob) GetId() string {
@@ -957,15 +1046,19 @@ type StoreStatus struct {
 	DiskUsed        uint64  `protobuf:"varint,7,opt,name=disk_used,json=diskUsed,proto3" json:"disk_used,omitempty"`
 	DiskFree        uint64  `protobuf:"varint,8,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`
 	// full: it has too little space to receive replicas.
-	Full          bool          `protobuf:"varint,9,opt,name=full,proto3" json:"full,omitempty"`
-	Corrupt       []*ReplicaRef `protobuf:"bytes,10,rep,name=corrupt,proto3" json:"corrupt,omitempty"`
+	Full    bool          `protobuf:"varint,9,opt,name=full,proto3" json:"full,omitempty"`
+	Corrupt []*ReplicaRef `protobuf:"bytes,10,rep,name=corrupt,proto3" json:"corrupt,omitempty"`
+	// unfit says why it gets no replicas although it answers, or is empty. unfit_reason is as in
+	// hawser.adminpb.NodeStatus.
+	Unfit         string `protobuf:"bytes,11,opt,name=unfit,proto3" json:"unfit,omitempty"`
+	UnfitReason   string `protobuf:"bytes,12,opt,name=unfit_reason,json=unfitReason,proto3" json:"unfit_reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[7]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -977,7 +1070,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[7]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -990,7 +1083,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{7}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StoreStatus) GetNodeId() uint64 {
@@ -1063,6 +1156,20 @@ func (x *StoreStatus) GetCorrupt() []*ReplicaRef {
 	return nil
 }
 
+func (x *StoreStatus) GetUnfit() string {
+	if x != nil {
+		return x.Unfit
+	}
+	return ""
+}
+
+func (x *StoreStatus) GetUnfitReason() string {
+	if x != nil {
+		return x.UnfitReason
+	}
+	return ""
+}
+
 // PlacementStatus is the planner's view of the cluster.
 type PlacementStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1082,7 +1189,7 @@ type PlacementStatus struct {
 
 func (x *PlacementStatus) Reset() {
 	*x = PlacementStatus{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[8]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1201,7 @@ func (x *PlacementStatus) String() string {
 func (*PlacementStatus) ProtoMessage() {}
 
 func (x *PlacementStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[8]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1214,7 @@ func (x *PlacementStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementStatus.ProtoReflect.Descriptor instead.
 func (*PlacementStatus) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{8}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PlacementStatus) GetReplicas() uint32 {
@@ -1185,13 +1292,21 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x18_backup_full_interval_msB\x16\n" +
 	"\x14_backup_retention_msB\x11\n" +
 	"\x0f_backup_hold_msB\x14\n" +
-	"\x12_backup_recipients\"\xcf\x01\n" +
+	"\x12_backup_recipients\"\xe6\x02\n" +
 	"\vStoreReport\x12\x1b\n" +
 	"\tdisk_used\x18\x01 \x01(\x04R\bdiskUsed\x12\x1b\n" +
 	"\tdisk_free\x18\x02 \x01(\x04R\bdiskFree\x12\x14\n" +
 	"\x05quota\x18\x03 \x01(\x04R\x05quota\x126\n" +
 	"\x06ranges\x18\x04 \x03(\v2\x1e.hawser.placementpb.RangeStatsR\x06ranges\x128\n" +
-	"\acorrupt\x18\x05 \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\acorrupt\"F\n" +
+	"\acorrupt\x18\x05 \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\acorrupt\x12&\n" +
+	"\x0fdisk_free_known\x18\x06 \x01(\bR\rdiskFreeKnown\x12!\n" +
+	"\fdisk_stalled\x18\a \x01(\bR\vdiskStalled\x12J\n" +
+	"\x0fstuck_snapshots\x18\b \x03(\v2!.hawser.placementpb.StuckSnapshotR\x0estuckSnapshots\"_\n" +
+	"\rStuckSnapshot\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
+	"\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\"F\n" +
 	"\n" +
 	"ReplicaRef\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
@@ -1262,7 +1377,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"KIND_DRAIN\x10\x04\x12\x12\n" +
 	"\x0eKIND_REBALANCE\x10\x05\x12\x0f\n" +
 	"\vKIND_REPAIR\x10\x06\x12\x0f\n" +
-	"\vKIND_RESIZE\x10\a\"\xbd\x02\n" +
+	"\vKIND_RESIZE\x10\a\"\xf6\x02\n" +
 	"\vStoreStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04down\x18\x02 \x01(\bR\x04down\x12\x1b\n" +
@@ -1274,7 +1389,9 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\tdisk_free\x18\b \x01(\x04R\bdiskFree\x12\x12\n" +
 	"\x04full\x18\t \x01(\bR\x04full\x128\n" +
 	"\acorrupt\x18\n" +
-	" \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\acorrupt\"\xa4\x02\n" +
+	" \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\acorrupt\x12\x14\n" +
+	"\x05unfit\x18\v \x01(\tR\x05unfit\x12!\n" +
+	"\funfit_reason\x18\f \x01(\tR\vunfitReason\"\xa4\x02\n" +
 	"\x0fPlacementStatus\x12\x1a\n" +
 	"\breplicas\x18\x01 \x01(\rR\breplicas\x128\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1c.hawser.placementpb.SettingsR\bsettings\x127\n" +
@@ -1304,41 +1421,43 @@ func file_proto_placementpb_planning_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_planning_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proto_placementpb_planning_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_proto_placementpb_planning_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_proto_placementpb_planning_proto_goTypes = []any{
 	(PlacementOutcome)(0),        // 0: hawser.placementpb.PlacementOutcome
 	(PlacementRequest_Action)(0), // 1: hawser.placementpb.PlacementRequest.Action
 	(PlacementJob_Kind)(0),       // 2: hawser.placementpb.PlacementJob.Kind
 	(*Settings)(nil),             // 3: hawser.placementpb.Settings
 	(*StoreReport)(nil),          // 4: hawser.placementpb.StoreReport
-	(*ReplicaRef)(nil),           // 5: hawser.placementpb.ReplicaRef
-	(*RangeStats)(nil),           // 6: hawser.placementpb.RangeStats
-	(*SplitOrder)(nil),           // 7: hawser.placementpb.SplitOrder
-	(*PlacementRequest)(nil),     // 8: hawser.placementpb.PlacementRequest
-	(*PlacementJob)(nil),         // 9: hawser.placementpb.PlacementJob
-	(*StoreStatus)(nil),          // 10: hawser.placementpb.StoreStatus
-	(*PlacementStatus)(nil),      // 11: hawser.placementpb.PlacementStatus
-	(*PolicyChange)(nil),         // 12: hawser.placementpb.PolicyChange
-	(rangepb.MoveReason)(0),      // 13: hawser.rangepb.MoveReason
+	(*StuckSnapshot)(nil),        // 5: hawser.placementpb.StuckSnapshot
+	(*ReplicaRef)(nil),           // 6: hawser.placementpb.ReplicaRef
+	(*RangeStats)(nil),           // 7: hawser.placementpb.RangeStats
+	(*SplitOrder)(nil),           // 8: hawser.placementpb.SplitOrder
+	(*PlacementRequest)(nil),     // 9: hawser.placementpb.PlacementRequest
+	(*PlacementJob)(nil),         // 10: hawser.placementpb.PlacementJob
+	(*StoreStatus)(nil),          // 11: hawser.placementpb.StoreStatus
+	(*PlacementStatus)(nil),      // 12: hawser.placementpb.PlacementStatus
+	(*PolicyChange)(nil),         // 13: hawser.placementpb.PolicyChange
+	(rangepb.MoveReason)(0),      // 14: hawser.rangepb.MoveReason
 }
 var file_proto_placementpb_planning_proto_depIdxs = []int32{
-	6,  // 0: hawser.placementpb.StoreReport.ranges:type_name -> hawser.placementpb.RangeStats
-	5,  // 1: hawser.placementpb.StoreReport.corrupt:type_name -> hawser.placementpb.ReplicaRef
-	1,  // 2: hawser.placementpb.PlacementRequest.action:type_name -> hawser.placementpb.PlacementRequest.Action
-	3,  // 3: hawser.placementpb.PlacementRequest.settings:type_name -> hawser.placementpb.Settings
-	12, // 4: hawser.placementpb.PlacementRequest.policy:type_name -> hawser.placementpb.PolicyChange
-	2,  // 5: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
-	13, // 6: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
-	5,  // 7: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
-	3,  // 8: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
-	10, // 9: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
-	9,  // 10: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
-	6,  // 11: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	7,  // 0: hawser.placementpb.StoreReport.ranges:type_name -> hawser.placementpb.RangeStats
+	6,  // 1: hawser.placementpb.StoreReport.corrupt:type_name -> hawser.placementpb.ReplicaRef
+	5,  // 2: hawser.placementpb.StoreReport.stuck_snapshots:type_name -> hawser.placementpb.StuckSnapshot
+	1,  // 3: hawser.placementpb.PlacementRequest.action:type_name -> hawser.placementpb.PlacementRequest.Action
+	3,  // 4: hawser.placementpb.PlacementRequest.settings:type_name -> hawser.placementpb.Settings
+	13, // 5: hawser.placementpb.PlacementRequest.policy:type_name -> hawser.placementpb.PolicyChange
+	2,  // 6: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
+	14, // 7: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
+	6,  // 8: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
+	3,  // 9: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
+	11, // 10: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
+	10, // 11: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
+	7,  // 12: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_planning_proto_init() }
@@ -1354,7 +1473,7 @@ func file_proto_placementpb_planning_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_planning_proto_rawDesc), len(file_proto_placementpb_planning_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
