@@ -50,7 +50,7 @@ func (s *successorCheck) take(voters []*placementpb.Node) []*placementpb.Node {
 }
 
 // run returns when the node stops or is excluded. A node that has never served has nothing to
-// protect, and keeps waiting for its peers.
+// protect, and keeps waiting for its peers. One whose meta group can still have a quorum stays too.
 func (s *successorCheck) run(n *process, c *Core) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -66,7 +66,7 @@ func (s *successorCheck) run(n *process, c *Core) {
 		if len(suspects) == 0 || !c.Admission.OnRecord() {
 			continue
 		}
-		if moved := largestOtherCluster(ctx, n, c.ClusterID, suspects); len(moved) > len(voters)/2 {
+		if moved := largestOtherCluster(ctx, n, c.ClusterID, suspects); len(moved) > len(voters)/2 && c.Admission.NoQuorumWithout(moved) {
 			c.Members.Exclude(membership.MadeAnewError{NodeID: moved[0]})
 			return
 		}

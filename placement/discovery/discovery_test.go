@@ -110,6 +110,17 @@ func TestProxyWithoutASequencerUsesItsConnectionsToTheMembers(t *testing.T) {
 	})
 }
 
+func TestProxyOutlastsASecondClusterOfAMinority(t *testing.T) {
+	run(t, func(t *testing.T, task *background.Task) {
+		own := described(7, placementpb.Version2, "x")
+		own.Members.Nodes = append(own.Members.Nodes, &placementpb.Node{NodeId: 2, PeerUrls: []string{"b"}}, &placementpb.Node{NodeId: 3, PeerUrls: []string{"c"}})
+		c := &Cluster{cfg: servers{"a": described(7, placementpb.Version2, "y")}.config(), report: searchReport{log: zap.NewNop()}}
+		c.member.Store(own)
+		c.Start(task.Group(), membership.NewView(99, nil, own.Members), func() uint64 { return 0 }, func(err error) { t.Error(err) })
+		task.Sleep(10 * time.Minute)
+	})
+}
+
 func TestJoinerWaitsForAMemberThatListsIt(t *testing.T) {
 	const never = time.Hour
 	for _, tc := range []struct {

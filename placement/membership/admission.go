@@ -24,7 +24,8 @@ import (
 // a new cluster. A node with data of the old one must find that out before it talks to them:
 // Raft would mix the two, or overwrite the old data. So it compares, too, who answers with
 // whom it has on record. A node that runs may have been out of reach meanwhile: it looks again
-// at each node that it is connected to anew.
+// at each node that it is connected to anew. It rejects such peers, and ends only if they leave its
+// own cluster without a quorum (rivals.go).
 //
 // Each node writes the voters of the first range from its own --replicas. Nodes that differ in
 // it open no streams to each other, and do not count each other's answers: so all that take part
@@ -46,6 +47,8 @@ type AdmissionConfig struct {
 	Recorded func() meta.Nodes
 	// MetaVoters returns the nodes that vote in the meta group. It may be nil.
 	MetaVoters func() []uint64
+	// HasQuorum reports whether a sequencer answers this node. It may be nil.
+	HasQuorum func() bool
 	// ElectionTimeout is how long a founder may be silent before it counts as unreachable.
 	ElectionTimeout time.Duration
 	Logger          *zap.Logger
@@ -67,6 +70,8 @@ type Admission struct {
 	// accepted this node. needed more must accept it.
 	untried, unconvinced []uint64
 	needed               int
+	// rivals are the members whose last answer came from another cluster with the same id.
+	rivals []uint64
 }
 
 // NewAdmission returns the admission of a node that has asked nobody yet.
@@ -146,7 +151,7 @@ func (a *Admission) Awaited() []uint64 {
 func (a *Admission) Introduction(to uint64) *placementpb.IntroduceRequest {
 	c := &a.cfg
 	return &placementpb.IntroduceRequest{
-		ClusterId: c.ClusterID, NodeId: a.nodeID, Incarnation: a.incarnation, To: to, Members: c.Members.ifChanged(),
+		ClusterId: c.ClusterID, NodeId: a.nodeID, Incarnation: a.incarnation, To: to, Members: c.Members.ifChanged(), HasQuorum: a.hasQuorum(),
 	}
 }
 
@@ -156,7 +161,8 @@ func (a *Admission) Answer(r *placementpb.IntroduceRequest) (*placementpb.Introd
 	if r.ClusterId != c.ClusterID {
 		return nil, status.Errorf(codes.FailedPrecondition, "cluster ID mismatch: node %x is of cluster %x, node %x of cluster %x: "+
 			"their data directories were made with different values of --initial-cluster or --initial-cluster-token, "+
-			"or a joining node lacked --initial-cluster-state existing; correct the new node's flags and empty its data directory",
+			"or a joining node lacked --initial-cluster-state existing; correct the new node's flags and empty its data directory, "+
+			"but never that of a node that has served",
 			r.NodeId, r.ClusterId, a.nodeID, c.ClusterID)
 	}
 	if r.To != a.nodeID {
@@ -164,11 +170,11 @@ func (a *Admission) Answer(r *placementpb.IntroduceRequest) (*placementpb.Introd
 	}
 	other := a.KnowsOther(r.NodeId, r.Incarnation)
 	if !other { // else its members may be those of another cluster with the same id
-		c.Members.Learn(r.Members)
+		a.learn(r.Members, r.HasQuorum)
 	}
 	resp := &placementpb.IntroduceResponse{
 		Other: other, Incarnation: a.incarnation, TakesPart: a.Admitted(),
-		Replicas: uint32(c.Founding.Replication()), Members: c.Members.ifChanged(),
+		Replicas: uint32(c.Founding.Replication()), Members: c.Members.List(), HasQuorum: a.hasQuorum(),
 	}
 	if c.MetaVoters != nil {
 		resp.MetaVoters = c.MetaVoters()
@@ -180,18 +186,22 @@ func (a *Admission) Answer(r *placementpb.IntroduceRequest) (*placementpb.Introd
 // answer means that this node must end, Members.Excluded says so afterwards.
 func (a *Admission) Take(node uint64, resp *placementpb.IntroduceResponse) error {
 	c := &a.cfg
-	other := a.isOther(node, resp.Incarnation)
+	other := a.KnowsOther(node, resp.Incarnation)
 	if !other {
-		c.Members.Learn(resp.Members)
+		a.learn(resp.Members, resp.HasQuorum)
 	}
+	foreign := other || resp.Other || a.contradicts(resp.Members)
+	rivals := a.noteRival(node, foreign && resp.TakesPart)
 	var err error
 	switch here, there := c.Founding.Replication(), int(resp.Replicas); {
-	case resp.Other && !a.Admitted():
+	case resp.Other && !a.Admitted() && !a.onRecord():
 		c.Members.Refused()
-	case other && resp.TakesPart:
+	case foreign && resp.TakesPart && a.NoQuorumWithout(rivals):
 		c.Members.Exclude(MadeAnewError{node})
 	case other:
 		err = otherDirectoryError{node}
+	case foreign:
+		err = rivalError{node}
 	case here != 0 && there != 0 && here != there:
 		err = ReplicasError{NodeID: node, Here: here, There: there}
 		if resp.TakesPart && !a.Admitted() && !a.onRecord() {
@@ -221,7 +231,7 @@ func (a *Admission) CheckCaller(node uint64, incarnation []byte) error {
 	switch {
 	case a.cfg.Members.List().Removed(node):
 		return RemovedError{node}
-	case a.isOther(node, incarnation):
+	case a.KnowsOther(node, incarnation):
 		return otherDirectoryError{node}
 	}
 	return nil

@@ -1,0 +1,67 @@
+package membership
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// Founders that start empty and reach nobody else bootstrap a second cluster with the same ids. Its
+// nodes and those of the first are *rivals*. They never talk, and never take each other's member
+// lists. A node ends only if its own side cannot have a quorum, or if a quorum of the older
+// cluster knows it with another data directory.
+
+func (a *Admission) hasQuorum() bool { return a.cfg.HasQuorum != nil && a.cfg.HasQuorum() }
+
+// contradicts reports whether a member list gives some member another data directory than the one
+// that this node knows. Within one cluster that never changes.
+func (a *Admission) contradicts(l *placementpb.NodeList) bool {
+	return slices.ContainsFunc(l.GetNodes(), func(m *placementpb.Node) bool { return m.Started() && a.KnowsOther(m.NodeId, m.Incarnation) })
+}
+
+// learn takes the member list of a peer that this node does not know with another data directory.
+func (a *Admission) learn(l *placementpb.NodeList, peerHasQuorum bool) {
+	members := a.cfg.Members
+	switch self := l.Get(a.nodeID); {
+	case !a.contradicts(l):
+		members.Learn(l)
+	case peerHasQuorum && l.Generation() > members.List().Generation() && self.Started() && a.KnowsOther(a.nodeID, self.Incarnation):
+		members.Exclude(fmt.Errorf("%w. This directory belongs to a second cluster that was bootstrapped beside the running one: "+
+			"keep it if clients have written to it", BootstrappedError{a.nodeID}))
+	}
+}
+
+// noteRival records whether a node is a rival, and returns all that are.
+func (a *Admission) noteRival(node uint64, rival bool) []uint64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.rivals = without(a.rivals, node); rival {
+		a.rivals = append(a.rivals, node)
+	}
+	return slices.Clone(a.rivals)
+}
+
+// NoQuorumWithout reports whether the loss of some nodes leaves neither a majority of the meta
+// group's voters nor one of the voting members. Votes may have moved while this node was away, so
+// the former alone proves nothing.
+func (a *Admission) NoQuorumWithout(lost []uint64) bool {
+	keepsMajority := func(voters []uint64) bool {
+		left := slices.DeleteFunc(slices.Clone(voters), func(id uint64) bool { return slices.Contains(lost, id) })
+		return len(left) > len(voters)/2
+	}
+	var members []uint64
+	for _, m := range a.cfg.Members.Known() {
+		if m.Role.Votes() {
+			members = append(members, m.NodeId)
+		}
+	}
+	return !keepsMajority(members) && (a.cfg.MetaVoters == nil || !keepsMajority(a.cfg.MetaVoters()))
+}
+
+// rivalError says why a rival is rejected.
+type rivalError struct{ nodeID uint64 }
+
+func (e rivalError) Error() string {
+	return fmt.Sprintf("node %x belongs to another cluster that was bootstrapped with the same flags; keep all data directories, and see docs/recovery.md", e.nodeID)
+}
