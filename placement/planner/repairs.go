@@ -38,7 +38,7 @@ func (s *step) repairable(g *Group) bool {
 		switch m := s.layout.member(r.NodeId); {
 		case m == nil:
 		case r.Learner:
-			copying = copying || m.Role.Votes() && m.Heard && !s.full(m.NodeID)
+			copying = copying || m.Role.Votes() && m.Heard && !m.Unfit && !s.full(m.NodeID)
 		default:
 			voters, live = voters+1, live+count(m.Heard)
 			working += count(!m.Lost && !slices.Contains(g.Corrupt, r.ReplicaId))

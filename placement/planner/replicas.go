@@ -1,7 +1,6 @@
 package planner
 
 import (
-	"math"
 	"slices"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -23,10 +22,12 @@ type Member struct {
 	// are moved away. Stalled and Lost members have been down for some time.
 	Stalled, Lost, Draining bool
 	Usage
+	// An Unfit member has recently failed to take a replica. Moves avoid it.
+	Unfit bool
 }
 
 // Layout decides which members hold and vote in a Raft group. Its targets follow the
-// members' roles alone. Liveness only orders the steps, so an outage never shrinks a group.
+// members' roles alone. Liveness only orders the steps, so an outage never shrinks a range.
 type Layout struct {
 	members []Member
 	index   map[uint64]int
@@ -44,32 +45,6 @@ type Layout struct {
 // Count and Begin update the usage in members.
 func RangeLayout(members []Member, replicas int) Layout {
 	return newLayout(members, replicas, replicas)
-}
-
-// MetaLayout returns the layout of the meta group, of which every member holds a replica.
-// Lost and draining members give up their votes if enough others can take them.
-func MetaLayout(members []Member) Layout {
-	var up, staying int
-	for _, m := range members {
-		if m.Role == roleVoter && !m.Down {
-			up, staying = up+1, staying+count(!m.Draining)
-		}
-	}
-	members = slices.Clone(members)
-	var electable []uint64
-	for i := range members {
-		m := &members[i]
-		if m.Zone != "" && m.accepts() {
-			electable = append(electable, m.NodeID)
-		}
-		if m.Role == roleVoter && (m.Lost && up >= MaxMetaVoters || m.Draining && staying >= MaxMetaVoters) {
-			m.Role = placementpb.MemberRole_MEMBER_ROLE_LEARNER
-		}
-		m.Lost, m.Draining = false, false
-	}
-	l := newLayout(members, MaxMetaVoters, math.MaxInt)
-	l.meta, l.electable = true, electable
-	return l
 }
 
 const roleVoter = placementpb.MemberRole_MEMBER_ROLE_VOTER

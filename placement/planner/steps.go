@@ -60,10 +60,21 @@ func (l Layout) loserOfMove(g *Group) *rangepb.Replica {
 		return incoming
 	case old.Learner:
 		return old
-	case to.Stalled, incoming.Learner && (g.Abort || to.Draining):
+	case to.Stalled, incoming.Learner && (g.Abort || to.Draining), l.givesUpOn(g, holder{incoming, to}):
 		return incoming
 	}
 	return old
+}
+
+// givesUpOn reports whether a group stops waiting for a learner on an unfit member. A copy that the
+// group needs goes on while no other member can take it, and so shows when the member works again.
+func (l Layout) givesUpOn(g *Group, h holder) bool {
+	if !h.Learner || !h.member.Unfit || !h.member.Role.Votes() || slices.Contains(g.CaughtUp, h.NodeId) {
+		return false
+	}
+	incoming, _ := g.Desc.Move()
+	needed := h.Replica != incoming || h.Reason == rangepb.MoveReason_MOVE_REASON_NODE_DOWN || h.Reason == rangepb.MoveReason_MOVE_REASON_DRAIN
+	return !l.meta && (!needed || l.Destination(g, h.NodeId) != nil)
 }
 
 // discards reports whether a replica goes without waiting for a replacement.
@@ -73,7 +84,7 @@ func (l Layout) discards(g *Group, h holder) bool {
 	case h.Learner && h.member.Down && h.member.Role.Votes() && l.lacksVoters(g) && l.newHolder(g, (*Member).promoting) != nil:
 		return true // or the promotion would wait for the end of another member's outage
 	case h.Learner:
-		return corrupt || h.member.Lost && h.member.Role.Votes() && l.Destination(g, h.NodeId) != nil
+		return corrupt || l.givesUpOn(g, h) || h.member.Lost && h.member.Role.Votes() && l.Destination(g, h.NodeId) != nil
 	case !corrupt:
 		return false
 	}

@@ -39,7 +39,7 @@ const replicaOverhead = 4 << 10
 func (g *Group) weight() int64 { return g.Bytes + replicaOverhead }
 
 // accepts reports whether replicas may move to the member, space apart.
-func (m *Member) accepts() bool { return m.Role == roleVoter && m.Heard && !m.Draining }
+func (m *Member) accepts() bool { return m.Role == roleVoter && m.Heard && !m.Draining && !m.Unfit }
 
 func (m *Member) add(g *Group, load float64, copies int) {
 	m.Replicas += copies
@@ -142,11 +142,11 @@ func (l Layout) Destination(g *Group, from uint64) *Member {
 }
 
 // newHolder returns the member for a replica that the group lacks. The replica target matters
-// more than a drain or a margin of space, so such members are the last resort. It does not
+// more than a drain, fitness or a margin of space, so such members are the last resort. It does not
 // matter more than the member's ability to write.
 func (l Layout) newHolder(g *Group, role func(*Member) bool) *Member {
 	possible := func(m *Member) bool { return role(m) && m.Heard && m.canHold(g) }
-	if m := l.best(g, 0, func(m *Member) bool { return possible(m) && !m.Draining && m.Room >= g.Bytes }); m != nil {
+	if m := l.best(g, 0, func(m *Member) bool { return possible(m) && !m.Draining && !m.Unfit && m.Room >= g.Bytes }); m != nil {
 		return m
 	}
 	return l.best(g, 0, possible)
@@ -159,6 +159,7 @@ func (l Layout) leastUseful(g *Group, c *census) *rangepb.Replica {
 		return cmp.Or(
 			count(slices.Contains(g.Corrupt, a.ReplicaId))-count(slices.Contains(g.Corrupt, b.ReplicaId)),
 			count(!a.member.Heard)-count(!b.member.Heard),
+			count(a.member.Unfit)-count(b.member.Unfit),
 			count(a.member.Draining)-count(b.member.Draining),
 			l.sharing(g.Desc, a.member.Zone, a.NodeId)-l.sharing(g.Desc, b.member.Zone, b.NodeId),
 			cmp.Compare(a.member.Bytes, b.member.Bytes),
