@@ -33,7 +33,7 @@ type Survey struct {
 type RangeState struct {
 	Desc *rangepb.RangeDescriptor
 	// Of the Voters that answer and are not corrupt, Working have applied the range's last writes,
-	// and CaughtUp are on a node that is not catching up.
+	// and CaughtUp are on a node that is not catching up and whose disk is not stalled.
 	Voters, Working, CaughtUp int
 
 	// The nodes whose votes do not count. A replica that waits is behind if another has applied
@@ -122,7 +122,7 @@ func (s Survey) stateOf(recorded *rangepb.RangeDescriptor, corrupt map[replicaID
 		case corrupt[replicaID{d.RangeId, voter.ReplicaId}]:
 			x.corrupt = append(x.corrupt, voter.NodeId)
 			continue
-		case !load.CatchingUp:
+		case !load.CatchingUp && !load.DiskStalled:
 			x.CaughtUp++
 		}
 		if at, waits := stalledAt(load, d.RangeId); waits {

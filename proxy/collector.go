@@ -194,7 +194,7 @@ func (c *collector) collectStats(ch chan<- prometheus.Metric, gauge func(*promet
 		ch <- prometheus.MustNewConstMetric(d, prometheus.CounterValue, float64(v))
 	}
 	gauge(descCompacted, float64(s.Compacted))
-	if c.cfg.QuotaBytes <= 0 && s.DiskFree > 0 {
+	if c.cfg.QuotaBytes <= 0 && (s.DiskFree > 0 || s.DiskFreeKnown) {
 		gauge(descQuota, float64(size)+max(float64(s.DiskFree)-float64(s.ReserveBytes), 0))
 	}
 	gauge(descPendingEvents, float64(s.PendingEvents))

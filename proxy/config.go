@@ -104,6 +104,8 @@ type Stats struct {
 	// DiskFree is the room on the disk, 0 if it is not known; ReserveBytes of it
 	// are kept free.
 	DiskFree, ReserveBytes uint64
+	// DiskFreeKnown says that a DiskFree of 0 means a full disk.
+	DiskFreeKnown bool
 	// RemovedVersions were removed by compactions since the start.
 	RemovedVersions uint64
 	// Reads of history for watchers, and rows of the revision index they walked.

@@ -34,10 +34,14 @@ type Usage struct {
 	Free uint64
 	// Quota is 0 if there is none.
 	Quota uint64
+	// FreeKnown says that the node has read Free, so that 0 means a full disk.
+	FreeKnown bool
 }
 
+func (u Usage) unreadable() bool { return u.Free == 0 && !u.FreeKnown }
+
 // RejectsPuts reports whether the disk is known to be below the reserve.
-func (u Usage) RejectsPuts() bool { return u.Free > 0 && u.Free < Reserve }
+func (u Usage) RejectsPuts() bool { return !u.unreadable() && u.Free < Reserve }
 
 // Room returns how many more bytes of replicas the node should receive. It may be negative.
 func (u Usage) Room() int64 {
@@ -52,7 +56,7 @@ func (u Usage) Excess() int64 {
 // Capacity returns how many more bytes of replicas the node can hold at most. It is not less
 // than Room. A disk that cannot be read sets no limit here, because the node has no reserve then.
 func (u Usage) Capacity() int64 {
-	if u.Free == 0 {
+	if u.unreadable() {
 		u.Free = math.MaxUint64
 	}
 	return u.above(float64(Clear(Reserve)), 1)

@@ -59,6 +59,9 @@ type (
 		Settings              settingsJSON     `json:"settings"`
 		Problems              []problemJSON    `json:"problems"`
 		Unknown               []string         `json:"unknown"`
+		// These two are null if the server runs 0.5.0 or earlier.
+		MetaFailuresSurvived  *uint32 `json:"meta_failures_survived"`
+		RangeFailuresSurvived *uint32 `json:"range_failures_survived"`
 		// Fence is null unless a new sequencer waits before it serves.
 		Fence *fenceJSON `json:"fence"`
 		// Backup is null while scheduled backups are off.
@@ -76,6 +79,7 @@ type (
 		Draining        bool     `json:"draining"`
 		Alive           bool     `json:"alive"`
 		CatchingUp      bool     `json:"catching_up"`
+		UnfitReason     string   `json:"unfit_reason"`
 		Replicas        uint64   `json:"replicas"`
 		Leaders         *uint64  `json:"leaders"`
 		Bytes           *uint64  `json:"bytes"`
@@ -123,10 +127,11 @@ func clusterStatusOf(r *adminpb.ClusterStatusResponse) clusterStatusJSON {
 		FailuresSurvived: r.FailuresSurvived, Bytes: r.Bytes, Imbalance: r.Imbalance, Jobs: r.Jobs, Settings: settingsOf(r.Settings),
 		Nodes: []nodeStatusJSON{}, Problems: []problemJSON{}, Unknown: orEmpty(r.Unknown), Backup: backupStatusOf(r.Backup),
 		Follow: clusterFollowOf(r.Follow), MetaVoters: r.MetaVoters, Scrub: scrubStatusOf(r.Scrub),
+		MetaFailuresSurvived: r.MetaFailuresSurvived, RangeFailuresSurvived: r.RangeFailuresSurvived,
 	}
 	for _, n := range r.Nodes {
 		st.Nodes = append(st.Nodes, nodeStatusJSON{
-			ID: n.NodeId, Name: n.Name, Zone: n.Zone, Role: n.Role, Draining: n.Draining, Alive: n.Alive, Replicas: n.Replicas,
+			ID: n.NodeId, Name: n.Name, Zone: n.Zone, Role: n.Role, Draining: n.Draining, Alive: n.Alive, Replicas: n.Replicas, UnfitReason: n.UnfitReason,
 			CatchingUp: n.CatchingUp, Leaders: n.Leaders, Bytes: n.Bytes, WritesPerSecond: n.WritesPerSecond, DiskUsedBytes: n.DiskUsed, DiskFreeBytes: n.DiskFree,
 		})
 	}
@@ -160,11 +165,12 @@ func nodeState(role string, draining bool, replicas uint64) string {
 	return orDash(role)
 }
 
+// writeClusterStatus prints the status as tables. Without all, that of a large cluster is abridged.
 func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 	names, up := make(map[uint64]string), 0
 	for _, n := range st.Nodes {
 		names[n.ID] = n.Name
-		if n.Alive {
+		if n.Alive && n.UnfitReason == "" {
 			up++
 		}
 	}
@@ -180,6 +186,9 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 		}
 		if n.CatchingUp {
 			alive = "catching-up"
+		}
+		if n.UnfitReason != "" {
+			alive = "unfit"
 		}
 		nodes = append(nodes, []string{
 			nodeName(n.ID, names), orDash(n.Zone), alive, nodeState(n.Role, n.Draining, n.Replicas), decimal(n.Replicas), known(n.Leaders, "-", decimal),
@@ -200,6 +209,9 @@ func writeClusterStatus(w io.Writer, st clusterStatusJSON, all bool) error {
 	survives := counted(uint64(st.FailuresSurvived), "node failure")
 	if st.FailuresSurvived == 0 {
 		survives = "no node failure"
+	}
+	if meta, ranges := st.MetaFailuresSurvived, st.RangeFailuresSurvived; meta != nil && ranges != nil {
+		survives += fmt.Sprintf(" (meta group %d, ranges %d)", *meta, *ranges)
 	}
 	replicas := known(st.Settings.Replicas, "unknown", replicasText)
 	summary := [][]string{

@@ -42,7 +42,7 @@ type podMember struct {
 	ordinal int
 }
 
-func (m podMember) working() bool { return m.Alive && !m.CatchingUp }
+func (m podMember) working() bool { return m.Alive && !m.CatchingUp && m.UnfitReason == "" }
 func (m podMember) voter() bool   { return m.Role == "voter" }
 
 // podMembers is a cluster with a quorum, as it relates to a StatefulSet.

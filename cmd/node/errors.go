@@ -8,6 +8,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/host"
+	"github.com/hawser-kv/hawser/range/raftgroup"
 )
 
 // isDamage reports whether err says that what is on the disk is not what was
@@ -25,8 +26,18 @@ func (c *Core) explain(part string, err error) error {
 		return nil
 	case durable.IsNewer(err):
 		return fmt.Errorf("%s: %w: %s: %w", c.engine.Dir(), engine.ErrNewerFormat, part, err)
+	case errors.Is(err, raftgroup.ErrLostEntries):
+		return olderCopyError(c.engine.Dir(), fmt.Errorf("%s: %w", part, err))
 	case isDamage(err):
 		return fmt.Errorf("%s: %w: %s: %w", c.engine.Dir(), engine.ErrDamaged, part, err)
 	}
 	return fmt.Errorf("%s: %s: %w", c.engine.Dir(), part, err)
+}
+
+var errSessionReused = errors.New("the sequencer has seen a later start of this member")
+
+// olderCopyError explains evidence that a member has forgotten what it once had on disk.
+func olderCopyError(dir string, evidence error) error {
+	return fmt.Errorf("%s: the data directory is an older copy, or its disk has lost synced writes (%w): "+
+		"start the member with its newest directory, or replace it with `etcdctl member remove` and `etcdctl member add`", dir, evidence)
 }

@@ -13,9 +13,10 @@ import (
 // NodeLoad says how busy this node is, and what it waits for.
 func (c *Core) NodeLoad() *placementpb.NodeLoad {
 	used, _ := c.Size()
-	free, _ := c.engine.FreeBytes() // 0: not known
+	free, unreadable := c.engine.FreeBytes()
 	behind, lagging := c.catchUp.Lagging()
 	return &placementpb.NodeLoad{
+		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(),
 		CatchingUp: behind, LaggingRanges: lagging, Unreported: unreportedReplicaSets(c),
 		StalledReplicas: stalledReplicas(c), CorruptReplicas: c.Ranges.Eraser.Corrupt(), Fence: c.Placement.Fence(),
 		Leads: c.Ranges.Leads(), DiskUsed: uint64(used), DiskFree: free, Leaving: c.Ranges.Leaders.Leaving() || unfitToLead(c),

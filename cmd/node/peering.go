@@ -81,20 +81,23 @@ func (p *peering) receive(group uint64, m *raftpb.Message) {
 }
 
 // sendSnapshot carries a snapshot to another node. A repeated one first backs off, but only briefly
-// if a quorum waits for it.
+// if a quorum waits for it. One that the host gives up frees its slot at once.
 func (p *peering) sendSnapshot(o *host.OutgoingSnapshot) {
 	p.snapshots.Go(func() {
 		node, to := p.transport.Addresses.Node(o.Group, o.Replica), replicaOf{o.Group, o.Replica}
+		ctx, cancel := context.WithCancel(p.ctx)
+		defer cancel()
+		o.OnGiveUp(cancel)
 		// Nothing is held meanwhile: the view of the engine is taken with the first chunk.
 		pause := p.repeats.pause(to, time.Now())
 		select {
 		case <-time.After(pause):
 		case <-o.Urgent():
 			time.Sleep(min(pause, firstRepeatPause))
-		case <-p.ctx.Done():
+		case <-ctx.Done():
 		}
 		urgency := transport.Urgency{Begun: o.Urgent(), Demanded: o.Demanded(), Announce: p.core.Version.Current() >= placementpb.Version4}
-		err := p.transport.SendSnapshotWith(p.ctx, node, urgency, yielding(p.ctx, p.core, o))
+		err := p.transport.SendSnapshotWith(ctx, node, urgency, yielding(ctx, p.core, o))
 		if p.repeats.ended(to, time.Now()) {
 			p.n.log.Warn("replica made no progress after repeated snapshots; backing off",
 				zap.Uint64("group", o.Group), zap.Stringer("node", placementpb.NodeID(node)), zap.NamedError("last", err))

@@ -2,6 +2,7 @@ package node
 
 import (
 	"os"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -19,9 +20,13 @@ type statistics struct {
 	Corrupt func() []*placementpb.ReplicaRef
 	// inspector is nil until the node serves.
 	inspector *inspect.Inspector
+	// last is the newest report, or nil. It is immutable.
+	last *atomic.Pointer[placementpb.StoreReport]
 }
 
+// wireStatistics makes the monitor of the local replicas.
 func (c *Core) wireStatistics() {
+	c.Statistics.last = new(atomic.Pointer[placementpb.StoreReport])
 	c.Statistics.Monitor = stats.New(stats.Config{
 		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites,
 		After: func(d time.Duration, f func()) func() { return c.cfg.Router.After(d, f) },
@@ -102,11 +107,13 @@ func (n *monitoredNode) Session() ([2]uint64, bool) {
 	return [2]uint64{epoch, session}, ok && n.c.Version.Current() >= placementpb.Version2
 }
 
+// Report sends the sequencer the figures of some ranges, and the state of the store.
 func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
 	c := n.c
-	free, _ := c.engine.FreeBytes() // 0 keeps replicas away from a disk that cannot be read
+	free, unreadable := c.engine.FreeBytes() // 0 keeps replicas away from a disk that cannot be read
 	report := &placementpb.StoreReport{
 		DiskUsed: uint64(c.engine.Size().Total), DiskFree: free, Quota: uint64(max(c.cfg.QuotaBytes, 0)), Ranges: ranges,
+		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(), StuckSnapshots: c.Ranges.Snapshots.Stuck(),
 	}
 	if report.Quota > 0 { // the quota counts uncompressed bytes
 		report.DiskUsed = uint64(c.Quota.Used())
@@ -114,7 +121,20 @@ func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
 	if c.Statistics.Corrupt != nil {
 		report.Corrupt = c.Statistics.Corrupt()
 	}
+	c.Statistics.last.Store(report)
 	c.Client.ReportStore(report)
+}
+
+// reportStall repeats the last figures of the store while its disk is stalled. Measuring them again
+// may wait for that disk.
+func reportStall(c *Core) {
+	if _, ok := (&monitoredNode{c: c}).Session(); ok && c.pulse.Stalled() {
+		last := c.Statistics.last.Load()
+		c.Client.ReportStore(&placementpb.StoreReport{
+			DiskUsed: last.GetDiskUsed(), DiskFree: last.GetDiskFree(), DiskFreeKnown: last.GetDiskFreeKnown(), Quota: last.GetQuota(),
+			Corrupt: last.GetCorrupt(), DiskStalled: true,
+		})
+	}
 }
 
 func (n *monitoredNode) Split(key []byte, done func()) (cancel func()) {

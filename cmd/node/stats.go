@@ -27,7 +27,7 @@ func (c *Frontend) watchStats() proxy.Stats {
 func (c *Core) Stats() proxy.Stats {
 	s, engine, rounds, leases := c.watchStats(), c.DB.Metrics(), c.Store.Stats(), c.Placement.Leases()
 	if usage, err := c.cfg.Engine.FS.GetDiskUsage(c.engine.Dir()); err == nil {
-		s.DiskFree = usage.AvailBytes
+		s.DiskFree, s.DiskFreeKnown = usage.AvailBytes, usage.TotalBytes > 0
 	}
 	s.Leases, s.ExpiredLeases = leases.Leases, leases.Waiting
 	s.LeasesGranted, s.LeasesRenewed, s.LeasesRevoked, s.LeasesExpired = leases.Granted, leases.Renewed, leases.Revoked, leases.Expired

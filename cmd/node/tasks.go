@@ -83,6 +83,8 @@ func (c *Core) StartMemberTasks(g *background.Group) {
 	enforceQuota(c, g)
 	c.Leaders.Start(g)
 	c.pulse.Start(g)
+	g.Every(time.Second, func(*background.Task) { reportStall(c) })
+	g.Every(max(time.Second, c.cfg.electionTimeout()), func(*background.Task) { c.Ranges.Snapshots.Review() })
 }
 
 // runTask is background.Run for a task that can fail. It tells a deadline from a cancellation.

@@ -112,6 +112,7 @@ func (c *Core) wirePlacement() (err error) {
 	c.Admission = membership.NewAdmission(membership.AdmissionConfig{
 		ClusterID: c.ClusterID, Founding: c.founding, Members: c.Members.View, Recorded: func() meta.Nodes { return recorded().Nodes },
 		MetaVoters: func() []uint64 { return c.Frontend.Meta.VoterNodes() }, ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log,
+		HasQuorum: func() bool { return hearsSequencer(c.Frontend) },
 	})
 	c.followMeta()
 	c.Frontend.Meta.transfer = c.Placement.Transfer
@@ -130,6 +131,7 @@ func (c *Core) wirePlacement() (err error) {
 	defer c.copyFrontend()
 	return c.openSession(client.Config{
 		FirstSession: first, Link: link, Incarnation: c.incarnation, Refused: c.Members.Refused, Removed: c.Members.Removed,
+		SessionReused: func() { c.Members.Exclude(olderCopyError(c.engine.Dir(), errSessionReused)) },
 		Outdated: func() {
 			c.Members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: "+
 				"upgrade this node, and keep its data directory", c.cfg.MaxVersion))

@@ -68,6 +68,9 @@ type Config struct {
 	Removed func()
 	// Outdated says that the cluster version is above MaxVersion. If it is nil, Refused is called.
 	Outdated func()
+	// SessionReused says that the node has used its current session number before. If it is nil,
+	// Refused is called.
+	SessionReused func()
 	// Range takes what S says of a range of this node: Registered, Grant,
 	// Decided, Unlatch, Deactivated, Wake. Epoch and session are in m.
 	Range func(rangeID uint64, m *placementpb.FromSequencer)
@@ -361,6 +364,8 @@ func (c *Client) handle(m *placementpb.FromSequencer) {
 			}
 		case m.GetNode().Reason == placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION && c.cfg.Outdated != nil:
 			c.cfg.Outdated()
+		case m.GetNode().Reason == placementpb.RefusalReason_REFUSAL_REASON_SESSION_REUSED && c.cfg.SessionReused != nil:
+			c.cfg.SessionReused()
 		case c.cfg.Refused != nil:
 			c.cfg.Refused()
 		}

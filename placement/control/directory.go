@@ -111,6 +111,7 @@ func (d *Directory) ReplicasReported(id uint64, progress []*rangepb.ReplicaProgr
 			caughtUp = append(caughtUp, replica.NodeId)
 		}
 	}
+	d.judgeLearners(x, progress, caughtUp)
 	if !slices.Equal(caughtUp, x.caughtUp) {
 		d.table.edit(x).caughtUp = caughtUp
 	}
@@ -138,6 +139,10 @@ func (d *Directory) StoreReported(nodeID uint64, report *placementpb.StoreReport
 	}
 	st := d.view.stores[nodeID]
 	st.corrupt = d.corruptReported(nodeID, st.corrupt, report.Corrupt)
-	st.report = &placementpb.StoreReport{DiskUsed: report.DiskUsed, DiskFree: report.DiskFree, Quota: report.Quota}
+	st.report = &placementpb.StoreReport{DiskUsed: report.DiskUsed, DiskFree: report.DiskFree, DiskFreeKnown: report.DiskFreeKnown, Quota: report.Quota}
+	st.fitness.stall.note(report.DiskStalled, d.view.now)
 	d.view.stores[nodeID] = st
+	for _, stuck := range report.StuckSnapshots {
+		d.snapshotStuck(nodeID, stuck)
+	}
 }

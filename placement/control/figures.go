@@ -32,6 +32,7 @@ type store struct {
 	// downSince is valid while down is set.
 	down      bool
 	downSince planner.Millis
+	fitness   fitness
 }
 
 // space returns the room and the excess of a store. One that has not reported has no limit.
@@ -40,7 +41,7 @@ func (st store) space() planner.Usage {
 	if r == nil {
 		return planner.Usage{Room: math.MaxInt64 / 2, Unreported: true}
 	}
-	u := space.Usage{Used: r.DiskUsed, Free: r.DiskFree, Quota: r.Quota}
+	u := space.Usage{Used: r.DiskUsed, Free: r.DiskFree, Quota: r.Quota, FreeKnown: r.DiskFreeKnown}
 	return planner.Usage{Room: u.Room(), Excess: u.Excess(), Margin: u.Capacity() - u.Room()}
 }
 

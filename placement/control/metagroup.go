@@ -17,6 +17,11 @@ type MetaStep struct {
 	TransferTo uint64
 }
 
+// metaLayout returns the meta group's layout among some members.
+func (v *view) metaLayout(members []planner.Member) planner.Layout {
+	return planner.MetaLayoutOf(members, v.meta.Desc, v.replicas)
+}
+
 // nextMetaStep plans the meta group like a range, with two exceptions. A member gets its
 // replica as soon as it has started, because only then can it be heard. A leaving member
 // keeps its replica until it has no other, so that its liveness stays known. In a compact group,
@@ -40,7 +45,7 @@ func (r *reconciler) nextMetaStep(list *placementpb.NodeList, progress []*rangep
 		}
 		members = append(members, m)
 	}
-	change, _ := planner.MetaLayout(members).Next(v.plannedMeta())
+	change, _ := v.metaLayout(members).Next(v.plannedMeta())
 	if v.compactMeta {
 		change = r.compactStep(change)
 	}

@@ -17,6 +17,8 @@ func (v *view) unfit(nodeID uint64, x *rangeState) string {
 		return "is a learner or is being removed"
 	case m.Draining:
 		return "is draining; undrain it first"
+	case m.Unfit:
+		return "is unfit: " + v.stores[nodeID].fitness.cause
 	case !m.Heard:
 		return "is down"
 	case v.stores[nodeID].space().Room < x.figures.bytes:
@@ -44,6 +46,8 @@ func (v *view) mergeObstacle(x, y *rangeState) string {
 	for _, z := range []*rangeState{x, y} {
 		for _, replica := range z.Desc.Replicas {
 			switch m := v.member(replica.NodeId); {
+			case m.Unfit:
+				return fmt.Sprintf("a merge needs every replica, and node %s of range %d is unfit", v.label(m.NodeID), z.id())
 			case !m.Heard:
 				return fmt.Sprintf("a merge needs every replica, and node %s of range %d is down", v.label(m.NodeID), z.id())
 			case m.Role != roleVoter:
@@ -103,7 +107,7 @@ func drainObstacle(s *snapshot, nodeID uint64) string {
 		}
 		to := layout.Destination(g, nodeID)
 		if to == nil {
-			return fmt.Sprintf("no live node has room for range %d", g.Desc.RangeId)
+			return fmt.Sprintf("no live node has room for range %d%s", g.Desc.RangeId, s.exceptUnfit())
 		}
 		layout.Order(&planner.Group{Desc: g.Desc, Bytes: g.Bytes, Order: &planner.Order{From: nodeID, To: to.NodeID}}, 0)
 	}
@@ -133,7 +137,7 @@ func rebalanceObstacle(s *snapshot) string {
 
 // survivesWithout reports whether every Raft group keeps a live quorum without a member.
 func survivesWithout(s *snapshot, nodeID uint64) bool {
-	survives := planner.MetaLayout(s.members).SurvivesWithout(s.meta.Desc, nodeID)
+	survives := s.metaLayout(s.members).SurvivesWithout(s.meta.Desc, nodeID)
 	for _, x := range s.ranges {
 		survives = survives && s.layout.SurvivesWithout(x.Desc, nodeID)
 	}

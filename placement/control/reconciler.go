@@ -81,7 +81,7 @@ func (r *reconciler) rangesSettled(m *placementpb.Node) bool {
 func (r *reconciler) settled(m *placementpb.Node) bool {
 	v := r.view
 	settled := r.rangesSettled(m) && !v.metaBusy
-	planner.MetaLayout(v.members).Unsettled(v.plannedMeta(), func(i int) { settled = settled && v.members[i].NodeID != m.NodeId })
+	v.metaLayout(v.members).Unsettled(v.plannedMeta(), func(i int) { settled = settled && v.members[i].NodeID != m.NodeId })
 	return settled
 }
 

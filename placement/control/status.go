@@ -35,6 +35,9 @@ func (s *snapshot) status(withRanges bool) *placementpb.PlacementStatus {
 		view := &placementpb.StoreStatus{
 			NodeId: m.NodeID, Down: m.Down, DiskUsed: st.report.GetDiskUsed(), DiskFree: st.report.GetDiskFree(), Full: st.space().Room <= 0,
 		}
+		if m.Unfit {
+			view.Unfit, view.UnfitReason = st.fitness.cause, st.fitness.reason
+		}
 		if st.down {
 			view.SilentMs = uint64(s.now - st.downSince)
 		}
@@ -149,7 +152,7 @@ func (s *snapshot) evacuation(name string, kind placementpb.PlacementJob_Kind, r
 		case !s.hasQuorum(x.Desc):
 			job.Blocked = fmt.Sprintf("range %d has lost its quorum", x.id())
 		case !x.active && len(x.Desc.Replicas) <= s.layout.Voters() && s.layout.Destination(new(x.group(false)), nodeID) == nil:
-			job.Blocked = fmt.Sprintf("no other live node has room for range %d; add a node", x.id())
+			job.Blocked = fmt.Sprintf("no other live node has room for range %d%s; add a node", x.id(), s.exceptUnfit())
 		}
 	}
 	if job.RemainingRanges == 0 {
@@ -177,6 +180,8 @@ func (v *view) moveJob(x *rangeState) *placementpb.PlacementJob {
 	switch target := v.member(to); {
 	case !v.hasQuorum(x.Desc):
 		job.Blocked = fmt.Sprintf("range %d has lost its quorum", x.id())
+	case target.Unfit:
+		job.Blocked = fmt.Sprintf("node %s %s", v.label(to), v.unfit(to, x))
 	case target.Down:
 		job.Blocked = fmt.Sprintf("node %s is down", v.label(to))
 	}
@@ -198,7 +203,7 @@ func memberJobs(s *snapshot) (jobs []*placementpb.Job) {
 		return nil
 	}
 	counts := countUnsettled(s)
-	planner.MetaLayout(s.members).Unsettled(s.plannedMeta(), func(i int) { counts[i]++ })
+	s.metaLayout(s.members).Unsettled(s.plannedMeta(), func(i int) { counts[i]++ })
 	for i, m := range s.members {
 		kind := placementpb.Job_KIND_REPLICATE
 		switch {

@@ -81,14 +81,19 @@ func (v *view) replicaTarget(list *placementpb.NodeList) int {
 	return v.cfg.Replicas
 }
 
-// overdue reports whether a member has been down for longer than repair-after.
+// overdue reports whether a member has been down for longer than repair-after, or has had a voter
+// that no snapshot reaches.
 func (v *view) overdue(nodeID uint64) bool {
 	st := v.stores[nodeID]
-	if !st.down {
+	failing := st.fitness.behind.length(v.now)
+	if st.down {
+		failing = max(failing, v.now-st.downSince)
+	}
+	if failing == 0 {
 		return false
 	}
 	after := milliseconds(v.settings().GetRepairAfterMs())
-	return after > 0 && v.now-st.downSince >= after
+	return after > 0 && failing >= after
 }
 
 // observe updates the members and the meta group, and reports whether the members have changed.
@@ -122,10 +127,11 @@ func (v *view) observe(list *placementpb.NodeList, progress []*rangepb.ReplicaPr
 	for i := range members {
 		m := &members[i]
 		st := v.stores[m.NodeID]
+		st.fitness.judge(m, v.now, v.timeouts(stallTimeouts))
 		if m.Down && !st.down || m.Heard {
 			st.down, st.downSince = m.Down, v.now
-			v.stores[m.NodeID] = st
 		}
+		v.stores[m.NodeID] = st
 		m.Lost = !paused && v.overdue(m.NodeID)
 		m.Stalled = m.Lost || st.down && v.now-st.downSince >= stallAfter
 	}

@@ -206,10 +206,15 @@ func (s *Sequencer) subscribe(m *placementpb.ToSequencer) {
 		return
 	}
 	n, newer := s.sessions.begin(m.NodeId, m.Session)
+	incarnation := string(m.GetSubscribe().GetIncarnation())
 	if !newer {
+		// A node subscribes once with each number. It ignores this unless the number is its current one.
+		if incarnation != "" && incarnation == n.incarnation && (m.Session < n.session || !n.ended) {
+			s.speech.refuseNode(m.NodeId, m.Session, placementpb.RefusalReason_REFUSAL_REASON_SESSION_REUSED)
+		}
 		return
 	}
-	n.support = support
+	n.support, n.incarnation = support, incarnation
 	s.control.Upgrade.RaiseIfPrepared()
 	n.revokes = m.GetSubscribe().GetRevokesLeases()
 	s.heard(n)

@@ -38,7 +38,9 @@ type elasticModel struct {
 	// deaf: leaders ignore polls.
 	deaf bool
 	// copying: the learners of ranges do not catch up.
-	copying  bool
+	copying bool
+	// unfit is a node whose learners do not either, or 0.
+	unfit    uint64
 	sessions map[uint64]uint64
 	inbox    []*placementpb.FromSequencer // of node 1
 	last     *placementpb.FromSequencer   // the last answer to node 1
@@ -99,7 +101,7 @@ func (m *elasticModel) subscribe(node uint64) {
 func (m *elasticModel) progress(d *rangepb.RangeDescriptor) (all []*rangepb.ReplicaProgress) {
 	for _, r := range d.Replicas {
 		up := !m.down[r.NodeId]
-		caughtUp := up && !(m.copying && r.Learner && d != m.metaGroup)
+		caughtUp := up && !((m.copying || r.NodeId == m.unfit) && r.Learner && d != m.metaGroup)
 		all = append(all, &rangepb.ReplicaProgress{ReplicaId: r.ReplicaId, Learner: r.Learner, Leader: r.NodeId == 1, Heard: up, Down: !up, CaughtUp: caughtUp})
 	}
 	return all

@@ -29,6 +29,8 @@ type sessions struct {
 type node struct {
 	id      uint64
 	session uint64
+	// incarnation names the data directory that has subscribed last.
+	incarnation string
 	// ended: the session is over, by S's word.
 	ended bool
 	// began: the first cut of the session is out.

@@ -28,6 +28,7 @@ var (
 	descNodeReplicas     = desc("hawser_cluster_node_replicas", "Replicas of ranges on a member.", "node", "name")
 	descNodeLeaders      = desc("hawser_cluster_node_leaders", "Ranges that a member leads.", "node", "name")
 	descNodeBytes        = desc("hawser_cluster_node_bytes", "Size of the replicas on a member.", "node", "name")
+	descNodeUnfit        = desc("hawser_cluster_node_unfit", "1 if a member answers but makes no progress. The reason is empty otherwise.", "node", "name", "reason")
 	descJobs             = desc("hawser_cluster_jobs", "Unfinished jobs.", "kind")
 	descJobsBlocked      = desc("hawser_cluster_jobs_blocked", "Planner jobs that cannot make progress.")
 	descJobBytes         = desc("hawser_cluster_job_remaining_bytes", "Bytes that jobs still have to copy. A move also counts in the job that it is part of.", "kind")
@@ -92,6 +93,7 @@ func (v *clusterView) metrics() (all []prometheus.Metric) {
 		id := placementpb.NodeID(n.NodeId).String()
 		up += bit(n.Alive)
 		gauge(descNodeReplicas, float64(n.Replicas), id, n.Name)
+		gauge(descNodeUnfit, bit(n.UnfitReason != ""), id, n.Name, n.UnfitReason)
 		if n.Leaders != nil {
 			gauge(descNodeLeaders, float64(*n.Leaders), id, n.Name)
 		}

@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"math"
 	"slices"
 	"sync"
 	"time"
@@ -105,6 +104,7 @@ func (s *statusService) survey(ctx context.Context, withRanges bool) (*clusterVi
 	return &v, nil
 }
 
+// status summarizes the view.
 func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 	resp := &adminpb.ClusterStatusResponse{
 		Health: "healthy", ClusterVersion: uint32(v.version), Quorum: v.quorum, SequencerNodeId: v.sequencer,
@@ -120,9 +120,11 @@ func (v *clusterView) status() *adminpb.ClusterStatusResponse {
 	}
 	r := v.replication(int(resp.Settings.GetReplicas()))
 	resp.UnavailableRanges, resp.UnderReplicatedRanges = uint64(len(r.unavailable)), uint64(len(r.underReplicated))
+	var meta, ranges uint32
 	if v.quorum {
-		resp.FailuresSurvived = uint32(max(0, r.margin))
+		meta, ranges = uint32(max(0, r.metaMargin)), uint32(max(0, r.rangeMargin))
 	}
+	resp.FailuresSurvived, resp.MetaFailuresSurvived, resp.RangeFailuresSurvived = min(meta, ranges), &meta, &ranges
 	if f := r.report.Fence; f != nil {
 		resp.Fence = &adminpb.FenceStatus{SequencerNodeId: f.Sequencer, PredecessorNodeId: f.Predecessor, RangeIds: f.Ranges}
 	}
@@ -174,6 +176,7 @@ func (v *clusterView) store(node uint64) *placementpb.StoreStatus {
 	return nil
 }
 
+// nodeStatuses joins what each member says with what the planner knows of it.
 func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
 	replicas := make(map[uint64]uint64)
 	for _, r := range v.ranges {
@@ -188,7 +191,10 @@ func (v *clusterView) nodeStatuses() (nodes []*adminpb.NodeStatus) {
 			n.CatchingUp = load.CatchingUp
 		}
 		if store := v.store(m.NodeId); store != nil {
-			n.Bytes, n.WritesPerSecond = &store.Bytes, &store.WritesPerSecond
+			n.Bytes, n.WritesPerSecond, n.UnfitReason = &store.Bytes, &store.WritesPerSecond, store.UnfitReason
+		}
+		if v.loads[m.NodeId].GetDiskStalled() {
+			n.UnfitReason = placementpb.UnfitDiskStalled
 		}
 		nodes = append(nodes, n)
 	}
@@ -227,9 +233,9 @@ type replication struct {
 	// target is the number of voters that each range should have, or 0 if it is unknown.
 	target                       int
 	unavailable, underReplicated []uint64
-	// margin is the least number of working voters above a majority in any group. A node that is
-	// catching up counts in no group.
-	margin int
+	// metaMargin is the number of working voters above a majority in the meta group, and rangeMargin
+	// the least in any range. A node that is catching up or has a stalled disk counts in no group.
+	metaMargin, rangeMargin int
 	// lostOn has, for each node with a replica of a range whose majority is down or corrupt, the first
 	// such range.
 	lostOn map[uint64]uint64
@@ -256,13 +262,13 @@ func (v *clusterView) replication(replicas int) replication {
 		}
 	}
 	survey := v.availability()
-	r := replication{target: min(replicas, len(voting)), margin: math.MaxInt, lostOn: map[uint64]uint64{}, report: survey.Diagnose()}
+	r := replication{target: min(replicas, len(voting)), rangeMargin: len(voting), lostOn: map[uint64]uint64{}, report: survey.Diagnose()}
 	var fenced []uint64
 	if r.report.Fence != nil {
 		fenced = r.report.Fence.Ranges
 	}
 	for x := range survey.RangeStates() {
-		r.margin = min(r.margin, x.CaughtUp-x.Majority())
+		r.rangeMargin = min(r.rangeMargin, x.CaughtUp-x.Majority())
 		if reason := x.Reason(); reason == availability.NodesDown || reason == availability.ReplicaCorrupt {
 			for _, replica := range x.Desc.Replicas {
 				r.lostOn[replica.NodeId] = cmp.Or(r.lostOn[replica.NodeId], x.Desc.RangeId)
@@ -279,12 +285,11 @@ func (v *clusterView) replication(replicas int) replication {
 		voting = v.metaVoters
 	}
 	size := min(len(voting), max(placementpb.MaxMetaVoters, len(v.metaVoters)))
-	margin := size - (size/2 + 1)
+	r.metaMargin = size - (size/2 + 1)
 	for _, node := range voting {
-		if load := v.loads[node]; load == nil || load.CatchingUp {
-			margin--
+		if load := v.loads[node]; load == nil || load.CatchingUp || load.DiskStalled {
+			r.metaMargin--
 		}
 	}
-	r.margin = min(r.margin, margin)
 	return r
 }

@@ -69,6 +69,10 @@ func TestClusterStatusCountsFailuresAndNamesProblems(t *testing.T) {
 			v.planner.Stores[3].Corrupt = []*placementpb.ReplicaRef{{RangeId: 2, ReplicaId: 4}}
 		},
 			"degraded survives=0 replicas-corrupt[2] ranges-under-replicated[2]"},
+		"no free byte":   {three(), func(v *clusterView) { v.loads[1].DiskFreeKnown = true }, "degraded survives=1 disk-low"},
+		"a stalled disk": {three(), func(v *clusterView) { v.loads[1].DiskStalled = true }, "degraded survives=0 node-unfit"},
+		"failing snapshots": {three(), func(v *clusterView) { v.planner.Stores[0].UnfitReason = placementpb.UnfitSnapshotsFail },
+			"degraded survives=1 node-unfit"},
 		"one catching up":            {three(), lag([]uint64{2}, 3), "degraded survives=0 node-catching-up[2] ranges-under-replicated[2]"},
 		"only the meta replica lags": {five(5), lag(nil, 3), "degraded survives=1 node-catching-up"},
 		"one down and one catching up": {three(), func(v *clusterView) { down(1)(v); lag([]uint64{1}, 2)(v) },

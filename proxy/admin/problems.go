@@ -120,6 +120,10 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 	remove, store := fmt.Sprintf("etcdctl member remove %x", n.NodeId), v.store(n.NodeId)
 	repairAfter := time.Duration(settings.GetRepairAfterMs()) * time.Millisecond
 	switch {
+	case n.UnfitReason == placementpb.UnfitDiskStalled:
+		add("node-unfit", "hawser job list", "is unfit: its disk completes no sync. It counts as down, also for repair-after. Repair the disk, or replace the member.")
+	case n.UnfitReason != "":
+		add("node-unfit", "hawser job list", "is unfit: %s. New replicas avoid it. Check its disk, and the certificates and links of its peer port.", store.GetUnfit())
 	case n.CatchingUp:
 		lagging := v.loads[n.NodeId].GetLaggingRanges()
 		add("node-catching-up", "hawser cluster status", "is catching up; ranges left: %d. Wait before you stop another node.", len(lagging)).
@@ -140,7 +144,7 @@ func (v *clusterView) nodeProblems(n *adminpb.NodeStatus, settings *adminpb.Clus
 	default:
 		add("node-down", remove, "does not answer. Start it, or remove it if it is lost.")
 	}
-	if (space.Usage{Free: n.GetDiskFree()}).RejectsPuts() {
+	if (space.Usage{Free: n.GetDiskFree(), FreeKnown: v.loads[n.NodeId].GetDiskFreeKnown()}).RejectsPuts() {
 		add("disk-low", "hawser node list", "has less than %d MiB of free disk space and rejects the puts of its clients. Free space; see docs/disk-space.md.", space.Reserve>>20)
 	} else if store.GetFull() {
 		add("disk-full", "hawser rebalance --dry-run", "has too little space to receive replicas. Enlarge its disk or quota, or add a node.")

@@ -34,6 +34,15 @@ type OutgoingSnapshot struct {
 	urgent chan struct{}
 	// demanded is closed when writes wait too.
 	demanded chan struct{}
+	// sent counts the bytes of its chunks.
+	sent atomic.Int64
+	// unreadable: it has failed on this node.
+	unreadable bool
+	// reviewed is sent as of the last Review, and quiet counts the reviews since it has grown. They
+	// and giveUp are guarded by Snapshots.mu.
+	reviewed int64
+	quiet    int
+	giveUp   func()
 }
 
 // Send implements raftgroup.Carrier.
@@ -91,6 +100,10 @@ var errStale = errors.New("host: the range itself takes a snapshot")
 // Next appends the next chunk to dst. The first call takes the view of the engine that the
 // snapshot is of. Unless the snapshot is urgent, the call rests for the node's other work.
 func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error) {
+	defer func() {
+		o.unreadable = err != nil
+		o.sent.Add(int64(len(chunk)))
+	}()
 	if o.source == nil {
 		if o.source, err = snapshot.NewSource(o.s.h.cfg.DB, o.Group, o.m); err != nil {
 			if d := o.s.h.Readers.Known(o.Group); d != nil && errors.Is(err, snapshot.ErrPending) {
@@ -120,6 +133,7 @@ func (o *OutgoingSnapshot) Done(err error) {
 	if len(s.mu.sending[o.Group]) == 0 {
 		delete(s.mu.sending, o.Group)
 	}
+	s.endedLocked(o, err)
 	s.mu.Unlock()
 	if o.source != nil {
 		err = errors.Join(err, o.source.Close())

@@ -57,6 +57,8 @@ type Snapshots struct {
 		receiving map[uint64]reservation
 		// sending are those on their way to other nodes, by group.
 		sending map[uint64][]*OutgoingSnapshot
+		// deliveries are the replicas that these are for, and those whose last snapshot has just failed.
+		deliveries map[recipient]*delivery
 		// replacing are the ranges whose data is being replaced: no replica begins from
 		// it. false: that was interrupted, and is to be gone on with.
 		replacing map[uint64]bool
@@ -76,6 +78,7 @@ func newSnapshots(h *Host, cfg *SnapshotConfig) *Snapshots {
 	s.mu.received = make(map[string]*IncomingSnapshot)
 	s.mu.receiving = make(map[uint64]reservation)
 	s.mu.sending = make(map[uint64][]*OutgoingSnapshot)
+	s.mu.deliveries = make(map[recipient]*delivery)
 	s.mu.replacing = make(map[uint64]bool)
 	s.mu.absorbing = make(map[uint64]uint64)
 	return s

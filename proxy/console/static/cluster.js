@@ -27,8 +27,9 @@ function withoutSequencer({ fence, problems }) {
 }
 
 function showSummary(status) {
-  const up = status.nodes.filter((n) => n.alive).length;
-  const down = status.nodes.length - up;
+  const up = status.nodes.filter((n) => n.alive && !n.unfitReason).length;
+  const unfit = status.nodes.filter((n) => n.unfitReason).length;
+  const down = status.nodes.length - up - unfit;
   const behind = status.nodes.filter((n) => n.catchingUp).length;
   const unavailable = Number(status.unavailableRanges);
   const weak = Number(status.underReplicatedRanges);
@@ -37,11 +38,12 @@ function showSummary(status) {
   const replication = [unavailable && `${count(unavailable)} unavailable`, weak && `${count(weak)} under-replicated`];
   show($('#summary .body'),
     tile('health', 'Health', health, status.problems.length ? plural(status.problems.length, 'problem') : 'no problems', tone),
-    tile('survives', 'Survives', plural(status.failuresSurvived, 'failure'), 'whichever nodes fail',
-      (down || behind) && !status.failuresSurvived ? 'warn' : ''),
+    tile('survives', 'Survives', plural(status.failuresSurvived, 'failure'),
+      `meta group ${status.metaFailuresSurvived}, ranges ${status.rangeFailuresSurvived}`,
+      (down || unfit || behind) && !status.failuresSurvived ? 'warn' : ''),
     tile('nodes-up', 'Nodes', `${up} of ${status.nodes.length} up`,
-      [down && `${down} not answering`, behind && `${behind} catching up`].filter(Boolean).join(', ') || 'all answering',
-      down ? 'bad' : behind ? 'warn' : ''),
+      [down && `${down} not answering`, unfit && `${unfit} unfit`, behind && `${behind} catching up`].filter(Boolean).join(', ') || 'all answering',
+      down || unfit ? 'bad' : behind ? 'warn' : ''),
     tile('range-count', 'Ranges', count(status.ranges), replication.filter(Boolean).join(', ') || 'fully replicated',
       unavailable ? 'bad' : weak ? 'warn' : ''),
     tile('data', 'Data', size(status.bytes), 'one copy, with history'),
@@ -95,6 +97,7 @@ function showNodes(status) {
     return cell;
   };
   const state = (n) => {
+    if (n.unfitReason) return el('span', 'state bad', `unfit: ${n.unfitReason}`);
     if (n.catchingUp) return el('span', 'state warn', 'catching up');
     return el('span', n.alive ? 'state good' : 'state bad', n.alive ? 'up' : 'down');
   };

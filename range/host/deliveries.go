@@ -1,0 +1,173 @@
+package host
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/keys"
+	"github.com/hawser-kv/hawser/range/snapshot"
+)
+
+// This file finds the replicas that snapshots do not reach. Raft repeats a snapshot for ever, and
+// only its sender can tell a queue from a failure. Times are counted in calls of Review.
+const (
+	// Snapshots are stuck after minFailures in a row that span failingReviews.
+	minFailures, failingReviews = 3, 4
+	// patientReviews is how long a receiver may be silent, or wait for another of its replicas. It
+	// gets one more for each installBytes that it has taken, because installing them takes time.
+	patientReviews, installBytes = 30, 1 << 20
+	// handOverReviews is how long they are stuck before another leader tries: the fault may be here.
+	handOverReviews = 5
+	// idleReviews without an attempt show that Raft no longer asks.
+	idleReviews = 3
+
+	// maxStuck and maxCauseBytes bound a report.
+	maxStuck, maxCauseBytes = 64, 300
+
+	// tooManySnapshots is in the answer of a receiver whose slots are taken. Errors arrive as text.
+	tooManySnapshots = "too many snapshots"
+)
+
+type recipient struct{ group, replica uint64 }
+
+// delivery is the attempts to bring one replica a snapshot.
+type delivery struct {
+	// cause is the error of the last of failures, and failing counts the reviews since the first.
+	cause             string
+	failures, failing int
+	// moving: an attempt has passed furthest, the most bytes that a failed one has sent. silent: an
+	// attempt has stopped.
+	furthest       int64
+	moving, silent bool
+	// idle and stuck count the reviews in a row in which it was so.
+	idle, stuck int
+}
+
+// isStuck judges the attempts. Only a learner has an alternative to waiting for another replica of its node.
+func (d *delivery) isStuck(learner bool) bool {
+	waits := slices.ContainsFunc([]error{snapshot.ErrOverlap, snapshot.ErrPending, errNotErased}, func(err error) bool {
+		return strings.Contains(d.cause, err.Error())
+	})
+	switch {
+	case d.silent:
+		return true
+	case d.moving || d.failures < minFailures:
+		return false
+	case waits:
+		return learner && d.failing >= patientReviews
+	}
+	return d.failing >= failingReviews
+}
+
+func (s *Snapshots) deliveryLocked(o *OutgoingSnapshot) *delivery {
+	to := recipient{o.Group, o.Replica}
+	if s.mu.deliveries[to] == nil {
+		s.mu.deliveries[to] = &delivery{}
+	}
+	return s.mu.deliveries[to]
+}
+
+// endedLocked takes the result of an attempt.
+func (s *Snapshots) endedLocked(o *OutgoingSnapshot, err error) {
+	if err == nil {
+		delete(s.mu.deliveries, recipient{o.Group, o.Replica})
+		return
+	}
+	d := s.deliveryLocked(o)
+	if d.idle = 0; o.unreadable || strings.Contains(err.Error(), tooManySnapshots) {
+		return
+	}
+	// A receiver that refuses the first chunk is heard only after some more have left.
+	d.cause, d.failures, d.furthest = err.Error(), d.failures+1, max(d.furthest, o.sent.Load()+installBytes)
+}
+
+// OnGiveUp has cancel called, perhaps repeatedly, once the snapshot's replica has left its range.
+// cancel must not block.
+func (o *OutgoingSnapshot) OnGiveUp(cancel func()) {
+	o.s.mu.Lock()
+	defer o.s.mu.Unlock()
+	o.giveUp = cancel
+}
+
+// Review judges the snapshots that this node sends. Call it about once per election timeout.
+func (s *Snapshots) Review() {
+	for _, to := range s.recipients() {
+		desc := s.h.Readers.Known(to.group)
+		replica := desc.Replica(to.replica)
+		stuck, cancels := s.review(to, replica.GetLearner())
+		switch {
+		case to.group == keys.MetaGroupID || desc == nil:
+		case replica == nil && to.replica < desc.UnusedReplicaID():
+			for _, cancel := range cancels {
+				cancel()
+			}
+		case stuck == handOverReviews:
+			s.h.Leaders.Transfer(to.group, 0, func(error) {}) // Without an heir this node keeps trying.
+		}
+	}
+}
+
+// recipients returns those of all deliveries, in order.
+func (s *Snapshots) recipients() []recipient {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, attempts := range s.mu.sending { // in any order: it fills a map
+		for _, o := range attempts {
+			s.deliveryLocked(o)
+		}
+	}
+	return slices.SortedFunc(maps.Keys(s.mu.deliveries), func(a, b recipient) int {
+		return cmp.Or(cmp.Compare(a.group, b.group), cmp.Compare(a.replica, b.replica))
+	})
+}
+
+// review returns for how many reviews a delivery has been stuck, and what cancels its attempts.
+func (s *Snapshots) review(to recipient, learner bool) (stuck int, cancels []func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d := s.mu.deliveries[to]
+	if d == nil {
+		return 0, nil
+	}
+	d.idle, d.failing, d.moving, d.silent = d.idle+1, d.failing+min(d.failures, 1), false, false
+	for _, o := range s.mu.sending[to.group] {
+		if o.Replica != to.replica {
+			continue
+		}
+		sent := o.sent.Load()
+		if o.quiet++; sent == 0 || sent > o.reviewed { // Before its first chunk it waits for its turn.
+			o.reviewed, o.quiet = sent, 0
+		}
+		d.idle, d.moving, d.silent = 0, sent > d.furthest, o.quiet >= patientReviews+int(sent/installBytes)
+		if o.giveUp != nil {
+			cancels = append(cancels, o.giveUp)
+		}
+	}
+	if d.stuck++; !d.isStuck(learner) {
+		d.stuck = 0
+	}
+	if d.idle >= idleReviews {
+		delete(s.mu.deliveries, to)
+	}
+	return d.stuck, cancels
+}
+
+// Stuck returns the first of the replicas whose snapshots were stuck at the last Review.
+func (s *Snapshots) Stuck() (stuck []*placementpb.StuckSnapshot) {
+	recipients := s.recipients()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, to := range recipients {
+		if d := s.mu.deliveries[to]; d != nil && d.stuck > 0 && len(stuck) < maxStuck {
+			cause := d.cause[max(0, len(d.cause)-maxCauseBytes):] // The end of an error says most.
+			if d.silent {
+				cause = "the transfer has stopped without an answer"
+			}
+			stuck = append(stuck, &placementpb.StuckSnapshot{RangeId: to.group, ReplicaId: to.replica, Cause: strings.ToValidUTF8(cause, "")})
+		}
+	}
+	return stuck
+}
