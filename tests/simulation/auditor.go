@@ -78,6 +78,7 @@ type auditTrail struct {
 	// claims must hold in the committed meta state. They wait for the end of the round that applies it.
 	claims []func(*meta.State) error
 	cuts   cutAudit
+	scope  scopeAudit
 }
 
 type publication struct {
@@ -167,6 +168,11 @@ func (a *auditor) sent(s *peers, to uint64, m *placementpb.FromSequencer) {
 		return
 	}
 	a.w.failedIf(s.audit.cuts.sent(to, m))
+	if cut := m.GetCut(); m.GetHeartbeat() != nil || cut.GetPartial() || cut.GetScope() != nil || len(cut.GetFloors()) > 0 {
+		if version := s.n.core.Version.Stored(); version < uint32(placementpb.Version4) {
+			a.w.failed(fmt.Errorf("a message of cluster version 4 is sent at version %d: %v", version, m))
+		}
+	}
 	switch body := m.Body.(type) {
 	case *placementpb.FromSequencer_Cut:
 		a.stated = max(a.stated, body.Cut.Revision)

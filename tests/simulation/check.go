@@ -40,12 +40,13 @@ type appliedState struct {
 	machine []byte
 }
 
-// checkEvery is how many timers fire between two looks.
-const checkEvery = 300
+// checkEvery is how many turns pass between two looks in the random phase. The later phases have few
+// faults, and are looked at laterChecks times less often.
+const checkEvery, laterChecks = 300, 8
 
 // checkNow looks, now and then.
 func (w *world) checkNow() error {
-	if w.checker.steps++; w.checker.steps%checkEvery > 0 {
+	if w.checker.steps++; w.checker.steps%checkEvery > 0 || w.opt.Answers > 0 && !w.playing && w.checker.steps%(checkEvery*laterChecks) > 0 {
 		return nil
 	}
 	for _, n := range w.nodes {

@@ -140,7 +140,7 @@ func (c *simClient) request() {
 
 func (c *simClient) begin(op *history.Op) {
 	w := c.w
-	op.Call = w.tick()
+	op.Call, w.lastRequest = w.tick(), w.time.now
 	c.op, c.started, c.began, c.floor = op, w.stats.Steps, w.time.now, w.auditor.floor()
 	n := c.server
 	if n == nil {

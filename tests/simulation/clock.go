@@ -16,10 +16,11 @@ type timeline struct {
 }
 
 type timer struct {
-	at      time.Duration
-	seq     int
-	f       func()
-	stopped bool
+	at  time.Duration
+	seq int
+	f   func()
+	// index is its place in the heap, or -1 once it has fired or is stopped.
+	index int
 }
 
 // after calls f when d has passed, unless stopped.
@@ -27,21 +28,22 @@ func (l *timeline) after(d time.Duration, f func()) (stop func()) {
 	l.seq++
 	t := &timer{at: l.now + d, seq: l.seq, f: f}
 	heap.Push(&l.timers, t)
-	return func() { t.stopped = true }
+	return func() {
+		if t.index >= 0 {
+			heap.Remove(&l.timers, t.index)
+		}
+	}
 }
 
 // fire lets the next timer fire and reports whether there was one.
 func (l *timeline) fire() bool {
-	for len(l.timers) > 0 {
-		t := heap.Pop(&l.timers).(*timer)
-		if t.stopped {
-			continue
-		}
-		l.now = max(l.now, t.at)
-		t.f()
-		return true
+	if len(l.timers) == 0 {
+		return false
 	}
-	return false
+	t := heap.Pop(&l.timers).(*timer)
+	l.now = max(l.now, t.at)
+	t.f()
+	return true
 }
 
 // clock is what a node takes for the time: it goes fast or slow.
@@ -66,11 +68,17 @@ func (h timers) Less(i, j int) bool {
 	}
 	return h[i].seq < h[j].seq
 }
-func (h timers) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *timers) Push(x any)   { *h = append(*h, x.(*timer)) }
+func (h timers) Swap(i, j int) {
+	h[i], h[j] = h[j], h[i]
+	h[i].index, h[j].index = i, j
+}
+func (h *timers) Push(x any) {
+	t := x.(*timer)
+	t.index, *h = len(*h), append(*h, t)
+}
 func (h *timers) Pop() any {
 	old := *h
 	t := old[len(old)-1]
-	*h = old[:len(old)-1]
+	t.index, *h = -1, old[:len(old)-1]
 	return t
 }

@@ -70,7 +70,7 @@ const (
 // After ampleAnswers, a client acts every pacedStep on average.
 const (
 	ampleAnswers = 2 * drawnAnswers
-	pacedStep    = 4 * time.Millisecond
+	pacedStep    = 10 * time.Millisecond
 )
 
 // turn has some nodes work and some disks sync, and lets the next timer fire.

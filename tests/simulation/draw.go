@@ -59,7 +59,7 @@ func (c Case) Features() (set []Feature, err error) {
 	}
 	faultless := c.rng("faultless").IntN(faultlessOdds) == 0
 	for _, r := range featureRules {
-		if c.Only || r.fault && faultless || c.rng(string(r.feature)).IntN(100) >= r.percent {
+		if c.Only || r.fault && faultless || !c.draws(r.feature) {
 			continue
 		}
 		if larger, err := addFeature(set, r.feature, c.Without); err == nil {
@@ -67,6 +67,15 @@ func (c Case) Features() (set []Feature, err error) {
 		}
 	}
 	return slices.DeleteFunc(Features(), func(f Feature) bool { return !slices.Contains(set, f) }), nil
+}
+
+// draws reports whether the seed wants a feature, whatever is left out.
+func (c Case) draws(f Feature) bool {
+	r := ruleOf(f)
+	if slices.ContainsFunc(r.favouredBy, c.draws) {
+		r.percent *= favourFactor
+	}
+	return c.rng(string(f)).IntN(100) < r.percent
 }
 
 // Command returns the command that replays the case.
@@ -206,6 +215,8 @@ func (d drawing) cluster(o *Options) {
 		}
 		o.PartialCuts = oneOf(d.Case, "partial cuts", true, true, true, false)
 		o.HeavyRate = oneOf[int64](d.Case, "heavy rate", 0, 0, 40, 150)
+	case d.has(halfWorking), d.has(wipedFounders):
+		o.Nodes, o.Replicas = 5, 3
 	case d.has(spareNodes):
 		o.Nodes, o.Replicas = oneOf(d.Case, "nodes with spares", 4, 5, 5, 5), 3
 	case d.has(memberChanges):
@@ -244,6 +255,9 @@ func (d drawing) operations(o *Options) {
 	}
 	if d.has(lostRanges) { // The outage needs a mover, and answers many requests itself.
 		o.Moves, o.Answers = max(o.Moves, 1), drawnAnswers/2
+	}
+	if o.attrition = (attritionOptions{d.has(halfWorking), d.has(zoneLoss), d.has(wipedFounders)}); o.attrition.any() {
+		o.Moves = max(o.Moves, 1)
 	}
 	if d.has(memberChanges) {
 		o.MemberChanges, o.KeepRemoved = 8, oneOf(d.Case, "removed members run on", false, false, true)

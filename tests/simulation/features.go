@@ -53,6 +53,9 @@ const (
 	lastingOutage  Feature = "outage"
 	longOutage     Feature = "long-outage"
 	lostRanges     Feature = "lost-ranges"
+	halfWorking    Feature = "half-working"
+	zoneLoss       Feature = "zone-loss"
+	wipedFounders  Feature = "wiped-founders"
 	lowThresholds  Feature = "thresholds"
 	fills          Feature = "fills"
 	scrubs         Feature = "scrubs"
@@ -81,9 +84,13 @@ type featureRule struct {
 	percent int
 	// needs are added with the feature. It is left out of a world that has one of excludes.
 	needs, excludes []Feature
+	// favouredBy are features whose draw makes this one favourFactor times as likely: rules exist for the pair.
+	favouredBy []Feature
 	// local features need no second node.
 	local, fault bool
 }
+
+const favourFactor = 3
 
 // featureRules are in the order of precedence. Most exclusions keep the harness from destroying a
 // quorum's data, or from two operators working against each other.
@@ -106,19 +113,22 @@ var featureRules = []featureRule{
 	{feature: recoveries, percent: 10, needs: []Feature{authUse}, excludes: []Feature{joins}},
 	{feature: longOutage, percent: 2, needs: []Feature{lastingOutage}, excludes: []Feature{backupSchedule, divergence}},
 	{feature: backupSchedule, percent: 12},
-	{feature: oldVersion, percent: 6, excludes: []Feature{joins}},
+	{feature: oldVersion, percent: 6, favouredBy: []Feature{manyNodes}, excludes: []Feature{joins}},
 	{feature: upgrade, percent: 8, needs: []Feature{oldVersion}},
 	{feature: spareNodes, percent: 35},
 	{feature: manyNodes, percent: 12, needs: []Feature{spareNodes}, excludes: []Feature{joins, wipes, lostRanges}},
 	{feature: nineNodes, percent: 5, needs: []Feature{manyNodes, moves, splits}, excludes: []Feature{longOutage}},
 	{feature: thirtyNodes, percent: 1, needs: []Feature{manyNodes, moves, splits}, excludes: []Feature{longOutage, nineNodes, followSource}},
+	{feature: zoneLoss, percent: 6, needs: []Feature{manyNodes}},
+	{feature: halfWorking, percent: 12, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
+	{feature: wipedFounders, percent: 8, needs: []Feature{spareNodes}, excludes: []Feature{joins}},
 	{feature: fiveVoters, percent: 35, needs: []Feature{lastingOutage}, excludes: []Feature{spareNodes, joins, lateFounder, memberChanges, recoveries}},
 	{feature: proxies, percent: 35},
 	{feature: splits, percent: 90, local: true},
 	{feature: merges, percent: 35, needs: []Feature{splits}},
 	{feature: leaseUse, percent: 60, local: true},
 	{feature: authUse, percent: 30, local: true},
-	{feature: tenantUse, percent: 15, needs: []Feature{authUse}, excludes: []Feature{oldVersion, longOutage}, local: true},
+	{feature: tenantUse, percent: 15, favouredBy: []Feature{manyNodes, nineNodes, zoneLoss}, needs: []Feature{authUse}, excludes: []Feature{oldVersion, longOutage}, local: true},
 	{feature: sharedStreams, percent: 40, local: true},
 	{feature: prefixQuotas, percent: 20, excludes: []Feature{followSource}},
 	{feature: transfers, percent: 70},
@@ -151,7 +161,7 @@ var featureRules = []featureRule{
 	{feature: slowDisks, percent: 50, fault: true},
 	{feature: readErrors, percent: 20, fault: true, excludes: []Feature{divergence}},
 	{feature: wipes, percent: 20, fault: true, excludes: []Feature{
-		joins, followSource, lateFounder, moves, memberChanges, recoveries, backupSchedule, upgrade, longOutage,
+		joins, followSource, lateFounder, moves, memberChanges, recoveries, backupSchedule, upgrade, longOutage, halfWorking, wipedFounders,
 	}},
 	{feature: lossyNetwork, percent: 60, fault: true},
 	{feature: partitions, percent: 60, fault: true},

@@ -31,7 +31,7 @@ func (w *world) finishOperations() error {
 
 // finish ends all requests, reads the truth to its end and closes the node.
 func (w *world) finish() error {
-	if w.clustered() && !w.opt.Faults && !w.opt.Outage && !w.opt.Upgrade && !(w.opt.Twin && w.stats.Crashes > 0) && w.stats.Unknown > w.left {
+	if w.clustered() && !w.opt.Faults && !w.opt.Outage && !w.opt.attrition.any() && !w.opt.Upgrade && !(w.opt.Twin && w.stats.Crashes > 0) && w.stats.Unknown > w.left {
 		return fmt.Errorf("nothing has failed, and the fate of %d requests is not known: %q", w.stats.Unknown-w.left, w.unknown())
 	}
 	if err := w.finishOperations(); err != nil {

@@ -5,14 +5,15 @@ import "time"
 // idlePeriod separates two bursts of allocation of an idleHeap, and idleLook two looks at it.
 const (
 	idlePeriod = 2 * time.Second
-	idleLook   = 20 * time.Millisecond
+	idleLook   = 50 * time.Millisecond
 )
 
 // idleHeap has a node take itself for idle whatever its clients do, so that it releases its caches
 // in the middle of their requests.
 type idleHeap struct{ w *world }
 
-func (h idleHeap) Allocated() uint64 { return uint64(h.w.time.now/idlePeriod) * (100 << 20) }
+// Allocated stands still while no request begins, so that a long rest is not spent on flushes.
+func (h idleHeap) Allocated() uint64 { return uint64(h.w.lastRequest/idlePeriod) * (100 << 20) }
 func (h idleHeap) SetIdle(bool)      {}
 func (h idleHeap) Trim()             { h.w.stats.Writes[releasedCaches]++ }
 

@@ -92,6 +92,9 @@ func (c *simClient) lease() {
 			})
 		}
 	case what < 8:
+		if revoking := slices.IndexFunc(w.leases.known, func(k *simLease) bool { return k.revoked && !k.over }); revoking >= 0 && what == 7 {
+			l = w.leases.known[revoking]
+		}
 		l.renewals++
 		n.front().Client.KeepLeaseAlive(l.id, func(a *placementpb.LeaseAnswer, err error) {
 			answered()
@@ -102,6 +105,11 @@ func (c *simClient) lease() {
 				l.until = max(l.until, asked+lasting(a.Granted))
 			case a.Reason == placementpb.RefusalReason_REFUSAL_REASON_LEASE_NOT_FOUND:
 				l.over = true
+				w.time.after(0, func() { // the node is in the middle of a round
+					if s := w.sequencer(); s != nil && s.core.Placement.Stats().Epoch >= w.sightings.epoch && slices.Contains(s.core.Placement.LeaseIDs(), l.id) {
+						w.failed(fmt.Errorf("a keep-alive does not find lease %d, whose revoke is not committed (R8)", l.id))
+					}
+				})
 				if !l.revoked && w.time.now < l.until {
 					w.failed(fmt.Errorf("lease %d is not found at %v: it was to live until %v", l.id, w.time.now, l.until))
 				}

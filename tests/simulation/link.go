@@ -1,8 +1,12 @@
 package simulation
 
 import (
+	"bytes"
+
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/range/keys"
 )
 
 // link is a node's Transport: the Raft messages of a round to one node leave in one
@@ -29,10 +33,37 @@ func (l link) Send(group uint64, msgs []*raftpb.Message) {
 			f = &frame{}
 			l.n.frames[to] = f
 		}
-		m = proto.CloneOf(m)
+		m = cloneMessage(m)
 		l.n.corruptSent(group, m)
 		f.messages = append(f.messages, groupMessage{group, m})
 	}
+}
+
+// cloneMessage is proto.Clone, with one allocation for the most frequent messages.
+func cloneMessage(m *raftpb.Message) *raftpb.Message {
+	if len(m.Entries)+len(m.Responses) > 0 || m.Snapshot != nil {
+		return proto.CloneOf(m)
+	}
+	c := new(struct {
+		raftpb.Message
+		kind    raftpb.MessageType
+		reject  bool
+		numbers [8]uint64
+	})
+	c.Type, c.Reject, c.Context = copyInto(&c.kind, m.Type), copyInto(&c.reject, m.Reject), bytes.Clone(m.Context)
+	n := &c.numbers
+	c.To, c.From, c.Term, c.LogTerm = copyInto(&n[0], m.To), copyInto(&n[1], m.From), copyInto(&n[2], m.Term), copyInto(&n[3], m.LogTerm)
+	c.Index, c.Commit, c.Vote, c.RejectHint = copyInto(&n[4], m.Index), copyInto(&n[5], m.Commit), copyInto(&n[6], m.Vote), copyInto(&n[7], m.RejectHint)
+	return &c.Message
+}
+
+// copyInto copies an optional field, and returns the copy.
+func copyInto[T any](to, from *T) *T {
+	if from == nil {
+		return nil
+	}
+	*to = *from
+	return to
 }
 
 // Flush implements store.Transport. A node of a simulation has one thread: sendFrames.
@@ -40,6 +71,9 @@ func (link) Flush() {}
 
 // sendFrames sends what a round has for the other nodes.
 func (n *simNode) sendFrames() {
+	if len(n.frames) == 0 {
+		return
+	}
 	for to := range n.w.nodes {
 		if f := n.frames[to]; f != nil {
 			delete(n.frames, to)
@@ -80,10 +114,13 @@ func (n *simNode) receive(from int, msg any) {
 		if n.down {
 			return
 		}
+		if n.handicap == deafToRanges && m.group != keys.MetaGroupID {
+			continue
+		}
 		if !n.accepts(from, m.group, m.GetFrom()) || n.w.merger.withholds(n, m.group) || n.w.stalls(m.group) || n.w.deposal.withholds(m.group, n.w.nodes[from], n) {
 			continue
 		}
-		if m := (groupMessage{m.group, proto.CloneOf(m.Message)}); n.corruptReceived(m.group, m.Message) {
+		if m := (groupMessage{m.group, cloneMessage(m.Message)}); n.corruptReceived(m.group, m.Message) {
 			n.core.Ranges.Receive(m.group, m.GetTo(), m.Message)
 		}
 	}

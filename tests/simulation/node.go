@@ -63,6 +63,8 @@ type simNode struct {
 	paused map[int][]any
 	// slowUntil is when its disk ends syncs again.
 	slowUntil time.Duration
+	// handicap is what it cannot do although it answers.
+	handicap handicap
 	// behindUntil is when its LSM compactions catch up.
 	behindUntil time.Duration
 	cpu         *cpu

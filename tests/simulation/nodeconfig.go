@@ -78,7 +78,7 @@ func (n *simNode) config() node.CoreConfig {
 
 		Seed:   w.opt.Seed,
 		Logger: n.logger(),
-		Random: rand.NewChaCha8([32]byte{byte(w.opt.Seed), byte(n.index), byte(n.life)}),
+		Random: rand.NewChaCha8([32]byte{byte(w.opt.Seed), byte(n.index), byte(n.life), byte(w.opt.Variant)}),
 		Engine: engine.Config{
 			// The memtables count towards the cache: a smaller one would keep no block.
 			FS: n.disk.fs(), Dir: "data", CacheBytes: 32 << 20,
@@ -89,7 +89,7 @@ func (n *simNode) config() node.CoreConfig {
 				o.DisableAutomaticCompactions = true
 				// Reclaiming and the quota read table statistics, which Pebble would load concurrently.
 				o.DisableTableStats = true
-				o.MemTableSize = 4 << 20
+				o.MemTableSize = 1 << 20
 			},
 		},
 		Sequencer: sequencer.Config{

@@ -115,6 +115,8 @@ type Options struct {
 	// Outage has a minority of a cluster stay away after the Steps, for some seconds and OutageLasts.
 	Outage      bool
 	OutageLasts time.Duration
+	// attrition has members fail for good after that. It needs Moves.
+	attrition attritionOptions
 	// Rare is how rare faults are in a cluster: one of so many steps that could be one is. 0:
 	// all are.
 	Rare int

@@ -48,7 +48,7 @@ func (o *outage) prepare() error {
 		return err
 	}
 	// A repair takes the absent member's meta vote before another gets it. Two of the four that are left are no minority.
-	if known > placementpb.MaxMetaVoters && (o.absent != nil && w.mover != nil || len(w.sequencer().core.Meta.Voters()) < placementpb.MaxMetaVoters) {
+	if known > placementpb.MaxMetaVoters && o.absent != nil && w.mover != nil || len(w.sequencer().core.Meta.Voters()) < min(known, placementpb.MaxMetaVoters) {
 		spare = 1
 	}
 	nodes = slices.DeleteFunc(nodes, func(n *simNode) bool { return n == o.absent })

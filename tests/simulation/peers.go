@@ -127,6 +127,9 @@ func (p *peers) hear(from int, m *placementpb.FromSequencer) {
 	p.n.w.sightings.heard(p, m)
 	p.n.w.auditor.heard(p, m)
 	p.n.front().Client.Deliver(p.corruptConfirmation(p.n.corruptHeard(m)))
+	if p.n.w.auditor != nil {
+		p.n.w.failedIf(p.audit.scope.delivered(p.n, m))
+	}
 }
 
 // Receive implements client.Link.

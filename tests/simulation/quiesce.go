@@ -66,7 +66,7 @@ func (w *world) healed() {
 func (n *simNode) quiesce(i int) (err error) {
 	s := n.core.Store
 	switch i % 8 {
-	case 0, 1, 2, 3:
+	case 0, 3:
 		for shard := 0; shard < s.Workers() && err == nil; shard++ {
 			_, err = n.runRound(shard)
 		}

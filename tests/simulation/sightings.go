@@ -57,6 +57,13 @@ const (
 	removedTenant
 	heavyLoad
 	silentCut
+	repairBesideUnfit
+	repairedStall
+	lostZone
+	shrunkMetaGroup
+	rivalCluster
+	unscopedRange
+	unconfirmedScope
 	finishedFill
 	damagedCounts
 	repairedCounts
@@ -82,6 +89,9 @@ var sightingNames = [sightingCount]string{
 	"progress response for several watchers", "transactions that retry on a healthy key and a lost one", "fence that a stalled range keeps",
 	"put refused by a prefix quota", "snapshot whose sender falls silent", "promotion beside a lost range",
 	"read below a tenant's floor", "removal of a tenant", "round in place of witnesses", "lasting cut that closes no connection",
+	"repair beside a member that takes no replica", "repair of a member whose syncs never return", "loss of a zone",
+	"meta group of the last three members", "second cluster of wiped founders",
+	"partial cut that leaves a range out", "partial cut before the confirmation of a scope",
 	"finished fill", "damaged counts", "counts repaired by the scrub", "delete with a wrong count",
 	"damaged event row", "damaged lease row", "damaged head row", "damaged recent version",
 }

@@ -3,6 +3,7 @@ package simulation
 import (
 	"errors"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/hawser-kv/hawser/range/host"
@@ -50,6 +51,7 @@ func (n *simNode) sendSnapshot(o *host.OutgoingSnapshot) {
 	if w.snapshotPause > 0 {
 		o.ChunkBytes = minChunkBytes
 	}
+	o.OnGiveUp(func() { w.time.after(0, func() { t.end(errBroken) }) })
 	w.stats.Snapshots++
 	if len(w.clients) > 0 { // a script may count those that have ended
 		n.transfers = slices.DeleteFunc(n.transfers, func(t *transfer) bool { return t.ended })
@@ -115,7 +117,7 @@ func (t *transfer) next() {
 	}
 	s := t.w.stream(t.from.index, t.to.index)
 	s.send(t.from.index, func() {
-		if !t.alive() {
+		if !t.alive() || t.to.handicap == swallowsSnapshots {
 			return
 		}
 		if err := t.take(chunk); err != nil {
@@ -184,6 +186,9 @@ func (t *transfer) fallSilent() {
 
 // take gives a chunk to the receiver.
 func (t *transfer) take(chunk []byte) (err error) {
+	if t.to.handicap == refusesSnapshots {
+		return syscall.ENOSPC
+	}
 	if t.in == nil {
 		if t.in, err = t.to.core.Ranges.Snapshots.Take(); err != nil {
 			return err

@@ -88,7 +88,7 @@ func (wt *simWatch) connect() {
 	if wt.over || wt.conn != nil || wt.node != nil {
 		return
 	}
-	n := wt.c.w.pickServer()
+	n := wt.c.w.visitor.serverFor(wt.c)
 	if n == nil {
 		return
 	}
@@ -101,7 +101,7 @@ func (wt *simWatch) connect() {
 
 // open makes the watch on the node that was asked for the current revision.
 func (wt *simWatch) open(rev, compacted int64) {
-	if rev == 0 || wt.served.Err() != nil {
+	if rev == 0 || wt.over || wt.served.Err() != nil {
 		wt.node = nil
 		return
 	}

@@ -45,6 +45,8 @@ type world struct {
 	stalledGroup uint64
 	// upgrader is nil unless the cluster is upgraded.
 	upgrader *upgrader
+	// lastRequest is when a client last began one.
+	lastRequest time.Duration
 	// restsUntil is when the clients go on.
 	restsUntil time.Duration
 	// clients includes the crowd and the spare clients.
@@ -66,6 +68,8 @@ type world struct {
 	// backups is nil unless the options ask for them.
 	backups  *backups
 	landlord *landlord
+	// visitor is nil unless the options ask for partial cuts.
+	visitor *visitor
 	// filler is nil unless the options ask for fills.
 	filler *filler
 	// damager is nil unless derived state is damaged.
@@ -153,6 +157,9 @@ func newWorld(opt Options) (*world, error) {
 	w.loadBallast(0)
 	if opt.Fills {
 		w.filler = newFiller(w)
+	}
+	if opt.PartialCuts && opt.Answers > 0 {
+		w.visitor = newVisitor(w)
 	}
 	if opt.DamageDerived {
 		w.damager = newDamager(w)
@@ -358,8 +365,14 @@ func (w *world) play() error {
 			return err
 		}
 	}
+	w.visitor.leave()
 	if w.playing = false; w.opt.Outage {
 		if err := w.runOutage(); err != nil {
+			return err
+		}
+	}
+	if w.opt.attrition.any() {
+		if err := w.runAttrition(); err != nil {
 			return err
 		}
 	}

@@ -93,6 +93,8 @@ func run(args []string, stdout, stderr io.Writer, sim simulator) int {
 		fmt.Fprintln(stderr, "explore: takes only flags, with positive values; see -h")
 		return exitUsage
 	}
+	// A world has one thread. A spare one would only spin whenever the engine's goroutines wake.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(min(s.workers, runtime.GOMAXPROCS(0))))
 	if *profile != "" {
 		file, err := os.Create(*profile)
 		if err == nil {

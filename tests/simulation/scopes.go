@@ -1,0 +1,123 @@
+package simulation
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/tests/history"
+)
+
+// scopeAudit checks that a server takes a partial cut only for the ranges in its confirmed scope (R6).
+type scopeAudit struct {
+	// whole is the R of the newest whole cut.
+	whole     int64
+	confirmed []uint64
+}
+
+// delivered takes a message that a server has handled.
+func (a *scopeAudit) delivered(n *simNode, m *placementpb.FromSequencer) error {
+	cut, front := m.GetCut(), n.front()
+	if cut == nil {
+		return nil
+	}
+	if epoch, session, ok := front.Client.Session(); !ok || epoch != m.Epoch || session != m.Session {
+		return nil
+	}
+	if !cut.Partial {
+		if a.whole = max(a.whole, cut.Revision); cut.Scope != nil {
+			a.confirmed = cut.Scope.Ranges
+		}
+		return nil
+	}
+	if applied, _ := front.Frontier.Revision(); applied != cut.Revision { // It waits behind an unconfirmed answer.
+		return nil
+	}
+	for _, d := range front.Router.Directory().All() {
+		if cut.Revision <= a.whole || slices.Contains(a.confirmed, d.RangeId) {
+			continue
+		}
+		n.w.stats.Sightings[unscopedRange]++
+		n.w.sightings.count(unconfirmedScope, front.Frontier.Follows(d.RangeId))
+		if !front.Frontier.Outdated(d.Start, d.End) || front.Frontier.CompleteAt(d.RangeId, a.whole) > a.whole {
+			return fmt.Errorf("server %d takes the partial cut of revision %d for range %d, which is outside its scope (R6)", n.index, cut.Revision, d.RangeId)
+		}
+	}
+	return nil
+}
+
+// visitPause is the longest time for which a visitor watches one key.
+const visitPause = 600 * time.Millisecond
+
+// visitor keeps widening the scope of one member, which the other watchers leave alone: theirs would
+// soon cover all ranges. It watches a key that it is writing, and then another.
+type visitor struct {
+	c    *simClient
+	node *simNode
+}
+
+func newVisitor(w *world) *visitor {
+	v := &visitor{w.addClient(), w.nodes[len(w.nodes)-1]}
+	w.repeat(visitPause, v.next)
+	w.repeat(visitPause/10, v.write)
+	return v
+}
+
+// serverFor returns the server of a watcher, or nil if it must draw again. v may be nil.
+func (v *visitor) serverFor(c *simClient) *simNode {
+	switch n := c.w.pickServer(); {
+	case v == nil || !c.w.playing:
+		return n
+	case c == v.c && !v.node.down:
+		return v.node
+	case n != v.node:
+		return n
+	}
+	return nil
+}
+
+func (v *visitor) next() {
+	c := v.c
+	if c.w.following.copying() || c.w.following != nil && !c.w.following.started {
+		return
+	}
+	for _, wt := range c.watches {
+		if wt.over {
+			continue
+		}
+		if wt.conn == nil || wt.promised == 0 { // Progress shows whether an event is missing.
+			wt.progress()
+			return
+		}
+		wt.over = true
+		wt.disconnect()
+	}
+	c.watches = append(c.watches, &simWatch{c: c, Watch: &history.Watch{Name: fmt.Sprint("visit ", len(c.watches)), Start: string(c.key())}})
+	v.write()
+}
+
+// write puts the watched key until its first event has come.
+func (v *visitor) write() {
+	c := v.c
+	if c.take(); c.op == nil && len(c.watches) > 0 {
+		if wt := c.watches[len(c.watches)-1]; wt.lastEvent == 0 {
+			c.begin(&history.Op{Client: c.id, Put: &pb.PutRequest{Key: []byte(wt.Start), Value: c.value()}})
+		}
+	}
+}
+
+// leave ends the last visit, which nobody reads after the random phase. v may be nil.
+func (v *visitor) leave() {
+	if v == nil {
+		return
+	}
+	for _, wt := range v.c.watches {
+		if !wt.over && wt.conn != nil {
+			wt.disconnect()
+		}
+		wt.over = true
+	}
+}
