@@ -1,4 +1,4 @@
-// Command mutants measures the power of the simulation. It builds the product with one wrong change
+// Command mutants measures the power of the simulation. It runs the product with one wrong change
 // at a time, and reports the CPU time until a random seed fails. See README.md.
 package main
 
@@ -86,8 +86,7 @@ func judgeAll(root string, mutants []mutant, budget time.Duration, jobs int) ([]
 		return nil, err
 	}
 	defer os.RemoveAll(dir)
-	w := workshop{root, dir}
-	unmutated, err := w.build(ctx, "", "")
+	w, err := newWorkshop(ctx, root, dir, mutants)
 	if err != nil {
 		return nil, err
 	}
@@ -96,7 +95,7 @@ func judgeAll(root string, mutants []mutant, budget time.Duration, jobs int) ([]
 	for i, m := range mutants {
 		slots <- struct{}{}
 		running.Go(func() {
-			results[i] = w.judge(ctx, m, budget, unmutated)
+			results[i] = w.judge(ctx, m, budget)
 			fmt.Println(results[i])
 			<-slots
 		})

@@ -29,7 +29,7 @@ type mutant struct {
 type edit struct{ file, old, new string }
 
 func allMutants() []mutant {
-	return slices.Concat(protocolMutants, tenantMutants, availabilityMutants, scaleMutants, shortcutMutants)
+	return slices.Concat(protocolMutants, tenantMutants, availabilityMutants, scaleMutants, version4Mutants, memberMutants, shortcutMutants)
 }
 
 // apply returns the changed files by their paths in the module at root.
@@ -58,6 +58,11 @@ func (m mutant) writeOverlay(root, dir string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	return writeOverlay(files, root, dir)
+}
+
+// writeOverlay writes files into dir that take the place of those in the module at root.
+func writeOverlay(files map[string]string, root, dir string) (string, error) {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return "", err
 	}

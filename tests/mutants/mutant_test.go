@@ -48,7 +48,7 @@ func TestEveryRuleHasAMutant(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got []string
-	want := []string{shortcutRule}
+	want := []string{shortcutRule, repairRule}
 	for _, match := range regexp.MustCompile(`(?m)^\*\*(R\d+) `).FindAllSubmatch(page, -1) {
 		want = append(want, string(match[1]))
 	}

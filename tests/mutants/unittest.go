@@ -10,17 +10,17 @@ import (
 // unitTest names the test that must catch a mutant in code which the simulation does not reach.
 type unitTest struct{ pkg, name string }
 
-// judgeByTest runs a mutant's test with and without its overlay.
+// judgeByTest runs a mutant's test with and without the mutant.
 func (w workshop) judgeByTest(ctx context.Context, m mutant, overlay string) result {
-	run := func(overlay string) ([]byte, error) {
-		cmd := exec.CommandContext(ctx, "go", "test", "-vet=off", "-overlay="+overlay, "-run", "^"+m.test.name+"$", m.test.pkg)
-		cmd.Dir = w.root
+	run := func(overlay, selected string) ([]byte, error) {
+		cmd := exec.CommandContext(ctx, "go", "test", "-vet=off", "-count=1", "-overlay="+overlay, "-run", "^"+m.test.name+"$", m.test.pkg)
+		cmd.Dir, cmd.Env = w.root, selecting(selected)
 		return cmd.CombinedOutput()
 	}
-	if out, err := run(""); err != nil {
+	if out, err := run(w.overlay, ""); err != nil {
 		return result{mutant: m, err: fmt.Errorf("go test without the mutant: %w\n%s", err, out)}
 	}
-	switch out, err := run(overlay); {
+	switch out, err := run(overlay, m.name); {
 	case err == nil:
 		return result{mutant: m}
 	case strings.Contains(string(out), "--- FAIL: "+m.test.name):
