@@ -72,6 +72,14 @@ groups:
           runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/operations.md#a-link-between-two-nodes-fails
   - name: hawser-jobs
     rules:
+      - alert: HawserNodeUnfit
+        # The finding lapses for a moment whenever the planner tries the member again.
+        expr: max by (job, node, name, reason) (max_over_time(hawser_cluster_node_unfit{job=~"hawser.*"}[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Member {{ $labels.node }} answers but makes no progress: {{ $labels.reason }}.'
+          runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scaling.md#unfit-nodes
       - alert: HawserJobBlocked
         expr: hawser_cluster_jobs_blocked{job=~"hawser.*"} > 0
         for: 15m

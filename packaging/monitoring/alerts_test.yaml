@@ -404,3 +404,15 @@ tests:
             exp_annotations:
               summary: Following the source keeps failing, or has halted.
               runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/standby.md#monitor-a-follower
+  - interval: 1m
+    input_series:
+      - {series: 'hawser_cluster_node_unfit{job="hawser", instance="n1", node="a3", name="n3", reason="snapshots-fail"}', values: 1 1 1 stale 1+0x10}
+    alert_rule_test:
+      - {alertname: HawserNodeUnfit, eval_time: 2m, exp_alerts: []}
+      - alertname: HawserNodeUnfit
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {job: hawser, node: a3, name: n3, reason: snapshots-fail, severity: warning}
+            exp_annotations:
+              summary: 'Member a3 answers but makes no progress: snapshots-fail.'
+              runbook_url: https://github.com/hawser-kv/hawser/blob/main/docs/reference/scaling.md#unfit-nodes
