@@ -2,7 +2,7 @@
 //
 //	apicheck RELEASE_DIR MODULE_DIR
 //
-// It leaves out commands and the packages under tests/. golang.org/x/exp/apidiff does not fit,
+// It leaves out commands and the packages under tests/ and internal/. golang.org/x/exp/apidiff does not fit,
 // because it reports every type that has moved to another package and left an alias.
 package main
 
@@ -55,7 +55,7 @@ func load(dir string) (map[string]*types.Package, error) {
 	}
 	var paths []string
 	for _, p := range listed {
-		if p.Name != "main" && p.Module != nil && !strings.HasPrefix(p.PkgPath, p.Module.Path+"/tests/") {
+		if p.Name != "main" && p.Module != nil && !strings.HasPrefix(p.PkgPath, p.Module.Path+"/tests/") && !strings.Contains(p.PkgPath+"/", "/internal/") {
 			paths = append(paths, p.PkgPath)
 		}
 	}
