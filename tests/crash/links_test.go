@@ -152,7 +152,6 @@ func k3sOptions(t *testing.T, network *processes.Network, election time.Duration
 // relays reports whether a member's metrics show a relayed peer.
 func relays(t *testing.T, m *processes.Member) bool {
 	t.Helper()
-	<-time.After(50 * time.Millisecond) // callers poll, and a scrape is costly
 	client := http.Client{Timeout: tooLong, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(ctx context.Context, _, address string) (net.Conn, error) { return m.DialLocal(ctx, address) },

@@ -299,7 +299,8 @@ func await(tb testing.TB, what string, cond func() bool) {
 	defer limit.Stop()
 	again := time.NewTicker(time.Millisecond)
 	defer again.Stop()
-	for !cond() {
+	for pause := time.Millisecond; !cond(); pause = min(pause+pause/4, 50*time.Millisecond) { // Some conditions are costly.
+		again.Reset(pause)
 		select {
 		case <-again.C:
 		case <-limit.C:

@@ -71,16 +71,14 @@ func TestKilledAroundALargeDelete(t *testing.T) {
 				t.Fatalf("round %d: deleted %d keys of %d", round, answer.Deleted, keys)
 			}
 		}
-		pause(time.Duration(rng.Int64N(int64(20 * time.Millisecond))))
-		p.kill()
+		p.killAfter(time.Duration(rng.Int64N(int64(20 * time.Millisecond))))
 		cancel()
 		if round%2 == 1 {
 			answer = <-answered
 		}
 		if round%4 >= 2 { // again, while they are written out after a start
 			p := startShipped(t, dir)
-			pause(time.Duration(rng.Int64N(int64(20 * time.Millisecond))))
-			p.kill()
+			p.killAfter(time.Duration(rng.Int64N(int64(20 * time.Millisecond))))
 		}
 
 		p = startShipped(t, dir)
@@ -146,8 +144,11 @@ func startShipped(t *testing.T, dir string) *process {
 	return p
 }
 
-// pause lets time pass for a kill at a random moment; nothing depends on how much.
-func pause(d time.Duration) { <-time.After(d) }
+// killAfter kills the process at a given moment, and waits for its end.
+func (p *process) killAfter(d time.Duration) {
+	defer time.AfterFunc(d, p.kill).Stop()
+	<-p.exited
+}
 
 // eventsUpTo returns the events of the large delete's keys from a revision on to another.
 func eventsUpTo(t *testing.T, p *process, from, to int64) (events []*mvccpb.Event) {
