@@ -103,14 +103,20 @@ func (p *peering) introduceTo(ctx context.Context, node uint64, wait bool) error
 		a.Unreachable(node)
 		return err
 	}
-	return a.Take(node, resp)
+	if err = a.Take(node, resp); err != nil && wait && hearsSequencer(p.core.Frontend) {
+		return p.introduceTo(ctx, node, false) // A second cluster must hear that this one has a quorum.
+	}
+	return err
 }
 
+// carry sends an introduction. One that may wait for a connection claims no quorum, which could be
+// long gone when it arrives.
 func (p *peering) carry(ctx context.Context, r *placementpb.IntroduceRequest, wait bool) (*placementpb.IntroduceResponse, error) {
 	conn, err := p.conn(r.To)
 	if err != nil {
 		return nil, err
 	}
+	r.HasQuorum = r.HasQuorum && !wait
 	return placementpb.NewNodesClient(conn).Introduce(ctx, r, grpc.WaitForReady(wait))
 }
 

@@ -131,7 +131,7 @@ func (c *Core) wirePlacement() (err error) {
 	defer c.copyFrontend()
 	return c.openSession(client.Config{
 		FirstSession: first, Link: link, Incarnation: c.incarnation, Refused: c.Members.Refused, Removed: c.Members.Removed,
-		SessionReused: func() { c.Members.Exclude(olderCopyError(c.engine.Dir(), errSessionReused)) },
+		SessionReused: func() { endOlderCopy(c, first) },
 		Outdated: func() {
 			c.Members.Exclude(fmt.Errorf("the cluster version is above %d, the highest that this release supports: "+
 				"upgrade this node, and keep its data directory", c.cfg.MaxVersion))

@@ -15,6 +15,8 @@ const (
 	// A member counts as down once its disk has been stalled for stallTimeouts election timeouts. It is
 	// unfit once a range's leader has not heard its learner for unheardTimeouts.
 	stallTimeouts, unheardTimeouts = 2, 8
+	// loneTimeouts is how long one sender must fail to connect to it, if no other tries.
+	loneTimeouts = 15
 	// An unfit member is avoided for a time that doubles with each relapse.
 	firstAvoidance, maxAvoidance = 30 * planner.Second, 4 * planner.Minute
 	// streakGap without a report ends a streak. It covers a change of the range's leader.
@@ -46,6 +48,11 @@ func (s streak) length(now planner.Millis) planner.Millis {
 type fitness struct {
 	// stall: its syncs do not return. behind: snapshots do not reach one of its voters.
 	stall, behind streak
+	// unconnected: senders of snapshots get no connection to it. firstSender began that streak, and
+	// confirmed says that another has joined it.
+	unconnected streak
+	firstSender uint64
+	confirmed   bool
 	// reason and cause describe the last finding. The member is avoided before the time until.
 	reason, cause    string
 	avoidance, until planner.Millis
@@ -70,30 +77,46 @@ func (v *view) timeouts(n planner.Millis) planner.Millis {
 	return n * max(planner.Second, planner.Millis(v.cfg.ElectionTicks)*planner.Millis(v.cfg.TickMillis))
 }
 
-// blame finds the member with a replica unfit, unless it is down. r may be nil.
-func (v *view) blame(r *rangepb.Replica, reason, cause string) {
-	if r == nil || !v.member(r.NodeId).Heard {
-		return
-	}
-	st := v.stores[r.NodeId]
-	f := &st.fitness
-	if v.now >= f.until {
+// blame has the member avoided.
+func (f *fitness) blame(now planner.Millis, reason, cause string) {
+	if now >= f.until {
 		f.avoidance = min(max(2*f.avoidance, firstAvoidance), maxAvoidance)
 	}
-	if f.reason, f.cause, f.until = reason, cause, v.now+f.avoidance; !r.Learner {
-		f.behind.note(true, v.now)
-	}
-	v.stores[r.NodeId] = st
+	f.reason, f.cause, f.until = reason, cause, now+f.avoidance
 }
 
-// snapshotStuck takes a sender's word that snapshots do not reach a replica.
+// confirms takes a sender's failure to connect, and reports whether it is not the only one.
+func (f *fitness) confirms(sender uint64, now planner.Millis) bool {
+	if !f.unconnected.active || now-f.unconnected.last > streakGap {
+		f.firstSender, f.confirmed = sender, false
+	}
+	f.unconnected.note(true, now)
+	f.confirmed = f.confirmed || sender != f.firstSender
+	return f.confirmed
+}
+
+// snapshotStuck takes a sender's word that snapshots do not reach a replica. One sender that cannot
+// connect may be at fault itself, so its word takes longer and never costs the member a voter.
 func (d *Directory) snapshotStuck(sender uint64, stuck *placementpb.StuckSnapshot) {
 	v := d.view
 	desc, name := v.meta.Desc, "the meta group"
 	if stuck.RangeId != 0 {
 		desc, name = d.Get(stuck.RangeId).Desc, fmt.Sprint("range ", stuck.RangeId)
 	}
-	v.blame(desc.Replica(stuck.ReplicaId), placementpb.UnfitSnapshotsFail, fmt.Sprintf("snapshots of %s from node %s fail with %q", name, v.label(sender), stuck.Cause))
+	r := desc.Replica(stuck.ReplicaId)
+	if !v.member(r.GetNodeId()).Heard {
+		return
+	}
+	st := v.stores[r.NodeId]
+	f := &st.fitness
+	certain := !stuck.NoConnection || f.confirms(sender, v.now)
+	if certain || f.unconnected.length(v.now) >= v.timeouts(loneTimeouts) {
+		f.blame(v.now, placementpb.UnfitSnapshotsFail, fmt.Sprintf("snapshots of %s from node %s fail with %q", name, v.label(sender), stuck.Cause))
+	}
+	if certain && !r.Learner {
+		f.behind.note(true, v.now)
+	}
+	v.stores[r.NodeId] = st
 }
 
 // judgeLearners takes a leader's report. A learner that has just caught up clears its member, and
@@ -103,7 +126,7 @@ func (d *Directory) judgeLearners(x *rangeEntry, progress []*rangepb.ReplicaProg
 	_, outgoing := x.Desc.Move()
 	for _, node := range caughtUp {
 		if st, ok := v.stores[node]; ok && node != outgoing.GetNodeId() && !slices.Contains(x.caughtUp, node) {
-			st.fitness.avoidance, st.fitness.until = 0, 0
+			st.fitness.avoidance, st.fitness.until, st.fitness.unconnected = 0, 0, streak{}
 			v.stores[node] = st
 		}
 	}
@@ -114,7 +137,9 @@ func (d *Directory) judgeLearners(x *rangeEntry, progress []*rangepb.ReplicaProg
 		}
 	}
 	if x.unheard.note(silent != nil, v.now); x.unheard.length(v.now) >= v.timeouts(unheardTimeouts) {
-		v.blame(silent, placementpb.UnfitUnreachable, fmt.Sprintf("the leader of range %d gets no answer from it", x.id()))
+		st := v.stores[silent.NodeId]
+		st.fitness.blame(v.now, placementpb.UnfitUnreachable, fmt.Sprintf("the leader of range %d gets no answer from it", x.id()))
+		v.stores[silent.NodeId] = st
 	}
 }
 

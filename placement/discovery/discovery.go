@@ -162,7 +162,7 @@ func (c *Cluster) refresh(t *background.Task, members *membership.View, node uin
 }
 
 // search asks the known members and the seeds for a newer member list. It fails if another cluster
-// has replaced most of the members, and none of them answers.
+// has replaced the members, and none of them answers.
 func (c *Cluster) search(t *background.Task, members *membership.View) error {
 	known := members.Known()
 	// A new sequencer announces itself on an idle connection. If that was silently dropped, only a
@@ -180,7 +180,6 @@ func (c *Cluster) search(t *background.Task, members *membership.View) error {
 		case c.Owns(members.List(), d):
 			own = d
 			members.Learn(d.Members)
-		case d.ClusterId == c.Description().ClusterId && isSplinter(known, d):
 		case d.ClusterVersion != 0:
 			other = d
 		}
@@ -189,7 +188,7 @@ func (c *Cluster) search(t *background.Task, members *membership.View) error {
 	if own != nil {
 		other = nil
 	}
-	if c.replacement.confirmed(known, other, t.Now()) {
+	if c.replacement.confirmed(known, other, t.Now()) && !(other.ClusterId == c.Description().ClusterId && c.replacement.mayBeSplinter(known, other, t.Now())) {
 		return fmt.Errorf("cluster %x was restored or replaced, or forced anew, and cluster %x answers at its addresses: restart the proxy to serve that one",
 			c.Description().ClusterId, other.ClusterId)
 	}

@@ -35,9 +35,12 @@ func (r *replacement) confirmed(known []*placementpb.Node, other *placementpb.Me
 	return now.Sub(r.since) >= staleAddressGrace
 }
 
-// isSplinter reports whether a cluster that was bootstrapped again has started only a minority of
+// splinterGrace is how long a proxy waits for the members that a second cluster has not replaced.
+const splinterGrace = 15 * time.Minute
+
+// mayBeSplinter reports whether a cluster that was bootstrapped again has started only a minority of
 // the known members. The others may be serving, out of this proxy's reach.
-func isSplinter(known []*placementpb.Node, other *placementpb.MemberDescription) bool {
+func (r *replacement) mayBeSplinter(known []*placementpb.Node, other *placementpb.MemberDescription, now time.Time) bool {
 	left := slices.DeleteFunc(slices.Clone(known), func(m *placementpb.Node) bool { return other.Members.Get(m.NodeId).Started() })
-	return len(left) > len(known)/2
+	return len(left) > len(known)/2 && now.Sub(r.since) < splinterGrace
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -17,7 +18,10 @@ func (a *Admission) hasQuorum() bool { return a.cfg.HasQuorum != nil && a.cfg.Ha
 // contradicts reports whether a member list gives some member another data directory than the one
 // that this node knows. Within one cluster that never changes.
 func (a *Admission) contradicts(l *placementpb.NodeList) bool {
-	return slices.ContainsFunc(l.GetNodes(), func(m *placementpb.Node) bool { return m.Started() && a.KnowsOther(m.NodeId, m.Incarnation) })
+	recorded, known := a.cfg.Recorded(), meta.Nodes(a.cfg.Members.Known())
+	return slices.ContainsFunc(l.GetNodes(), func(m *placementpb.Node) bool {
+		return m.Started() && (recorded.IsOther(m.NodeId, m.Incarnation) || known.IsOther(m.NodeId, m.Incarnation))
+	})
 }
 
 // learn takes the member list of a peer that this node does not know with another data directory.

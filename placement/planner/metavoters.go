@@ -26,7 +26,7 @@ func MetaLayoutOf(members []Member, group *rangepb.RangeDescriptor, replicas int
 	for _, m := range members {
 		if m.Role == roleVoter && !m.Lost {
 			up, staying = up+count(!m.Down), staying+count(!m.Down && !m.Draining)
-			seated += count(!m.Down || group.HasVoterOn(m.NodeID))
+			seated += count(!m.Down && !m.Unfit || group.HasVoterOn(m.NodeID))
 		}
 	}
 	vacant := MaxMetaVoters - seated

@@ -55,6 +55,23 @@ func TestRepairKeepsTryingItsOnlyDestination(t *testing.T) {
 	}
 }
 
+func TestOneSenderWithoutAConnectionCostsNoVoter(t *testing.T) {
+	m := newElasticModel(t, 1, 4, 3, 1)
+	m.set(0, &placementpb.Settings{RepairAfterMs: new(uint64(500))})
+	report := func(sender uint64) {
+		m.send(sender, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: &placementpb.StoreReport{
+			DiskFree: 1 << 40, StuckSnapshots: []*placementpb.StuckSnapshot{{RangeId: 1, ReplicaId: 2, NoConnection: true}},
+		}}})
+	}
+	for i := range 300 {
+		report(1)
+		if m.tick(); m.replicasOn(2) == 0 || i < 100 && m.unfitness(2) != "" {
+			t.Fatalf("after %d ticks: %q, %v", i, m.unfitness(2), m.ranges)
+		}
+	}
+	m.until("the repair", func() bool { report(3); return m.replicasOn(2) == 0 })
+}
+
 func TestVoterThatNoSnapshotReachesIsReplaced(t *testing.T) {
 	m := newElasticModel(t, 1, 4, 3, 2)
 	m.set(0, &placementpb.Settings{RepairAfterMs: new(uint64(5000))})

@@ -499,9 +499,11 @@ func (x *StoreReport) GetStuckSnapshots() []*StuckSnapshot {
 type StuckSnapshot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// range_id is 0 for the meta group.
-	RangeId       uint64 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
-	ReplicaId     uint64 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
-	Cause         string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	RangeId   uint64 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	ReplicaId uint64 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	Cause     string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
+	// no_connection: the receiver was not reached, so either node may be at fault.
+	NoConnection  bool `protobuf:"varint,4,opt,name=no_connection,json=noConnection,proto3" json:"no_connection,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -555,6 +557,13 @@ func (x *StuckSnapshot) GetCause() string {
 		return x.Cause
 	}
 	return ""
+}
+
+func (x *StuckSnapshot) GetNoConnection() bool {
+	if x != nil {
+		return x.NoConnection
+	}
+	return false
 }
 
 // ReplicaRef names one replica.
@@ -1301,12 +1310,13 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\acorrupt\x18\x05 \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\acorrupt\x12&\n" +
 	"\x0fdisk_free_known\x18\x06 \x01(\bR\rdiskFreeKnown\x12!\n" +
 	"\fdisk_stalled\x18\a \x01(\bR\vdiskStalled\x12J\n" +
-	"\x0fstuck_snapshots\x18\b \x03(\v2!.hawser.placementpb.StuckSnapshotR\x0estuckSnapshots\"_\n" +
+	"\x0fstuck_snapshots\x18\b \x03(\v2!.hawser.placementpb.StuckSnapshotR\x0estuckSnapshots\"\x84\x01\n" +
 	"\rStuckSnapshot\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
-	"\x05cause\x18\x03 \x01(\tR\x05cause\"F\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\x12#\n" +
+	"\rno_connection\x18\x04 \x01(\bR\fnoConnection\"F\n" +
 	"\n" +
 	"ReplicaRef\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +

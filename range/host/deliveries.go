@@ -19,8 +19,11 @@ const (
 	// patientReviews is how long a receiver may be silent, or wait for another of its replicas. It
 	// gets one more for each installBytes that it has taken, because installing them takes time.
 	patientReviews, installBytes = 30, 1 << 20
-	// handOverReviews is how long they are stuck before another leader tries: the fault may be here.
+	// While they are stuck without a connection, the range is handed over every handOverReviews: the
+	// fault may be here.
 	handOverReviews = 5
+	// recentReviews is how long a failure counts. It exceeds the longest pause between two attempts.
+	recentReviews = 20
 	// idleReviews without an attempt show that Raft no longer asks.
 	idleReviews = 3
 
@@ -29,15 +32,18 @@ const (
 
 	// tooManySnapshots is in the answer of a receiver whose slots are taken. Errors arrive as text.
 	tooManySnapshots = "too many snapshots"
+	// noConnection is in the error of an attempt that has not reached the receiver.
+	noConnection = "code = Unavailable"
 )
 
 type recipient struct{ group, replica uint64 }
 
 // delivery is the attempts to bring one replica a snapshot.
 type delivery struct {
-	// cause is the error of the last of failures, and failing counts the reviews since the first.
-	cause             string
-	failures, failing int
+	// cause is the error of the last of failures. failing counts the reviews since the first, and
+	// sinceFailure those since the last.
+	cause                           string
+	failures, failing, sinceFailure int
 	// moving: an attempt has passed furthest, the most bytes that a failed one has sent. silent: an
 	// attempt has stopped.
 	furthest       int64
@@ -62,6 +68,8 @@ func (d *delivery) isStuck(learner bool) bool {
 	return d.failing >= failingReviews
 }
 
+func (d *delivery) unconnected() bool { return !d.silent && strings.Contains(d.cause, noConnection) }
+
 func (s *Snapshots) deliveryLocked(o *OutgoingSnapshot) *delivery {
 	to := recipient{o.Group, o.Replica}
 	if s.mu.deliveries[to] == nil {
@@ -80,6 +88,7 @@ func (s *Snapshots) endedLocked(o *OutgoingSnapshot, err error) {
 	if d.idle = 0; o.unreadable || strings.Contains(err.Error(), tooManySnapshots) {
 		return
 	}
+	d.sinceFailure = 0
 	// A receiver that refuses the first chunk is heard only after some more have left.
 	d.cause, d.failures, d.furthest = err.Error(), d.failures+1, max(d.furthest, o.sent.Load()+installBytes)
 }
@@ -97,14 +106,14 @@ func (s *Snapshots) Review() {
 	for _, to := range s.recipients() {
 		desc := s.h.Readers.Known(to.group)
 		replica := desc.Replica(to.replica)
-		stuck, cancels := s.review(to, replica.GetLearner())
+		handOver, cancels := s.review(to, replica.GetLearner())
 		switch {
 		case to.group == keys.MetaGroupID || desc == nil:
 		case replica == nil && to.replica < desc.UnusedReplicaID():
 			for _, cancel := range cancels {
 				cancel()
 			}
-		case stuck == handOverReviews:
+		case handOver:
 			s.h.Leaders.Transfer(to.group, 0, func(error) {}) // Without an heir this node keeps trying.
 		}
 	}
@@ -124,13 +133,16 @@ func (s *Snapshots) recipients() []recipient {
 	})
 }
 
-// review returns for how many reviews a delivery has been stuck, and what cancels its attempts.
-func (s *Snapshots) review(to recipient, learner bool) (stuck int, cancels []func()) {
+// review judges a delivery. It returns whether another leader should try, and what cancels its attempts.
+func (s *Snapshots) review(to recipient, learner bool) (handOver bool, cancels []func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	d := s.mu.deliveries[to]
 	if d == nil {
-		return 0, nil
+		return false, nil
+	}
+	if d.sinceFailure++; d.sinceFailure > recentReviews && !d.moving {
+		d.failures, d.failing = 0, 0
 	}
 	d.idle, d.failing, d.moving, d.silent = d.idle+1, d.failing+min(d.failures, 1), false, false
 	for _, o := range s.mu.sending[to.group] {
@@ -152,7 +164,7 @@ func (s *Snapshots) review(to recipient, learner bool) (stuck int, cancels []fun
 	if d.idle >= idleReviews {
 		delete(s.mu.deliveries, to)
 	}
-	return d.stuck, cancels
+	return d.stuck%handOverReviews == 1 && d.unconnected(), cancels
 }
 
 // Stuck returns the first of the replicas whose snapshots were stuck at the last Review.
@@ -166,7 +178,9 @@ func (s *Snapshots) Stuck() (stuck []*placementpb.StuckSnapshot) {
 			if d.silent {
 				cause = "the transfer has stopped without an answer"
 			}
-			stuck = append(stuck, &placementpb.StuckSnapshot{RangeId: to.group, ReplicaId: to.replica, Cause: strings.ToValidUTF8(cause, "")})
+			stuck = append(stuck, &placementpb.StuckSnapshot{
+				RangeId: to.group, ReplicaId: to.replica, Cause: strings.ToValidUTF8(cause, ""), NoConnection: d.unconnected(),
+			})
 		}
 	}
 	return stuck

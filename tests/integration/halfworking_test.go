@@ -144,7 +144,9 @@ func TestOlderCopyOfADiskIsNamed(t *testing.T) {
 	n.Close()
 	n.Lose()
 	must(t)(nil, os.CopyFS(n.Dir(), os.DirFS(saved)))
-	if err := n.TryRestartUntil(bounded(t)); err == nil || !strings.Contains(err.Error(), "is an older copy") {
-		t.Errorf("the start ends with %v", err)
+	for range 3 {
+		if err := n.TryRestartUntil(bounded(t)); err == nil || !strings.Contains(err.Error(), "is an older copy") {
+			t.Errorf("the start ends with %v", err)
+		}
 	}
 }

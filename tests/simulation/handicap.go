@@ -6,6 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -14,8 +17,10 @@ type handicap int
 
 const (
 	noHandicap handicap = iota
-	// refusesSnapshots is a disk without inodes, or a certificate that new connections reject.
+	// refusesSnapshots is a disk without inodes.
 	refusesSnapshots
+	// untrusted has a renewed certificate that others reject, so it gets no connection for a snapshot.
+	untrusted
 	// swallowsSnapshots takes the first chunk and never answers.
 	swallowsSnapshots
 	// deafToRanges gets no Raft message of any range.
@@ -23,6 +28,8 @@ const (
 	// neverSyncs has a disk whose syncs do not return.
 	neverSyncs
 )
+
+var errUntrusted = status.Error(codes.Unavailable, "simulation: the certificate is not trusted")
 
 // silentTransferTime is how long a sender waits for a receiver that says nothing.
 const silentTransferTime = 35 * time.Second
@@ -34,7 +41,7 @@ func (a *attrition) handicapOne() error {
 		return nil
 	}
 	n := members[w.rng.IntN(len(members))]
-	kind := []handicap{refusesSnapshots, refusesSnapshots, refusesSnapshots, swallowsSnapshots, deafToRanges, neverSyncs, neverSyncs, neverSyncs}[w.rng.IntN(8)]
+	kind := []handicap{refusesSnapshots, refusesSnapshots, untrusted, untrusted, swallowsSnapshots, deafToRanges, neverSyncs, neverSyncs}[w.rng.IntN(8)]
 	var err error
 	if kind == neverSyncs || len(members) < attritionReplicas+2 {
 		err = a.stallForGood(n)

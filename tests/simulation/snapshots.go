@@ -63,6 +63,10 @@ func (n *simNode) sendSnapshot(o *host.OutgoingSnapshot) {
 			t.end(errBroken)
 			return
 		}
+		if t.to.handicap == untrusted {
+			t.end(errUntrusted)
+			return
+		}
 		p := n.peers
 		p.lastCall++
 		t.call = p.lastCall
