@@ -21,7 +21,7 @@ type cutFS struct {
 	// own, during which flushing is set.
 	calls    atomic.Int32
 	flushing atomic.Bool
-	// checks counts the calls of CheckExcise.
+	// checks counts the calls of CheckExcise after a failed read that have found no cut pending.
 	checks atomic.Int64
 	// unreadable maps each tableBlock whose last read failed to the value of checks at its first
 	// failure. anyUnreadable spares healthy disks the lookup.
@@ -62,7 +62,7 @@ func (f *cutFile) ReadAt(p []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(p, offset)
 	if err != nil && !errors.Is(err, io.EOF) && f.fs.endangersCut(tableBlock{f.name, offset}) {
 		if n, err = f.File.ReadAt(p, offset); err != nil {
-			return n, f.fs.halter.halt(fmt.Sprintf("cannot read %s during an excise: %v", f.name, err), err)
+			return n, f.fs.halter.halt(fmt.Sprintf("cannot read %s during an excise: %v; if this recurs at the next start, replace the member", f.name, err), err)
 		}
 	}
 	if err == nil && f.fs.anyUnreadable.Load() {

@@ -50,7 +50,13 @@ func (e *cutError) AtUpper() bool { return e.atUpper }
 // tables that cross a bound are opened: at most two per level or L0 sublevel. The error of such a
 // table has an AtUpper method that tells the bound.
 func (e *Engine) CheckExcise(lower, upper []byte) (err error) {
-	e.cuts.checks.Add(1)
+	// This check clears the blocks that have failed so far, but not for the cut of an earlier excise.
+	if e.cuts.anyUnreadable.Load() && e.cuts.calls.Load() == 0 {
+		if err := e.Fault.Write(e.DB.Flush); err != nil {
+			return err
+		}
+		e.cuts.checks.Add(1)
+	}
 	for range 3 { // an LSM compaction may remove a listed table
 		if err = e.checkCuts(lower, upper); !errors.Is(err, os.ErrNotExist) {
 			break

@@ -140,7 +140,7 @@ func (n *Network) confirmStall(ctx context.Context, s *session, p *peer, on *pat
 		return false
 	}
 	if id := fmt.Sprintf("%x", p.id); n.warnings.Allow(id, time.Now()) {
-		n.cfg.Logger.Warn("a connection to a peer has stalled, so it is replaced; if this recurs, check firewalls, NAT and proxies between the two nodes",
+		n.cfg.Logger.Warn("a connection to a peer has stalled, so it is replaced; if this recurs, check firewalls, NAT and proxies between the two nodes, and whether either pauses",
 			zap.String("peer", id))
 	}
 	return true
