@@ -4,14 +4,13 @@ import (
 	"slices"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
-	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // corruptReported takes the corrupt replicas in a node's report. before are the ranges in which the
 // node's replica counted as corrupt so far, and the result is those in which it does now.
 //
 // A restarted node may not have found the corruption again, so a replica stays corrupt when a report
-// omits it. The exception is a range with too few other voters for a repair: only its nodes can
+// omits it. The exception is a range with too few other live voters for a repair: only its nodes can
 // revive it, and they report again what is still corrupt.
 func (d *Directory) corruptReported(nodeID uint64, before []uint64, reported []*placementpb.ReplicaRef) (now []uint64) {
 	named := map[uint64]bool{}
@@ -35,7 +34,7 @@ func (d *Directory) corruptReported(nodeID uint64, before []uint64, reported []*
 		}
 		switch at := slices.Index(x.corrupt, x.Desc.ReplicaOn(nodeID).GetReplicaId()); {
 		case at < 0:
-		case x.hasSoundMajority():
+		case x.mayHaveQuorum(d.view.layout):
 			now = append(now, id)
 		default:
 			corrupt := slices.Delete(slices.Clone(x.corrupt), at, at+1)
@@ -45,11 +44,4 @@ func (d *Directory) corruptReported(nodeID uint64, before []uint64, reported []*
 		}
 	}
 	return now
-}
-
-// hasSoundMajority reports whether most voters of the range are not corrupt, alive or not.
-func (x *rangeState) hasSoundMajority() bool {
-	voters := x.Desc.Voters()
-	sound := slices.DeleteFunc(slices.Clone(voters), func(r *rangepb.Replica) bool { return slices.Contains(x.corrupt, r.ReplicaId) })
-	return len(sound) > len(voters)/2
 }

@@ -208,6 +208,22 @@ func TestAWithdrawnMajorityOfCorruptReplicasAllowsTheRepair(t *testing.T) {
 	}
 }
 
+func TestRevivedRangeReplacesItsDeadVoter(t *testing.T) {
+	m := newElasticModel(t, 1, 4, 3, 1)
+	m.deaf, m.down[3] = true, true
+	m.tick()
+	m.reportStores(0, &placementpb.ReplicaRef{RangeId: 1, ReplicaId: 1}, &placementpb.ReplicaRef{RangeId: 1, ReplicaId: 2})
+	m.reportStores(0)
+	for _, store := range m.askPlacement(&placementpb.PlacementRequest{}).Status.Stores {
+		if len(store.Corrupt) > 0 {
+			t.Errorf("a revived replica counts as corrupt: %v", store)
+		}
+	}
+	m.deaf = false
+	m.set(0, &placementpb.Settings{RepairAfterMs: proto.Uint64(500)})
+	m.until("the repair", func() bool { return m.replicasOn(3) == 0 })
+}
+
 func TestSplitOrdersBackOff(t *testing.T) {
 	m := newElasticModel(t, 1, 1, 5, 1)
 	orders := 0
