@@ -35,6 +35,11 @@ func (sc Scrubber) Distrusted() (spans []Access) {
 // It returns the key to continue from, or nil at the end, and the number of differences, which is
 // valid with an error too. A *KeyError says that versions are unreadable.
 func (sc Scrubber) Step(from, end []byte, complete int64, pause func() error) (next []byte, found int, err error) {
+	return sc.step(from, end, complete, pause, false)
+}
+
+// step is Step. Unless it is the last, a repaired row has it repeated.
+func (sc Scrubber) step(from, end []byte, complete int64, pause func() error, last bool) (next []byte, found int, err error) {
 	s := sc.s
 	if len(end) == 0 {
 		end = nil
@@ -63,11 +68,11 @@ func (sc Scrubber) Step(from, end []byte, complete int64, pause func() error) (n
 		end = next
 	}
 	err = scrubRows(repairs, from, end, complete)
-	if found += repairs.found; err != nil || !differed || repairs.found == 0 {
+	if found += repairs.found; err != nil || last || repairs.found == 0 {
 		return next, found, err
 	}
-	// The counts may have been rebuilt from a head row that was wrong.
-	_, again, err := sc.Step(from, end, complete, pause)
+	// The counts may have been rebuilt from a head row that was wrong, also by an earlier step in this run.
+	_, again, err := sc.step(from, end, complete, pause, true)
 	return next, found + again, err
 }
 

@@ -238,6 +238,18 @@ func TestScrubLeavesNoCountsFromAWrongHeadRow(t *testing.T) {
 	}
 }
 
+func TestScrubInPartsLeavesNoCountsFromAWrongHeadRow(t *testing.T) {
+	d, last := newDerivedStore(t), derivedKey(derivedKeys-1)
+	d.must(d.s.db.Set(appendHeadKey(nil, last), appendHeadValue(nil, version{createRevision: 2, version: 2}, Place{Revision: d.rev}), nil))
+	for _, part := range [][2][]byte{{derivedKey(derivedKeys - 2), last}, {last, nil}} {
+		_, _, err := Scrubber{s: d.s}.Step(part[0], part[1], d.rev, nil)
+		d.must(err)
+	}
+	if found := scrubAll(t, d.s, d.rev); found != 0 {
+		t.Errorf("the next scrub found %d differences", found)
+	}
+}
+
 func TestScrubRepairsAnEventThatCompactionIsAboutToUse(t *testing.T) {
 	d := newDerivedStore(t)
 	d.put("k100", "v")
