@@ -180,6 +180,14 @@ func (a *auditor) sent(s *peers, to uint64, m *placementpb.FromSequencer) {
 			a.serving = m.Epoch
 			a.checkFence(s, m.Epoch)
 		}
+		for _, f := range body.Cut.Floors {
+			s.audit.claim(func(state *meta.State) error {
+				if state.Auth().Tenants().ByID(f.Tenant) != nil && state.Floors()[f.Tenant] < f.Revision {
+					return fmt.Errorf("a cut has the floor %v, which is not stored (R15)", f)
+				}
+				return nil
+			})
+		}
 		for _, d := range body.Cut.Descriptors {
 			if d.Epoch > s.audit.published[d.RangeId].epoch {
 				s.audit.published[d.RangeId] = publication{d.Epoch, a.now()}

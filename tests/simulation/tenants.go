@@ -50,7 +50,7 @@ func (l *landlord) act() {
 	case !view.Enabled():
 		w.changeAuthority()
 	case t == nil:
-		l.change(n, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_CREATE, Tenant: wanted})
+		l.create(n, wanted)
 	case t.Removing:
 		l.change(n, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_FINISH_REMOVAL, Tenant: t})
 	case draw == 0 && wanted != simTenants[0]:
@@ -62,6 +62,8 @@ func (l *landlord) act() {
 		l.compact(n, t, view.Permit())
 	case draw < 8 && wanted == simTenants[0]:
 		l.intrude(n, t)
+	case draw < 10 && wanted == simTenants[0]:
+		l.overlap(n, t)
 	default:
 		l.read(n, t)
 	}
@@ -69,8 +71,51 @@ func (l *landlord) act() {
 
 // change may be rejected, or have an ambiguous result. The next action sees what has become of it.
 func (l *landlord) change(n *simNode, c *placementpb.TenantChange) {
+	l.request(n, c, func() { l.w.sightings.count(removedTenant, c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL) })
+}
+
+// request sends a change, and calls accepted if it succeeds.
+func (l *landlord) request(n *simNode, c *placementpb.TenantChange, accepted func()) {
+	life := n.life
 	n.changeAuth(&placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: c}}, func(res *placementpb.AuthResult, err error) {
-		l.w.sightings.count(removedTenant, err == nil && !res.Refused && c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL)
+		if err == nil && !res.Refused && n.life == life {
+			accepted()
+		}
+	})
+}
+
+// create first takes a lease in the next block of ids. The tenant must get neither that lease nor
+// earlier history, and the auth revision must rise.
+func (l *landlord) create(n *simNode, wanted *placementpb.Tenant) {
+	w, before, written := l.w, n.front().Auth.View(), l.w.lastAnswered
+	taken, takenUntil := &placementpb.Tenant{Id: before.LastTenant() + 1}, w.time.now+lasting(leaseTTL)
+	answered, life := n.asks(), n.life
+	n.front().Client.GrantLease(taken.LeaseBase()+2, leaseTTL, func(a *placementpb.LeaseAnswer, err error) {
+		if answered(); n.life != life || !w.playing {
+			return
+		}
+		occupied := err == nil && !a.Refused && n.front().Auth.View().LastTenant() < taken.Id
+		l.request(n, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_CREATE, Tenant: wanted}, func() {
+			view := n.front().Auth.View()
+			switch t := view.Tenants().ByName(wanted.Name); {
+			case t == nil:
+			case view.Revision() <= before.Revision():
+				w.failed(fmt.Errorf("the creation of tenant %s has left the auth revision at %d (R15)", t.Name, view.Revision()))
+			case t.Created < written:
+				w.failed(fmt.Errorf("tenant %s begins at revision %d, before the acknowledged %d (R15)", t.Name, t.Created, written))
+			case t.Id == taken.Id && occupied && w.time.now < takenUntil:
+				w.failed(fmt.Errorf("tenant %s has got a block with a live lease (R15)", t.Name))
+			}
+		})
+	})
+}
+
+// overlap asks for a tenant whose prefix encloses another's, or lies in it.
+func (l *landlord) overlap(n *simNode, t *placementpb.Tenant) {
+	prefix := (string(t.Prefix) + "0")[:1+l.w.rng.IntN(len(t.Prefix)+1)]
+	other := &placementpb.Tenant{Name: "overlapping", Prefix: []byte(prefix), RetentionSeconds: 1}
+	l.request(n, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_CREATE, Tenant: other}, func() {
+		l.w.failed(fmt.Errorf("a tenant was created at %q, beside one at %q (R15)", prefix, t.Prefix))
 	})
 }
 
@@ -131,6 +176,9 @@ func (l *landlord) read(n *simNode, t *placementpb.Tenant) {
 		}
 		if floor := max(a.Compacted, n.front().Floors.All().Of(t), 1); floor < before && n.front().Auth.View() == view {
 			w.failed(fmt.Errorf("after a query, server %d has the floor %d for tenant %s, which has compacted at %d (R15)", n.index, floor, t.Name, before))
+		}
+		if floors := n.front().Floors; floors.Floor(view.Tenants(), []byte("k"), []byte("l")) < floors.Floor(view.Tenants(), req.Range.Key, req.Range.RangeEnd) {
+			w.failed(fmt.Errorf("on server %d, a span around tenant %s has a lower floor than the tenant (R15)", n.index, t.Name))
 		}
 		floored, err := translation.AboveFloors(req, func(start, end []byte) int64 { return n.front().Floors.Floor(view.Tenants(), start, end) })
 		if err != nil || n.front().Auth.View() != view { // a removal has dropped the floor, and the permit is stale
