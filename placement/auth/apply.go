@@ -180,7 +180,11 @@ func (s *State) grantRole(user, role string, date int64) (*State, Rows, error) {
 	}
 	n, rows := s.next()
 	changed := *u
-	changed.held, changed.since = s.current(u, ""), date
+	changed.held = s.current(u, "")
+	// All of a user's grants share this date, so a role that adds no reads leaves it to those that exist.
+	if u.Tenant == 0 && (s.roleReads(role) || !slices.ContainsFunc(s.RolesOf(u), s.roleReads)) {
+		changed.since = date
+	}
 	at, _ := changed.find(role)
 	changed.held = slices.Insert(changed.held, at, heldRole{role, id})
 	n.setUser(&rows, &changed)

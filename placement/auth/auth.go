@@ -55,7 +55,7 @@ type User struct {
 	NoPassword bool
 	// Tenant is the id of its tenant, or 0. The roles of a tenant's user have no effect.
 	Tenant uint64
-	// since is the date at which it last got a role, or joined or left a tenant.
+	// since is the date at which it last got a role that may add reads, or joined or left a tenant.
 	since int64
 	// held are the roles granted, by name. Those that are not the state's (by id) are
 	// of roles that were deleted: so to delete a role costs nothing for its users.

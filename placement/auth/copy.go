@@ -67,6 +67,10 @@ func (c *Copy) Cut(cut *placementpb.Cut) error {
 		if s, err = FromSnapshot(cut.Auth); err != nil {
 			return fmt.Errorf("auth: first cut: %w", err)
 		}
+		// A restore by a release up to 0.5.0 can leave dates in the future. Only a follower's can be true (R16).
+		if cut.Revision > 0 && (!cut.Follow.ReadOnly() || cut.Follow.Mode == placementpb.FollowMode_FOLLOW_MODE_FENCED) {
+			s = s.grantedBy(cut.Revision)
+		}
 		if s.revision != old.revision || s.enabled != old.enabled {
 			all = true // what happened to users meanwhile is not known
 		} else {

@@ -90,10 +90,21 @@ func (s *State) DatedAfter(earlier *State, revision int64) *State {
 		case slices.ContainsFunc(now, func(g Grant) bool { return !had(g.Start, g.RangeEnd()) }):
 			return max(u.since, revision)
 		case anyUndated(before):
-			return 0
+			return u.since
 		}
 		return max(u.since, LastGranted(before))
 	}, func(since int64) int64 { return max(since, 1) }) // The dates of a permission's users stand for its own.
+}
+
+// roleReads reports whether a role exists and has a permission to read.
+func (s *State) roleReads(name string) bool {
+	r := s.Role(name)
+	return r != nil && slices.ContainsFunc(r.permissions, allowsReads)
+}
+
+// grantedBy returns a copy in which no user or permission has a date above a revision.
+func (s *State) grantedBy(revision int64) *State {
+	return s.redated(func(u *User) int64 { return min(u.since, revision) }, func(since int64) int64 { return min(since, revision) })
 }
 
 // redated returns a copy with other dates.

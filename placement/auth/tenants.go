@@ -222,7 +222,7 @@ func (s *State) CreatedBy(revision int64) *State {
 		all[i] = proto.CloneOf(t)
 		all[i].Created = min(t.Created, revision)
 	}
-	n := s.redated(func(u *User) int64 { return min(u.since, revision) }, func(since int64) int64 { return min(since, revision) })
+	n := s.grantedBy(revision)
 	n.tenants = placementpb.NewTenantSet(all)
 	return n
 }
