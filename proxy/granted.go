@@ -16,6 +16,9 @@ import (
 
 var errGrantAhead = status.Error(codes.Unavailable, "hawser: this server has not caught up with the revision at which the user got its access")
 
+// errSnapshotBeforeGrant has another code, because etcd's client retries a snapshot for ever on Unavailable.
+var errSnapshotBeforeGrant = status.Error(codes.FailedPrecondition, status.Convert(errGrantAhead).Message())
+
 // grantedAt returns the revision of the caller's newest grant, or 0.
 func (c *caller) grantedAt() int64 {
 	if v, ok := c.view.(interface{ GrantedAt(user string) int64 }); ok {

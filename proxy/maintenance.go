@@ -146,8 +146,12 @@ func observeSince(o prometheus.Observer, start time.Time) { o.Observe(time.Since
 func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
 	c, err := s.guard.adminOrTenant(stream.Context())
 	if err == nil && c.space.ID() != 0 { // a server that is cut off may not know that the user has left
-		if _, err = s.router.Confirm(stream.Context(), c.view.Permit()); s.guard.again(stream.Context(), &c, err) {
+		var revision int64
+		if revision, err = s.router.Confirm(stream.Context(), c.view.Permit()); s.guard.again(stream.Context(), &c, err) {
 			return s.Snapshot(nil, stream)
+		}
+		if err == nil && revision < c.grantedAt() { // R16: the file will be at this revision or a later one
+			return errSnapshotBeforeGrant
 		}
 	}
 	if err != nil {

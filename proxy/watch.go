@@ -152,6 +152,11 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 			return err
 		}
 		revision, compacted, c, denied, err := s.admit(ctx, &query, req.GetCreateRequest())
+		if err == nil && req.GetCreateRequest() != nil && denied == "" && checkWatchStart(s.cfg.Standby, &c, revision) != nil {
+			s.cfg.Standby.Expect(ctx, c.grantedAt())
+			query.forget()
+			revision, compacted, c, denied, err = s.admit(ctx, &query, req.GetCreateRequest())
+		}
 		if err != nil {
 			return err
 		}

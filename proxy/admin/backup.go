@@ -28,7 +28,13 @@ const (
 	// backupHeartbeat is the interval of empty messages, by which a client tells a server that
 	// waits from a connection that is lost.
 	backupHeartbeat = 2 * time.Second
+	// backupRestarts bounds how often a backup takes a new revision because its users are newer (R16).
+	// On a follower, backupRestartPause lets the keys arrive.
+	backupRestarts     = 5
+	backupRestartPause = 50 * time.Millisecond
 )
+
+var errUsersNewer = errors.New("the users are newer than the backup's revision")
 
 // Backups is what the Backup stream reads.
 type Backups interface {
@@ -67,12 +73,7 @@ func (s *backupService) Backup(r *adminpb.BackupRequest, stream adminpb.Admin_Ba
 	defer heartbeats.Wait()
 	defer cancel(nil)
 	heartbeats.Go(func() { cancel(out.sendHeartbeats(s.draining)) })
-	var err error
-	if r.AfterRevision == 0 {
-		err = out.sendAll()
-	} else {
-		err = out.sendChanges(r.AfterRevision)
-	}
+	err := out.sendAfter(r.AfterRevision)
 	switch {
 	case err == nil:
 		return out.send(&adminpb.BackupResponse{Versions: out.chunk})
@@ -89,6 +90,7 @@ type backupStream struct {
 	Backups
 	ctx       context.Context
 	clusterID uint64
+	restarts  int
 
 	sending sync.Mutex
 	stream  adminpb.Admin_BackupServer
@@ -124,9 +126,37 @@ func (b *backupStream) sendHeartbeats(draining <-chan struct{}) error {
 	}
 }
 
+// sendAfter sends the changes after a revision, or with 0 all versions.
+func (b *backupStream) sendAfter(revision int64) (err error) {
+	for ; ; b.restarts++ {
+		if revision == 0 {
+			err = b.sendAll()
+		} else {
+			err = b.sendChanges(revision)
+		}
+		if !errors.Is(err, errUsersNewer) {
+			return err
+		}
+		select {
+		case <-time.After(backupRestartPause):
+		case <-b.ctx.Done():
+			return b.ctx.Err()
+		}
+	}
+}
+
+func grantsAfter(auth *placementpb.AuthSnapshot, revision int64) bool {
+	return slices.ContainsFunc(auth.GetUsers(), func(u *placementpb.AuthUser) bool { return u.Since > revision }) ||
+		slices.ContainsFunc(auth.GetPermissions(), func(p *placementpb.AuthPermission) bool { return p.Since > revision })
+}
+
+// sendHeader returns errUsersNewer only while restarts remain. After that, the restore judges the dates.
 func (b *backupStream) sendHeader(at router.Point) error {
 	header := &adminpb.BackupHeader{ClusterId: b.clusterID, Revision: at.Revision, Compacted: at.Compacted, UnixNanos: time.Now().UnixNano()}
 	auth, err := b.Auth(b.ctx)
+	if err == nil && b.restarts < backupRestarts && grantsAfter(auth, at.Revision) {
+		return errUsersNewer
+	}
 	if err == nil {
 		header.Auth, err = proto.MarshalOptions{Deterministic: true}.Marshal(auth)
 	}

@@ -143,6 +143,10 @@ func TestUsersAheadOfTheKeys(t *testing.T) {
 				_, err = io.ReadAll(snapshot)
 			}
 			h.wantError(err, codes.FailedPrecondition, `user "new"`)
+			own, err := pb.NewMaintenanceClient(conn).Snapshot(h.ctx, &pb.SnapshotRequest{})
+			h.must(own, err)
+			_, err = own.Recv()
+			h.wantError(err, codes.FailedPrecondition, "has not caught up")
 		}
 
 		h.await("a refusal that names only the new user", func() bool { // A slow probe would name the newcomer too.
