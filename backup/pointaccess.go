@@ -13,8 +13,10 @@ import (
 
 // pointAccess relates the users in a point's last file to the point's keys, which may be older (R16).
 type pointAccess struct {
-	// undated is a revision by which all grants without a date had been made.
-	undated int64
+	// revision is the point's, and end that of its last file.
+	revision, end int64
+	// before has the users of the previous file. It is empty if there is none.
+	before *auth.State
 	// readableThrough is the last revision at which the point's keys were current, or readable as history.
 	readableThrough int64
 }
@@ -30,7 +32,7 @@ func usersOf(p *archive.Point) (*auth.State, error) {
 
 func newPointAccess(p *archive.Point, users *auth.State) (pointAccess, error) {
 	file := p.File()
-	a := pointAccess{undated: file.Revision, readableThrough: p.Revision}
+	a := pointAccess{revision: p.Revision, end: file.Revision, before: auth.New(), readableThrough: p.Revision}
 	// No file records the floors of a cluster with tenants.
 	uncompacted := users.LastTenant() == 0
 	if n := len(p.Files); n > 1 && p.Revision < file.Revision {
@@ -39,9 +41,7 @@ func newPointAccess(p *archive.Point, users *auth.State) (pointAccess, error) {
 		if err != nil {
 			return a, err
 		}
-		if before.Revision() == users.Revision() {
-			a.undated = previous.Revision
-		}
+		a.before = before
 		// An increment records no compaction above its start.
 		uncompacted = uncompacted && file.Compacted < previous.Revision
 	}
@@ -51,8 +51,31 @@ func newPointAccess(p *archive.Point, users *auth.State) (pointAccess, error) {
 	return a, nil
 }
 
+// date settles the grants without a date, in place. One that the previous file has too precedes the point,
+// and one that it lacks counts as made at the end. Those of which it says nothing stay undated.
+func (a pointAccess) date(grants []auth.Grant) []auth.Grant {
+	earlier := map[string][]auth.Grant{}
+	for _, g := range a.before.Grants() {
+		earlier[g.User] = append(earlier[g.User], g)
+	}
+	had := map[string]func(key, rangeEnd []byte) bool{}
+	for user, held := range earlier {
+		had[user] = auth.Coverage(held)
+	}
+	for i, g := range grants {
+		switch {
+		case !g.Undated:
+		case a.revision == a.end, had[g.User] != nil && had[g.User](g.Start, g.RangeEnd()):
+			grants[i].Undated = false
+		case a.before.Enabled() && (g.Tenant == "" || a.before.Tenants().ByName(g.Tenant) != nil):
+			grants[i].Since, grants[i].Undated = max(g.Since, a.end), false
+		}
+	}
+	return grants
+}
+
 // checkAccess fails without consent if a restored user may never have been able to read a restored key.
-// It warns of all users who have got their access after the point.
+// It warns of all users who may have got their access after the point.
 func (r *Restore) checkAccess(ctx context.Context, p *archive.Point) error {
 	grants := r.Meta.Auth.Grants()
 	if !slices.ContainsFunc(grants, func(g auth.Grant) bool { return g.Since > p.Revision || g.Undated && p.Revision < p.File().Revision }) {
@@ -66,10 +89,10 @@ func (r *Restore) checkAccess(ctx context.Context, p *archive.Point) error {
 	if err != nil {
 		return err
 	}
-	readers, later, exposed := exposure.NewReaders(grants, a.undated), exposure.Report{}, exposure.Report{}
+	readers, later, exposed := exposure.NewReaders(a.date(grants), 0), exposure.Report{}, exposure.Report{}
 	if err := r.eachKey(ctx, p, func(key []byte) {
 		for _, g := range readers.Of(key) {
-			if g.Since > p.Revision {
+			if g.Since > p.Revision || g.Undated {
 				later[g.User] = g
 			}
 			if g.Since > a.readableThrough {
@@ -85,7 +108,11 @@ func (r *Restore) checkAccess(ctx context.Context, p *archive.Point) error {
 	if r.opts.AllowExposedKeys {
 		return nil
 	}
-	return exposed.Err(fmt.Sprintf("the backup's users are newer than revision %d", p.Revision), "restore the end of a file with --time")
+	remedy := "restore the end of a file with --time"
+	if a.revision == a.end {
+		remedy = "restore an earlier file with --time"
+	}
+	return exposed.Err(fmt.Sprintf("the backup's users are newer than revision %d", p.Revision), remedy)
 }
 
 // CheckReaders fails if one of a running cluster's grants covers a key of a prefix restore that its user
@@ -103,9 +130,7 @@ func (r *Restore) CheckReaders(ctx context.Context, p *archive.Point, current fu
 	if err != nil {
 		return err
 	}
-	proven := slices.DeleteFunc(saved.Grants(), func(g auth.Grant) bool {
-		return g.Since > a.readableThrough || g.Undated && a.undated > a.readableThrough
-	})
+	proven := slices.DeleteFunc(a.date(saved.Grants()), func(g auth.Grant) bool { return g.Since > a.readableThrough })
 	grants = slices.DeleteFunc(grants, func(g auth.Grant) bool { return saved.Admin(g.User) == nil })
 	now, then, exposed := exposure.NewReaders(grants, 0), exposure.NewReaders(proven, 0), exposure.Report{}
 	if err := r.eachKey(ctx, p, func(key []byte) {

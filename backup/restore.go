@@ -172,9 +172,13 @@ func (r *Restore) adopt(revision, compacted int64, leases []etcdfile.Lease) erro
 }
 
 // fingerprint covers the content and not the file, because etcdutl rewrites a snapshot differently
-// for each member.
+// for each member. All releases must agree on it: those up to 0.5.0 drop the dates of users, but keep
+// those of permissions as unknown fields.
 func (r *Restore) fingerprint(versionsSum uint32) error {
 	all := r.Meta.Auth.Snapshot()
+	for _, u := range all.Users {
+		u.Since = 0 // Snapshot makes these rows anew.
+	}
 	all.Configuration = r.Meta.Configuration
 	state, err := proto.MarshalOptions{Deterministic: true}.Marshal(all)
 	if err != nil {
