@@ -18,6 +18,8 @@ type MarkWriter struct {
 	Tick   time.Duration
 	// Wanted is false on a lone node, which needs no marks, and at a cluster version without them.
 	Wanted func() bool
+	// UsersWanted, unless nil, asks for the auth mark alone while Wanted is false.
+	UsersWanted func() bool
 }
 
 // Start starts the task. It writes once more when the group stops.
@@ -34,6 +36,8 @@ func (w MarkWriter) Start(g *background.Group) {
 					ranges, err = w.Marks.Store(w.Engine.DB)
 					return err
 				})
+			} else if w.UsersWanted != nil && w.UsersWanted() {
+				_ = w.Engine.Fault.Write(func() error { return w.Marks.StoreUsers(w.Engine.DB) }) // As above.
 			}
 		}
 	})

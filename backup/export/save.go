@@ -45,6 +45,8 @@ type Config struct {
 	Unreachable     func(nodeID uint64) bool
 	ElectionTimeout time.Duration
 	Logger          *zap.Logger
+	// AllowExposedKeys accepts snapshots whose users might read keys that they never had access to.
+	AllowExposedKeys bool
 }
 
 // Saver builds etcd snapshots of the cluster. Saves take turns, so that memory stays bounded.

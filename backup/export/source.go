@@ -85,6 +85,10 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 				later[g.User] = g
 			}
 		}
+		if len(later) > 0 && attempt == pinAttempts && s.cfg.AllowExposedKeys {
+			s.cfg.Logger.Warn("saving a snapshot whose users are newer than its keys", zap.Stringer("users", later))
+			clear(later)
+		}
 		if len(later) == 0 {
 			if source.Leases, err = s.cfg.Leases.ttls(ctx); err != nil {
 				return nil, errors.Join(err, source.Versions.Close())
@@ -94,7 +98,7 @@ func (s *Saver) pin(ctx context.Context, pinned *atomic.Bool) (_ *backup.Source,
 		_ = source.Versions.Close() // It only reads.
 		if pinned.Store(false); attempt == pinAttempts {
 			return nil, status.Errorf(codes.FailedPrecondition, "hawser: the users are newer than the keys, so after a restore %v: %v; "+
-				"try again, or use 'hawser backup create' and restore that with --%s", exposure.ErrNeedsConsent, later, exposure.Flag)
+				"try again, use 'hawser backup create', or restart this member with --%s", exposure.ErrNeedsConsent, later, exposure.Flag)
 		}
 		select {
 		case <-time.After(pinPause):
@@ -124,7 +128,7 @@ func (s *Saver) openLocal(ctx context.Context) (*backup.Source, error) {
 	}
 	self := recovery.Survivor{Dir: e.Dir(), ClusterID: e.Identity.ClusterID, NodeID: e.Identity.NodeID, DB: view, IsDamage: engine.IsDamage}
 	var state backup.State
-	plan, err := recovery.NewPlan(ctx, []recovery.Survivor{self}, recovery.Options{CheckFirst: true})
+	plan, err := recovery.NewPlan(ctx, []recovery.Survivor{self}, recovery.Options{CheckFirst: true, AllowExposedKeys: s.cfg.AllowExposedKeys})
 	if err == nil {
 		state, err = plan.State(ctx)
 	}
@@ -132,6 +136,9 @@ func (s *Saver) openLocal(ctx context.Context) (*backup.Source, error) {
 		_ = view.Close() // It only reads.
 		if ctx.Err() != nil || shortage.Is(err) {
 			return nil, err
+		}
+		if errors.Is(err, exposure.ErrNeedsConsent) {
+			err = fmt.Errorf("%w; for a snapshot, restart this member with --%s", err, exposure.Flag)
 		}
 		return nil, NeedsRecovery(fmt.Sprintf("there is no quorum, and this member's data is not enough for a snapshot (%v)", err))
 	}

@@ -27,7 +27,7 @@ type accessAudit struct {
 	complete int64
 	// exposed is the result. ifDropped joins it if the current piece turns out to drop changes.
 	exposed, ifDropped exposure.Report
-	// unmarked is true if the current piece and the users are from one directory of an earlier release,
+	// unmarked is true if the current piece and the users are from one directory of an earlier release or version 1,
 	// and neither is known to lag. Such data can prove nothing, so its users are only assumed to be safe.
 	unmarked bool
 	assumed  exposure.Report
@@ -89,7 +89,7 @@ func (e *evidence) usersPeriod() (from, through int64, overtaken bool) {
 func (a *accessAudit) beginPiece(p *piece) {
 	a.complete, a.ifDropped = min(p.reach(a.proven, false), a.copied), exposure.Report{}
 	e, g := a.evidence, a.evidence.meta
-	a.unmarked = p.source != nil && p.source.on == g.on && g.on.authMark == authMark{} && !g.former &&
+	a.unmarked = p.source != nil && p.source.on == g.on && (g.on.authMark == authMark{} || g.on.cut == 0) && !g.former &&
 		e.unknownTxn == math.MaxInt64 && p.reach(a.proven, true) >= p.behind
 }
 

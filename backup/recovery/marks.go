@@ -85,16 +85,22 @@ func (m *Marks) Cut(cut *placementpb.Cut) {
 	m.revision = cut.Revision
 }
 
+// StoreUsers is Store for the auth mark alone.
+func (m *Marks) StoreUsers(w pebble.Writer) error {
+	m.mu.Lock()
+	row := m.users.nextRow()
+	m.mu.Unlock()
+	if row == nil {
+		return nil
+	}
+	return w.Set(authMarkKey, row, pebble.NoSync)
+}
+
 // Store writes the newest cut and auth mark, without an fsync, unless they are stored already. It returns
 // the number of ranges that it wrote.
 func (m *Marks) Store(w pebble.Writer) (ranges int, err error) {
-	m.mu.Lock()
-	users := m.users.nextRow()
-	m.mu.Unlock()
-	if users != nil {
-		if err := w.Set(authMarkKey, users, pebble.NoSync); err != nil {
-			return 0, err
-		}
+	if err := m.StoreUsers(w); err != nil {
+		return 0, err
 	}
 	m.mu.Lock()
 	if !m.changed {

@@ -16,7 +16,7 @@ type BackupConfig struct {
 	// RestoreFrom, unless empty, is the location of the backups that a new cluster starts from.
 	RestoreFrom       string
 	RestoreAllowEmpty bool
-	// AllowExposedKeys lets a restore or a forced cluster give users keys that they may never have had.
+	// AllowExposedKeys lets a restore, a snapshot or a forced cluster give users keys that they may never have had.
 	AllowExposedKeys bool
 	// RestoreIdentityFile has the age identities of encrypted backups.
 	RestoreIdentityFile string
@@ -42,7 +42,7 @@ var backupOptions = []option{
 		func(c *Config) *[]string { return &c.Backups.AllowedURLs }, anyList))),
 	optional(textOption("restore-from", "start a new cluster from the newest backup at this s3:// URL or directory; ignored on restarts and joins",
 		func(c *Config) *string { return &c.Backups.RestoreFrom }, checkNotBlank)),
-	boolOption("allow-exposed-keys", "with --restore-from or --force-new-cluster, accept that users might read keys that they never had access to",
+	boolOption("allow-exposed-keys", "with --restore-from or --force-new-cluster, and in snapshots, accept that users might read keys that they never had access to",
 		func(c *Config) *bool { return &c.Backups.AllowExposedKeys }),
 	boolOption("restore-allow-empty", "start an empty cluster if --restore-from has no backup",
 		func(c *Config) *bool { return &c.Backups.RestoreAllowEmpty }),

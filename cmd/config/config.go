@@ -379,7 +379,7 @@ func (c *Config) Warnings() []string {
 		w = append(w, "--max-concurrent-streams is unlimited: one connection can exhaust memory")
 	}
 	if c.Backups.AllowExposedKeys {
-		w = append(w, "--allow-exposed-keys is set: remove it after the restore or recovery, or it also applies to the next one")
+		w = append(w, "--allow-exposed-keys is set: remove it after the restore, recovery or snapshot, or it also applies to the next one")
 	}
 	if c.ForceNewCluster {
 		w = append(w, "--force-new-cluster is set: remove it after the recovery; it has no effect on a single node")

@@ -57,6 +57,8 @@ type CoreConfig struct {
 	slack *writeSlack
 	// threadClock is nil in a simulation.
 	threadClock scrub.ThreadClock
+	// allowExposedKeys is the operator's consent for snapshots (R16).
+	allowExposedKeys bool
 
 	Engine    engine.Config // Logger is filled in
 	MVCC      mvcc.Options

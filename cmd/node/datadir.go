@@ -79,6 +79,7 @@ func forceOf(n *Node) *datadir.Force {
 func markWriterOf(c *Core) datadir.MarkWriter {
 	return datadir.MarkWriter{
 		Marks: &c.marks, Engine: c.engine, Tick: c.cfg.Store.TickInterval,
-		Wanted: func() bool { return c.Version.Current() >= placementpb.Version2 && len(c.Members.Known()) > 1 },
+		Wanted:      func() bool { return c.Version.Current() >= placementpb.Version2 && len(c.Members.Known()) > 1 },
+		UsersWanted: func() bool { return len(c.Members.Known()) > 1 },
 	}
 }

@@ -28,7 +28,7 @@ func newSaver(c *Core) *export.Saver {
 	leasing, local := c.Router.Leasing(), export.ForScan(c.engine, c.Ranges.PinVersions)
 	return export.NewSaver(export.Config{
 		Engine: c.engine, Scratch: scratchSpaceOf(c), SourceLost: remote.ErrSourceLost, ContactLost: c.Meta.contact.WhenLost,
-		ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log,
+		ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log, AllowExposedKeys: c.cfg.allowExposedKeys,
 		Pin: func(ctx context.Context) (revision, compacted int64, _ mvcc.PinnedVersions, _ error) {
 			at, pinned, err := c.Cluster.Pin(ctx, local)
 			return at.Revision, at.Compacted, pinned, err
