@@ -92,8 +92,7 @@ type featureRule struct {
 
 const favourFactor = 3
 
-// featureRules are in the order of precedence. Most exclusions keep the harness from destroying a
-// quorum's data, or from two operators working against each other.
+// featureRules are in the order of precedence. DESIGN.md gives the reason for each exclusion.
 var featureRules = []featureRule{
 	{feature: singleNode, percent: 6, local: true},
 	{feature: joins, percent: 6},
