@@ -171,12 +171,21 @@ func (f *Frontend) conn(nodeID uint64) (grpc.ClientConnInterface, error) {
 }
 
 // AwaitSequencer returns when the sequencer has answered. Its first cut, which says whether
-// authentication is on, has arrived by then.
+// authentication is on, has arrived by then. A standalone proxy also waits while the cluster version
+// is 1: a member that has just started may admit it, but after the next failover none would.
 func (f *Frontend) AwaitSequencer(t *background.Task) error {
 	revision, err := membership.AwaitSequencer(t, f.Client)
 	if err == nil {
 		f.Router.Saw(revision)
 		f.Meta.contact.Heard()
+	}
+	for first := true; err == nil && f.Members.List().Get(f.NodeID) == nil && f.Version.Current() == placementpb.Version1; first = false {
+		if first {
+			f.log.Warn("waiting for the cluster version to rise", zap.Error(membership.ErrProxyVersion))
+		}
+		if !t.Sleep(askAgainAfter) {
+			return t.Context().Err()
+		}
 	}
 	return err
 }

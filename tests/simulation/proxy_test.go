@@ -3,6 +3,8 @@ package simulation
 import (
 	"testing"
 	"time"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // awaitProxy adds a proxy to a quiet world, and waits until it serves and reaches every member.
@@ -27,5 +29,33 @@ func TestSequencerForgetsCrashedProxies(t *testing.T) {
 	w.pass(t, 2*breakNoticed)
 	if now := w.sequencer().core.Placement.Stats().Known; now != known || len(ids) != 5 {
 		t.Errorf("the sequencer knew %d nodes and proxies, and %d after proxies with %d ids", known, now, len(ids))
+	}
+}
+
+// Members admit a proxy before their first cut has told them the version.
+func TestProxyDoesNotServeAtVersion1(t *testing.T) {
+	admitted := 0
+	for seed := range uint64(8) {
+		c, err := newCalm(seed, 3)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.failedIf(c.nodes[0].holdDown())
+		n := c.addProxy()
+		c.failedIf(c.pass(5 * time.Second))
+		if !n.down && n.front().Version.Current() == placementpb.Version1 {
+			admitted++
+		}
+		if n.proxy.ready {
+			t.Errorf("seed %d: the proxy serves", seed)
+		}
+		c.failedIf(c.nodes[0].release())
+		c.failedIf(c.until("a proxy that serves", time.Minute, func() bool { return n.proxy.ready }))
+		if c.failedIf(c.close()); c.fail != nil {
+			t.Fatalf("seed %d: %v", seed, c.fail)
+		}
+	}
+	if admitted == 0 {
+		t.Error("no proxy was admitted at version 1")
 	}
 }
