@@ -15,6 +15,7 @@ func TestLimits(t *testing.T) {
 		"a small disk":  {Usage{Free: 350 * mib}, -162, 34, 30},
 		"a large disk":  {Usage{Used: 90_000 * mib, Free: 10_000 * mib}, 0, -5000, 9680},
 		"a quota":       {Usage{Used: 850 * mib, Free: 10_000 * mib, Quota: 1000 * mib}, -50, -50, 150},
+		"no free byte":  {Usage{Used: 100 * mib, FreeKnown: true}, -512, 384, -320},
 		"unknown space": {Usage{Used: 100 * mib, Quota: 1000 * mib}, -512, 384, 900},
 	} {
 		if room, excess, capacity := c.Room()/mib, c.Excess()/mib, c.Capacity()/mib; room != c.room || excess != c.excess || capacity != c.capacity {
@@ -29,7 +30,7 @@ func TestLimitsAreOrdered(t *testing.T) {
 	for _, used := range sizes {
 		for _, free := range sizes[1:] {
 			for _, quota := range sizes {
-				u := Usage{used, free, quota}
+				u := Usage{Used: used, Free: free, Quota: quota}
 				if u.Room() > -u.Excess() || -u.Excess() > u.Capacity() {
 					t.Errorf("%+v: room %d, excess %d, capacity %d", u, u.Room(), u.Excess(), u.Capacity())
 				}
