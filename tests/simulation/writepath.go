@@ -86,8 +86,11 @@ func (w *world) repeat(maxPause time.Duration, f func()) {
 	})
 }
 
-// burst has every idle client of the crowd send a request.
+// burst has every idle client of the crowd send a request. A cluster that is to follow must stay empty.
 func (w *world) burst() {
+	if w.following != nil && !w.following.started {
+		return
+	}
 	for _, c := range w.crowd {
 		if c.op == nil {
 			c.request()
