@@ -93,12 +93,23 @@ SUITE_FLAGS = -count=1 -vet=off -p 4 -timeout $(TEST_TIMEOUT) $(TESTFLAGS)
 # go test starts packages in the order given, and these take longest.
 SLOWEST := $(addprefix ./tests/,simulation integration crash compat backup)
 
+# What `make test` takes from the suites: two seeds, each run twice, and a dozen tests of real clusters.
+SAMPLE := SeedReplaysExactly ThreeNodesAreOneEtcd NodesWithoutReplicasServeAll DeadMemberIsReplaced MoveLeader StandaloneProxy \
+	DeleteOverAllRangesIsOneRevision WatchOverAllRangesFromAnOldRevision ARevokeEndsTheKeysOfALeaseInOneRevision \
+	MergeKeepsHistoryAndLeasesOverARestart RangesSplitByThemselves RevokedPermissionIsNeverUsed TenantsCompactAlone
+SAMPLE_PATTERN := ^Test($(subst $() ,|,$(SAMPLE)))$$
+
 .PHONY: test
-test: test-servers ## the tests of every package, without the long runs (7 to 19 minutes on two cores)
-	$(TEST_SERVERS) go test -short -parallel 3 $(SUITE_FLAGS) $(SLOWEST) ./...
+test: test-servers ## before each commit: the unit tests, layering, and a sample of seeds and clusters
+	$(TEST_SERVERS) go test -short -parallel 3 $(SUITE_FLAGS) ./tests/layering $(UNIT_TESTS)
+	$(TEST_SERVERS) go test -short -parallel 3 -run '$(SAMPLE_PATTERN)' $(SUITE_FLAGS) ./tests/simulation ./tests/integration
+
+.PHONY: test-suites
+test-suites: test-servers ## the other packages under tests/, without the long runs
+	$(TEST_SERVERS) go test -short -parallel 3 $(SUITE_FLAGS) $(SLOWEST) $(filter-out %/layering,$(shell go list ./tests/...))
 
 .PHONY: test-long
-test-long: test-servers ## the long runs that `make test` skips or shortens
+test-long: test-servers ## the long runs that `make test test-suites` skip or shorten
 	$(TEST_SERVERS) .ci/long $(SUITE_FLAGS)
 
 .PHONY: test-ui
@@ -380,7 +391,7 @@ generate-check: $(TOOLS)/.generate
 	$(TOOLS)/protogen -check -plugins $(TOOLS) .
 
 .PHONY: ci-short
-ci-short: fmt-check lint generate-check build test test-invariants race-cluster upgrade-latest ## format, lint, generated code, tests, a cluster under the race detector, an upgrade
+ci-short: fmt-check lint generate-check build test test-suites test-invariants race-cluster upgrade-latest api ## format, lint, generated code, tests, the Go API, a cluster under the race detector, an upgrade
 
 .PHONY: ci
 ci: ci-short test-long race-concurrent ## what a commit must pass: ci-short, the long runs, and unit tests under the race detector
