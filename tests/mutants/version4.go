@@ -43,6 +43,7 @@ var version4Mutants = []mutant{
 		name: "old-change-follows-snapshot", rule: "R12",
 		change: "A replica applies a waiting configuration change on top of a later snapshot's configuration.",
 		edits:  []edit{{"range/raftgroup/apply.go", "usable := entries\n\t\tif g.restoring != nil {", "usable := entries\n\t\tif false {"}},
+		test:   &unitTest{"./range/raftgroup", "TestWaitingChangeIsNotAppliedOverASnapshot"},
 	},
 	{
 		name: "tenant-keeps-auth-revision", rule: "R15",

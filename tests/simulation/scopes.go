@@ -99,11 +99,11 @@ func (v *visitor) next() {
 	v.write()
 }
 
-// write puts the watched key until its first event has come.
+// write puts the watched key while its watcher begins. A later event would wake one that is stuck.
 func (v *visitor) write() {
 	c := v.c
 	if c.take(); c.op == nil && len(c.watches) > 0 {
-		if wt := c.watches[len(c.watches)-1]; wt.lastEvent == 0 {
+		if wt := c.watches[len(c.watches)-1]; wt.conn == nil {
 			c.begin(&history.Op{Client: c.id, Put: &pb.PutRequest{Key: []byte(wt.Start), Value: c.value()}})
 		}
 	}

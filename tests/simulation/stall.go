@@ -1,6 +1,7 @@
 package simulation
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/tests/history"
 )
 
@@ -42,7 +44,11 @@ func (o *outage) stallBusyRange() error {
 	if fast := old.core.Placement.FastRanges(); off && len(fast) > 0 {
 		return fmt.Errorf("range %d is fast in spite of fast-ranges=off", fast[0].RangeId)
 	}
-	w.stalledGroup = busy
+	if w.stalledGroup = busy; w.rng.IntN(3) == 0 {
+		if err := w.probeStalledRange(old, busy); err != nil {
+			return err
+		}
+	}
 	if err := old.holdDown(); err != nil {
 		return err
 	}
@@ -55,6 +61,29 @@ func (o *outage) stallBusyRange() error {
 	}
 	w.stalledGroup = 0
 	return old.release()
+}
+
+// probeStalledRange writes to a range that cannot commit, and then asks its leader on the sequencer's node
+// for a latch of no keys. Servers take that as proof that the range is available, so it must wait.
+func (w *world) probeStalledRange(n *simNode, rangeID uint64) error {
+	d, c := n.core.Router.Directory().ByID(rangeID), w.addClient()
+	c.server = n
+	for i := 0; d != nil && i < w.keys() && c.op == nil; i++ {
+		if d.Span().Contains(keyAt(i)) {
+			c.begin(&history.Op{Client: c.id, Put: &pb.PutRequest{Key: keyAt(i), Value: c.value()}})
+		}
+	}
+	err := w.stepFor(tickInterval)
+	granted := n.peers.audit.cuts.granted[rangeID]
+	if err = errors.Join(err, w.stepFor(2*tickInterval)); err != nil || d == nil || !n.up() { // The leader has proposed it by now.
+		return err
+	}
+	n.core.Ranges.Latch(rangeID, d.Epoch, n.core.Client.NewOwner(), nil, func(a rangepb.LatchAnswer) {
+		if a.Err == nil && a.Resolved < granted {
+			w.failed(fmt.Errorf("range %d passes a probe at revision %d, although it cannot commit %d", rangeID, a.Resolved, granted))
+		}
+	})
+	return w.stepFor(tickInterval / 2)
 }
 
 // busyRangeOnSequencer moves the leader of some range to the sequencer's node, and writes to it there.
