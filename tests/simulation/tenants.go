@@ -177,7 +177,7 @@ func (l *landlord) read(n *simNode, t *placementpb.Tenant) {
 		if floor := max(a.Compacted, n.front().Floors.All().Of(t), 1); floor < before && n.front().Auth.View() == view {
 			w.failed(fmt.Errorf("after a query, server %d has the floor %d for tenant %s, which has compacted at %d (R15)", n.index, floor, t.Name, before))
 		}
-		if floors := n.front().Floors; floors.Floor(view.Tenants(), []byte("k"), []byte("l")) < floors.Floor(view.Tenants(), req.Range.Key, req.Range.RangeEnd) {
+		if floors := &n.front().Floors; floors.Floor(view.Tenants(), []byte("k"), []byte("l")) < floors.Floor(view.Tenants(), req.Range.Key, req.Range.RangeEnd) {
 			w.failed(fmt.Errorf("on server %d, a span around tenant %s has a lower floor than the tenant (R15)", n.index, t.Name))
 		}
 		floored, err := translation.AboveFloors(req, func(start, end []byte) int64 { return n.front().Floors.Floor(view.Tenants(), start, end) })
