@@ -98,7 +98,7 @@ func (s *Snapshots) endedLocked(o *OutgoingSnapshot, err error) {
 func (o *OutgoingSnapshot) OnGiveUp(cancel func()) {
 	o.s.mu.Lock()
 	defer o.s.mu.Unlock()
-	o.giveUp = cancel
+	o.giveUp = &cancel
 }
 
 // Review judges the snapshots that this node sends. Call it about once per election timeout.
@@ -155,7 +155,7 @@ func (s *Snapshots) review(to recipient, learner bool) (handOver bool, cancels [
 		}
 		d.idle, d.moving, d.silent = 0, sent > d.furthest, o.quiet >= patientReviews+int(sent/installBytes)
 		if o.giveUp != nil {
-			cancels = append(cancels, o.giveUp)
+			cancels = append(cancels, *o.giveUp)
 		}
 	}
 	if d.stuck++; !d.isStuck(learner) {

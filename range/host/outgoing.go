@@ -42,7 +42,7 @@ type OutgoingSnapshot struct {
 	// and giveUp are guarded by Snapshots.mu.
 	reviewed int64
 	quiet    int
-	giveUp   func()
+	giveUp   *func()
 }
 
 // Send implements raftgroup.Carrier.
