@@ -235,10 +235,11 @@ func decodeRun(start, row []byte) (*run, error) {
 
 // Load reads the index from an engine whose forgotten revision is given. The
 // caller then tells it again, with Apply, the changes of all events whose
-// revision is at or above replayFrom, and calls Recover.
+// revision is at or above replayFrom, and calls Recover. Checkpoints read the engine again if it is a DB.
 func Load(engine pebble.Reader, forgotten int64, opts Options) (x *Index, replayFrom int64, err error) {
 	x = New(opts)
 	x.mu.forgotten = forgotten
+	x.notes.engine, _ = engine.(*pebble.DB)
 	if err := x.loadFloor(engine); err != nil {
 		return nil, 0, err
 	}

@@ -5,6 +5,8 @@ import (
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 // notes are the late and boundary rows in the engine, or on the way to it in a
@@ -12,6 +14,9 @@ import (
 // one before: a batch with a note of that one may have been committed after the
 // checkpoint that ended it.
 type notes struct {
+	// engine is nil unless the index was loaded from one.
+	engine *pebble.DB
+
 	mu struct {
 		sync.Mutex
 		current, previous [][]byte // keys
@@ -50,7 +55,19 @@ func (n *notes) remove(b *pebble.Batch) error {
 			return err
 		}
 	}
-	return nil
+	return n.removeLate(b)
+}
+
+// removeLate removes every late row in the engine. A batch may span any number of checkpoints, and its
+// rows are then in neither list. A replay from such a row would count folded changes twice, once a
+// split has made a run whose asOf omits them.
+func (n *notes) removeLate(b *pebble.Batch) error {
+	prefix := slices.Clip(keys.MVCCMeta(latePrefix))
+	if n.engine != nil && visit(n.engine, prefix, func(rest, _ []byte) error { return b.Delete(append(prefix, rest...), nil) }) == nil {
+		return nil
+	}
+	// This needs no read, but slows all reads of its memtable.
+	return b.DeleteRange(prefix, append(prefix, 0xff), nil)
 }
 
 // stored begins a new interval, as the checkpoint is in the engine.
