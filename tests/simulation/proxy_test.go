@@ -41,7 +41,11 @@ func TestProxyDoesNotServeAtVersion1(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.failedIf(c.nodes[0].holdDown())
+		c.failedIf(c.until("admission", time.Minute, func() bool { return c.nodes[1].core.Admission.Admitted() && c.nodes[2].core.Admission.Admitted() }))
+		c.net.isolate(1, 2) // No sequencer is elected before the proxy has connected.
 		n := c.addProxy()
+		c.failedIf(c.pass(10 * time.Second))
+		c.net.heal()
 		c.failedIf(c.pass(5 * time.Second))
 		if !n.down && n.front().Version.Current() == placementpb.Version1 {
 			admitted++
