@@ -19,7 +19,7 @@ type Member struct {
 	// until a new sequencer has heard it or an election timeout has passed.
 	Heard, Down bool
 	// A move to a Stalled member is abandoned, and the replicas of a Lost or Draining member
-	// are moved away. Stalled and Lost members have been down for some time.
+	// are moved away. Stalled and Lost members have been down, or unable to take a snapshot, for some time.
 	Stalled, Lost, Draining bool
 	Usage
 	// An Unfit member has recently failed to take a replica. Moves avoid it.
