@@ -34,6 +34,9 @@ func EncodeCommand(cmd *placementpb.MetaCommand) []byte {
 	if needsVersion4(cmd) {
 		cmd.Format = fourthVersionFormat
 	}
+	if needsVersion5(cmd) {
+		cmd.Format = fifthVersionFormat
+	}
 	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(cmd)
 	if err != nil {
 		// Only a string that is not UTF-8 or a missing required field can
@@ -50,8 +53,8 @@ func DecodeCommand(data []byte) (*placementpb.MetaCommand, error) {
 	if err := proto.Unmarshal(data, cmd); err != nil {
 		return nil, &CorruptError{What: "meta log entry", Reason: err.Error()}
 	}
-	if cmd.Format > fourthVersionFormat {
-		return nil, &durable.NewerFormatError{What: "meta log entry", Format: cmd.Format, Known: fourthVersionFormat}
+	if cmd.Format > fifthVersionFormat {
+		return nil, &durable.NewerFormatError{What: "meta log entry", Format: cmd.Format, Known: fifthVersionFormat}
 	}
 	if cmd.Format == 0 || cmd.Command == nil {
 		return nil, &CorruptError{What: "meta log entry", Reason: "no format or no command"}

@@ -17,6 +17,9 @@ const thirdVersionFormat = 4
 // fourthVersionFormat is the same for the commands of cluster version 4.
 const fourthVersionFormat = 5
 
+// fifthVersionFormat is the same for the commands of cluster version 5.
+const fifthVersionFormat = 6
+
 // versionRow holds a ClusterVersion. A cluster at version 1 has no such row.
 const versionRow byte = 'v'
 
@@ -40,11 +43,17 @@ func needsVersion4(cmd *placementpb.MetaCommand) bool {
 	return cmd.GetAuth().GetTenant() != nil || cmd.GetRaiseFloors() != nil || len(cmd.GetFollow().GetAuth().GetTenants()) > 0
 }
 
+// needsVersion5 reports whether a command is valid only from cluster version 5 on.
+func needsVersion5(cmd *placementpb.MetaCommand) bool {
+	return cmd.GetClusterVersion().Number() >= placementpb.Version5
+}
+
 // checkGate rejects a command that the cluster version does not allow yet. The command that
 // raises the version is the one exception.
 func (s *State) checkGate(e *entry, cmd *placementpb.MetaCommand) error {
 	if needsVersion2(cmd) && cmd.GetClusterVersion() == nil && s.Version() < placementpb.Version2 ||
-		needsVersion3(cmd) && s.Version() < placementpb.Version3 || needsVersion4(cmd) && s.Version() < placementpb.Version4 {
+		needsVersion3(cmd) && s.Version() < placementpb.Version3 || needsVersion4(cmd) && s.Version() < placementpb.Version4 ||
+		needsVersion5(cmd) && cmd.GetClusterVersion() == nil && s.Version() < placementpb.Version5 {
 		return e.invalid("%T at cluster version %d", cmd.Command, s.Version())
 	}
 	return nil

@@ -21,8 +21,10 @@ const (
 	Version3 Version = 3
 	// Version4 allows tenants, the setting that turns fast ranges off, and the mark of an urgent snapshot.
 	Version4 Version = 4
+	// Version5 lets each tenant's compaction remove its history.
+	Version5 Version = 5
 	// MaxVersion is the highest version that this release supports.
-	MaxVersion = Version4
+	MaxVersion = Version5
 )
 
 // TokenSecretBytes is the length of ClusterVersion.TokenSecret.

@@ -8,7 +8,8 @@ const (
 	raisedFormat        = 3 // cluster version 2
 	thirdVersionFormat  = 4
 	fourthVersionFormat = 5
-	newestFormat        = fourthVersionFormat
+	fifthVersionFormat  = 6
+	newestFormat        = fifthVersionFormat
 )
 
 // formatFor returns the format of a data directory at a cluster version, 0 for the newest.
