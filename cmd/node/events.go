@@ -33,6 +33,7 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Ranges.Eraser.Tick()
 	c.Quota.Poll()
 	c.Members.Learn(c.Placement.Members())
+	c.Holds.Tick(c.cfg.Store.TickInterval, c.reclaimer.Urgent)
 	c.backupHold.Tick()
 	c.Cluster.Admission.GiveWay(c.Placement.UnderHeavyLoad())
 	// Feeds of other nodes move the frontier, too, and do not tell the compactor.

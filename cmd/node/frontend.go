@@ -14,6 +14,7 @@ import (
 	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/ingest"
+	"github.com/hawser-kv/hawser/internal/hold"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/client"
@@ -45,6 +46,8 @@ type Frontend struct {
 	Policy *policy
 	// Floors are the compacted revisions of the tenants.
 	Floors retention.Copy
+	// Holds keep history for backups and standbys.
+	Holds *hold.Copy
 	// BackupProgress is its copy of the progress of scheduled backups.
 	BackupProgress schedule.Progress
 	// Standby decides what a follower or a fenced cluster does with requests.
@@ -98,6 +101,7 @@ func (c *CoreConfig) ensureDefaults() {
 func newFrontend(cfg CoreConfig, clusterID, nodeID uint64, dir membership.Directory) *Frontend {
 	f := &Frontend{ClusterID: clusterID, NodeID: nodeID, Auth: auth.NewCopy(), log: cfg.Logger, cfg: cfg}
 	f.Policy = newPolicy(f)
+	f.Holds = newHolds(f)
 	f.Standby = newStandbyGate(f)
 	f.Meta.contact = new(contact.Tracker)
 	f.Version.Version = membership.NewVersion(membership.VersionConfig{
@@ -199,6 +203,7 @@ func (f *Frontend) serveCut(cut *placementpb.Cut) {
 	f.Version.WarnOfWeakTokens(f.Auth.View().Enabled())
 	f.Alarms.Cut(cut)
 	f.Policy.Cut(cut)
+	f.Holds.Cut(cut) // before the floors (R17)
 	f.Floors.Cut(cut)
 	f.Members.Set(cut.Nodes)
 	f.BackupProgress.Cut(cut)

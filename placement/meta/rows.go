@@ -16,6 +16,7 @@ import (
 
 // Rows of the meta state in the engine, below keys.Group(MetaGroupID, KindState):
 //
+//	'H'                                  Holds
 //	'a'                                  AuthHeader
 //	'c'                                  MembershipHeader
 //	'h'                                  MetaHeader

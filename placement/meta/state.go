@@ -26,6 +26,9 @@ import (
 // State hands each command and each row to the part that knows it.
 type State struct {
 	Header
+	// Holds are the holds on history, or nil. They are immutable.
+	Holds *placementpb.Holds
+
 	directory      directory
 	leases         leases
 	authentication authentication
@@ -79,6 +82,7 @@ func New() *State {
 	s.add(&s.members)
 	s.add(&s.fast)
 	s.add(&s.backup)
+	s.add(holds{s})
 	s.policy = policy{current: &placementpb.Policy{}, authentication: &s.authentication}
 	s.add(&s.policy)
 	s.following.state = s

@@ -53,6 +53,7 @@ func (s *Sequencer) sendCuts() {
 			s.version.fill(cut, n.cut, s.control.Upgrade.Step())
 			s.alarms.fill(cut, n.cut)
 			s.backup.fill(cut, n.cut)
+			s.holds.fill(cut, n.cut)
 			s.policy.fill(cut, n.cut)
 			s.floors.fill(cut, n.cut)
 			s.following.fill(cut, n.cut)
@@ -73,6 +74,7 @@ func (s *Sequencer) firstCut(n *node) {
 	s.version.fill(cut, 0, s.control.Upgrade.Step())
 	cut.Alarms = s.alarms.committed.List()
 	cut.Backup = s.backup.committed
+	s.holds.fill(cut, 0)
 	s.policy.fill(cut, 0)
 	cut.Floors = s.floors.committed.List()
 	s.following.fill(cut, 0)

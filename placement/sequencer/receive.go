@@ -112,6 +112,8 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 		s.askPlacement(n, b.Placement)
 	case *placementpb.ToSequencer_StoreReport:
 		s.control.Directory.StoreReported(n.id, b.StoreReport)
+	case *placementpb.ToSequencer_Hold:
+		s.holds.asked(b.Hold)
 	case *placementpb.ToSequencer_BackupReport:
 		s.backup.reported(n, b.BackupReport, s.version.committed.Number(), &s.proposals, s.speech.voters.self)
 	case *placementpb.ToSequencer_Follow:
@@ -130,6 +132,7 @@ func (s *Sequencer) hold(n *node, m *placementpb.ToSequencer) {
 			*placementpb.ToSequencer_Member, *placementpb.ToSequencer_Placement, *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_LeaseList, *placementpb.ToSequencer_LeaseClose,
 			*placementpb.ToSequencer_Follow:
 			s.refuse(n, m, placementpb.RefusalReason_REFUSAL_REASON_NOT_SERVING)
+		case *placementpb.ToSequencer_Hold: // its node repeats it
 		default:
 			// Answers about a range keep the order of its requests (R4), so one
 			// cannot be refused while others wait.
@@ -181,7 +184,7 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 	case *placementpb.ToSequencer_Placement:
 		s.speech.placementResult(n, &placementpb.PlacementResult{Id: b.Placement.Id, Refused: true, Reason: reason}, 0, 0)
 	case *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_MergeReport: // the next poll brings another
-	case *placementpb.ToSequencer_BackupReport: // its node repeats it
+	case *placementpb.ToSequencer_BackupReport, *placementpb.ToSequencer_Hold: // its node repeats it
 	case *placementpb.ToSequencer_Follow:
 		s.following.refuse(n, b.Follow.Id, reason)
 	default:

@@ -37,6 +37,7 @@ type Sequencer struct {
 	version        clusterVersion
 	alarms         alarms
 	backup         backupProgress
+	holds          holds
 	policy         policy
 	floors         floors
 	membership     membership
@@ -115,6 +116,7 @@ func (s *Sequencer) reset() {
 	s.changes.init()
 	s.leasing.init(s)
 	s.following.s = s
+	s.holds = newHolds(s, nil)
 	s.control = control.New(control.Config{
 		Replicas: s.cfg.Replicas, PromoteTicks: s.cfg.PromoteTicks, UpgradeTicks: s.cfg.UpgradeTicks,
 		MinRangeMaxBytes: s.cfg.MinRangeMaxBytes, TickMillis: s.cfg.TickMillis, ElectionTicks: s.cfg.ElectionTicks,
@@ -173,6 +175,7 @@ func (s *Sequencer) load(st *meta.State) {
 	s.version = clusterVersion{proposed: st.VersionRecord(), committed: st.VersionRecord()}
 	s.alarms = newAlarms(st.Alarms())
 	s.backup = backupProgress{proposed: st.Backup(), committed: st.Backup()}
+	s.holds = newHolds(s, st.Holds)
 	s.policy = policy{proposed: st.Policy(), committed: st.Policy()}
 	s.floors = newFloors(st.Floors())
 	s.membership = newMembership(st.Members())
@@ -306,6 +309,7 @@ func (s *Sequencer) Tick() {
 	s.tickCuts()
 	s.control.Tick()
 	s.tickMerges()
+	s.holds.tick()
 	if !s.cfg.SeparateLeaseTicks {
 		s.TickLeases()
 	}

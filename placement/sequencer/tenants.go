@@ -104,7 +104,7 @@ func (s *Sequencer) raiseFloors(n *node, c *placementpb.CompactRequest) {
 	// a checkpoint.
 	tenants := s.authentication.proposed.Tenants()
 	if c.Retention != nil || tenants.Len() == 0 {
-		if lowest := s.floors.proposed.Lowest(tenants); lowest > s.compaction.proposed {
+		if lowest := s.holds.restrain(s.floors.proposed.Lowest(tenants)); lowest > s.compaction.proposed {
 			s.compaction.proposed, cmd.Compacted = lowest, &lowest
 		}
 	}

@@ -693,6 +693,7 @@ type ToSequencer struct {
 	//	*ToSequencer_Witness
 	//	*ToSequencer_FenceReport
 	//	*ToSequencer_BackupReport
+	//	*ToSequencer_Hold
 	//	*ToSequencer_Follow
 	Body          isToSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
@@ -1052,6 +1053,15 @@ func (x *ToSequencer) GetBackupReport() *BackupReport {
 	return nil
 }
 
+func (x *ToSequencer) GetHold() *HoldRequest {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_Hold); ok {
+			return x.Hold
+		}
+	}
+	return nil
+}
+
 func (x *ToSequencer) GetFollow() *FollowRequest {
 	if x != nil {
 		if x, ok := x.Body.(*ToSequencer_Follow); ok {
@@ -1195,6 +1205,10 @@ type ToSequencer_BackupReport struct {
 	BackupReport *BackupReport `protobuf:"bytes,150,opt,name=backup_report,json=backupReport,proto3,oneof"`
 }
 
+type ToSequencer_Hold struct {
+	Hold *HoldRequest `protobuf:"bytes,51,opt,name=hold,proto3,oneof"`
+}
+
 type ToSequencer_Follow struct {
 	Follow *FollowRequest `protobuf:"bytes,160,opt,name=follow,proto3,oneof"`
 }
@@ -1262,6 +1276,8 @@ func (*ToSequencer_Witness) isToSequencer_Body() {}
 func (*ToSequencer_FenceReport) isToSequencer_Body() {}
 
 func (*ToSequencer_BackupReport) isToSequencer_Body() {}
+
+func (*ToSequencer_Hold) isToSequencer_Body() {}
 
 func (*ToSequencer_Follow) isToSequencer_Body() {}
 
@@ -2068,6 +2084,8 @@ type Cut struct {
 	Nodes *NodeList `protobuf:"bytes,50,opt,name=nodes,proto3" json:"nodes,omitempty"`
 	// backup comes with the first cut, if there is one, and after each change.
 	Backup *BackupState `protobuf:"bytes,150,opt,name=backup,proto3" json:"backup,omitempty"`
+	// holds come with the first cut, if there ever were any, and after each change (R17).
+	Holds *Holds `protobuf:"bytes,51,opt,name=holds,proto3" json:"holds,omitempty"`
 	// policy comes when it has changed, and with the first cut unless it is empty.
 	Policy *Policy `protobuf:"bytes,130,opt,name=policy,proto3" json:"policy,omitempty"`
 	// floors are all floors in the first cut, and later those that have risen, in order (R15).
@@ -2209,6 +2227,13 @@ func (x *Cut) GetNodes() *NodeList {
 func (x *Cut) GetBackup() *BackupState {
 	if x != nil {
 		return x.Backup
+	}
+	return nil
+}
+
+func (x *Cut) GetHolds() *Holds {
+	if x != nil {
+		return x.Holds
 	}
 	return nil
 }
@@ -8279,6 +8304,7 @@ type MetaCommand struct {
 	//	*MetaCommand_PinBoundary
 	//	*MetaCommand_FastRanges
 	//	*MetaCommand_Backup
+	//	*MetaCommand_Holds
 	//	*MetaCommand_Policy
 	//	*MetaCommand_Follow
 	//	*MetaCommand_RaiseFloors
@@ -8536,6 +8562,15 @@ func (x *MetaCommand) GetBackup() *BackupState {
 	return nil
 }
 
+func (x *MetaCommand) GetHolds() *Holds {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_Holds); ok {
+			return x.Holds
+		}
+	}
+	return nil
+}
+
 func (x *MetaCommand) GetPolicy() *PolicyChange {
 	if x != nil {
 		if x, ok := x.Command.(*MetaCommand_Policy); ok {
@@ -8657,6 +8692,11 @@ type MetaCommand_Backup struct {
 	Backup *BackupState `protobuf:"bytes,150,opt,name=backup,proto3,oneof"`
 }
 
+type MetaCommand_Holds struct {
+	// holds needs cluster version 5.
+	Holds *Holds `protobuf:"bytes,51,opt,name=holds,proto3,oneof"`
+}
+
 type MetaCommand_Policy struct {
 	Policy *PolicyChange `protobuf:"bytes,130,opt,name=policy,proto3,oneof"`
 }
@@ -8714,6 +8754,8 @@ func (*MetaCommand_PinBoundary) isMetaCommand_Command() {}
 func (*MetaCommand_FastRanges) isMetaCommand_Command() {}
 
 func (*MetaCommand_Backup) isMetaCommand_Command() {}
+
+func (*MetaCommand_Holds) isMetaCommand_Command() {}
 
 func (*MetaCommand_Policy) isMetaCommand_Command() {}
 
@@ -9938,7 +9980,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xc4\x11\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xfb\x11\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -9985,7 +10027,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\fmerge_report\x18Z \x01(\v2#.hawser.placementpb.ReplicaPositionH\x00R\vmergeReport\x125\n" +
 	"\awitness\x18\x0f \x01(\v2\x19.hawser.placementpb.ProbeH\x00R\awitness\x12B\n" +
 	"\ffence_report\x18x \x01(\v2\x1d.hawser.placementpb.RangeTermH\x00R\vfenceReport\x12H\n" +
-	"\rbackup_report\x18\x96\x01 \x01(\v2 .hawser.placementpb.BackupReportH\x00R\fbackupReport\x12<\n" +
+	"\rbackup_report\x18\x96\x01 \x01(\v2 .hawser.placementpb.BackupReportH\x00R\fbackupReport\x125\n" +
+	"\x04hold\x183 \x01(\v2\x1f.hawser.placementpb.HoldRequestH\x00R\x04hold\x12<\n" +
 	"\x06follow\x18\xa0\x01 \x01(\v2!.hawser.placementpb.FollowRequestH\x00R\x06followB\x06\n" +
 	"\x04body\"\xff\x0e\n" +
 	"\rFromSequencer\x12\x1d\n" +
@@ -10045,7 +10088,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12\x14\n" +
-	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xf9\x06\n" +
+	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xaa\a\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12.\n" +
 	"\x05marks\x18\x02 \x03(\v2\x18.hawser.placementpb.MarkR\x05marks\x12A\n" +
@@ -10061,7 +10104,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\aupgrade\x18\x17 \x01(\v2\x1f.hawser.placementpb.UpgradeStepR\aupgrade\x125\n" +
 	"\x06alarms\x18( \x01(\v2\x1d.hawser.placementpb.AlarmListR\x06alarms\x122\n" +
 	"\x05nodes\x182 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\x128\n" +
-	"\x06backup\x18\x96\x01 \x01(\v2\x1f.hawser.placementpb.BackupStateR\x06backup\x123\n" +
+	"\x06backup\x18\x96\x01 \x01(\v2\x1f.hawser.placementpb.BackupStateR\x06backup\x12/\n" +
+	"\x05holds\x183 \x01(\v2\x19.hawser.placementpb.HoldsR\x05holds\x123\n" +
 	"\x06policy\x18\x82\x01 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\x122\n" +
 	"\x06floors\x18\xaa\x01 \x03(\v2\x19.hawser.placementpb.FloorR\x06floors\x128\n" +
 	"\x06follow\x18\xa0\x01 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x06follow\"=\n" +
@@ -10526,7 +10570,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vdrop_leases\x18\x05 \x03(\x03R\n" +
 	"dropLeases\x124\n" +
 	"\x04auth\x18\x06 \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12\x18\n" +
-	"\acompact\x18\a \x01(\x03R\acompact\"\xa8\r\n" +
+	"\acompact\x18\a \x01(\x03R\acompact\"\xdb\r\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -10556,7 +10600,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\fpin_boundary\x18[ \x01(\v2\x1f.hawser.placementpb.PinBoundaryH\x00R\vpinBoundary\x12A\n" +
 	"\vfast_ranges\x18x \x01(\v2\x1e.hawser.placementpb.FastRangesH\x00R\n" +
 	"fastRanges\x12:\n" +
-	"\x06backup\x18\x96\x01 \x01(\v2\x1f.hawser.placementpb.BackupStateH\x00R\x06backup\x12;\n" +
+	"\x06backup\x18\x96\x01 \x01(\v2\x1f.hawser.placementpb.BackupStateH\x00R\x06backup\x121\n" +
+	"\x05holds\x183 \x01(\v2\x19.hawser.placementpb.HoldsH\x00R\x05holds\x12;\n" +
 	"\x06policy\x18\x82\x01 \x01(\v2 .hawser.placementpb.PolicyChangeH\x00R\x06policy\x12<\n" +
 	"\x06follow\x18\xa0\x01 \x01(\v2!.hawser.placementpb.FollowCommandH\x00R\x06follow\x12E\n" +
 	"\fraise_floors\x18\xaa\x01 \x01(\v2\x1f.hawser.placementpb.RaiseFloorsH\x00R\vraiseFloorsB\t\n" +
@@ -10864,33 +10909,35 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*Probe)(nil),                   // 124: hawser.placementpb.Probe
 	(*RangeTerm)(nil),               // 125: hawser.placementpb.RangeTerm
 	(*BackupReport)(nil),            // 126: hawser.placementpb.BackupReport
-	(*Quorum)(nil),                  // 127: hawser.placementpb.Quorum
-	(*SplitOrder)(nil),              // 128: hawser.placementpb.SplitOrder
-	(*Witness)(nil),                 // 129: hawser.placementpb.Witness
-	(*Confirmed)(nil),               // 130: hawser.placementpb.Confirmed
-	(*Heartbeat)(nil),               // 131: hawser.placementpb.Heartbeat
-	(*rangepb.RangeDescriptor)(nil), // 132: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 133: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 134: hawser.placementpb.UpgradeStep
-	(*BackupState)(nil),             // 135: hawser.placementpb.BackupState
-	(*Policy)(nil),                  // 136: hawser.placementpb.Policy
-	(*Floor)(nil),                   // 137: hawser.placementpb.Floor
-	(*FollowState)(nil),             // 138: hawser.placementpb.FollowState
-	(*Merge)(nil),                   // 139: hawser.placementpb.Merge
-	(*RaiseFloors)(nil),             // 140: hawser.placementpb.RaiseFloors
-	(*UpgradeBlocker)(nil),          // 141: hawser.placementpb.UpgradeBlocker
-	(*TenantChange)(nil),            // 142: hawser.placementpb.TenantChange
-	(*Tenant)(nil),                  // 143: hawser.placementpb.Tenant
-	(*Settings)(nil),                // 144: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 145: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 146: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 147: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 148: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 149: hawser.rangepb.ReplicaProgress
-	(*FollowChange)(nil),            // 150: hawser.placementpb.FollowChange
-	(*PinBoundary)(nil),             // 151: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 152: hawser.placementpb.FastRanges
-	(*PolicyChange)(nil),            // 153: hawser.placementpb.PolicyChange
+	(*HoldRequest)(nil),             // 127: hawser.placementpb.HoldRequest
+	(*Quorum)(nil),                  // 128: hawser.placementpb.Quorum
+	(*SplitOrder)(nil),              // 129: hawser.placementpb.SplitOrder
+	(*Witness)(nil),                 // 130: hawser.placementpb.Witness
+	(*Confirmed)(nil),               // 131: hawser.placementpb.Confirmed
+	(*Heartbeat)(nil),               // 132: hawser.placementpb.Heartbeat
+	(*rangepb.RangeDescriptor)(nil), // 133: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 134: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 135: hawser.placementpb.UpgradeStep
+	(*BackupState)(nil),             // 136: hawser.placementpb.BackupState
+	(*Holds)(nil),                   // 137: hawser.placementpb.Holds
+	(*Policy)(nil),                  // 138: hawser.placementpb.Policy
+	(*Floor)(nil),                   // 139: hawser.placementpb.Floor
+	(*FollowState)(nil),             // 140: hawser.placementpb.FollowState
+	(*Merge)(nil),                   // 141: hawser.placementpb.Merge
+	(*RaiseFloors)(nil),             // 142: hawser.placementpb.RaiseFloors
+	(*UpgradeBlocker)(nil),          // 143: hawser.placementpb.UpgradeBlocker
+	(*TenantChange)(nil),            // 144: hawser.placementpb.TenantChange
+	(*Tenant)(nil),                  // 145: hawser.placementpb.Tenant
+	(*Settings)(nil),                // 146: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 147: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 148: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 149: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 150: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 151: hawser.rangepb.ReplicaProgress
+	(*FollowChange)(nil),            // 152: hawser.placementpb.FollowChange
+	(*PinBoundary)(nil),             // 153: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 154: hawser.placementpb.FastRanges
+	(*PolicyChange)(nil),            // 155: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	12,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -10925,198 +10972,201 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	124, // 29: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
 	125, // 30: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
 	126, // 31: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
-	93,  // 32: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
-	127, // 33: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
-	13,  // 34: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	17,  // 35: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	19,  // 36: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	22,  // 37: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	28,  // 38: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	29,  // 39: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	32,  // 40: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	35,  // 41: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	36,  // 42: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	38,  // 43: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	40,  // 44: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	44,  // 45: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	42,  // 46: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	67,  // 47: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	89,  // 48: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	91,  // 49: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	92,  // 50: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	82,  // 51: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	75,  // 52: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	78,  // 53: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	73,  // 54: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	128, // 55: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	123, // 56: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	129, // 57: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
-	130, // 58: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
-	131, // 59: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
-	125, // 60: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
-	95,  // 61: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
-	14,  // 62: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	132, // 63: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	11,  // 64: hawser.placementpb.Cut.scope:type_name -> hawser.placementpb.CutScope
-	58,  // 65: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	45,  // 66: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	133, // 67: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	134, // 68: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	65,  // 69: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	70,  // 70: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	135, // 71: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
-	136, // 72: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
-	137, // 73: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
-	138, // 74: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
-	29,  // 75: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 76: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	20,  // 77: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 78: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	15,  // 79: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 80: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	132, // 81: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	24,  // 82: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	25,  // 83: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 84: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	25,  // 85: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	25,  // 86: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 87: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	30,  // 88: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	31,  // 89: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	139, // 90: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	25,  // 91: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 92: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	132, // 93: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	132, // 94: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	25,  // 95: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 96: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	132, // 97: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	132, // 98: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	140, // 99: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
-	0,   // 100: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 101: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	141, // 102: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	45,  // 103: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 104: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 105: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	46,  // 106: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	47,  // 107: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	48,  // 108: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	49,  // 109: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	50,  // 110: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	51,  // 111: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	52,  // 112: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	53,  // 113: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	54,  // 114: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	55,  // 115: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	56,  // 116: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	142, // 117: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
-	57,  // 118: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 119: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	57,  // 120: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	59,  // 121: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	62,  // 122: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	63,  // 123: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	60,  // 124: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	143, // 125: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
-	72,  // 126: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	61,  // 127: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	57,  // 128: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 129: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	64,  // 130: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 131: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	64,  // 132: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 133: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	65,  // 134: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	64,  // 135: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 136: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	69,  // 137: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	71,  // 138: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	144, // 139: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	144, // 140: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	136, // 141: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 142: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	141, // 143: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	145, // 144: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	146, // 145: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	146, // 146: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	147, // 147: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 148: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 149: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	70,  // 150: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	76,  // 151: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	141, // 152: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 153: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	148, // 154: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	77,  // 155: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	132, // 156: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	149, // 157: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	132, // 158: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	77,  // 159: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	69,  // 160: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 161: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	70,  // 162: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	25,  // 163: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	25,  // 164: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 165: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	90,  // 166: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 167: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	150, // 168: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	94,  // 169: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	23,  // 170: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	111, // 171: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	58,  // 172: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	0,   // 173: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	141, // 174: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	138, // 175: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	138, // 176: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	103, // 177: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	111, // 178: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	58,  // 179: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	98,  // 180: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	99,  // 181: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	100, // 182: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	101, // 183: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	102, // 184: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	103, // 185: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	104, // 186: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	105, // 187: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	106, // 188: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	45,  // 189: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	133, // 190: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	68,  // 191: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	107, // 192: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	108, // 193: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	109, // 194: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	69,  // 195: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	70,  // 196: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	80,  // 197: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	139, // 198: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	151, // 199: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	152, // 200: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	135, // 201: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	153, // 202: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	96,  // 203: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	140, // 204: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	132, // 205: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	69,  // 206: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	25,  // 207: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 208: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	132, // 209: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	132, // 210: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	111, // 211: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	112, // 212: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	110, // 213: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	132, // 214: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	77,  // 215: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	118, // 216: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	70,  // 217: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	117, // 218: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	219, // [219:219] is the sub-list for method output_type
-	219, // [219:219] is the sub-list for method input_type
-	219, // [219:219] is the sub-list for extension type_name
-	219, // [219:219] is the sub-list for extension extendee
-	0,   // [0:219] is the sub-list for field type_name
+	127, // 32: hawser.placementpb.ToSequencer.hold:type_name -> hawser.placementpb.HoldRequest
+	93,  // 33: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
+	128, // 34: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
+	13,  // 35: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	17,  // 36: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	19,  // 37: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	22,  // 38: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	28,  // 39: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	29,  // 40: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	32,  // 41: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	35,  // 42: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	36,  // 43: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	38,  // 44: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	40,  // 45: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	44,  // 46: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	42,  // 47: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	67,  // 48: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	89,  // 49: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	91,  // 50: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	92,  // 51: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	82,  // 52: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	75,  // 53: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	78,  // 54: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	73,  // 55: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	129, // 56: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	123, // 57: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	130, // 58: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
+	131, // 59: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
+	132, // 60: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
+	125, // 61: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
+	95,  // 62: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
+	14,  // 63: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	133, // 64: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	11,  // 65: hawser.placementpb.Cut.scope:type_name -> hawser.placementpb.CutScope
+	58,  // 66: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	45,  // 67: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	134, // 68: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	135, // 69: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	65,  // 70: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	70,  // 71: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	136, // 72: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
+	137, // 73: hawser.placementpb.Cut.holds:type_name -> hawser.placementpb.Holds
+	138, // 74: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
+	139, // 75: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
+	140, // 76: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
+	29,  // 77: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 78: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	20,  // 79: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 80: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	15,  // 81: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 82: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	133, // 83: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	24,  // 84: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	25,  // 85: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 86: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	25,  // 87: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	25,  // 88: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 89: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	30,  // 90: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	31,  // 91: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	141, // 92: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	25,  // 93: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 94: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	133, // 95: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	133, // 96: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	25,  // 97: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 98: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	133, // 99: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	133, // 100: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	142, // 101: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
+	0,   // 102: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 103: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	143, // 104: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	45,  // 105: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 106: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 107: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	46,  // 108: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	47,  // 109: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	48,  // 110: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	49,  // 111: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	50,  // 112: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	51,  // 113: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	52,  // 114: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	53,  // 115: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	54,  // 116: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	55,  // 117: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	56,  // 118: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	144, // 119: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
+	57,  // 120: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 121: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	57,  // 122: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	59,  // 123: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	62,  // 124: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	63,  // 125: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	60,  // 126: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	145, // 127: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
+	72,  // 128: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	61,  // 129: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	57,  // 130: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 131: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	64,  // 132: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 133: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	64,  // 134: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 135: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	65,  // 136: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	64,  // 137: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 138: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	69,  // 139: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	71,  // 140: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	146, // 141: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	146, // 142: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	138, // 143: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 144: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	143, // 145: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	147, // 146: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	148, // 147: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	148, // 148: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	149, // 149: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 150: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 151: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	70,  // 152: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	76,  // 153: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	143, // 154: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 155: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	150, // 156: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	77,  // 157: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	133, // 158: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	151, // 159: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	133, // 160: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	77,  // 161: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	69,  // 162: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 163: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	70,  // 164: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	25,  // 165: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	25,  // 166: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 167: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	90,  // 168: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 169: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	152, // 170: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	94,  // 171: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	23,  // 172: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	111, // 173: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	58,  // 174: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	0,   // 175: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	143, // 176: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	140, // 177: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	140, // 178: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	103, // 179: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	111, // 180: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	58,  // 181: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	98,  // 182: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	99,  // 183: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	100, // 184: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	101, // 185: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	102, // 186: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	103, // 187: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	104, // 188: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	105, // 189: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	106, // 190: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	45,  // 191: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	134, // 192: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	68,  // 193: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	107, // 194: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	108, // 195: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	109, // 196: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	69,  // 197: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	70,  // 198: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	80,  // 199: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	141, // 200: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	153, // 201: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	154, // 202: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	136, // 203: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	137, // 204: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	155, // 205: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	96,  // 206: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	142, // 207: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	133, // 208: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	69,  // 209: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	25,  // 210: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 211: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	133, // 212: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	133, // 213: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	111, // 214: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	112, // 215: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	110, // 216: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	133, // 217: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	77,  // 218: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	118, // 219: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	70,  // 220: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	117, // 221: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	222, // [222:222] is the sub-list for method output_type
+	222, // [222:222] is the sub-list for method input_type
+	222, // [222:222] is the sub-list for extension type_name
+	222, // [222:222] is the sub-list for extension extendee
+	0,   // [0:222] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -11128,6 +11178,7 @@ func file_proto_placementpb_placement_proto_init() {
 	file_proto_placementpb_confirmation_proto_init()
 	file_proto_placementpb_follow_proto_init()
 	file_proto_placementpb_heartbeat_proto_init()
+	file_proto_placementpb_hold_proto_init()
 	file_proto_placementpb_merge_proto_init()
 	file_proto_placementpb_planning_proto_init()
 	file_proto_placementpb_policy_proto_init()
@@ -11166,6 +11217,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_Witness)(nil),
 		(*ToSequencer_FenceReport)(nil),
 		(*ToSequencer_BackupReport)(nil),
+		(*ToSequencer_Hold)(nil),
 		(*ToSequencer_Follow)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[1].OneofWrappers = []any{
@@ -11240,6 +11292,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_PinBoundary)(nil),
 		(*MetaCommand_FastRanges)(nil),
 		(*MetaCommand_Backup)(nil),
+		(*MetaCommand_Holds)(nil),
 		(*MetaCommand_Policy)(nil),
 		(*MetaCommand_Follow)(nil),
 		(*MetaCommand_RaiseFloors)(nil),
