@@ -13,8 +13,8 @@ import (
 // Apply stages the effects of one revision into a batch of the engine, and
 // counts them. The caller commits the batch before anybody may read at rev or
 // evaluate on it; if it cannot be committed, the process has to end. Revisions
-// grow within a range. After a start the caller may apply again what it applied
-// before, with the same effects: that changes nothing.
+// grow within a range, and its batches are committed in order. After a start the
+// caller may apply again what it applied before, with the same effects: that changes nothing.
 //
 // What has to be read, for the deletion of a span, is read before anything is staged or
 // counted: after an error of the engine nothing has changed, and the same may be applied later.
@@ -24,9 +24,7 @@ func (s *Store) Apply(b *pebble.Batch, rev int64, effs []Effect) error {
 	if rev <= 0 {
 		panic(fmt.Sprintf("mvcc: apply at revision %d", rev))
 	}
-	if err := s.counts.tend(); err != nil {
-		return err
-	}
+	s.counts.tend()
 	var few [4]counts.Change
 	changes := few[:0]
 	var spans []dyingSpan
@@ -51,7 +49,6 @@ func (s *Store) Apply(b *pebble.Batch, rev int64, effs []Effect) error {
 	if err := s.counts.index.Apply(b, rev, changes); err != nil {
 		return fmt.Errorf("mvcc: count the keys that go at %d: %w", rev, err)
 	}
-	s.counts.staged(rev, len(effs))
 	for i := range spans {
 		if err := s.stageSpan(b, &spans[i]); err != nil {
 			return fmt.Errorf("mvcc: stage deletion from %q at %d: %w", spans[i].start, rev, err)

@@ -18,18 +18,18 @@ func (s *Store) PrepareBoundary(key []byte) error {
 // EnsureBoundary tells the counts that a range begins, or ends, at key, as
 // revisions grow within a range only. It is called after the batch of the split
 // is committed, and at a start for each replica; both before anything new is
-// applied to the range and while what was applied to it is committed. The caller
-// commits b, without sync, before anything is applied. Counts that disagree with the keys
-// there are distrusted.
+// applied to the range and while what was applied to it is committed. It commits
+// the boundary itself, without a sync, and adds nothing to b. Counts that disagree with the keys
+// there, or whose keys cannot be read, are distrusted.
 func (s *Store) EnsureBoundary(b *pebble.Batch, key []byte) error {
-	if err := s.counts.index.ForceBoundary(b, key, s.counts.keys()); err != nil {
+	if err := s.counts.index.EnsureBoundary(b, key, s.counts.keys()); err != nil {
 		return fmt.Errorf("mvcc: %w", err)
 	}
 	return nil
 }
 
-// ReleaseBoundary takes EnsureBoundary back when two ranges become one; b is the
-// batch that applies the merge.
+// ReleaseBoundary takes EnsureBoundary back when two ranges become one, after the batch of the merge
+// is committed. It adds nothing to b.
 func (s *Store) ReleaseBoundary(b *pebble.Batch, key []byte) error {
 	return s.counts.index.ReleaseBoundary(b, key)
 }

@@ -23,8 +23,7 @@ import (
 //
 //	SetForgotten(rev)      durable; counts fold their history
 //	CompactStep ...        point deletes of versions, some events a step
-//	last CompactStep       a checkpoint of the counts, and in the same batch
-//	                       the rows of the index below rev go
+//	last CompactStep       the rows of the index below rev go
 //
 // What stays of each key is its newest version at or below rev, if that is no
 // tombstone below rev (etcd/C3): a tombstone exactly at rev, and the
@@ -44,7 +43,6 @@ import (
 // while the versions they name came back.
 type compaction struct {
 	reader *reader
-	counts *liveCounts
 
 	sync.Mutex
 	windowEvents int    // how many events a window holds at most
@@ -317,16 +315,11 @@ func (g *garbage) removeBefore(e namedVersion) error {
 	return it.Error()
 }
 
-// removeEvents removes the rows of the index below rev. A start would replay the counts
-// from these rows, so a checkpoint of the counts goes with their removal.
+// removeEvents removes the rows of the index below rev.
 func (c *compaction) removeEvents(rev int64) error {
-	c.counts.Lock()
-	defer c.counts.Unlock()
-	return c.counts.checkpointLocked(pebble.NoSync, func(b *pebble.Batch) error {
-		lower, _ := EventSpan(0, 0)
-		upper, _ := EventSpan(rev, rev)
-		return b.DeleteRange(lower, upper, nil)
-	})
+	lower, _ := EventSpan(0, 0)
+	upper, _ := EventSpan(rev, rev)
+	return c.reader.db.DeleteRange(lower, upper, pebble.NoSync)
 }
 
 // Garbage returns the number of versions that no read at or above the forgotten

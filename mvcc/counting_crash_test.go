@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -11,6 +12,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc/counts"
+	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
 // skewedRange is a range that applies revisions at its own pace.
@@ -27,6 +29,8 @@ type skewedStore struct {
 	opts   Options
 	ranges []*skewedRange
 	used   map[int64]bool // revisions
+	// removed is the highest GC threshold of a span. A snapshot brings no version back, so its floor is no lower.
+	removed int64
 	// damaged is set from damage to the counts until the next whole scrub.
 	damaged bool
 }
@@ -64,22 +68,31 @@ func (s *skewedStore) advance(r *skewedRange) {
 	s.rev, s.env.Current = r.applied-1, r.applied-1
 }
 
-// crash opens the store again without a checkpoint, and compares counts with the keys.
+// crash opens the store again without closing it, and compares counts with the keys.
 func (s *skewedStore) crash(from string) {
 	var err error
 	s.s, err = Open(s.s.db, s.opts)
 	s.must(err)
 	s.bound()
+	if s.rng.IntN(2) == 0 { // a count restores histories
+		s.compare(from)
+	}
+}
+
+// compare compares counts with the keys, at revisions from the GC thresholds of these keys on.
+func (s *skewedStore) compare(from string) {
 	if s.damaged {
 		return
 	}
-	for _, start := range [][]byte{nil, []byte(from)} {
-		for _, rev := range []int64{s.s.Floor(nil, nil) + s.rng.Int64N(100), 1 << 20} {
-			want, scanErr := s.s.counts.keys().CountAt(start, nil, rev, 0, nil)
-			got, err := s.s.counts.count(start, nil, rev)
+	to := []byte{from[0] + 1 + byte(s.rng.IntN(6))}
+	for _, span := range []Access{{}, {Start: []byte(from)}, {Start: []byte(from), End: to}} {
+		floor := s.s.Floor(span.Start, span.End)
+		for _, rev := range []int64{floor, floor + s.rng.Int64N(100), 1 << 20} {
+			want, scanErr := s.s.counts.keys().CountAt(span.Start, span.End, rev, 0, nil)
+			got, err := s.s.counts.count(span.Start, span.End, rev)
 			s.must(scanErr, err)
 			if got != want {
-				s.t.Fatalf("the count from %q at revision %d is %d, want %d", start, rev, got, want)
+				s.t.Fatalf("the count of [%q, %q) at revision %d is %d, want %d", span.Start, span.End, rev, got, want)
 			}
 		}
 	}
@@ -105,6 +118,49 @@ func (s *skewedStore) compact() {
 		s.must(err)
 	}
 }
+
+// raise gives a few keys from start on the GC threshold that their range has applied, and removes the
+// versions that this allows.
+func (s *skewedStore) raise(r *skewedRange, start string) {
+	s.bound()
+	s.materialise()
+	end := min(string(rune(start[0])+1+s.rng.Int32N(4)), r.end)
+	if r.applied <= s.s.Floor([]byte(start), []byte(end)) {
+		return
+	}
+	s.commit(func(b *pebble.Batch) error {
+		return s.s.reader.gaps.change(b, func(*gap) bool { return true }, newGap([]byte(start), []byte(end), r.applied))
+	})
+	s.removed = max(s.removed, r.applied)
+	s.s.counts.forget([]byte(start), []byte(end), func(start, end []byte) int64 {
+		lowest := int64(latestRevision)
+		for key := []byte{0}; key[0] < 0x80; key[0]++ { // thresholds change only at keys of one byte
+			if next := []byte{key[0] + 1}; bytes.Compare(start, next) < 0 && !emptyInterval(key, end) {
+				lowest = min(lowest, s.s.Floor(key, next))
+			}
+		}
+		return lowest
+	})
+	s.commit(func(b *pebble.Batch) error {
+		var last []byte
+		lower, upper := VersionSpan([]byte(start), []byte(end))
+		return walkRows(s.s.db, lower, upper, nil, func(key, row []byte) error {
+			prefix, rev, _, _ := splitVersionKey(key)
+			superseded := bytes.Equal(prefix, last)
+			last = bytes.Clone(prefix)
+			if superseded || bytes.Equal(row, tombstoneRow) && rev < r.applied {
+				return b.Delete(key, nil)
+			}
+			return nil
+		})
+	})
+}
+
+// deleter excises with a range deletion.
+type deleter struct{ db *pebble.DB }
+
+func (deleter) CheckExcise(_, _ []byte) error      { return nil }
+func (d deleter) Excise(lower, upper []byte) error { return d.db.DeleteRange(lower, upper, nil) }
 
 func (s *skewedStore) step(action, key string) {
 	i := slices.IndexFunc(s.ranges, func(r *skewedRange) bool { return key < r.end })
@@ -140,7 +196,7 @@ func (s *skewedStore) step(action, key string) {
 	case "snapshot":
 		s.bound()
 		s.materialise()
-		replacement := s.s.Replace([]byte(r.start), []byte(r.end), s.rng.Int64N(r.applied+40))
+		replacement := s.s.Replace([]byte(r.start), []byte(r.end), max(s.rng.Int64N(r.applied+40), s.removed))
 		s.commit(replacement.Begin)
 		if s.rng.IntN(2) == 0 {
 			s.crash(key)
@@ -149,8 +205,15 @@ func (s *skewedStore) step(action, key string) {
 		}
 	case "cut":
 		s.must(s.s.PrepareBoundary([]byte(key)), s.s.counts.index.Maintain(s.s.counts.keys(), maintainRuns))
-	case "checkpoint":
-		s.must(s.s.counts.checkpointLocked(pebble.NoSync, nil))
+	case "close":
+		s.must(s.s.Close())
+	case "lose the index":
+		s.must(s.s.db.DeleteRange([]byte{keys.EventPrefix}, []byte{keys.EventPrefix + 1}, nil))
+		s.crash(key)
+		s.must(RebuildIndex(s.s.db, deleter{s.s.db}))
+		s.crash(key)
+	case "raise a threshold":
+		s.raise(r, key)
 	case "compact":
 		s.compact()
 	case "damage":
@@ -159,19 +222,21 @@ func (s *skewedStore) step(action, key string) {
 		s.damaged = true
 	case "scrub":
 		s.scrub()
-		s.must(s.s.counts.checkpoint())
 	case "scrub behind":
 		s.bound()
 		if _, err := scrubSpan(s.s, []byte(r.start), []byte(r.end), r.applied-s.rng.Int64N(min(r.applied, 20))); !errors.Is(err, ErrScrubLater) {
 			s.must(err)
 		}
+	case "count":
+		s.bound()
+		s.compare(key)
 	case "crash":
 		s.crash(key)
 	}
 }
 
-// Counts survive crashes while ranges apply out of step, split, merge and receive snapshots. The
-// scrub finds nothing but damage, and repairs that.
+// Counts survive crashes while ranges apply out of step, split, merge, receive snapshots and
+// remove history by span. The scrub finds nothing but damage, and repairs that.
 func TestCountsOfSkewedRangesSurviveCrashes(t *testing.T) {
 	for seed := range uint64(500) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -188,8 +253,9 @@ func TestCountsOfSkewedRangesSurviveCrashes(t *testing.T) {
 				}
 			}
 			// Each seed omits some actions, so that the others meet more often.
-			actions := []string{"put", "put", "put", "put", "split", "checkpoint", "crash"}
-			for _, action := range []string{"delete", "delete span", "materialise", "merge", "merge", "snapshot", "cut", "compact", "damage", "scrub", "scrub behind"} {
+			actions := []string{"put", "put", "put", "put", "split", "crash"}
+			for _, action := range []string{"delete", "delete span", "materialise", "merge", "merge", "snapshot", "cut", "compact", "damage", "scrub", "scrub behind",
+				"count", "close", "lose the index", "raise a threshold", "raise a threshold"} {
 				if s.rng.IntN(2) == 0 {
 					actions = append(actions, action)
 				}
@@ -199,8 +265,10 @@ func TestCountsOfSkewedRangesSurviveCrashes(t *testing.T) {
 				s.step(actions[s.rng.IntN(len(actions))], string(rune('a'+s.rng.IntN(20))))
 			}
 			s.crash("a")
+			s.compare("a")
 			s.scrub()
 			s.crash("a")
+			s.compare("a")
 		})
 	}
 }

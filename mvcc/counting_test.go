@@ -85,52 +85,6 @@ func liveKeys(t testing.TB, s *Store, start, end []byte) int64 {
 	return n
 }
 
-// replayFrom returns where a start would begin to replay.
-func replayFrom(t testing.TB, s *Store) int64 {
-	t.Helper()
-	_, from, err := counts.Load(s.db, s.Forgotten(), counts.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return from
-}
-
-func TestReplayAtAStartIsBounded(t *testing.T) {
-	fs := vfs.NewMem()
-	db, s := openStore(t, fs, Options{})
-	const perRevision, revisions = 100, 3 * minCheckpointEvents / 100
-	// Few creations, so the events themselves have to count.
-	effs := make([]Effect, perRevision)
-	for rev := int64(2); rev < revisions; rev++ {
-		for i := range effs {
-			effs[i] = Effect{Key: fmt.Appendf(nil, "k%03d", i), Sub: uint32(i), Version: rev - 1}
-			if rev > 2 {
-				effs[i].CreateRevision = 2
-			}
-		}
-		applied(t, s, rev, effs...)
-	}
-	if left := (revisions - replayFrom(t, s)) * perRevision; left > minCheckpointEvents+2*checkEvery {
-		t.Errorf("%d events would be replayed", left)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if from := replayFrom(t, s); from != revisions {
-		t.Errorf("after a clean end a replay begins at %d, the newest revision is %d", from, revisions-1)
-	}
-	if err := db.Close(); err != nil {
-		t.Fatal(err)
-	}
-	db, s = openStore(t, fs, Options{})
-	if n := liveKeys(t, s, nil, nil); n != perRevision {
-		t.Errorf("%d keys", n)
-	}
-	if err := db.Close(); err != nil {
-		t.Fatal(err)
-	}
-}
-
 func TestRunsAreSplitAsKeysCome(t *testing.T) {
 	s := newStore(t)
 	rng := rand.New(rand.NewPCG(1, 1))
@@ -171,9 +125,6 @@ func TestReplacedSpanIsCountedAnew(t *testing.T) {
 			}
 			for i := range 10 {
 				applied(t, s, int64(i+2), Effect{Key: fmt.Append(nil, "a", i), Version: 1}, Effect{Key: fmt.Append(nil, "z", i), Sub: 1, Version: 1})
-			}
-			if err := s.Close(); err != nil { // for the checkpoint
-				t.Fatal(err)
 			}
 
 			b = db.NewBatch()

@@ -37,7 +37,7 @@ func TestFillsWithReadsOfTheNewestKeysEqualTheModel(t *testing.T) {
 func (u *storeUnderTest) drawThresholds() {
 	rng := u.rng
 	u.counts = counts.Options{RunKeys: 2 << rng.IntN(5), StepKeys: 1 + rng.IntN(3), PageRuns: 2 << rng.IntN(3), ListRoomBytes: 100 * rng.IntN(4)}
-	u.recentBytes, u.checkpointEvents = 4<<10<<rng.IntN(8), 20*rng.IntN(4)
+	u.recentBytes = 4 << 10 << rng.IntN(8)
 }
 
 // fill writes a stretch of keys in ascending, descending or random order, and deletes a part of it.

@@ -5,8 +5,8 @@ import "github.com/hawser-kv/hawser/internal/invariants"
 // checksInvariants is false for a store that a test damages on purpose.
 func (s *Store) checksInvariants() bool { return !s.damaged.Load() }
 
-// panicOnMismatch keeps a repair from hiding the fault that made it necessary. A checkpoint that
-// cannot be loaded is the disk's fault, and an inherited deletion may be an earlier release's.
+// panicOnMismatch keeps a repair from hiding the fault that made it necessary. Counts that
+// cannot be loaded are the disk's fault, and an inherited deletion may be an earlier release's.
 func (s *Store) panicOnMismatch() {
 	next := s.mismatches
 	s.mismatches = func(m Mismatch) {

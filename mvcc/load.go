@@ -7,7 +7,6 @@ import "fmt"
 // order and call Loaded after each, so that it reads one range at a time. The caller also ingests
 // the rows of a Deriver, and then closes the store.
 func (s *Store) Loaded(start, end []byte, rev int64) error {
-	s.counts.skipEventsUpTo(rev)
 	b := s.db.NewBatch()
 	defer b.Close() // Never committed: a load that fails is discarded as a whole.
 	if err := s.counts.index.Invalidate(b, start, end); err != nil {

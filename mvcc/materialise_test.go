@@ -120,7 +120,6 @@ func TestDamageHoldsUpOnlyTheDeletionThatHasIt(t *testing.T) {
 		t.Errorf("written out %v, damaged %v, behind what is blocked", written, blocked)
 	}
 
-	// With a checkpoint: the counts, told again, would need what is damaged.
 	if err := h.s.Close(); err != nil {
 		t.Fatal(err)
 	}

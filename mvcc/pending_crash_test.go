@@ -21,8 +21,8 @@ func crashed(t *testing.T, db *pebble.DB, fs *vfs.MemFS) (*pebble.DB, *Store, *v
 }
 
 // A revision ends a span and creates a key beside it. Wherever the process dies, before
-// or after the commit, between the steps that write the deletion out, with or without a
-// checkpoint: the counts of the next life are those of the keys, also when the revision
+// or after the commit, between the steps that write the deletion out:
+// the counts of the next life are those of the keys, also when the revision
 // is applied once more there, and also after another crash.
 func TestCrashesAroundALargeDeletionKeepTheCounts(t *testing.T) {
 	const spanRev, putRev = 10, 11
@@ -85,53 +85,37 @@ func TestCrashesAroundALargeDeletionKeepTheCounts(t *testing.T) {
 		}
 	}
 	for _, staged := range []int{0, 1, 2, 5} { // steps between Apply and the commit
-		for _, checkpoint := range []string{"none", "staged", "committed", "written out"} {
-			t.Run(fmt.Sprintf("staged=%d/checkpoint=%s", staged, checkpoint), func(t *testing.T) {
-				fs := vfs.NewCrashableMem()
-				db, s := openStore(t, fs, Options{})
-				for i := range 6 {
-					applied(t, s, int64(i+2), Effect{Key: fmt.Append(nil, "k", i), Version: 1})
-				}
-				at := func(when string) {
-					t.Helper()
-					if when != checkpoint {
-						return
-					}
-					s.counts.Lock()
-					defer s.counts.Unlock()
-					if err := s.counts.checkpointLocked(pebble.NoSync, nil); err != nil {
-						t.Fatal(err)
-					}
-				}
-				b := db.NewBatch()
-				if err := s.Apply(b, spanRev, span); err != nil {
-					t.Fatal(err)
-				}
-				at("staged")
-				for range staged {
-					step(t, s)
-					again(t, db, fs, false)
-				}
+		t.Run(fmt.Sprintf("staged=%d", staged), func(t *testing.T) {
+			fs := vfs.NewCrashableMem()
+			db, s := openStore(t, fs, Options{})
+			for i := range 6 {
+				applied(t, s, int64(i+2), Effect{Key: fmt.Append(nil, "k", i), Version: 1})
+			}
+			b := db.NewBatch()
+			if err := s.Apply(b, spanRev, span); err != nil {
+				t.Fatal(err)
+			}
+			for range staged {
+				step(t, s)
 				again(t, db, fs, false)
-				if err := b.Commit(pebble.NoSync); err != nil {
-					t.Fatal(err)
-				}
-				at("committed")
-				for range 4 {
-					check(t, s, spanRev-1, spanRev)
-					again(t, db, fs, true)
-					step(t, s)
-				}
-				at("written out")
+			}
+			again(t, db, fs, false)
+			if err := b.Commit(pebble.NoSync); err != nil {
+				t.Fatal(err)
+			}
+			for range 4 {
 				check(t, s, spanRev-1, spanRev)
 				again(t, db, fs, true)
-				if n := s.Pending(); n != 0 {
-					t.Errorf("%d keys are pending", n)
-				}
-				if err := db.Close(); err != nil {
-					t.Fatal(err)
-				}
-			})
-		}
+				step(t, s)
+			}
+			check(t, s, spanRev-1, spanRev)
+			again(t, db, fs, true)
+			if n := s.Pending(); n != 0 {
+				t.Errorf("%d keys are pending", n)
+			}
+			if err := db.Close(); err != nil {
+				t.Fatal(err)
+			}
+		})
 	}
 }

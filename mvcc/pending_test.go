@@ -148,7 +148,7 @@ func TestCountsOfLargeDeletions(t *testing.T) {
 		t.Fatal(err)
 	}
 	reopen()
-	check("after a checkpoint")
+	check("after a clean stop")
 	if err := db.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -280,14 +280,13 @@ type storeUnderTest struct {
 	// recentBytes is the size of the recent versions; 0 means a few entries.
 	recentBytes int64
 	// counts are the options of the counts; zero means runs of 8 keys.
-	counts           counts.Options
-	checkpointEvents int
+	counts counts.Options
 }
 
 func (u *storeUnderTest) open() {
 	u.db, u.s = openStore(u.t, u.fs, Options{Counts: cmp.Or(u.counts, counts.Options{RunKeys: 8}), RecentBytes: cmp.Or(u.recentBytes, 32*2*200), CompactionWindow: 30,
-		CheckpointEvents: u.checkpointEvents, SeparatesValues: func() bool { return u.separates },
-		OnMismatch: func(m Mismatch) { u.t.Errorf("%+v", m) }})
+		SeparatesValues: func() bool { return u.separates },
+		OnMismatch:      func(m Mismatch) { u.t.Errorf("%+v", m) }})
 }
 
 func (u *storeUnderTest) view() View { return u.overlay.Over(u.s.Latest()) }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
@@ -61,18 +60,11 @@ func checkIndex(r pebble.Reader, pause func() error) error {
 // RebuildIndex replaces the revision index with one derived from the versions. It changes nothing
 // if a version is unreadable or the old index cannot be excised. If it is interrupted later, Open
 // fails until it has been called again.
-func RebuildIndex(db *pebble.DB, x Exciser) (err error) {
+func RebuildIndex(db *pebble.DB, x Exciser) error {
 	if err := checkRebuild(db, x, nil); err != nil {
 		return err
 	}
-	b := db.NewBatch()
-	defer func() { err = errors.Join(err, b.Close()) }()
-	// The new index has events again that a compaction had removed, so the counts must not be
-	// replayed from it. Open makes invalid counts from the keys.
-	if err := counts.New(counts.Options{}).Invalidate(b, nil, nil); err != nil {
-		return err
-	}
-	if err := errors.Join(b.Set(reindexKey, []byte{reindexFormat}, nil), b.Commit(pebble.Sync)); err != nil {
+	if err := db.Set(reindexKey, []byte{reindexFormat}, pebble.Sync); err != nil {
 		return err
 	}
 	if err := replaceIndex(db, x, nil); err != nil {

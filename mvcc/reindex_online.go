@@ -57,26 +57,12 @@ func (x Reindexer) Rebuild(e Exciser) error {
 	if err := replaceIndex(s.db, e, x.Pause); err != nil {
 		return err
 	}
-	if err := x.markComplete(); err != nil {
+	if err := s.db.Delete(reindexKey, pebble.Sync); err != nil {
 		return err
 	}
 	s.compaction.again()
 	s.reader.indexEpoch.Add(1)
 	return nil
-}
-
-// markComplete removes the marker with a checkpoint of the counts. The new index lacks the events of
-// versions that a compaction has removed, so no start may replay from an earlier one.
-func (x Reindexer) markComplete() error {
-	last, err := x.Store.lastRevision()
-	if err != nil {
-		return err
-	}
-	c := &x.Store.counts
-	c.skipEventsUpTo(last)
-	c.Lock()
-	defer c.Unlock()
-	return c.checkpointLocked(pebble.Sync, func(b *pebble.Batch) error { return b.Delete(reindexKey, nil) })
 }
 
 // hasVersionAt is the slow way to learn whether [start, end) has an event at a place.

@@ -60,15 +60,10 @@ func (r *Replacement) Finish() error {
 	if err := r.deriveRows(); err != nil {
 		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
 	}
-	last, err := r.s.lastRevision()
-	if err != nil {
-		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
-	}
-	r.s.counts.skipEventsUpTo(last)
 	r.s.recent.clear()
 	r.s.compaction.again()
 	// The counts are made from the history above the floors, so these must be final by then.
-	err = r.setFloor()
+	err := r.setFloor()
 	if err == nil {
 		err = r.s.counts.index.Reset(r.start, r.end, restingScanner{r.s.counts.keys(), r.Rest})
 	}

@@ -127,7 +127,7 @@ func TestCountsFollowChangesBelowAGap(t *testing.T) {
 }
 
 // A run that is cut below a gap's floor loses the revision of its last change. If it is stored before
-// the boundary of a split, a start must not replay that change because the other half is late.
+// the boundary of a split, the other half must still count its older revisions.
 func TestCountsOfASplitBelowAGapSurviveACrash(t *testing.T) {
 	h := newHistory(t)
 	must := func(errs ...error) {
@@ -146,7 +146,7 @@ func TestCountsOfASplitBelowAGapSurviveACrash(t *testing.T) {
 	must(r.Begin(b), b.Commit(pebble.NoSync), b.Close(), r.Finish())
 	putAt(30, "i")
 	putAt(45, "d")
-	must(h.s.PrepareBoundary([]byte("g")), h.s.counts.checkpointLocked(pebble.NoSync, nil))
+	must(h.s.PrepareBoundary([]byte("g")), h.s.Close())
 	b = h.s.db.NewBatch()
 	must(h.s.EnsureBoundary(b, []byte("m")), b.Commit(pebble.NoSync), b.Close())
 	putAt(20, "y")

@@ -50,12 +50,9 @@ func (sc Scrubber) step(from, end []byte, complete int64, pause func() error, la
 	// Verify refuses a span that is being replaced, and the repairs notice a replacement that begins later.
 	repairs := sc.newRepairs(pause)
 	defer repairs.close()
-	next, differed, err := s.counts.index.Verify(from, complete, s.counts.keys(), s.db)
+	next, differed, err := s.counts.index.Verify(from, complete, s.counts.keys())
 	if differed {
 		found++
-		if err := s.counts.checkpoint(); err != nil {
-			return nil, found, err
-		}
 	}
 	switch {
 	case errors.Is(err, counts.ErrUnsettled):
@@ -77,11 +74,14 @@ func (sc Scrubber) step(from, end []byte, complete int64, pause func() error, la
 }
 
 // Shared scrubs what no walk over versions can reach. It removes event rows that have no version,
-// stores the counts and empties the recent versions. resolved returns the revision up to which the
+// and empties the recent versions. resolved returns the revision up to which the
 // replica of a key is complete, or 0 if no replica serves the key.
 func (sc Scrubber) Shared(resolved func(key []byte) int64, pause func() error) (found int, err error) {
-	lower, _ := EventSpan(0, 0)
-	_, upper := EventSpan(0, sc.s.counts.applied.Load())
+	last, err := sc.s.lastRevision()
+	if err != nil {
+		return 0, err
+	}
+	lower, upper := EventSpan(0, last)
 	for lower != nil {
 		repairs := sc.newRepairs(nil)
 		lower, err = scrubEvents(repairs, lower, upper, resolved)
@@ -95,7 +95,7 @@ func (sc Scrubber) Shared(resolved func(key []byte) int64, pause func() error) (
 		}
 	}
 	sc.s.recent.clear()
-	return found, sc.s.counts.checkpoint()
+	return found, nil
 }
 
 // scrubEvents checks one slice of the event rows in [lower, upper), and returns the next one's start.

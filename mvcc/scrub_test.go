@@ -154,31 +154,35 @@ func TestScrubLeadsCompactionToGarbageThatItMissed(t *testing.T) {
 	}
 }
 
+// A wrong row does no harm until a start loads it. The start or the scrub then finds it.
 func TestWrongStoredCountsAreRebuilt(t *testing.T) {
-	row := func(key int) []byte { return append([]byte{keys.CountPrefix}, derivedKey(key)...) }
-	for name, damage := range map[string]func(*pebble.DB) error{
-		"malformed": func(db *pebble.DB) error { return db.Set(row(32), []byte("?"), nil) },
-		"missing":   func(db *pebble.DB) error { return db.Delete(row(32), nil) },
-		"surplus":   func(db *pebble.DB) error { return db.Set(row(33), []byte("?"), nil) },
+	for name, damage := range map[string]func(db *pebble.DB, start, count []byte) error{
+		"malformed start": func(db *pebble.DB, start, _ []byte) error { return db.Set(start, []byte("?"), nil) },
+		"malformed count": func(db *pebble.DB, _, count []byte) error { return db.Set(count, []byte("?"), nil) },
+		"missing start":   func(db *pebble.DB, start, _ []byte) error { return db.Delete(start, nil) },
+		"wrong count":     func(db *pebble.DB, _, count []byte) error { return db.Set(count, []byte{2, 5, 99, 1}, nil) },
 	} {
-		for _, restart := range []bool{false, true} {
-			t.Run(fmt.Sprint(name, "/restart=", restart), func(t *testing.T) {
-				d := newDerivedStore(t)
-				before := d.answers()
-				d.must(d.s.counts.checkpoint(), damage(d.s.db))
-				if restart {
-					d.reopen()
-				}
-				scrubAll(t, d.s, d.rev)
-				d.wantMismatch(DerivedCounts)
-				d.mismatches = nil
-				d.reopen()
-				want(t, "answers", d.answers(), before)
-				if len(d.mismatches) > 0 {
-					t.Errorf("the next start found %+v", d.mismatches)
-				}
-			})
-		}
+		t.Run(name, func(t *testing.T) {
+			d := newDerivedStore(t)
+			before := d.answers()
+			last := func(name string) (key []byte) {
+				d.must(walkRows(d.s.db, keys.MVCCMeta(name), keys.MVCCMeta(name+"\xff"), nil, func(k, _ []byte) error {
+					key = append(key[:0], k...)
+					return nil
+				}))
+				return key
+			}
+			d.must(d.s.Close(), damage(d.s.db, last("runs.s"), last("runs.c")))
+			d.reopen()
+			scrubAll(t, d.s, d.rev)
+			d.wantMismatch(DerivedCounts)
+			d.mismatches = nil
+			d.reopen()
+			want(t, "answers", d.answers(), before)
+			if scrubAll(t, d.s, d.rev); len(d.mismatches) > 0 {
+				t.Errorf("the next start found %+v", d.mismatches)
+			}
+		})
 	}
 }
 

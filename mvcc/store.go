@@ -46,9 +46,6 @@ type Options struct {
 	// CompactionWindow is how many events a compaction puts in order at a time,
 	// each some 150 bytes of memory; 0 means DefaultCompactionWindow.
 	CompactionWindow int
-	// CheckpointEvents is the number of events between two checkpoints of the counts. 0 means
-	// 64 Ki, and more in a large store.
-	CheckpointEvents int
 	// SeparatesValues reports whether the engine keeps large values in blob files. From then on
 	// the store writes head rows, which releases before cluster version 2 cannot read. May be nil.
 	SeparatesValues func() bool
@@ -102,8 +99,8 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	}
 	s.CompactionHashes.store = s
 	s.reader.db, s.reader.pending, s.reader.recent = db, s.pending, s.recent
-	s.counts.db, s.counts.reader, s.counts.interval = db, &s.reader, int64(opts.CheckpointEvents)
-	s.compaction.reader, s.compaction.counts = &s.reader, &s.counts
+	s.counts.db, s.counts.reader = db, &s.reader
+	s.compaction.reader = &s.reader
 	s.compaction.windowEvents = cmp.Or(max(opts.CompactionWindow, 0), DefaultCompactionWindow)
 	format, err := s.readFormat()
 	if err != nil {
@@ -131,7 +128,6 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	if err := s.counts.load(opts.Counts, s.mismatches); err != nil {
 		return nil, err
 	}
-	s.counts.skipEventsUpTo(s.recent.known)
 	if format < storeFormat {
 		// Last: what cannot be opened stays as it was.
 		if err := s.db.Set(storeFormatKey, []byte{storeFormat}, pebble.Sync); err != nil {
@@ -141,14 +137,9 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	return s, nil
 }
 
-// Close makes everything that was committed durable, with a checkpoint of the
-// counts, so that the next Open has nothing to replay. Nothing is applied
-// meanwhile or afterwards.
-func (s *Store) Close() error {
-	s.counts.Lock()
-	defer s.counts.Unlock()
-	return s.counts.checkpointLocked(pebble.Sync, nil)
-}
+// Close makes everything that was committed durable. Everything that was applied is
+// committed, and nothing is applied meanwhile or afterwards.
+func (s *Store) Close() error { return s.counts.close() }
 
 // Forgotten returns the revision below which nothing can be read. It is zero
 // while nothing was compacted.

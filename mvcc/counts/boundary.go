@@ -2,8 +2,6 @@ package counts
 
 import (
 	"bytes"
-	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -11,51 +9,89 @@ import (
 
 // EnsureBoundary makes a run begin at key, because a range does: revisions grow
 // within a range, not over several. It is called after the batch that applied
-// the split is committed, and before anything is applied to the new range; and
-// after a start for all ranges, before anything is applied. The boundary is noted
-// in b, which the caller commits before it applies anything to the new range.
+// the split is committed, and before anything more is applied to either half; and
+// after a start for all ranges, before anything is applied. An index without an
+// engine writes to b, which the caller commits before it applies anything.
 //
-// ErrUnsettled if changes of the run were applied whose batch is not committed;
-// then nothing has changed.
+// If the keys contradict the run, or scan cannot read them, both halves are distrusted.
+// So the boundary is made even if scan's error is returned.
 func (x *Index) EnsureBoundary(b *pebble.Batch, key []byte, scan Scanner) error {
-	for range 1 + maxSplitAttempts {
-		made, r := x.tryBoundary(key)
-		if r == nil && !made {
-			return nil
-		}
-		if r != nil {
-			if _, err := x.splitRun(r, slices.Clone(key), true, scan); err != nil {
-				return err
-			}
-			made = x.isBoundary(key)
-		}
-		if made {
-			return x.notes.add(b, boundaryKey(key))
-		}
-	}
-	return fmt.Errorf("%w: boundary %q", ErrUnsettled, key)
-}
-
-// ForceBoundary is EnsureBoundary for a caller who knows that all changes are committed. A run
-// that the keys do not confirm is then wrong, so it is distrusted and cut without them.
-func (x *Index) ForceBoundary(b *pebble.Batch, key []byte, scan Scanner) error {
-	for {
-		if err := x.EnsureBoundary(b, key, scan); !errors.Is(err, ErrUnsettled) {
+	key = slices.Clone(key)
+	var scanErr error
+	for failures := 0; ; {
+		var whole *run
+		err := x.restructure(b, func(b *pebble.Batch) (err error) {
+			whole, err = x.tryBoundaryLocked(b, key)
+			return err
+		})
+		if err != nil {
 			return err
 		}
-		x.Distrust(key, 0, "the keys at a range boundary differ from their counts")
+		if whole == nil {
+			return scanErr
+		}
+		done, err := x.splitRun(whole, key, true, scan)
+		switch {
+		case err != nil:
+			scanErr = err
+			x.distrust(whole, "")
+		case !done && failures >= maxSplitAttempts:
+			x.distrust(whole, "the keys at a range boundary differ from their counts")
+		case !done:
+			failures++
+		}
 	}
+}
+
+// tryBoundaryLocked makes and stores the boundary if it is missing. If that takes a look at the keys,
+// it returns the run to be split instead.
+func (x *Index) tryBoundaryLocked(b *pebble.Batch, key []byte) (toSplit *run, err error) {
+	d := &x.mu.dir
+	if _, r := d.run(key); !bytes.Equal(r.start, key) && !x.tryCutLocked(key) {
+		return r, nil
+	}
+	at := d.find(key)
+	r := d.at(at)
+	if r.boundary {
+		return nil, nil
+	}
+	r.boundary = true
+	r.inheritRows(r)
+	return nil, x.stageTiedLocked(b, at)
+}
+
+// tryCutLocked makes a run begin at key, where none does, if that takes no look at the keys. Both
+// halves of a distrusted run are distrusted.
+func (x *Index) tryCutLocked(key []byte) bool {
+	at := x.mu.dir.find(key)
+	r := x.mu.dir.at(at)
+	if !r.distrusted() && r.straddles(key) {
+		return false
+	}
+	left, right := newRun(r.start, x.runKeys), newRun(key, x.runKeys)
+	left.boundary = r.boundary
+	switch {
+	case r.distrusted():
+		left.doubt, right.doubt = max(r.doubt, r.asOf), max(r.doubt, r.asOf)
+	case r.maxKey == nil || bytes.Compare(r.maxKey, key) < 0:
+		left = r
+	default:
+		right.takeOver(r)
+		x.maybeQueueSplit(right)
+	}
+	x.mu.dir.replace(at, left, right)
+	return true
 }
 
 // Cut makes a run begin at key if that takes a look at the keys, so that
 // EnsureBoundary, which is called where others wait, need not look. It may be
 // called at any time and promises nothing: changes that are not committed yet may
-// keep the run whole, and a checkpoint may put it together again.
+// keep the run whole, and a compaction may put it together again.
 func (x *Index) Cut(key []byte, scan Scanner) error {
 	x.mu.RLock()
 	p, r := x.mu.dir.run(key)
 	p.mu.Lock()
-	whole := r.maxKey != nil && !bytes.Equal(r.start, key) && bytes.Compare(r.minKey, key) < 0 && bytes.Compare(key, r.maxKey) <= 0
+	whole := !bytes.Equal(r.start, key) && r.straddles(key)
 	p.mu.Unlock()
 	x.mu.RUnlock()
 	if !whole {
@@ -65,63 +101,16 @@ func (x *Index) Cut(key []byte, scan Scanner) error {
 	return err
 }
 
-func (x *Index) isBoundary(key []byte) bool {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	_, r := x.mu.dir.run(key)
-	return bytes.Equal(r.start, key) && r.boundary
-}
-
-// tryBoundary makes the boundary if it is missing and that takes no look at the
-// keys; if it does, it returns the run to be split. Both halves of a distrusted run are distrusted.
-func (x *Index) tryBoundary(key []byte) (made bool, toSplit *run) {
-	x.checkpointMu.RLock()
-	defer x.checkpointMu.RUnlock()
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	pi := x.mu.dir.page(key)
-	p := x.mu.dir.pages[pi]
-	i := p.find(key)
-	r := p.runs[i]
-	if bytes.Equal(r.start, key) {
-		if r.boundary {
-			return false, nil
-		}
-		r.boundary, r.dirty, p.dirty = true, true, true
-		return true, nil
-	}
-	left, right := r, newRun(slices.Clone(key), x.runKeys)
-	right.boundary = true
-	switch {
-	case r.distrusted():
-		left = newRun(r.start, x.runKeys)
-		left.boundary, left.doubt, right.doubt = r.boundary, max(r.doubt, r.asOf), max(r.doubt, r.asOf)
-	case r.maxKey == nil || bytes.Compare(r.maxKey, key) < 0:
-		right.inherit(r)
-	case bytes.Compare(key, r.minKey) <= 0:
-		left = newRun(r.start, x.runKeys)
-		left.boundary = r.boundary
-		left.inherit(r)
-		right.takeOver(r)
-	default:
-		return false, r
-	}
-	x.mu.dir.replace(pi, i, i+1, left, right)
-	return true, nil
-}
-
 // ReleaseBoundary takes back EnsureBoundary: two ranges became one, both had
 // applied all they ever will, and revisions grow over both from now on.
 //
-// It writes nothing to b. The boundary's note stays until the next checkpoint, because a start
-// needs it to find a stored run that holds both halves.
+// It writes nothing to b. A crash before the run's next change leaves a needless boundary.
 func (x *Index) ReleaseBoundary(b *pebble.Batch, key []byte) error {
-	x.checkpointMu.RLock()
-	defer x.checkpointMu.RUnlock()
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if p, r := x.mu.dir.run(key); bytes.Equal(r.start, key) && r.boundary {
-		r.boundary, r.dirty, p.dirty = false, true, true
+	if _, r := x.mu.dir.run(key); bytes.Equal(r.start, key) && r.boundary {
+		r.boundary = false
+		r.inheritRows(r)
 	}
 	return nil
 }

@@ -12,8 +12,8 @@ type keyChange struct {
 	delta int64
 }
 
-// gapFloor returns the revision up to which History may show only the outcome of a span's changes,
-// as it does up to the forgotten revision. It is 0 for a Scanner without gaps.
+// gapFloor returns the highest GC threshold in a span. Up to it, History may show only the outcome of
+// changes. It is 0 for a Scanner without thresholds of its own. It may be called under the index's locks.
 func gapFloor(scan Scanner, start, end []byte) int64 {
 	if s, ok := scan.(interface{ GapFloor(start, end []byte) int64 }); ok {
 		return s.GapFloor(start, end)

@@ -7,8 +7,8 @@ import (
 
 // Count returns the number of keys in [start, end) that are live at rev; end nil
 // is the end of the keyspace. All changes up to rev have been applied. It looks
-// at the keys of one run at most at each edge, later ones at those of a step. ErrForgotten if rev is below the
-// forgotten revision.
+// at the keys of one run at most at each edge, later ones at those of a step. It also reads, once, each run
+// that has changed between rev and the start. ErrForgotten if rev is below the forgotten revision.
 func (x *Index) Count(start, end []byte, rev int64, scan Scanner) (int64, error) {
 	if end != nil && bytes.Compare(start, end) >= 0 {
 		return 0, nil
@@ -18,6 +18,7 @@ func (x *Index) Count(start, end []byte, rev int64, scan Scanner) (int64, error)
 		return 0, err
 	}
 	for _, e := range edges {
+		x.maybeRecall(e, scan)
 		m, err := x.look(e, rev, scan)
 		if err != nil {
 			return 0, err
@@ -62,7 +63,7 @@ func (d *directory) sum(s span, rev int64, edges []edge) (int64, []edge) {
 		}
 		whole := s.covers(span{first, d.pageEnd(pi)})
 		p.mu.Lock()
-		if whole && !p.distrusted {
+		if whole && !p.distrusted && rev >= p.loaded {
 			n += p.countAt(rev)
 		} else {
 			for i := p.find(s.start); i < len(p.runs); i++ {
@@ -70,16 +71,21 @@ func (d *directory) sum(s span, rev int64, edges []edge) (int64, []edge) {
 				if s.end != nil && bytes.Compare(r.start, s.end) >= 0 {
 					break
 				}
-				if r.distrusted() {
-					edges = append(edges, edge{span: s.within(r.start, d.runEnd(location{pi, i}))})
+				end := d.runEnd(location{pi, i})
+				if r.distrusted() || r.lacks(rev) {
+					e := edge{span: s.within(r.start, end)}
+					if !r.distrusted() && s.covers(span{r.start, end}) {
+						e.recall, e.loaded = r, r.loaded
+					}
+					edges = append(edges, e)
 					continue
 				}
-				switch r.within(s) {
+				switch r.within(s, end) {
 				case allOf:
 					n += r.countAt(rev)
 				case someOf:
 					var m int64
-					m, edges = r.sumPart(s, d.runEnd(location{pi, i}), rev, edges)
+					m, edges = r.sumPart(s, end, rev, edges)
 					n += m
 				}
 			}

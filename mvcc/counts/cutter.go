@@ -83,6 +83,7 @@ func (c cutter) runOf(p part) *run {
 			r.asOf, r.anchor = change.rev, keySum(change.key)
 		}
 	}
+	r.settled = r.asOf
 	if n := len(p.changes); n > 0 {
 		r.minKey = slices.Clone(p.changes[0].key)
 		r.maxKey = slices.Clone(p.changes[n-1].key)
@@ -90,17 +91,24 @@ func (c cutter) runOf(p part) *run {
 	return r
 }
 
-// weigh folds the history of r and computes what depends on it. The stored row
-// may keep the history, as Load folds too.
-func (c cutter) weigh(r *run) {
+// fold folds the history of r, if it has something to fold, and computes what depends on it.
+func (c cutter) fold(r *run) {
+	r.settled = max(r.settled, min(r.asOf, c.forgotten))
+	oldest := r.hist.oldest()
+	if r.loaded > noHistory {
+		oldest = r.loaded
+	}
+	if oldest == 0 || oldest > c.forgotten {
+		return
+	}
 	var created int64
 	r.hist, created = r.hist.folded(c.forgotten)
 	r.weight = r.count - r.hist.sum + created
 	r.splitAt = c.runKeys + 1
 	r.steps = nil // so that they do not become more with every key that comes and goes
-	if r.maxKey != nil && r.count == 0 && r.hist.oldest() == 0 {
-		r.minKey, r.maxKey = nil, nil
-		r.dirty = true // a boundary may be made where the row still knows of keys
+	r.loaded = min(r.loaded, noHistory)
+	if r.count == 0 && r.hist.oldest() == 0 {
+		r.minKey, r.maxKey, r.loaded = nil, nil, 0
 	}
 }
 

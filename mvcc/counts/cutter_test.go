@@ -35,7 +35,7 @@ func TestCutterLosesNothing(t *testing.T) {
 				t.Fatalf("run %q of weight %d wants a split at %d", r.start, r.weight, r.splitAt)
 			}
 			weight, splitAt := r.weight, r.splitAt
-			if cut.weigh(r); r.weight != weight || r.splitAt != splitAt {
+			if cut.fold(r); r.weight != weight || r.splitAt != splitAt {
 				t.Fatalf("run %q: made with weight %d of %d, weighs %d of %d", r.start, weight, splitAt, r.weight, r.splitAt)
 			}
 		}

@@ -12,22 +12,17 @@ import (
 // the next one starts, the last at the end of the keyspace. So every key has
 // exactly one run.
 //
-// A row of the engine belongs to a run of the directory, which is then stored,
-// or dead has the start of its run; never both.
-//
 // Who reads it holds its lock (Index.mu), who puts other runs in it holds that
 // exclusively.
 type directory struct {
 	pages []*page
 	// pageRuns bounds the runs of a page.
 	pageRuns int
-	// dead are the starts of the stored runs that are no more.
-	dead map[string]struct{}
 }
 
 // newDirectory takes runs, which are in the order that a directory wants.
 func newDirectory(runs []*run, pageRuns int) directory {
-	return directory{pages: paged(runs, pageRuns), pageRuns: pageRuns, dead: make(map[string]struct{})}
+	return directory{pages: paged(runs, pageRuns), pageRuns: pageRuns}
 }
 
 // page returns the index of the page that holds key.
@@ -45,32 +40,39 @@ func (d *directory) run(key []byte) (*page, *run) {
 // location is a run's place: page and position in it.
 type location struct{ page, run int }
 
+// find returns the place of the run that holds key.
+func (d *directory) find(key []byte) location {
+	pi := d.page(key)
+	return location{pi, d.pages[pi].find(key)}
+}
+
+func (d *directory) at(at location) *run { return d.pages[at.page].runs[at.run] }
+
+// next returns the following place. After the last run, its page is len(d.pages).
+func (d *directory) next(at location) location {
+	if at.run+1 < len(d.pages[at.page].runs) {
+		return location{at.page, at.run + 1}
+	}
+	return location{at.page + 1, 0}
+}
+
+// previous returns the place before one that is not the first.
+func (d *directory) previous(at location) location {
+	if at.run > 0 {
+		return location{at.page, at.run - 1}
+	}
+	return location{at.page - 1, len(d.pages[at.page-1].runs) - 1}
+}
+
 // locate returns where a run is and where it ends; ok is false if it has gone.
 func (d *directory) locate(r *run) (at location, end []byte, ok bool) {
 	if r.gone {
 		return at, nil, false
 	}
-	at.page = d.page(r.start)
-	p := d.pages[at.page]
-	at.run = p.find(r.start)
-	if p.runs[at.run] != r {
+	if at = d.find(r.start); d.at(at) != r {
 		panic(fmt.Sprintf("counts: run %q is not in its place", r.start))
 	}
 	return at, d.runEnd(at), true
-}
-
-// storedStarts returns a key of each stored run that r overlaps, in ascending order.
-func (d *directory) storedStarts(r *run) [][]byte {
-	_, end, _ := d.locate(r)
-	starts := [][]byte{r.start}
-	// In any order: they are sorted below.
-	for start := range d.dead {
-		if start > string(r.start) && (end == nil || start < string(end)) {
-			starts = append(starts, []byte(start))
-		}
-	}
-	slices.SortFunc(starts, bytes.Compare)
-	return starts
 }
 
 // pageEnd returns where the last run of a page ends, nil for the end of the
@@ -98,26 +100,19 @@ func (d *directory) around(start, end []byte) (lo, hi []byte) {
 	if end == nil {
 		return lo, nil
 	}
-	at := location{page: d.page(end)}
-	p := d.pages[at.page]
-	at.run = p.find(end)
-	if bytes.Equal(p.runs[at.run].start, end) {
-		return lo, p.runs[at.run].start
+	at := d.find(end)
+	if last := d.at(at); bytes.Equal(last.start, end) {
+		return lo, last.start
 	}
 	return lo, d.runEnd(at)
 }
 
-// replace puts runs in place of the runs [from, to) of a page and cuts the
+// replace puts runs, which may include it, in place of one run. It cuts the
 // page if it becomes too long. Page sums are computed again.
-func (d *directory) replace(pi, from, to int, runs ...*run) {
-	p := d.pages[pi]
-	for _, r := range p.runs[from:to] {
-		if !slices.Contains(runs, r) {
-			d.discard(r)
-		}
-	}
-	d.adopt(runs)
-	p.runs = slices.Replace(p.runs, from, to, runs...)
+func (d *directory) replace(at location, runs ...*run) {
+	pi, p := at.page, d.pages[at.page]
+	succeed(p.runs[at.run:at.run+1], runs)
+	p.runs = slices.Replace(p.runs, at.run, at.run+1, runs...)
 	if len(p.runs) <= d.pageRuns {
 		p.sum()
 		return
@@ -133,79 +128,71 @@ func (d *directory) replaceSpan(lo, hi []byte, runs []*run) {
 	if hi != nil {
 		to = sort.Search(len(d.pages), func(i int) bool { return bytes.Compare(d.pages[i].runs[0].start, hi) >= 0 })
 	}
-	var all []*run
+	all := d.runsOf(from, to)
+	i := slices.IndexFunc(all, func(r *run) bool { return bytes.Equal(r.start, lo) })
+	j := sort.Search(len(all), func(j int) bool { return hi != nil && bytes.Compare(all[j].start, hi) >= 0 })
+	succeed(all[i:j], runs)
+	d.pages = slices.Replace(d.pages, from, to, paged(slices.Replace(all, i, j, runs...), d.pageRuns)...)
+}
+
+// runsOf returns the runs of the pages [from, to).
+func (d *directory) runsOf(from, to int) (runs []*run) {
 	for _, p := range d.pages[from:to] {
-		for _, r := range p.runs {
-			switch {
-			case bytes.Compare(r.start, lo) < 0:
-				all = append(all, r)
-			case hi == nil || bytes.Compare(r.start, hi) < 0:
-				if runs != nil {
-					all = append(all, runs...)
-					runs = nil
-				}
-				d.discard(r)
-			default:
-				all = append(all, r)
-			}
-		}
-	}
-	d.adopt(all)
-	d.pages = slices.Replace(d.pages, from, to, paged(all, d.pageRuns)...)
-}
-
-// adopt is told of runs that are part of the index now.
-func (d *directory) adopt(runs []*run) {
-	for _, r := range runs {
-		if _, ok := d.dead[string(r.start)]; ok {
-			delete(d.dead, string(r.start))
-			r.stored = true // as another one, which the next checkpoint replaces
-		}
-	}
-}
-
-// discard is told of a run that is no longer part of the directory.
-func (d *directory) discard(r *run) {
-	r.gone = true
-	r.lists.dropAll()
-	if r.stored {
-		d.dead[string(r.start)] = struct{}{}
-	}
-}
-
-// eachPart visits the runs that have keys in s: with the part of the run that lies
-// in s, or a part without start for all that the run knows, as for every distrusted run.
-func (d *directory) eachPart(s span, fn func(p *page, r *run, part span)) {
-	for pi := d.page(s.start); pi < len(d.pages); pi++ {
-		p := d.pages[pi]
-		for i := p.find(s.start); i < len(p.runs); i++ {
-			r := p.runs[i]
-			if s.end != nil && bytes.Compare(r.start, s.end) >= 0 {
-				return
-			}
-			p.mu.Lock()
-			within := r.within(s)
-			if r.distrusted() {
-				within = allOf
-			}
-			p.mu.Unlock()
-			switch within {
-			case allOf:
-				fn(p, r, span{})
-			case someOf:
-				fn(p, r, s.within(r.start, d.runEnd(location{pi, i})))
-			}
-		}
-	}
-}
-
-// merge puts neighbours together that have no more than the weight small together,
-// and cuts the pages anew if there are too many. Boundaries and distrusted runs stay.
-func (d *directory) merge(small int64) {
-	var runs []*run
-	for _, p := range d.pages {
 		runs = append(runs, p.runs...)
 	}
+	return runs
+}
+
+// succeed ties runs together, to be stored in place of the old ones with the same span. Only the first
+// of them may be an old one.
+func succeed(old, runs []*run) {
+	runs[0].tied = old[0].tied
+	for _, r := range runs[1:] {
+		r.tied = true
+	}
+	for _, r := range old {
+		runs[0].inheritRows(r)
+		if r != runs[0] {
+			r.gone = true
+			r.lists.dropAll()
+		}
+	}
+}
+
+// each visits the runs that overlap s, with their ends. It holds the lock of their page.
+func (d *directory) each(s span, fn func(p *page, r *run, end []byte)) {
+	for at := d.find(s.start); at.page < len(d.pages); at = d.next(at) {
+		p, r := d.pages[at.page], d.at(at)
+		if s.end != nil && bytes.Compare(r.start, s.end) >= 0 {
+			return
+		}
+		p.mu.Lock()
+		fn(p, r, d.runEnd(at))
+		p.mu.Unlock()
+	}
+}
+
+// eachPart is each for the runs that have keys in s. It passes the part of the run that lies
+// in s, or a part without start for all that the run knows, as for every distrusted run.
+func (d *directory) eachPart(s span, fn func(p *page, r *run, part span)) {
+	d.each(s, func(p *page, r *run, end []byte) {
+		switch within := r.within(s, end); {
+		case within == allOf || r.distrusted():
+			fn(p, r, span{})
+		case within == someOf:
+			fn(p, r, s.within(r.start, end))
+		}
+	})
+}
+
+// merge puts neighbours together that have no more than the weight small together, in the pages of s
+// and those beside them. It cuts these pages anew if there are too many. Boundaries and distrusted runs stay.
+func (d *directory) merge(s span, small int64) {
+	from, to := max(d.page(s.start)-1, 0), len(d.pages)
+	if s.end != nil {
+		to = min(max(d.page(s.end), from)+2, to)
+	}
+	runs := d.runsOf(from, to)
 	out := runs[:1]
 	for _, r := range runs[1:] {
 		last := out[len(out)-1]
@@ -214,10 +201,9 @@ func (d *directory) merge(small int64) {
 			continue
 		}
 		last.takeOver(r)
-		d.discard(r)
+		succeed([]*run{last, r}, []*run{last})
 	}
-	if len(out) == len(runs) && len(d.pages) <= 1+4*len(runs)/d.pageRuns {
-		return
+	if len(out) < len(runs) || to-from > 1+4*len(runs)/d.pageRuns {
+		d.pages = slices.Replace(d.pages, from, to, paged(out, d.pageRuns)...)
 	}
-	d.pages = paged(out, d.pageRuns)
 }

@@ -3,16 +3,17 @@ package counts
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
 )
 
 // A directory against the plain list of the runs that it should hold: each key has
-// its run, each stored row a run or a place among the dead.
+// its run, and each stored row is that of a run or obsolete.
 func TestDirectoryAgreesWithAList(t *testing.T) {
 	for seed := range uint64(20) {
-		d := &directoryTest{t: t, rng: rand.New(rand.NewPCG(seed, 1)), rows: map[string]bool{}}
+		d := &directoryTest{t: t, rng: rand.New(rand.NewPCG(seed, 1)), rows: map[uint64]bool{}}
 		d.list = []*run{newRun(nil, 8)}
 		d.dir = newDirectory(slices.Clone(d.list), maxPageRuns)
 		for range 400 {
@@ -36,7 +37,8 @@ type directoryTest struct {
 	rng  *rand.Rand
 	dir  directory
 	list []*run
-	rows map[string]bool // starts of runs that have a row
+	rows map[uint64]bool // IDs of the stored runs
+	ids  uint64
 }
 
 func (d *directoryTest) key() []byte { return fmt.Appendf(nil, "k%05d", d.rng.IntN(100000)) }
@@ -75,7 +77,7 @@ func (d *directoryTest) replace() {
 	if !ok {
 		d.t.Fatalf("run %q is not found", d.list[i].start)
 	}
-	d.dir.replace(at.page, at.run, at.run+1, runs...)
+	d.dir.replace(at, runs...)
 	d.list = slices.Replace(d.list, i, i+1, runs...)
 }
 
@@ -88,15 +90,12 @@ func (d *directoryTest) replaceSpan() {
 	d.list = slices.Replace(d.list, i, j, runs...)
 }
 
-// store does what a checkpoint does.
+// store does what Checkpoint does.
 func (d *directoryTest) store() {
-	for start := range d.dir.dead {
-		delete(d.rows, start)
-	}
-	clear(d.dir.dead)
+	clear(d.rows)
 	for _, r := range d.list {
-		r.stored = true
-		d.rows[string(r.start)] = true
+		d.ids++
+		r.storage, d.rows[d.ids] = storage{id: d.ids}, true
 	}
 }
 
@@ -110,7 +109,7 @@ func (d *directoryTest) merge() {
 			boundaries[string(r.start)] = true
 		}
 	}
-	d.dir.merge(small)
+	d.dir.merge(span{}, small)
 	d.list = d.list[:0:0]
 	for _, p := range d.dir.pages {
 		d.list = append(d.list, p.runs...)
@@ -161,27 +160,19 @@ func (d *directoryTest) check() {
 	if lo, hi := d.dir.around(r.start, d.end(i)); !bytes.Equal(lo, r.start) || !sameEnd(hi, d.end(i)) {
 		d.t.Fatalf("around run %q: %q to %q", r.start, lo, hi)
 	}
-	rows := map[string]bool{}
+	var ids []uint64
 	for _, r := range d.list {
 		if r.gone {
 			d.t.Fatalf("run %q is gone", r.start)
 		}
-		if r.stored {
-			rows[string(r.start)] = true
+		if r.id != 0 {
+			ids = append(ids, r.id)
+		}
+		for _, old := range r.obsolete {
+			ids = append(ids, old.id)
 		}
 	}
-	for start := range d.dir.dead {
-		if rows[start] {
-			d.t.Fatalf("the row of run %q is dead and has a run", start)
-		}
-		rows[start] = true
-	}
-	if len(rows) != len(d.rows) {
-		d.t.Fatalf("%d rows have a run or are dead, of %d", len(rows), len(d.rows))
-	}
-	for start := range d.rows {
-		if !rows[start] {
-			d.t.Fatalf("the row of run %q has no run and is not dead", start)
-		}
+	if slices.Sort(ids); !slices.Equal(ids, slices.Sorted(maps.Keys(d.rows))) {
+		d.t.Fatalf("the runs know of the rows %v, and there are %v", ids, d.rows)
 	}
 }

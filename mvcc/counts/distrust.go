@@ -2,25 +2,15 @@ package counts
 
 import (
 	"bytes"
-	"slices"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // A run that contradicts its keys is distrusted. Counts and scans read its keys instead, and it is
 // neither split by size nor merged. It goes on recording the changes above its revision of doubt,
 // so Verify can rebuild it from the keys up to any later revision while writes continue.
 
-// Mismatch describes counts of [Start, End) that differ from the keys. A nil End is the end of the
-// keyspace.
-type Mismatch struct {
-	Start, End []byte
-	Detail     string
-}
-
-// OnMismatch sets the function that is told of each mismatch. It runs under the index's locks.
-// Call OnMismatch before the index is used.
-func (x *Index) OnMismatch(report func(Mismatch)) { x.report = report }
+// OnMismatch sets the function that is told when the counts of [start, end) differ from the keys. It runs
+// under the index's locks. Call OnMismatch before the index is used.
+func (x *Index) OnMismatch(report func(start, end []byte, detail string)) { x.report = report }
 
 func (r *run) distrusted() bool { return r.doubt > 0 }
 
@@ -28,13 +18,14 @@ func (r *run) distrusted() bool { return r.doubt > 0 }
 func (x *Index) reportLocked(r *run, detail string) {
 	if x.report != nil {
 		_, end, _ := x.mu.dir.locate(r)
-		x.report(Mismatch{r.start, end, detail})
+		x.report(r.start, end, detail)
 	}
 }
 
-// distrustLocked gives up what r knows of revisions up to rev and up to its newest change.
+// distrustLocked gives up what r knows of revisions up to rev and up to its newest change. It reports a
+// mismatch unless detail is empty.
 func (x *Index) distrustLocked(p *page, r *run, rev int64, detail string) {
-	if !r.distrusted() {
+	if !r.distrusted() && detail != "" {
 		x.reportLocked(r, detail)
 	}
 	r.doubt = max(r.doubt, r.asOf, rev, 1)
@@ -43,14 +34,13 @@ func (x *Index) distrustLocked(p *page, r *run, rev int64, detail string) {
 	p.sum()
 }
 
-// Distrust distrusts the run that holds key, up to rev or its newest change.
-func (x *Index) Distrust(key []byte, rev int64, detail string) {
-	x.checkpointMu.RLock()
-	defer x.checkpointMu.RUnlock()
+// distrust is distrustLocked for a run that may have gone.
+func (x *Index) distrust(r *run, detail string) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	p, r := x.mu.dir.run(key)
-	x.distrustLocked(p, r, rev, detail)
+	if at, _, ok := x.mu.dir.locate(r); ok {
+		x.distrustLocked(x.mu.dir.pages[at.page], r, 0, detail)
+	}
 }
 
 // Distrusted returns the spans of the distrusted runs, in key order.
@@ -82,30 +72,9 @@ func (d *directory) distrusted() (spans []span) {
 	return spans
 }
 
-// stageDistrustLocked marks the distrusted runs as invalid in a checkpoint, so that a start of any
-// release counts their keys. It removes the marks of the checkpoint before.
-func (x *Index) stageDistrustLocked(b *pebble.Batch) error {
-	for _, s := range x.checkpoint.distrusted {
-		if slices.ContainsFunc(x.mu.invalid.open, s.equal) {
-			continue
-		}
-		if err := b.Delete(invalidKey(s), nil); err != nil {
-			return err
-		}
-	}
-	for _, s := range x.mu.dir.distrusted() {
-		if err := b.Set(invalidKey(s), noteRow, nil); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // DamageForTesting makes the run that holds key wrong, in a way that variant selects. It reports
 // false if the run has nothing of that kind to damage.
 func (x *Index) DamageForTesting(key []byte, variant int) bool {
-	x.checkpointMu.RLock()
-	defer x.checkpointMu.RUnlock()
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	p, r := x.mu.dir.run(key)
@@ -118,7 +87,7 @@ func (x *Index) DamageForTesting(key []byte, variant int) bool {
 	case 1:
 		r.count--
 	case 2:
-		r.count, r.hist, r.minKey, r.maxKey = 0, history{}, nil, nil
+		r.count, r.hist, r.minKey, r.maxKey, r.loaded = 0, history{}, nil, nil, 0
 	case 3:
 		r.steps = steps{{start: r.start, count: r.count + 1, asOf: r.asOf}}
 	case 4:

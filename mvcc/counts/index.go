@@ -4,9 +4,8 @@
 // The keyspace is cut into runs of about a thousand keys. A run has its current
 // count and the history of that count, some bytes a creation or deletion; a
 // count over a span is the sum over the whole runs in it, and a look at the keys
-// themselves (Scanner) for the run at each edge. Runs are written to the engine
-// now and then (Checkpoint), not with each change: what came after is told
-// again from the events when the engine is opened (Load).
+// themselves (Scanner) for the run at each edge. The batch that changes a count
+// also stores it, so a start replays nothing.
 //
 // The package must never read MVCC data but through the Scanner, and never
 // answer a number that is not exact.
@@ -57,7 +56,8 @@ type Scanner interface {
 	CountAt(start, end []byte, rev, every int64, mark func(key []byte)) (int64, error)
 	// History visits the keys of [start, end) in ascending order and tells of
 	// each, in any order: (key, after, +1) if it was live at the revision after,
-	// and every creation (+1) and deletion (-1) at a later revision. The key
+	// and every creation (+1) and deletion (-1) at a later revision. A key whose own GC
+	// threshold is higher shows its state at that threshold instead (gapFloor). The key
 	// belongs to the scanner.
 	History(start, end []byte, after int64, fn func(key []byte, rev int64, delta int) error) error
 }
@@ -78,35 +78,27 @@ type Change struct {
 // with one exception: the changes of one run, so of one range, come in the
 // order of their revisions, from one caller at a time.
 //
-// Locks are taken in the order of the fields. Whatever changes runs does so
-// under checkpointMu, Apply for all changes of a revision together, so that a
-// checkpoint has all of a revision in a run or nothing.
+// Locks are taken in the order of the fields.
 type Index struct {
 	runKeys int64
 	opts    Options
-	report  func(Mismatch) // may be nil
+	report  func(start, end []byte, detail string) // may be nil
+	engine  *pebble.DB                             // nil unless the index was loaded from one
 
-	checkpointMu sync.RWMutex
-	// guarded by checkpointMu, written with it held exclusively
-	checkpoint struct {
-		seq   uint64 // number of the current interval between two checkpoints, from 1
-		floor int64  // every change that the stored rows lack is at or above it
-		// distrusted are the spans that the last checkpoint has marked as invalid for that reason.
-		distrusted []span
-	}
+	restructureMu sync.Mutex
 
 	mu struct {
 		sync.RWMutex
 		dir       directory
 		forgotten int64
 		invalid   invalidSpans
-		// unmade are the boundaries that were noted when the index was loaded.
-		unmade [][]byte
+		lastID    uint64 // of a stored run
+		// foreignRows says that the engine may have counts that are not those of this index.
+		foreignRows bool
+		hasDecoy    bool
 	}
 
-	notes  notes
 	splits splitQueue
-	maxRev atomic.Int64 // newest revision with a change
 	resets atomic.Int64 // written with mu held exclusively
 	// listedBytes is the size of the key lists of all runs. It grows only with mu held exclusively.
 	listedBytes atomic.Int64
@@ -124,7 +116,7 @@ func New(opts Options) *Index {
 	if x.runKeys <= 0 {
 		x.runKeys = DefaultRunKeys
 	}
-	x.checkpoint.seq = 1
+	x.mu.foreignRows = true
 	x.mu.dir = newDirectory([]*run{newRun(nil, x.runKeys)}, max(cmp.Or(opts.PageRuns, maxPageRuns), 2))
 	return x
 }
@@ -132,26 +124,14 @@ func New(opts Options) *Index {
 func (x *Index) cutterLocked() cutter { return cutter{runKeys: x.runKeys, forgotten: x.mu.forgotten} }
 
 // Apply takes in the changes of one revision. Revisions grow within a run; a
-// revision's changes of one run come in one call. What the index must remember
-// of it goes into b, the batch with the events, which the caller commits; in a
-// replay at the start, from events that are in the engine, b is nil. An error is one of
-// Change.Live, and then nothing has changed.
+// revision's changes of one run come in one call. The new counts go into b, the batch
+// with the versions. The caller commits the batches of a range in order. With a nil b,
+// only Checkpoint stores them. An error is one of Change.Live, and then nothing has changed.
 func (x *Index) Apply(b *pebble.Batch, rev int64, changes []Change) error {
-	if len(changes) == 0 {
-		return nil
-	}
-	x.checkpointMu.RLock()
-	defer x.checkpointMu.RUnlock()
 	// The spans come first, whose keys may have to be looked at. Where they were in the order
 	// makes no difference: see Change.
-	if err := x.applySpans(b, rev, changes); err != nil {
+	if err := x.applySpans(rev, changes); err != nil {
 		return err
-	}
-	for {
-		old := x.maxRev.Load()
-		if rev <= old || x.maxRev.CompareAndSwap(old, rev) {
-			break
-		}
 	}
 	for _, c := range changes {
 		if c.Live != nil {
@@ -160,43 +140,32 @@ func (x *Index) Apply(b *pebble.Batch, rev int64, changes []Change) error {
 		if c.Delta != 1 && c.Delta != -1 {
 			panic(fmt.Sprintf("counts: change of %d at revision %d", c.Delta, rev))
 		}
-		for {
-			done, lateRuns := x.applyOne(c, rev, b == nil)
-			if !done {
-				x.startRun(c.Key)
-				continue
-			}
-			if err := x.notes.addLate(b, rev, lateRuns); err != nil {
-				return err
-			}
-			break
+		for !x.applyOne(c, rev) {
+			x.startRun(c.Key)
 		}
 	}
-	return nil
+	if b == nil {
+		return nil
+	}
+	return x.stageChanges(b, changes)
 }
 
-// applyOne applies a change unless a new run should begin with its key first. If the
-// change is the run's first late one, it returns the stored runs that need a note. A run that
-// contradicts the change is distrusted.
-func (x *Index) applyOne(c Change, rev int64, replay bool) (done bool, lateRuns [][]byte) {
+// applyOne applies a change unless its key needs a new run first. A run that contradicts the change
+// is distrusted.
+func (x *Index) applyOne(c Change, rev int64) (done bool) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	if x.mu.invalid.has(c.Key) {
-		return true, nil
+		return true
 	}
 	p, r := x.mu.dir.run(c.Key)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	late := rev < x.checkpoint.floor
-	if r.knows(rev, late, replay) {
-		return true, nil
+	if r.knows(rev) {
+		return true
 	}
 	if c.Delta > 0 && x.startsRun(r, c.Key) {
-		return false, nil
-	}
-	if late && !replay && r.lateSeq != x.checkpoint.seq {
-		r.lateSeq = x.checkpoint.seq
-		lateRuns = x.mu.dir.storedStarts(r)
+		return false
 	}
 	switch {
 	case rev < r.asOf:
@@ -205,100 +174,35 @@ func (x *Index) applyOne(c Change, rev int64, replay bool) (done bool, lateRuns 
 		x.distrustLocked(p, r, rev, fmt.Sprintf("revision %d deletes a key that was not counted", rev))
 	}
 	if rev <= r.doubt {
-		return true, lateRuns
+		return true
 	}
 	r.apply(c.Key, rev, int64(c.Delta))
 	r.steps.apply(c.Key, rev, int64(c.Delta), 4*x.stepKeys())
 	r.lists.apply(c.Key, c.Delta)
-	r.below = !replay && rev <= x.mu.forgotten
 	p.count += int64(c.Delta)
 	p.asOf = max(p.asOf, rev)
-	p.dirty = true
-	if r.weight >= r.splitAt && r.split == nil && !r.distrusted() {
-		r.split = &pendingSplit{after: rev, anchor: keySum(c.Key)}
-		x.splits.push(r)
-	}
-	return true, lateRuns
+	x.maybeQueueSplit(r)
+	return true
 }
 
-// startsRun reports whether a new key of r begins a run of its own. Even with a wrong maxKey, no two
-// runs may have the same start.
+// startsRun reports whether r is full, and a new key lies above or below all of its keys.
 func (x *Index) startsRun(r *run, key []byte) bool {
-	return !r.distrusted() && r.weight >= x.runKeys && bytes.Compare(key, r.maxKey) > 0 && !bytes.Equal(key, r.start)
+	return r.weight >= x.runKeys && !r.distrusted() && r.loaded == 0 && r.maxKey != nil &&
+		(bytes.Compare(key, r.maxKey) > 0 || bytes.Compare(key, r.minKey) < 0)
 }
 
-// startRun lets a run begin at key, if the run that holds it is full and has no
-// key at or above it: so keys that come in ascending order fill runs and need no
-// look at the keys to cut them.
+// startRun cuts off the empty end of a full run in which key lies. So keys that come in ascending or
+// descending order fill runs without a look at the keys.
 func (x *Index) startRun(key []byte) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	pi := x.mu.dir.page(key)
-	p := x.mu.dir.pages[pi]
-	i := p.find(key)
-	r := p.runs[i]
-	if !x.startsRun(r, key) {
-		return // somebody was faster
+	switch _, r := x.mu.dir.run(key); {
+	case !x.startsRun(r, key): // somebody was faster
+	case bytes.Compare(key, r.maxKey) > 0:
+		x.tryCutLocked(append(slices.Clone(r.maxKey), 0))
+	default:
+		x.tryCutLocked(slices.Clone(r.minKey))
 	}
-	n := newRun(slices.Clone(key), x.runKeys)
-	n.inherit(r)
-	// A split of r may be pending because it had become too heavy before;
-	// what is recorded for it stays true, as no change of r is at or above key.
-	if i++; i == len(p.runs) && pi+1 < len(x.mu.dir.pages) {
-		pi, i = pi+1, 0
-		p = x.mu.dir.pages[pi]
-	}
-	if i < len(p.runs) {
-		if next := p.runs[i]; !next.boundary && !next.distrusted() && next.weight < x.runKeys {
-			// Keys that come in descending order: the next run grows downwards.
-			n.takeOver(next)
-			x.mu.dir.replace(pi, i, i+1, n)
-			return
-		}
-	}
-	x.mu.dir.replace(pi, i, i, n)
-}
-
-// Forget folds the history at or below rev: counts below it are refused from
-// now on. It is called before the versions and events go that only revisions
-// below rev need. A revision below the forgotten one changes nothing.
-func (x *Index) Forget(rev int64) {
-	x.mu.Lock()
-	if rev <= x.mu.forgotten {
-		x.mu.Unlock()
-		return
-	}
-	x.mu.forgotten = rev
-	x.mu.Unlock()
-	// Page by page, so that nobody waits for the whole.
-	for next := []byte{}; next != nil; {
-		next = x.foldPage(next)
-	}
-	x.merge()
-}
-
-// foldPage folds the page that holds key and returns the start of the next.
-func (x *Index) foldPage(key []byte) (next []byte) {
-	x.checkpointMu.RLock()
-	defer x.checkpointMu.RUnlock()
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	pi := x.mu.dir.page(key)
-	p := x.mu.dir.pages[pi]
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, r := range p.runs {
-		p.fold(r, x.cutterLocked())
-		r.lists.dropAll() // the history that made them worthwhile is about to go
-	}
-	return x.mu.dir.pageEnd(pi)
-}
-
-// Forgotten returns the revision up to which history is folded.
-func (x *Index) Forgotten() int64 {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	return x.mu.forgotten
 }
 
 // Runs returns the number of runs.

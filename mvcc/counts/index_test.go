@@ -4,8 +4,10 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -15,7 +17,7 @@ import (
 )
 
 func TestCountIsExactAtEveryReadableRevision(t *testing.T) {
-	for seed := range uint64(15) {
+	for seed := range uint64(24) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { newHistoryTest(t, seed).run(400) })
 	}
 }
@@ -31,15 +33,15 @@ type historyTest struct {
 	x         *Index
 	m         *model
 	e         *engine
-	batch     *pebble.Batch // not yet committed
-	applied   []event       // all there ever was, in the order it was applied
+	batches   map[string]*pebble.Batch // per range, not yet committed
+	applied   []event                  // all there ever was, in the order it was applied
 	rev       int64
 	granted   map[string][]event // per range: what has a revision and is not applied
 	bounds    []string           // where ranges begin
 	keys      int
 	forgotten int64
-	rowsFrom  int64 // event rows below are gone
-	crashes   int
+	// replacing is set from the start of a snapshot until it is counted.
+	replacing bool
 }
 
 type event struct {
@@ -54,13 +56,17 @@ func newHistoryTest(t *testing.T, seed uint64) *historyTest {
 	h.opts.StepKeys, h.opts.PageRuns = 1+int(seed%3), []int{2, 4, 16, maxPageRuns}[seed%4]
 	h.keys = []int{20, 200, 1000}[h.rng.IntN(3)]
 	h.granted = map[string][]event{}
-	h.x = New(h.opts)
+	h.batches = map[string]*pebble.Batch{}
+	h.m.thresholds = []threshold{{}}
+	for range 3 * (seed % 3) {
+		h.m.thresholds = append(h.m.thresholds, threshold{start: h.key()})
+	}
+	slices.SortFunc(h.m.thresholds, func(a, b threshold) int { return strings.Compare(a.start, b.start) })
+	h.m.thresholds = slices.Compact(h.m.thresholds)
 	h.e = openEngine(t, vfs.NewCrashableMem())
-	h.batch = h.e.db.NewBatch()
-	t.Cleanup(func() {
-		_ = h.batch.Close()
-		_ = h.e.db.Close()
-	})
+	h.x, _ = h.e.load(t, 0, h.opts, h.m)
+	h.commit(true)
+	t.Cleanup(func() { _ = h.e.db.Close() })
 	return h
 }
 
@@ -69,10 +75,18 @@ func (h *historyTest) run(steps int) {
 		switch n := h.rng.IntN(100); {
 		case n < 6:
 			h.fill()
-		case n < 50:
+		case n < 44:
 			h.write()
+		case n < 46:
+			h.deleteSpan()
+		case n < 48:
+			h.verify()
+		case n < 50:
+			h.forgetSpan()
 		case n < 62:
 			h.applyRange(h.bounds[h.rng.IntN(len(h.bounds))])
+		case n < 67:
+			h.commitRange(h.bounds[h.rng.IntN(len(h.bounds))])
 		case n < 70:
 			h.commit(h.rng.IntN(3) == 0)
 		case n < 76:
@@ -81,11 +95,12 @@ func (h *historyTest) run(steps int) {
 			h.boundary()
 		case n < 80:
 			h.release()
+		case n < 81:
+			h.commit(false)
+			h.e.checkpoint(h.t, h.x)
 		case n < 83:
-			h.e.checkpoint(h.t, h.x, h.newestApplied(), h.rng.IntN(2) == 0)
-		case n < 85:
 			h.forget()
-		case n < 86:
+		case n < 84:
 			h.replace()
 		case n < 88:
 			h.crash()
@@ -100,6 +115,10 @@ func (h *historyTest) run(steps int) {
 		h.count(true)
 	}
 	for rev := h.forgotten; rev <= h.rev; rev++ {
+		for i := range h.m.thresholds {
+			start, end := h.tenant(i)
+			h.compare(start, end, rev)
+		}
 		h.compare(nil, nil, rev)
 	}
 }
@@ -121,12 +140,70 @@ func (h *historyTest) spanOf(r string) (start, end []byte) {
 	return []byte(r), end
 }
 
-func (h *historyTest) newestApplied() int64 {
-	var rev int64
-	for _, e := range h.applied {
-		rev = max(rev, e.rev)
+// tenant returns the span of a threshold.
+func (h *historyTest) tenant(i int) (start, end []byte) {
+	if i+1 < len(h.m.thresholds) {
+		end = []byte(h.m.thresholds[i+1].start)
 	}
-	return rev
+	return []byte(h.m.thresholds[i].start), end
+}
+
+func (h *historyTest) batch(r string) *pebble.Batch {
+	if h.batches[r] == nil {
+		h.batches[r] = h.e.db.NewBatch()
+	}
+	return h.batches[r]
+}
+
+// stage puts the i-th event of its revision among the keys, to be committed with its range's batch.
+func (h *historyTest) stage(e event, i int) {
+	h.m.add(e.key, e.rev, e.delta)
+	if h.m.hidden[e.key] == 0 {
+		h.m.hidden[e.key] = e.rev
+	}
+	h.applied = append(h.applied, e)
+	if err := h.batch(h.rangeOf(e.key)).Set(eventRow(e, i), []byte{byte(e.delta)}, nil); err != nil {
+		h.t.Fatal(err)
+	}
+}
+
+// deleteSpan ends all keys of a part of a range with one change.
+func (h *historyTest) deleteSpan() {
+	start := h.key()
+	r := h.rangeOf(start)
+	_, end := h.spanOf(r)
+	if other := h.key(); other > start && h.rangeOf(other) == r {
+		end = []byte(other)
+	}
+	h.applyRange(r)
+	h.commitRange(r)
+	h.rev++
+	rev := h.rev
+	apply(h.t, h.x, h.batch(r), rev, Change{Key: []byte(start), End: end, Live: func(start, end []byte) (int64, error) {
+		return h.m.count(start, end, rev-1), nil
+	}})
+	for _, key := range h.m.sorted([]byte(start), end) {
+		if h.m.live(key) {
+			h.stage(event{key, rev, -1}, 0)
+		}
+	}
+}
+
+// verify checks a run at the newest revision up to which its range is committed.
+func (h *historyTest) verify() {
+	key := h.key()
+	r, rev := h.rangeOf(key), h.rev
+	if list := h.granted[r]; list != nil {
+		rev = list[0].rev - 1
+	}
+	for key, hidden := range h.m.hidden {
+		if h.rangeOf(key) == r {
+			rev = min(rev, hidden-1)
+		}
+	}
+	if _, differed, err := h.x.Verify([]byte(key), rev, h.m); differed || err != nil {
+		h.t.Fatalf("the run of %q at %d differs: %t, %v", key, rev, differed, err)
+	}
 }
 
 // write gives one revision to changes in one or more ranges; they are applied
@@ -207,35 +284,38 @@ func (h *historyTest) applyRange(r string) {
 		}
 		var changes []Change
 		for i, e := range list[:n] {
-			h.m.add(e.key, e.rev, e.delta)
-			if h.m.hidden[e.key] == 0 {
-				h.m.hidden[e.key] = e.rev
-			}
-			h.applied = append(h.applied, e)
+			h.stage(e, i)
 			changes = append(changes, Change{Key: []byte(e.key), Delta: int(e.delta)})
-			if err := h.batch.Set(eventRow(e, i), []byte{byte(e.delta)}, nil); err != nil {
-				h.t.Fatal(err)
-			}
 		}
-		apply(h.t, h.x, h.batch, list[0].rev, changes...)
+		apply(h.t, h.x, h.batch(r), list[0].rev, changes...)
 		list = list[n:]
 	}
 }
 
-func (h *historyTest) commit(sync bool) {
-	opts := pebble.NoSync
-	if sync {
-		opts = pebble.Sync
-		// An empty batch would not be synced.
-		if err := h.batch.LogData([]byte("sync"), nil); err != nil {
+func (h *historyTest) commitRange(r string) {
+	if b := h.batches[r]; b != nil {
+		if err := errors.Join(b.Commit(pebble.NoSync), b.Close()); err != nil {
 			h.t.Fatal(err)
 		}
+		delete(h.batches, r)
+		maps.DeleteFunc(h.m.hidden, func(key string, _ int64) bool { return h.rangeOf(key) == r })
 	}
-	if err := h.batch.Commit(opts); err != nil {
+}
+
+// commit commits the batches of all ranges, in any order.
+func (h *historyTest) commit(sync bool) {
+	for _, i := range h.rng.Perm(len(h.bounds)) {
+		h.commitRange(h.bounds[i])
+	}
+	if sync {
+		h.sync()
+	}
+}
+
+func (h *historyTest) sync() {
+	if err := h.e.db.LogData(nil, pebble.Sync); err != nil {
 		h.t.Fatal(err)
 	}
-	h.batch = h.e.db.NewBatch()
-	clear(h.m.hidden)
 }
 
 // settle applies and commits all that was granted.
@@ -257,31 +337,31 @@ func (h *historyTest) maintain() {
 	}
 }
 
+// boundary splits a range. The left half may apply more in the split's batch, and a crash may follow.
 func (h *historyTest) boundary() {
 	key := h.key()
 	if slices.Contains(h.bounds, key) || len(h.bounds) > 5 {
 		return
 	}
-	h.applyRange(h.rangeOf(key))
-	b := h.e.db.NewBatch()
-	defer func() { _ = b.Close() }()
-	err := h.x.EnsureBoundary(b, []byte(key), h.m)
-	if errors.Is(err, ErrUnsettled) {
-		if len(h.m.hidden) == 0 {
-			h.t.Fatal("unsettled, though all is committed")
-		}
-		h.commit(false)
-		err = h.x.EnsureBoundary(b, []byte(key), h.m)
-	}
-	if err != nil {
-		h.t.Fatal(err)
-	}
-	h.commit(true) // the split
-	if err := b.Commit(pebble.NoSync); err != nil {
-		h.t.Fatal(err)
-	}
+	left := h.rangeOf(key)
+	h.applyRange(left)
+	h.commitRange(left)
 	h.bounds = append(h.bounds, key)
 	slices.Sort(h.bounds)
+	for _, k := range []string{key, h.key()} {
+		if r := h.rangeOf(k); (r == key || r == left) && !h.m.live(k) && h.granted[r] == nil {
+			h.rev++
+			h.granted[r] = []event{{k, h.rev, +1}}
+		}
+	}
+	h.applyRange(left)
+	h.commitRange(left)
+	h.sync()
+	if h.rng.IntN(4) == 0 {
+		h.crash()
+	} else if err := h.x.EnsureBoundary(nil, []byte(key), h.m); err != nil {
+		h.t.Fatal(err)
+	}
 	h.wantBoundaries()
 }
 
@@ -299,28 +379,44 @@ func (h *historyTest) release() {
 	if i := h.rng.IntN(len(h.bounds)); i > 0 {
 		h.applyRange(h.bounds[i-1])
 		h.applyRange(h.bounds[i])
-		if err := h.x.ReleaseBoundary(h.batch, []byte(h.bounds[i])); err != nil {
+		h.commit(true)
+		if err := h.x.ReleaseBoundary(nil, []byte(h.bounds[i])); err != nil {
 			h.t.Fatal(err)
 		}
-		h.commit(true)
 		h.bounds = slices.Delete(h.bounds, i, i+1)
 	}
 }
 
-// forget follows a compaction: all replicas have resolved its revision, and a
-// checkpoint that knows of what they applied comes before the events go.
+// forget follows a compaction: all replicas have resolved its revision.
 func (h *historyTest) forget() {
 	h.settle()
 	h.commit(true)
 	h.forgotten += h.rng.Int64N(h.rev - h.forgotten + 1)
 	h.x.Forget(h.forgotten)
-	if h.rng.IntN(2) == 0 {
-		h.e.checkpoint(h.t, h.x, h.newestApplied(), true)
-		h.rowsFrom = h.forgotten
-	}
 	if _, err := h.x.Count(nil, nil, h.forgotten-1, h.m); !errors.Is(err, ErrForgotten) {
 		h.t.Fatalf("count below the forgotten revision: %v", err)
 	}
+}
+
+// forgetSpan raises the GC threshold of one span. Only its own ranges have resolved that revision.
+func (h *historyTest) forgetSpan() {
+	i := h.rng.IntN(len(h.m.thresholds))
+	start, end := h.tenant(i)
+	for _, r := range h.bounds {
+		if from, to := h.spanOf(r); (span{from, to}).overlaps(span{start, end}) {
+			h.applyRange(r)
+			h.commitRange(r)
+		}
+	}
+	h.sync()
+	t := &h.m.thresholds[i]
+	t.rev = max(t.rev, h.rev-h.rng.Int64N(1+min(h.rev, 30)))
+	h.x.ForgetSpan(start, end, h.m.lowest)
+	h.x.mu.dir.each(span{start, end}, func(_ *page, r *run, end []byte) {
+		if oldest, lowest := r.hist.oldest(), h.m.lowest(r.start, end); oldest != 0 && oldest <= lowest && r.loaded <= lowest {
+			h.t.Fatalf("run %q keeps revision %d below its threshold %d", r.start, oldest, lowest)
+		}
+	})
 }
 
 // replace brings a range by snapshot: what it has is another thing after it.
@@ -328,13 +424,14 @@ func (h *historyTest) replace() {
 	h.settle()
 	r := h.bounds[h.rng.IntN(len(h.bounds))]
 	start, end := h.spanOf(r)
-	if err := h.x.Invalidate(h.batch, start, end); err != nil {
+	if err := h.x.Invalidate(h.batch(r), start, end); err != nil {
 		h.t.Fatal(err)
 	}
 	h.commit(true)
 	if h.rng.IntN(3) == 0 {
-		h.e.checkpoint(h.t, h.x, h.newestApplied(), false) // by somebody else
+		h.e.checkpoint(h.t, h.x)
 	}
+	h.replacing = true
 	// The ingest, in one step.
 	h.m.removed(start, end)
 	h.applied = slices.DeleteFunc(h.applied, func(e event) bool { return h.rangeOf(e.key) == r })
@@ -344,7 +441,7 @@ func (h *historyTest) replace() {
 	}
 	for it.First(); it.Valid(); it.Next() {
 		if h.rangeOf(string(it.Key()[13:])) == r {
-			_ = h.batch.Delete(it.Key(), nil)
+			_ = h.batch(r).Delete(it.Key(), nil)
 		}
 	}
 	if err := it.Close(); err != nil {
@@ -356,37 +453,36 @@ func (h *historyTest) replace() {
 			continue
 		}
 		h.rev++
-		e := event{key, h.rev, 1}
-		h.m.add(key, h.rev, 1)
-		h.applied = append(h.applied, e)
-		_ = h.batch.Set(eventRow(e, 0), []byte{1}, nil)
+		h.stage(event{key, h.rev, 1}, 0)
 	}
 	h.commit(true)
 	h.compare(nil, nil, h.rev)
 	if h.rng.IntN(3) == 0 {
 		h.crash()
+		h.sync()
+		h.replacing = false
 		return
 	}
 	if err := h.x.Reset(start, end, h.m); err != nil {
 		h.t.Fatal(err)
 	}
+	h.sync()
+	h.replacing = false
 	h.wantBoundaries()
 }
 
-// crash loses the batch that is not committed and some or all of what is not
+// crash loses the batches that are not committed and some or all of what is not
 // synced, and opens again. What was lost is applied again, as Raft does it.
 func (h *historyTest) crash() {
-	h.crashes++
-	_ = h.batch.Close()
+	clear(h.batches)
 	fs := h.e.fs.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * h.rng.IntN(3), RNG: h.rng})
 	_ = h.e.db.Close()
 	h.e = openEngine(h.t, fs)
-	h.batch = h.e.db.NewBatch()
 
 	// What the engine has.
-	h.m = newModel()
+	clear(h.m.keys)
+	clear(h.m.hidden)
 	survived := map[event]int{}
-	var events []event
 	it, err := h.e.db.NewIter(&pebble.IterOptions{LowerBound: []byte{keys.EventPrefix}, UpperBound: []byte{keys.EventPrefix + 1}})
 	if err != nil {
 		h.t.Fatal(err)
@@ -394,39 +490,22 @@ func (h *historyTest) crash() {
 	for it.First(); it.Valid(); it.Next() {
 		e := event{string(it.Key()[13:]), int64(binary.BigEndian.Uint64(it.Key()[1:])), int64(int8(it.Value()[0]))}
 		h.m.add(e.key, e.rev, e.delta)
-		events = append(events, e)
 		survived[e]++
 	}
 	if err := it.Close(); err != nil {
 		h.t.Fatal(err)
 	}
 
-	x, from, err := Load(h.e.db, h.forgotten, h.opts)
-	if err != nil {
-		h.t.Fatal(err)
+	var scans int
+	if h.x, scans = h.e.load(h.t, h.forgotten, h.opts, h.m); scans > 0 && !h.replacing {
+		h.t.Fatalf("a start read the keys of %d spans", scans)
 	}
-	h.x = x
-	for len(events) > 0 {
-		var changes []Change
-		rev := events[0].rev
-		for len(events) > 0 && events[0].rev == rev {
-			changes = append(changes, Change{Key: []byte(events[0].key), Delta: int(events[0].delta)})
-			events = events[1:]
-		}
-		if rev >= max(from, h.rowsFrom) {
-			apply(h.t, h.x, nil, rev, changes...)
-		}
-	}
-	if err := h.x.Recover(h.batch, h.m); err != nil {
-		h.t.Fatal(err)
-	}
-	// The notes of the newest boundaries may be lost: the ranges are told again.
+	// The newest boundaries may be lost: the ranges are told again.
 	for _, r := range h.bounds {
-		if err := h.x.EnsureBoundary(h.batch, []byte(r), h.m); err != nil {
+		if err := h.x.EnsureBoundary(nil, []byte(r), h.m); err != nil {
 			h.t.Fatal(err)
 		}
 	}
-	h.commit(false)
 	h.wantBoundaries()
 	h.x.check(h.t)
 
@@ -467,11 +546,20 @@ func (h *historyTest) count(readable bool) {
 	if h.rng.IntN(4) > 0 {
 		end = []byte(h.key())
 	}
+	if h.rng.IntN(4) == 0 {
+		start, end = h.tenant(h.rng.IntN(len(h.m.thresholds)))
+	}
 	h.compare(start, end, rev)
 }
 
+// compare checks a count, unless it is below a GC threshold of its keys.
 func (h *historyTest) compare(start, end []byte, rev int64) {
 	h.t.Helper()
+	if rev < h.m.GapFloor(start, end) {
+		return
+	}
+	var lacks bool
+	h.x.mu.dir.each(span{start, end}, func(_ *page, r *run, _ []byte) { lacks = lacks || r.lacks(rev) })
 	h.m.looks = nil
 	if got, want := mustCount(h.t, h.x, start, end, rev, h.m), h.m.count(start, end, rev); got != want {
 		h.t.Fatalf("count of [%q, %q) at %d: %d, want %d", start, end, rev, got, want)
@@ -481,7 +569,7 @@ func (h *historyTest) compare(start, end []byte, rev int64) {
 		_, r := h.x.mu.dir.run(s.start)
 		looked[r] = true
 	}
-	if len(h.x.mu.invalid.open) == 0 && len(looked) > 2 {
+	if len(h.x.mu.invalid.open) == 0 && !lacks && len(looked) > 2 {
 		h.t.Fatalf("count of [%q, %q) at %d looked at the keys of %d runs", start, end, rev, len(looked))
 	}
 }

@@ -2,43 +2,35 @@ package counts
 
 import (
 	"bytes"
-	"encoding/binary"
+	"errors"
 	"slices"
 
-	"github.com/hawser-kv/hawser/mvcc/keys"
+	"github.com/cockroachdb/pebble/v2"
 )
 
 // invalidSpans are the spans whose counts are not those of their keys. Each has a
-// mark in the engine from before its keys change until a checkpoint has the new
-// counts, and is here just as long: open until the counts are made again, reset from
-// then on. No span is here twice.
-type invalidSpans struct {
-	open []span
-	// reset are those whose marks the next checkpoint removes.
-	reset []span
-}
+// row in the engine from before its keys change until the batch with the new counts.
+// No span is here twice.
+type invalidSpans struct{ open []span }
 
-// begin opens s, also if it was reset before.
-func (v *invalidSpans) begin(s span) {
-	v.reset = slices.DeleteFunc(v.reset, s.equal)
+// begin opens s, and stages its row.
+func (v *invalidSpans) begin(b *pebble.Batch, s span) error {
 	if !slices.ContainsFunc(v.open, s.equal) {
 		v.open = append(v.open, s)
 	}
+	return b.Set(invalidKey(s), invalidRow, nil)
 }
 
-// end takes those of the open spans that s covers for reset.
-func (v *invalidSpans) end(s span) {
+// end closes the spans that s covers. It stages the removal of their rows unless b is nil.
+func (v *invalidSpans) end(b *pebble.Batch, s span) (err error) {
 	v.open = slices.DeleteFunc(v.open, func(o span) bool {
-		done := s.covers(o)
-		if done {
-			v.reset = append(v.reset, o)
+		if s.covers(o) && b != nil {
+			err = errors.Join(err, b.Delete(invalidKey(o), nil))
 		}
-		return done
+		return s.covers(o)
 	})
+	return err
 }
-
-// stored takes note that a checkpoint has removed the marks of what was reset.
-func (v *invalidSpans) stored() { v.reset = nil }
 
 // has says whether key lies in an open span.
 func (v *invalidSpans) has(key []byte) bool {
@@ -71,31 +63,4 @@ func (v *invalidSpans) cut(s span) (valid, invalid []span) {
 		at = hi
 	}
 	return append(valid, span{at, s.end}), invalid
-}
-
-func invalidKey(s span) []byte {
-	k := keys.MVCCMeta(invalidPrefix)
-	k = binary.AppendUvarint(k, uint64(len(s.start)))
-	k = append(k, s.start...)
-	if s.end == nil {
-		return append(k, 0)
-	}
-	return append(append(k, 1), s.end...)
-}
-
-func decodeInvalid(p []byte) (span, bool) {
-	length, n := binary.Uvarint(p)
-	if n <= 0 || length >= uint64(len(p)-n) {
-		return span{}, false
-	}
-	p = p[n:]
-	s := span{start: slices.Clone(p[:length])}
-	switch p = p[length:]; {
-	case p[0] == 1:
-		s.end = append([]byte{}, p[1:]...)
-		return s, true
-	case p[0] == 0 && len(p) == 1:
-		return s, true
-	}
-	return span{}, false
 }

@@ -50,25 +50,3 @@ func TestInvalidSpansCutASpan(t *testing.T) {
 		}
 	}
 }
-
-// The mark of a span that becomes invalid again before the checkpoint must stay.
-func TestSpanThatIsInvalidAgainKeepsItsMark(t *testing.T) {
-	var v invalidSpans
-	s, outside := ends("c", "e"), ends("x", "")
-	v.begin(s)
-	v.begin(s)
-	v.begin(outside)
-	v.end(ends("a", "k"))
-	if !slices.EqualFunc(v.open, []span{outside}, span.equal) || !slices.EqualFunc(v.reset, []span{s}, span.equal) {
-		t.Fatalf("open %v, reset %v", v.open, v.reset)
-	}
-	v.begin(s)
-	if len(v.open) != 2 || len(v.reset) != 0 {
-		t.Fatalf("open %v, reset %v", v.open, v.reset)
-	}
-	v.end(s)
-	v.stored()
-	if len(v.open) != 1 || len(v.reset) != 0 {
-		t.Fatalf("open %v, reset %v", v.open, v.reset)
-	}
-}

@@ -18,6 +18,38 @@ type model struct {
 	keys   map[string][]keyChange // per key in growing revisions
 	hidden map[string]int64       // per key, the first revision whose batch is not committed
 	looks  []span                 // CountAt was asked for
+	// thresholds ascend, from the empty key. Each holds until the next.
+	thresholds []threshold
+}
+
+// threshold is the GC threshold of the keys from start on.
+type threshold struct {
+	start string
+	rev   int64
+}
+
+// thresholdsOf returns the lowest and the highest threshold in a span.
+func (m *model) thresholdsOf(start, end []byte) (lowest, highest int64) {
+	var revs []int64
+	for i, t := range m.thresholds {
+		if (end == nil || t.start < string(end)) && (i+1 == len(m.thresholds) || string(start) < m.thresholds[i+1].start) {
+			revs = append(revs, t.rev)
+		}
+	}
+	if revs == nil {
+		return 0, 0
+	}
+	return slices.Min(revs), slices.Max(revs)
+}
+
+func (m *model) lowest(start, end []byte) int64 {
+	lowest, _ := m.thresholdsOf(start, end)
+	return lowest
+}
+
+func (m *model) GapFloor(start, end []byte) int64 {
+	_, highest := m.thresholdsOf(start, end)
+	return highest
 }
 
 func newModel() *model {
@@ -65,6 +97,9 @@ func (m *model) count(start, end []byte, rev int64) int64 {
 
 func (m *model) CountAt(start, end []byte, rev, every int64, mark func(key []byte)) (int64, error) {
 	m.looks = append(m.looks, span{start, end})
+	if rev < m.GapFloor(start, end) {
+		return 0, ErrForgotten
+	}
 	if every == 0 {
 		return m.count(start, end, rev), nil
 	}
@@ -84,12 +119,13 @@ func (m *model) CountAt(start, end []byte, rev, every int64, mark func(key []byt
 func (m *model) History(start, end []byte, after int64, fn func(key []byte, rev int64, delta int) error) error {
 	for _, k := range m.sorted(start, end) {
 		var before int64
+		floor := max(after, m.GapFloor([]byte(k), []byte(k+"\x00")))
 		// Newest first, as an engine has it.
 		for _, c := range slices.Backward(m.keys[k]) {
 			hidden := m.hidden[k]
 			switch {
 			case hidden != 0 && c.rev >= hidden:
-			case c.rev <= after:
+			case c.rev <= floor:
 				before += c.delta
 			default:
 				if err := fn(c.key, c.rev, int(c.delta)); err != nil {
@@ -138,9 +174,6 @@ func (x *Index) check(t testing.TB) {
 			if r.gone {
 				t.Fatalf("run %q is gone", r.start)
 			}
-			if r.dirty && !p.dirty {
-				t.Fatalf("run %q is dirty, its page is not", r.start)
-			}
 			if before == nil && len(r.start) != 0 || before != nil && bytes.Compare(before.start, r.start) >= 0 {
 				t.Fatalf("run %q in the wrong place", r.start)
 			}
@@ -150,11 +183,14 @@ func (x *Index) check(t testing.TB) {
 			if r.minKey != nil && bytes.Compare(r.minKey, r.start) < 0 {
 				t.Fatalf("run %q knows of %q", r.start, r.minKey)
 			}
-			if r.count < r.hist.sum || r.hist.newest() > r.asOf {
+			if r.count < r.hist.sum && r.loaded == 0 && !r.distrusted() || r.hist.newest() > r.asOf {
 				t.Fatalf("run %q: count %d, history %d up to %d, as of %d", r.start, r.count, r.hist.sum, r.hist.newest(), r.asOf)
 			}
-			if !r.stored && !r.dirty {
-				t.Fatalf("run %q is neither stored nor dirty", r.start)
+			if r.tied && (r.id != 0 || before.id != 0) || r.obsolete != nil && r.id != 0 {
+				t.Fatalf("run %q is stored, and yet waits to be", r.start)
+			}
+			if r.loaded > p.loaded || r.settled > r.asOf {
+				t.Fatalf("run %q: loaded at %d, settled up to %d, as of %d", r.start, r.loaded, r.settled, r.asOf)
 			}
 			for _, l := range r.lists {
 				listed += l.size
@@ -203,17 +239,42 @@ func openEngine(t testing.TB, fs *vfs.MemFS) *engine {
 	return &engine{fs, db}
 }
 
-func (e *engine) checkpoint(t testing.TB, x *Index, applied int64, sync bool) {
+func (e *engine) commit(t testing.TB, stage func(b *pebble.Batch) error) {
 	t.Helper()
 	b := e.db.NewBatch()
-	defer func() { _ = b.Close() }()
-	opts := pebble.NoSync
-	if sync {
-		opts = pebble.Sync
-	}
-	if err := x.Checkpoint(b, applied, func() error { return b.Commit(opts) }); err != nil {
+	if err := errors.Join(stage(b), b.Commit(pebble.NoSync), b.Close()); err != nil {
 		t.Fatal(err)
 	}
+}
+
+func (e *engine) checkpoint(t testing.TB, x *Index) {
+	t.Helper()
+	e.commit(t, func(b *pebble.Batch) error { return x.Checkpoint(b, 0, func() error { return nil }) })
+}
+
+// load returns the stored index, for which every mismatch is a failure, and how often it had to read keys.
+func (e *engine) load(t testing.TB, forgotten int64, opts Options, keys Scanner) (x *Index, scans int) {
+	t.Helper()
+	x, _, err := Load(e.db, forgotten, opts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	x.OnMismatch(func(start, end []byte, detail string) { t.Errorf("[%q, %q): %s", start, end, detail) })
+	scan := &tallyScanner{Scanner: keys}
+	e.commit(t, func(b *pebble.Batch) error { return x.Recover(b, scan) })
+	x.check(t)
+	return x, scan.calls
+}
+
+// tallyScanner counts the calls of History.
+type tallyScanner struct {
+	Scanner
+	calls int
+}
+
+func (s *tallyScanner) History(start, end []byte, after int64, fn func([]byte, int64, int) error) error {
+	s.calls++
+	return s.Scanner.History(start, end, after, fn)
 }
 
 type quiet struct{}

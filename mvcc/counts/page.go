@@ -10,8 +10,8 @@ import (
 // when a page changed after the revision of a count.
 const maxPageRuns = 128
 
-// page is some neighbouring runs under one lock, at least one. Its count, asOf
-// and dirty are always those of its runs taken together, so a count at a revision
+// page is some neighbouring runs under one lock, at least one. Its count and
+// asOf are always those of its runs taken together, so a count at a revision
 // at or above asOf need not look at them.
 type page struct {
 	runs []*run // guarded by the lock of the directory
@@ -19,7 +19,8 @@ type page struct {
 	mu    sync.Mutex // guards all below and the content of the runs
 	count int64      // sum over the runs
 	asOf  int64      // the newest over the runs
-	dirty bool       // a run is dirty
+	// loaded is at least that of each run.
+	loaded int64
 	// distrusted says that a run is, so count is of no use.
 	distrusted bool
 }
@@ -53,22 +54,13 @@ func (p *page) find(key []byte) int {
 
 // sum computes the page's fields from its runs.
 func (p *page) sum() {
-	p.count, p.asOf, p.dirty, p.distrusted = 0, 0, false, false
+	p.count, p.asOf, p.loaded, p.distrusted = 0, 0, 0, false
 	for _, r := range p.runs {
 		p.count += r.count
 		p.asOf = max(p.asOf, r.asOf)
 		p.distrusted = p.distrusted || r.distrusted()
-		p.dirty = p.dirty || r.dirty
+		p.loaded = max(p.loaded, r.loaded)
 	}
-}
-
-// fold folds the history of one of the runs, if it has something to fold.
-func (p *page) fold(r *run, c cutter) {
-	if old := r.hist.oldest(); old == 0 || old > c.forgotten {
-		return
-	}
-	c.weigh(r)
-	p.dirty = p.dirty || r.dirty
 }
 
 func (p *page) countAt(rev int64) int64 {

@@ -121,7 +121,7 @@ func (x *Index) NextPart(start, end []byte, at Reading) (part Part, ok bool) {
 				if end != nil && bytes.Compare(r.start, end) >= 0 {
 					break
 				}
-				if ok = r.distrusted() || r.countAt(at.Revision) > 0; ok {
+				if ok = r.distrusted() || r.lacks(at.Revision) || r.countAt(at.Revision) > 0; ok {
 					part = r.lists.first(s.within(r.start, d.runEnd(location{pi, i})), at.Revision)
 				}
 			}

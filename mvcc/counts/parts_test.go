@@ -39,7 +39,7 @@ func (x *listedIndex) change(c Change) {
 }
 
 func (x *listedIndex) offer(run int) {
-	part := Part{Start: listedKey(run, 0), End: listedKey(run, listedRunKeys)}
+	part := Part{Start: listedKey(run, 0), End: append(listedKey(run, listedRunKeys-1), 0)}
 	for i := range listedRunKeys {
 		if key := listedKey(run, i); x.m.live(string(key)) {
 			part.Keys = append(part.Keys, key)
@@ -74,7 +74,7 @@ var listDrops = map[string]func(x *listedIndex) error{
 		return err
 	},
 	"merge": func(x *listedIndex) error {
-		x.mu.dir.merge(2 * listedRunKeys)
+		x.mu.dir.merge(span{}, 2*listedRunKeys)
 		return nil
 	},
 	"compaction": func(x *listedIndex) error {
@@ -142,7 +142,7 @@ func TestKeyListStaysWithinItsRun(t *testing.T) {
 	}
 	at := Reading{Revision: 2}
 	x.Remember(Part{Start: []byte("a"), Keys: [][]byte{[]byte("a"), []byte("c")}}, at)
-	if part, _ := x.NextPart([]byte("a"), nil, at); part.Listed || string(part.End) != "c" {
+	if part, _ := x.NextPart([]byte("a"), nil, at); part.Listed || string(part.End) != "a\x00" {
 		t.Errorf("got %+v", part)
 	}
 }

@@ -19,9 +19,12 @@ type run struct {
 	// anchor names a key that changed at asOf (keySum): who sees that change has
 	// all changes of the run, as their batches are committed in order.
 	anchor uint32
-	// below is set while the newest change is at or below the forgotten
-	// revision, where a Scanner does not show single changes.
-	below bool
+	// settled is a revision up to which the run's changes are committed. A Scanner cannot show
+	// that at or below a GC threshold.
+	settled int64
+	// loaded is 0, or says that the run comes from a row. It then lacks the history up to this
+	// revision, and minKey and maxKey bound only the keys of later changes.
+	loaded int64
 	// minKey and maxKey bound the keys that the count or the history knows of;
 	// nil if there are none.
 	minKey, maxKey []byte
@@ -36,17 +39,15 @@ type run struct {
 	// boundary: a range begins here, so the run is never merged with the one
 	// before it.
 	boundary bool
-	dirty    bool // differs from the stored row, or has none
-	stored   bool // has a row
 	gone     bool // no longer part of the index
-	// lateSeq is the last interval in which a change of the run came late and
-	// was noted; lateFrom, in a replay, the first revision of such changes.
-	lateSeq  uint64
-	lateFrom int64
+	storage
 
 	splitAt int64 // weight from which a split is wanted
 	split   *pendingSplit
 }
+
+// noHistory is run.loaded once the missing history is forgotten. No change has this revision in a store.
+const noHistory = 1
 
 // pendingSplit is what happened to a run since a split of it is wanted: a
 // Scanner may lack it as long as the batch that holds it is not committed.
@@ -59,7 +60,7 @@ type pendingSplit struct {
 }
 
 func newRun(start []byte, runKeys int64) *run {
-	return &run{start: start, dirty: true, splitAt: runKeys + 1}
+	return &run{start: start, splitAt: runKeys + 1}
 }
 
 func keySum(key []byte) uint32 { return crc32.Checksum(key, castagnoli) }
@@ -96,19 +97,15 @@ func (r *run) apply(key []byte, rev, delta int64) {
 	}
 }
 
-// knows says whether the run has a change of the revision already: it was stored
-// with it or, in a replay, with everything below the floor of the checkpoint (late)
-// that it was not noted to lack.
-func (r *run) knows(rev int64, late, replay bool) bool {
-	return rev <= r.ignoreUpTo || replay && late && (r.lateFrom == 0 || rev < r.lateFrom)
-}
+// knows says whether the run had the changes of the revision when it was loaded.
+func (r *run) knows(rev int64) bool { return rev <= r.ignoreUpTo }
 
-// inherit completes the run r, made of a part of what o knows. A part has seen
-// only its own changes: if a range boundary lies between two parts of o, the
-// revisions of one say nothing of the other, so each notes its own late changes.
-func (r *run) inherit(o *run) {
-	r.ignoreUpTo = min(r.asOf, o.ignoreUpTo)
-	r.lateFrom, r.below = o.lateFrom, o.below
+// lacks says whether the count at rev needs history that the run has not got.
+func (r *run) lacks(rev int64) bool { return rev < min(r.loaded, r.asOf) }
+
+// straddles says whether the run may know of keys on both sides of a cut at key.
+func (r *run) straddles(key []byte) bool {
+	return r.loaded != 0 || r.maxKey != nil && bytes.Compare(r.minKey, key) < 0 && bytes.Compare(key, r.maxKey) <= 0
 }
 
 // takeOver adds to r all that o has: a neighbour in the same range, so what one
@@ -124,15 +121,10 @@ func (r *run) takeOver(o *run) {
 	r.steps = nil
 	r.lists.dropAll()
 	if o.asOf > r.asOf {
-		r.asOf, r.anchor, r.below = o.asOf, o.anchor, o.below
+		r.asOf, r.anchor = o.asOf, o.anchor
 	}
 	r.ignoreUpTo = max(r.ignoreUpTo, o.ignoreUpTo)
-	if r.lateSeq != o.lateSeq {
-		r.lateSeq = 0
-	}
-	if r.lateFrom == 0 || o.lateFrom != 0 && o.lateFrom < r.lateFrom {
-		r.lateFrom = o.lateFrom
-	}
+	r.settled, r.loaded = max(r.settled, o.settled), max(r.loaded, o.loaded)
 	if r.minKey == nil || o.minKey != nil && bytes.Compare(o.minKey, r.minKey) < 0 {
 		r.minKey = o.minKey
 	}
@@ -142,6 +134,7 @@ func (r *run) takeOver(o *run) {
 	r.dirty = true
 }
 
+// countAt returns the count at a revision that the run does not lack.
 func (r *run) countAt(rev int64) int64 {
 	if r.asOf <= rev {
 		return r.count
@@ -157,8 +150,14 @@ const (
 	allOf
 )
 
-// within says how much of what the run knows lies in s.
-func (r *run) within(s span) portion {
+// within says how much of what the run knows lies in s, which overlaps it. end is that of the run.
+func (r *run) within(s span, end []byte) portion {
+	if r.loaded != 0 {
+		if s.covers(span{r.start, end}) {
+			return allOf
+		}
+		return someOf
+	}
 	if r.maxKey == nil {
 		return noneOf
 	}
@@ -171,27 +170,17 @@ func (r *run) within(s span) portion {
 	return someOf
 }
 
-// changedInGap reports whether a split of the run would have to see a change after forgotten and at
-// or below a gap's floor.
-func (r *run) changedInGap(forgotten, floor int64) bool {
-	rev := r.asOf
-	if r.split != nil {
-		rev = r.split.after
+// unrecorded returns the newest change that is not recorded for a split of the run.
+func (r *run) unrecorded() (rev int64, anchor uint32) {
+	if s := r.split; s != nil {
+		return s.after, s.anchor
 	}
-	return forgotten < min(floor, r.asOf) && rev <= floor
+	return r.asOf, r.anchor
 }
 
-// shownBy says whether a look at the keys, with the changes after forgotten,
-// shows all changes of the run that are not recorded for its split.
-func (r *run) shownBy(scanned []keyChange, forgotten int64) bool {
-	rev, anchor := r.asOf, r.anchor
-	if s := r.split; s != nil {
-		rev, anchor = s.after, s.anchor
-	}
-	if rev <= forgotten {
-		return !r.below
-	}
-	return slices.ContainsFunc(scanned, func(c keyChange) bool {
+// shows says whether changes include the one that an anchor names.
+func shows(changes []keyChange, rev int64, anchor uint32) bool {
+	return slices.ContainsFunc(changes, func(c keyChange) bool {
 		return c.rev == rev && (keySum(c.key) == anchor || anchor == spanAnchor && c.delta < 0)
 	})
 }

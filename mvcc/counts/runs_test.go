@@ -38,18 +38,11 @@ func TestHistoryAgreesWithAList(t *testing.T) {
 			}
 			return n
 		}
-		decoded, rest, ok := decodeHistory(h.appendTo(nil))
-		if !ok || len(rest) > 0 {
-			t.Fatal("history cannot be read back")
-		}
 		fold := rng.Int64N(rev + 1)
 		folded, _ := h.folded(fold)
 		for r := range rev + 2 {
 			if got, want := h.after(r), after(r); got != want {
 				t.Fatalf("after %d: %d, want %d", r, got, want)
-			}
-			if got, want := decoded.after(r), after(r); got != want {
-				t.Fatalf("read back: after %d: %d, want %d", r, got, want)
 			}
 			if got, want := folded.after(r), after(r); r >= fold && got != want {
 				t.Fatalf("folded to %d: after %d: %d, want %d", fold, r, got, want)
@@ -75,11 +68,8 @@ func TestAscendingAndDescendingKeysFillRunsWithoutALookAtTheKeys(t *testing.T) {
 		}
 		x.check(t)
 		s := x.Stats()
-		if order == "ascending" && (s.Runs > n/100+1 || s.PendingSplits > 0) {
+		if s.Runs > n/100+2 || s.PendingSplits > 0 {
 			t.Errorf("%s: %+v", order, s)
-		}
-		if s.Runs > n/50 {
-			t.Errorf("%s: %d runs", order, s.Runs)
 		}
 	}
 }
@@ -165,8 +155,8 @@ func TestSplitWaitsForTheCommitOfWhatWasApplied(t *testing.T) {
 		t.Fatal(err)
 	}
 	b := new(pebble.Batch)
-	if err := x.EnsureBoundary(b, key(5), m); !errors.Is(err, ErrUnsettled) {
-		t.Fatalf("boundary in a run with uncommitted changes: %v", err)
+	if err := x.Cut(key(5), m); err != nil {
+		t.Fatal(err)
 	}
 	if s := x.Stats(); s.Runs != 1 {
 		t.Fatalf("%d runs", s.Runs)
@@ -183,6 +173,27 @@ func TestSplitWaitsForTheCommitOfWhatWasApplied(t *testing.T) {
 				t.Errorf("below %d at %d: %d, want %d", i, rev, got, want)
 			}
 		}
+	}
+}
+
+func (x *Index) isBoundary(key []byte) bool {
+	_, r := x.mu.dir.run(key)
+	return string(r.start) == string(key) && r.boundary
+}
+
+// The halves of a range must not share a row, so a boundary cannot wait for readable keys.
+func TestBoundaryIsMadeAmongUnreadableKeys(t *testing.T) {
+	x, m := New(Options{}), newModel()
+	x.OnMismatch(func(_, _ []byte, detail string) { t.Error(detail) })
+	for i := range 10 {
+		apply(t, x, nil, int64(i+1), Change{Key: key(i), Delta: 1})
+		m.add(string(key(i)), int64(i+1), 1)
+	}
+	if err := x.EnsureBoundary(new(pebble.Batch), key(4), failing{}); !errors.Is(err, errScan) || !x.isBoundary(key(4)) {
+		t.Fatalf("the boundary is made: %t, %v", x.isBoundary(key(4)), err)
+	}
+	if n := mustCount(t, x, key(4), nil, 10, m); n != 6 {
+		t.Errorf("counted %d of 6 keys", n)
 	}
 }
 
@@ -222,9 +233,6 @@ func TestACutRunIsNotLookedAtForItsBoundary(t *testing.T) {
 	defer func() { _ = e.db.Close() }()
 	b := e.db.NewBatch()
 	defer func() { _ = b.Close() }()
-	if err := x.EnsureBoundary(b, key(20), failing{}); !errors.Is(err, errScan) {
-		t.Fatalf("a boundary in a whole run: %v", err)
-	}
 	if err := x.Cut(key(20), m); err != nil {
 		t.Fatal(err)
 	}
@@ -278,7 +286,7 @@ func TestAChangeThatContradictsItsRunDistrustsIt(t *testing.T) {
 		"more deletions than keys": func(x *Index) { apply(t, x, nil, 6, Change{Key: key(1), Delta: -1}, Change{Key: key(2), Delta: -1}) },
 	} {
 		x, reports := New(Options{}), 0
-		x.OnMismatch(func(Mismatch) { reports++ })
+		x.OnMismatch(func(_, _ []byte, _ string) { reports++ })
 		apply(t, x, nil, 5, Change{Key: key(1), Delta: 1})
 		if f(x); reports != 1 || len(x.Distrusted()) != 1 {
 			t.Errorf("%s: %d reports, distrusted %v", name, reports, x.Distrusted())
@@ -305,8 +313,6 @@ func TestCountsAndChangesOfOtherRangesMayRunTogether(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	e := openEngine(t, vfs.NewMem())
-	defer func() { _ = e.db.Close() }()
 	var wg sync.WaitGroup
 	for w := range workers {
 		wg.Go(func() {
@@ -331,67 +337,13 @@ func TestCountsAndChangesOfOtherRangesMayRunTogether(t *testing.T) {
 			}
 			x.Forget(int64(i))
 			_ = x.Maintain(m, 1)
-			ck := e.db.NewBatch()
-			if err := x.Checkpoint(ck, 0, func() error { return ck.Commit(pebble.NoSync) }); err != nil {
-				t.Error(err)
-			}
-			_ = ck.Close()
+			x.ForgetSpan(key(i), key(perWorker+i), m.lowest)
 		}
 	})
 	wg.Wait()
 	x.check(t)
 	if got := mustCount(t, x, nil, nil, newest, m); got != workers*perWorker/2 {
 		t.Fatalf("%d keys", got)
-	}
-}
-
-// FuzzDecodeRun feeds decodeRun: damage is an error.
-func FuzzDecodeRun(f *testing.F) {
-	r := &run{asOf: 300, count: 4, minKey: []byte("a"), maxKey: []byte("b"), anchor: 7}
-	r.hist.add(3, 2)
-	r.hist.add(300, -1)
-	f.Add([]byte("a"), r.appendTo(nil))
-	f.Add([]byte(""), (&run{boundary: true}).appendTo(nil))
-	f.Add([]byte("x"), []byte{1, 0, 0, 0, 0, 0, 1, 1, 1, 1})
-	f.Fuzz(func(t *testing.T, start, row []byte) {
-		r, err := decodeRun(start, row)
-		if err != nil {
-			if !errors.Is(err, ErrCorrupt) {
-				t.Fatal(err)
-			}
-			return
-		}
-		again, err := decodeRun(start, r.appendTo(nil))
-		if err != nil || again.count != r.count || !again.hist.equal(&r.hist) {
-			t.Fatalf("%x: %v", row, err)
-		}
-	})
-}
-
-func TestDamagedCheckpointIsAnError(t *testing.T) {
-	good := (&run{asOf: 5, count: 0}).appendTo(nil)
-	for name, rows := range map[string]map[string][]byte{
-		"newer format":         {string(runKey(nil)): append([]byte{2}, good[1:]...)},
-		"first run is missing": {string(runKey([]byte("a"))): good},
-		"rest of a row":        {string(runKey(nil)): append(good[:len(good):len(good)], 0)},
-		"floor without runs":   {"\x06counts.floor": {1, 7}},
-		"floor":                {string(runKey(nil)): good, "\x06counts.floor": {1}},
-		"late revision":        {"\x06counts.late.xyz": {1}},
-		"late format":          {string(lateKey(7, nil)): {2}},
-		"invalid span":         {"\x06counts.invalid.\x05ab": {1}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			e := openEngine(t, vfs.NewMem())
-			defer func() { _ = e.db.Close() }()
-			for k, v := range rows {
-				if err := e.db.Set([]byte(k), v, pebble.NoSync); err != nil {
-					t.Fatal(err)
-				}
-			}
-			if _, _, err := Load(e.db, 0, Options{}); !errors.Is(err, ErrCorrupt) {
-				t.Fatalf("load: %v", err)
-			}
-		})
 	}
 }
 
@@ -479,108 +431,5 @@ func BenchmarkApply(b *testing.B) {
 				}
 			}
 		})
-	}
-}
-
-func TestNotedBoundaryIsMadeAfterACrash(t *testing.T) {
-	e := openEngine(t, vfs.NewMem())
-	defer func() { _ = e.db.Close() }()
-	m := newModel()
-	x := New(Options{})
-	put := func(x *Index, b *pebble.Batch, k string, rev int64) {
-		apply(t, x, b, rev, Change{Key: []byte(k), Delta: 1})
-		if m.keys[k] == nil {
-			m.add(k, rev, 1)
-		}
-	}
-	b := e.db.NewBatch()
-	put(x, b, "a", 1)
-	put(x, b, "z", 2)
-	e.checkpoint(t, x, 2, false) // one run, which knows nothing of the ranges to be
-	if err := x.EnsureBoundary(b, []byte("m"), m); err != nil {
-		t.Fatal(err)
-	}
-	// The left range is ahead; what the right one applied before it is lost in
-	// the crash, and comes again.
-	put(x, b, "b", 50)
-	if err := b.Commit(pebble.NoSync); err != nil {
-		t.Fatal(err)
-	}
-	for life := range 2 {
-		loaded, from, err := Load(e.db, 0, Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if life == 0 {
-			if from != 3 {
-				t.Fatalf("replay from %d", from)
-			}
-			put(loaded, nil, "b", 50)
-		}
-		b := e.db.NewBatch()
-		if err := loaded.Recover(b, m); err != nil {
-			t.Fatal(err)
-		}
-		if err := b.Commit(pebble.NoSync); err != nil {
-			t.Fatal(err)
-		}
-		e.checkpoint(t, loaded, 50, false)
-		x = loaded
-	}
-	put(x, e.db.NewBatch(), "y", 40)
-	x.check(t)
-	for rev, want := range map[int64]int64{39: 2, 40: 3, 49: 3, 50: 4} {
-		if got := mustCount(t, x, nil, nil, rev, m); got != want {
-			t.Errorf("at %d: %d, want %d", rev, got, want)
-		}
-	}
-}
-
-// tallyScanner counts the changes that History reads.
-type tallyScanner struct {
-	Scanner
-	read int
-}
-
-func (s *tallyScanner) History(start, end []byte, after int64, fn func([]byte, int64, int) error) error {
-	return s.Scanner.History(start, end, after, func(key []byte, rev int64, delta int) error {
-		s.read++
-		return fn(key, rev, delta)
-	})
-}
-
-func TestManyNotedBoundariesDoNotEachReadAllKeys(t *testing.T) {
-	const n, log2n = 256, 8
-	e := openEngine(t, vfs.NewMem())
-	defer func() { _ = e.db.Close() }()
-	m, crashed, b := newModel(), New(Options{}), e.db.NewBatch()
-	for i := range n {
-		if err := crashed.EnsureBoundary(b, key(i), m); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := b.Commit(pebble.NoSync); err != nil {
-		t.Fatal(err)
-	}
-	x, _, err := Load(e.db, 0, Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := range n { // without a checkpoint, the replay puts all keys into one run
-		apply(t, x, nil, int64(i+1), Change{Key: key(i), Delta: 1})
-		m.add(string(key(i)), int64(i+1), 1)
-	}
-	scan := &tallyScanner{Scanner: m}
-	if err := x.Recover(new(pebble.Batch), scan); err != nil {
-		t.Fatal(err)
-	}
-	x.check(t)
-	for i := range n {
-		if !x.isBoundary(key(i)) {
-			t.Fatalf("%s is no boundary", key(i))
-		}
-	}
-	if scan.read > n*(log2n+1) {
-		t.Errorf("recovering %d boundaries read %d keys", n, scan.read)
 	}
 }

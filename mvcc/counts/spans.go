@@ -3,8 +3,6 @@ package counts
 import (
 	"fmt"
 	"slices"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // spanAnchor is the anchor of a run whose newest change is the death of a span,
@@ -22,12 +20,12 @@ type dyingPart struct {
 // applySpans applies the deaths of spans among the changes: the runs that lie in a span lose
 // what they have, and of a run at an edge the keys in the span are counted. Its cost is that
 // of the runs. After an error nothing has changed.
-func (x *Index) applySpans(b *pebble.Batch, rev int64, changes []Change) error {
+func (x *Index) applySpans(rev int64, changes []Change) error {
 	if !slices.ContainsFunc(changes, func(c Change) bool { return c.Live != nil }) {
 		return nil
 	}
 	for {
-		edges := x.spanEdges(changes, rev, b == nil)
+		edges := x.spanEdges(changes, rev)
 		for i := range edges {
 			e := &edges[i]
 			var err error
@@ -35,23 +33,18 @@ func (x *Index) applySpans(b *pebble.Batch, rev int64, changes []Change) error {
 				return err
 			}
 		}
-		done, lateRuns := x.endSpans(changes, rev, b == nil, edges)
-		if !done {
-			continue // runs were split meanwhile
+		if x.endSpans(changes, rev, edges) { // or else runs were split meanwhile
+			return nil
 		}
-		return x.notes.addLate(b, rev, lateRuns)
 	}
 }
 
 // spanEdges returns the parts of runs in the spans that have to be counted.
-func (x *Index) spanEdges(changes []Change, rev int64, replay bool) (edges []dyingPart) {
+func (x *Index) spanEdges(changes []Change, rev int64) (edges []dyingPart) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	late := rev < x.checkpoint.floor
-	x.eachDyingLocked(changes, func(c *Change, p *page, r *run, part span) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if part.start != nil && !r.knows(rev, late, replay) {
+	x.eachDyingLocked(changes, func(c *Change, _ *page, r *run, part span) {
+		if part.start != nil && !r.knows(rev) {
 			edges = append(edges, dyingPart{span: part, of: c})
 		}
 	})
@@ -76,9 +69,8 @@ func (x *Index) eachPartLocked(s span, fn func(p *page, r *run, part span)) {
 }
 
 // endSpans takes from each run what dies. It reports false, and changes nothing, if the edges
-// are no longer those that were counted; and the starts of the runs whose first late change
-// it is. A run that contradicts the deletion is distrusted.
-func (x *Index) endSpans(changes []Change, rev int64, replay bool, edges []dyingPart) (done bool, lateRuns [][]byte) {
+// are no longer those that were counted. A run that contradicts the deletion is distrusted.
+func (x *Index) endSpans(changes []Change, rev int64, edges []dyingPart) (done bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	type ending struct {
@@ -89,10 +81,9 @@ func (x *Index) endSpans(changes []Change, rev int64, replay bool, edges []dying
 	var endings []ending
 	n := 0
 	same := true
-	late := rev < x.checkpoint.floor
 	x.eachDyingLocked(changes, func(c *Change, p *page, r *run, part span) {
 		switch {
-		case r.knows(rev, late, replay):
+		case r.knows(rev):
 		case part.start == nil:
 			endings = append(endings, ending{p, r, r.count})
 		case n < len(edges) && edges[n].of == c && edges[n].equal(part):
@@ -103,28 +94,22 @@ func (x *Index) endSpans(changes []Change, rev int64, replay bool, edges []dying
 		}
 	})
 	if !same || n != len(edges) {
-		return false, nil
+		return false
 	}
 	for _, e := range endings {
 		r, p := e.r, e.p
 		if e.dies == 0 && !r.distrusted() {
 			continue
 		}
-		if late && !replay && r.lateSeq != x.checkpoint.seq {
-			r.lateSeq = x.checkpoint.seq
-			lateRuns = append(lateRuns, x.mu.dir.storedStarts(r)...)
-		}
 		if r.distrusted() || rev < r.asOf || e.dies > r.count {
 			x.distrustLocked(p, r, rev, fmt.Sprintf("revision %d deletes %d keys, but %d were counted at %d", rev, e.dies, r.count, r.asOf))
 			continue
 		}
 		r.end(rev, e.dies)
-		r.below = !replay && rev <= x.mu.forgotten
 		p.count -= e.dies
 		p.asOf = max(p.asOf, rev)
-		p.dirty = true
 	}
-	return true, lateRuns
+	return true
 }
 
 // end takes the death of keys in, whose names the run is not told.

@@ -6,8 +6,7 @@ import (
 	"slices"
 )
 
-// ErrUnsettled is returned by EnsureBoundary when changes were applied whose
-// batch is not committed: the keys do not show yet what the counts say.
+// ErrUnsettled is returned by Verify when the keys may not show yet what the counts say.
 var ErrUnsettled = errors.New("counts: applied changes are not committed")
 
 // maxSplitAttempts bounds how often one call of Maintain looks at the keys of
@@ -17,6 +16,14 @@ const maxSplitAttempts = 2
 // NeedsMaintenance says, at the price of one atomic load, whether Maintain has
 // something to do.
 func (x *Index) NeedsMaintenance() bool { return x.splits.len() > 0 }
+
+// maybeQueueSplit asks for a split of r if it is too large.
+func (x *Index) maybeQueueSplit(r *run) {
+	if r.weight >= r.splitAt && r.split == nil && !r.distrusted() {
+		r.split = &pendingSplit{after: r.asOf, anchor: r.anchor}
+		x.splits.push(r)
+	}
+}
 
 // Maintain splits at most limit runs that have become too large. Counts are
 // exact without it, but the edges of a count cost more. It may be called at any
@@ -44,30 +51,33 @@ func (x *Index) Maintain(scan Scanner, limit int) error {
 	return nil
 }
 
-// splitRun cuts a run: at the key, where a range begins if boundary is set, or, if
-// it is nil, into pieces of a third of the wanted size. It reports false if the keys do not show yet what was applied.
+// splitRun cuts a run at a key or, if that is nil, into pieces of a third of the wanted size. It reports
+// false if the keys do not show yet what was applied. committed says that they do.
 //
 // The keys are read without any lock. They lack changes whose batch is not
 // committed, so what they say is put together with the changes recorded since the
-// split was wanted, if it shows all the others (shownBy). The result must be the
-// history that the run has. The keys cannot show a change at or below the forgotten revision or a
-// gap's floor, so such a run is cut only at a boundary, whose caller knows that everything is committed.
-func (x *Index) splitRun(r *run, at []byte, boundary bool, scan Scanner) (done bool, err error) {
+// split was wanted, if it shows all the others. The result must be the history that the
+// run has. The keys show no single changes at or below a GC threshold, so those must be settled.
+func (x *Index) splitRun(r *run, at []byte, committed bool, scan Scanner) (done bool, err error) {
 	x.mu.RLock()
-	_, end, ok := x.mu.dir.locate(r)
-	forgotten := x.mu.forgotten
-	x.mu.RUnlock()
+	loc, end, ok := x.mu.dir.locate(r)
 	if !ok {
+		x.mu.RUnlock()
 		return true, nil
 	}
-	floor := max(forgotten, gapFloor(scan, r.start, end))
+	p := x.mu.dir.pages[loc.page]
+	p.mu.Lock()
+	forgotten, settled := x.mu.forgotten, r.settled
+	if committed {
+		settled = r.asOf
+	}
+	p.mu.Unlock()
+	x.mu.RUnlock()
 	scanned, err := scanChanges(scan, r.start, end, forgotten)
 	if err != nil {
 		return false, err
 	}
 
-	x.checkpointMu.RLock()
-	defer x.checkpointMu.RUnlock()
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	loc, nowEnd, ok := x.mu.dir.locate(r)
@@ -77,28 +87,22 @@ func (x *Index) splitRun(r *run, at []byte, boundary bool, scan Scanner) (done b
 	if !sameEnd(end, nowEnd) {
 		return false, nil
 	}
-	if r.distrusted() {
+	floor := x.floorLocked(scan, span{r.start, end})
+	newest, anchor := r.unrecorded()
+	// The keys are taken for the changes up to this revision.
+	from := max(newest, min(floor, r.asOf))
+	if r.distrusted() || settled < from && from <= floor {
 		if at == nil {
-			r.split = nil // its rebuild asks again
+			r.split = nil // its rebuild or its next change asks again
 		}
 		return at == nil, nil
 	}
-	if boundary {
-		r.below = false
-	}
-	hidden := r.below || !boundary && r.changedInGap(forgotten, floor)
-	if hidden && at == nil {
-		r.split = nil // its next change asks again
-		return true, nil
-	}
-	if hidden || !r.shownBy(scanned, floor) {
+	if settled < from && !shows(scanned, newest, anchor) {
 		return false, nil
 	}
 	changes := scanned
 	if s := r.split; s != nil {
-		// What the keys say as of the floor is not taken apart.
-		from := max(s.after, floor)
-		changes = slices.DeleteFunc(changes, func(c keyChange) bool { return c.rev > from })
+		changes = slices.DeleteFunc(changes, func(c keyChange) bool { return c.rev > max(from, floor) })
 		for _, c := range s.recent {
 			if c.rev > from {
 				changes = append(changes, c)
@@ -117,42 +121,32 @@ func (x *Index) splitRun(r *run, at []byte, boundary bool, scan Scanner) (done b
 	} else {
 		parts = cut.partition(changes, splitParts)
 	}
-	x.mu.dir.pages[loc.page].fold(r, cut)
-	if !agrees(r, parts, max(cut.forgotten, floor)) {
+	if !agrees(r, parts, max(floor, r.loaded)) {
 		return false, nil
 	}
-	if at == nil && len(parts) < 2 {
-		// One key that was created very often: wait until it is worth a look.
-		r.split = nil
-		r.splitAt = 2 * r.weight
-		return true, nil
-	}
 	var runs []*run
-	for i, part := range parts {
+	for _, part := range parts {
 		n := cut.runOf(part)
-		switch {
-		case i == 0:
-			n.start, n.boundary = r.start, r.boundary
-		case at != nil:
-			n.boundary = boundary
-		}
-		n.inherit(r)
+		// A part has seen only its own changes: beyond a range boundary, revisions say nothing of it.
+		n.ignoreUpTo, n.settled = min(n.asOf, r.ignoreUpTo), min(n.asOf, from)
 		runs = append(runs, n)
 	}
-	x.mu.dir.replace(loc.page, loc.run, loc.run+1, runs...)
+	runs[0].start, runs[0].boundary = r.start, r.boundary
+	if len(runs) == 1 {
+		// One key that was created very often: wait until it is worth a look.
+		runs[0].splitAt = max(runs[0].splitAt, 2*runs[0].weight)
+	}
+	x.mu.dir.replace(loc, runs...)
 	return true, nil
+}
+
+// floorLocked returns the highest GC threshold in s. It is at least what an earlier look at the keys
+// has met, and what the runs of s are folded to.
+func (x *Index) floorLocked(scan Scanner, s span) int64 {
+	return max(x.mu.forgotten, gapFloor(scan, s.start, s.end))
 }
 
 // splitParts is into how many parts a run is cut that is full. With k parts each
 // key is looked at k/(k-1) times for each that is added. Four would be small
 // enough to be merged again.
 const splitParts = 3
-
-// merge puts small neighbours together, and small pages.
-func (x *Index) merge() {
-	x.checkpointMu.RLock()
-	defer x.checkpointMu.RUnlock()
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.mu.dir.merge(x.runKeys / 2)
-}

@@ -35,6 +35,9 @@ const unknownCount = -1
 type edge struct {
 	span
 	learn *run // the run, if it does not know yet what the look will show
+	// recall is the run, if it is here only because it lacks its history up to loaded.
+	recall *run
+	loaded int64
 }
 
 // find returns the index of the step that holds key.
@@ -79,7 +82,7 @@ func (r *run) sumPart(s span, end []byte, rev int64, edges []edge) (n int64, _ [
 		learn = nil // the look will not show the newest state
 	}
 	if len(r.steps) == 0 {
-		return 0, append(edges, edge{s, learn})
+		return 0, append(edges, edge{span: s, learn: learn})
 	}
 	before := len(edges)
 	for i := max(r.steps.find(s.start), 0); i < len(r.steps); i++ {

@@ -160,7 +160,7 @@ func TestWrongBoundsMakeNoSecondRunAtOneKey(t *testing.T) {
 	for i := range 2 * DefaultRunKeys {
 		s.change(i, +1)
 	}
-	s.change(DefaultRunKeys, -1) // the start of the second run
+	s.change(DefaultRunKeys, -1) // the first key of the second run
 	s.x.DamageForTesting(key(DefaultRunKeys), 2)
 	s.change(DefaultRunKeys, +1)
 	if n := s.x.Runs(); n != 2 {

@@ -8,35 +8,50 @@ import (
 	"sort"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
-// Verify compares the run that holds key, its caches and its stored row with the keys, and rebuilds
-// what differs. All changes of the run up to rev must be applied and committed; later ones may go on.
+// Verify compares the run that holds key and its caches with the keys, and rebuilds what differs or what
+// a start has left out. All changes of the run up to rev must be applied and committed; later ones may go on.
 // It returns the end of the run, and whether it found a difference or rebuilt a distrusted run.
 //
 // ErrUnsettled means that the call must be repeated with a newer revision.
-func (x *Index) Verify(key []byte, rev int64, scan Scanner, engine pebble.Reader) (end []byte, differed bool, err error) {
+func (x *Index) Verify(key []byte, rev int64, scan Scanner) (end []byte, differed bool, err error) {
 	x.mu.RLock()
 	_, r := x.mu.dir.run(key)
-	_, end, _ = x.mu.dir.locate(r)
+	x.mu.RUnlock()
+	return x.verify(r, rev, scan)
+}
+
+// maybeRecall restores the history that the run of an edge lacks, so that later counts need no look.
+func (x *Index) maybeRecall(e edge, scan Scanner) {
+	if e.recall != nil {
+		_, _, _ = x.verify(e.recall, e.loaded, scan) // the count reads the same keys, and meets their errors
+	}
+}
+
+func (x *Index) verify(r *run, rev int64, scan Scanner) (end []byte, differed bool, err error) {
+	x.mu.RLock()
+	_, end, ok := x.mu.dir.locate(r)
 	at := Reading{Revision: x.mu.forgotten, Resets: x.resets.Load()}
 	x.mu.RUnlock()
-
-	s := span{r.start, end}
-	f := found{span: s, floor: max(at.Revision, gapFloor(scan, s.start, s.end))}
-	if f.changes, err = scanChanges(scan, s.start, s.end, at.Revision); err != nil {
+	if !ok {
+		return nil, false, ErrUnsettled
+	}
+	f := found{span: span{r.start, end}}
+	if f.changes, err = scanChanges(scan, f.start, f.end, at.Revision); err != nil {
 		return nil, false, err
 	}
+	f.floor = max(at.Revision, gapFloor(scan, f.start, f.end))
 	f.upTo = max(rev, f.floor)
 	f.changes = slices.DeleteFunc(f.changes, func(c keyChange) bool { return c.rev > f.upTo })
 	f.count, f.hist = fold(f.changes, f.floor)
 	f.live = liveKeys(f.changes)
-	if differed, err = x.reconcile(r, &f, rev, at); err != nil || differed {
-		return end, differed, err
+	differed, err = x.reconcile(r, &f, rev, at, scan)
+	if differed && x.engine != nil {
+		// Only the range's own batches may correct its rows, so the next start counts these keys.
+		err = errors.Join(err, x.engine.Set(invalidKey(f.span), invalidRow, pebble.NoSync))
 	}
-	return end, x.verifyStored(r, s, engine), nil
+	return end, differed, err
 }
 
 // found is what the keys of a run show of the revisions from floor to upTo.
@@ -72,9 +87,7 @@ func (f *found) liveIn(s span) [][]byte {
 }
 
 // reconcile makes r agree with f, unless the index has changed since the keys were read.
-func (x *Index) reconcile(r *run, f *found, rev int64, at Reading) (differed bool, err error) {
-	x.checkpointMu.RLock()
-	defer x.checkpointMu.RUnlock()
+func (x *Index) reconcile(r *run, f *found, rev int64, at Reading, scan Scanner) (differed bool, err error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	loc, end, ok := x.mu.dir.locate(r)
@@ -84,7 +97,8 @@ func (x *Index) reconcile(r *run, f *found, rev int64, at Reading) (differed boo
 	p := x.mu.dir.pages[loc.page]
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if rev < min(f.floor, r.asOf) { // up to the floor, the keys do not show which changes they have
+	// Up to the floor, the keys do not show which changes they have.
+	if rev < min(max(f.floor, r.loaded), r.asOf) || x.floorLocked(scan, f.span) != f.floor {
 		return false, ErrUnsettled
 	}
 	if !r.distrusted() {
@@ -94,6 +108,10 @@ func (x *Index) reconcile(r *run, f *found, rev int64, at Reading) (differed boo
 				x.reportLocked(r, detail)
 				r.steps = nil
 				r.lists.dropAll()
+				p.sum()
+			}
+			if r.loaded != 0 {
+				x.rebuildLocked(r, f)
 				p.sum()
 			}
 			return detail != "", nil
@@ -116,14 +134,14 @@ func (f *found) differenceOf(r *run) string {
 	}
 	var own history
 	r.hist.each(func(rev, delta int64) {
-		if f.floor < rev && rev <= f.upTo {
+		if max(f.floor, r.loaded) < rev && rev <= f.upTo {
 			own.add(rev, delta)
 		}
 	})
-	if !own.equal(&f.hist) {
+	if shown, _ := f.hist.folded(r.loaded); !own.equal(&shown) {
 		return fmt.Sprintf("a count between revisions %d and %d is wrong", f.floor, f.upTo)
 	}
-	if n := len(f.live); n > 0 && (bytes.Compare(f.live[0], r.minKey) < 0 || bytes.Compare(r.maxKey, f.live[n-1]) < 0) {
+	if n := len(f.live); n > 0 && r.loaded == 0 && (bytes.Compare(f.live[0], r.minKey) < 0 || bytes.Compare(r.maxKey, f.live[n-1]) < 0) {
 		return "a key lies outside the bounds of its run"
 	}
 	return ""
@@ -154,7 +172,7 @@ func (f *found) differenceOfCaches(p *page, r *run) string {
 	return ""
 }
 
-// rebuildLocked makes the distrusted run r from f and from its own changes above f.upTo.
+// rebuildLocked makes the distrusted or loaded run r from f and from its own changes above f.upTo.
 func (x *Index) rebuildLocked(r *run, f *found) {
 	cut := x.cutterLocked()
 	n := cut.runOf(part{changes: f.changes})
@@ -164,73 +182,9 @@ func (x *Index) rebuildLocked(r *run, f *found) {
 	}
 	r.count, r.hist, r.weight, r.minKey, r.maxKey = n.count, n.hist, n.weight, n.minKey, n.maxKey
 	r.asOf, r.anchor, r.ignoreUpTo = n.asOf, n.anchor, min(r.ignoreUpTo, n.asOf)
-	r.doubt, r.below, r.dirty = 0, false, true
-	if r.split == nil && r.weight < r.splitAt {
-		return
+	r.doubt, r.loaded, r.settled, r.dirty = 0, 0, n.settled, true
+	if r.split != nil {
+		r.split = &pendingSplit{after: r.asOf, anchor: r.anchor}
 	}
-	if r.split == nil {
-		x.splits.push(r)
-	}
-	r.split = &pendingSplit{after: r.asOf, anchor: r.anchor}
-}
-
-// verifyStored compares the rows in the span of r with the index, and has the next checkpoint
-// correct them. It reports whether they differed. Unreadable rows are left to the next start.
-func (x *Index) verifyStored(r *run, s span, engine pebble.Reader) (differed bool) {
-	x.checkpointMu.RLock()
-	seq := x.checkpoint.seq
-	x.checkpointMu.RUnlock()
-	rows, err := storedRuns(engine, s)
-	if err != nil {
-		return false
-	}
-	x.checkpointMu.RLock()
-	defer x.checkpointMu.RUnlock()
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	loc, end, ok := x.mu.dir.locate(r)
-	if !ok || !sameEnd(end, s.end) || seq != x.checkpoint.seq {
-		return false
-	}
-	differed = !r.dirty && !r.sameAs(rows[string(r.start)], x.mu.forgotten)
-	delete(rows, string(r.start))
-	for start := range rows { // in any order: they form a set
-		if _, dead := x.mu.dir.dead[start]; !dead {
-			x.mu.dir.dead[start], differed = struct{}{}, true
-		}
-	}
-	if differed {
-		x.reportLocked(r, "the stored counts differ from those in memory")
-		r.dirty, x.mu.dir.pages[loc.page].dirty = true, true
-	}
-	return differed
-}
-
-// storedRuns returns the stored runs that start in s, with nil for a row that does not decode.
-func storedRuns(engine pebble.Reader, s span) (runs map[string]*run, err error) {
-	upper := []byte{keys.CountPrefix + 1}
-	if s.end != nil {
-		upper = runKey(s.end)
-	}
-	it, err := engine.NewIter(&pebble.IterOptions{LowerBound: runKey(s.start), UpperBound: upper})
-	if err != nil {
-		return nil, err
-	}
-	runs = map[string]*run{}
-	for ok := it.First(); ok; ok = it.Next() {
-		start := it.Key()[1:]
-		runs[string(start)], _ = decodeRun(start, it.Value())
-	}
-	return runs, errors.Join(it.Error(), it.Close())
-}
-
-// sameAs reports whether a stored run, which may be nil, says what r does from forgotten on.
-func (r *run) sameAs(stored *run, forgotten int64) bool {
-	if stored == nil {
-		return false
-	}
-	own, _ := r.hist.folded(forgotten)
-	other, _ := stored.hist.folded(forgotten)
-	return r.count == stored.count && r.asOf == stored.asOf && own.equal(&other) &&
-		bytes.Equal(r.minKey, stored.minKey) && bytes.Equal(r.maxKey, stored.maxKey)
+	x.maybeQueueSplit(r)
 }

@@ -6,7 +6,7 @@
 //	0x02  group      per Raft group: 0x02 | group id (8, big endian) | kind (1) | ...
 //	0x03  version    MVCC versions: 0x03 | escaped user key | revision, inverted (mvcc)
 //	0x04  event      revision index: 0x04 | revision (8) | sub (4) | user key      (mvcc)
-//	0x05  count      checkpoints of the live-key counts                           (mvcc/counts)
+//	0x05  count      the live-key counts of releases up to 0.5.0                  (mvcc/counts)
 //	0x06  mvcc meta  forgotten revision, compaction progress, count checkpoint     (mvcc)
 //	0x07  lease      keys attached to a lease: 0x07 | lease id (8) | user key      (mvcc)
 //

@@ -175,8 +175,7 @@ func (a *applier) committed(o *outcome) error {
 		return err
 	}
 	for i := range o.began {
-		// After a shortage the replica of the new range ensures its boundaries itself,
-		// before it applies anything.
+		// A shortage only leaves the counts at the boundary distrusted.
 		if err := a.ensureBoundaries(o.began[i].Descriptor); err != nil && !shortage.Is(err) {
 			return err
 		}

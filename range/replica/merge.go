@@ -92,7 +92,7 @@ func (o *outcome) merged() (ids []uint64) {
 }
 
 // releaseBoundaries lets the counts join runs across the boundaries that merges have removed.
-// It runs after the commit, or a checkpoint could store a joined run and a crash lose the merge.
+// It runs after the commit, or a joined run could be stored and a crash lose the merge.
 func (a *applier) releaseBoundaries(o *outcome) error {
 	for _, s := range o.splits {
 		// A split in the same batch may have made the key a boundary again.

@@ -10,7 +10,7 @@ var shortcutMutants = []mutant{
 		change: "A shortened run counts the following runs too, by its old steps.",
 		edits: []edit{
 			{"mvcc/counts/steps.go", "\ts = s.within(r.start, end)\n", ""},
-			{"mvcc/counts/steps.go", "edge{s, learn}", "edge{s.within(r.start, end), learn}"},
+			{"mvcc/counts/steps.go", "edge{span: s, learn: learn}", "edge{span: s.within(r.start, end), learn: learn}"},
 		},
 	},
 	{
@@ -24,9 +24,52 @@ var shortcutMutants = []mutant{
 		edits:  []edit{{"mvcc/counts/page.go", "if p.asOf <= rev {", "if true {"}},
 	},
 	{
-		name: "checkpoint-counts-twice", rule: shortcutRule,
-		change: "After a start, a run counts its last stored change again.",
-		edits:  []edit{{"mvcc/counts/run.go", "return rev <= r.ignoreUpTo ||", "return rev < r.ignoreUpTo ||"}},
+		name: "deletion-stores-one-run", rule: shortcutRule,
+		change: "A span deletion stores the count of its first run only.",
+		edits:  []edit{{"mvcc/counts/storing.go", "c.Live == nil || !endBefore(end, c.End)", "true"}},
+		test:   &unitTest{"./mvcc/counts", "TestCountIsExactAtEveryReadableRevision"},
+	},
+	{
+		name: "split-stores-one-part", rule: shortcutRule,
+		change: "The first change after a split of a run does not store the parts before it.",
+		edits:  []edit{{"mvcc/counts/storing.go", "for d.at(at).tied {", "for false {"}},
+		test:   &unitTest{"./mvcc/counts", "TestCountIsExactAtEveryReadableRevision"},
+	},
+	{
+		name: "loaded-run-trusts-history", rule: shortcutRule,
+		change: "After a start, a count at an old revision takes the missing history for empty.",
+		edits:  []edit{{"mvcc/counts/run.go", "return rev < min(r.loaded, r.asOf)", "return false"}},
+		test:   &unitTest{"./mvcc/counts", "TestCountIsExactAtEveryReadableRevision"},
+	},
+	{
+		name: "fold-ignores-neighbour", rule: shortcutRule,
+		change: "A run is folded up to the threshold of the compacted span, above that of its other keys.",
+		edits:  []edit{{"mvcc/counts/forget.go", "lowest(r.start, end)", "lowest(s.start, s.end)"}},
+		test:   &unitTest{"./mvcc/counts", "TestCountIsExactAtEveryReadableRevision"},
+	},
+	{
+		name: "verify-below-threshold", rule: shortcutRule,
+		change: "The scrub compares a run with history that a span has removed.",
+		edits:  []edit{{"mvcc/counts/changes.go", "return s.GapFloor(start, end)", "return 0 * s.GapFloor(start, end)"}},
+		test:   &unitTest{"./mvcc/counts", "TestCountIsExactAtEveryReadableRevision"},
+	},
+	{
+		name: "uncounted-change-unmarked", rule: shortcutRule,
+		change: "A change in a span that stayed invalid leaves no row that says so.",
+		edits:  []edit{{"mvcc/counts/storing.go", "if s.holds(key) ||", "if false &&"}},
+		test:   &unitTest{"./mvcc/counts", "TestChangesOfASpanThatStayedInvalidSurviveACrash"},
+	},
+	{
+		name: "repair-not-stored", rule: shortcutRule,
+		change: "A crash brings back a count that the scrub had repaired.",
+		edits:  []edit{{"mvcc/counts/verify.go", "if differed && x.engine != nil {", "if false {"}},
+		test:   &unitTest{"./mvcc/counts", "TestARepairSurvivesACrash"},
+	},
+	{
+		name: "stale-counts-after-rollback", rule: shortcutRule,
+		change: "A second upgrade trusts the counts of the first, although an earlier release has crashed in between.",
+		edits:  []edit{{"mvcc/counts/decoy.go", "rows == len(decoyRows) && same == rows", "same == len(decoyRows)"}},
+		test:   &unitTest{"./mvcc/counts", "TestRowsOfAnEarlierReleaseHaveAllKeysCounted"},
 	},
 	{
 		name: "skip-ignores-revision", rule: shortcutRule,

@@ -9,9 +9,9 @@ import (
 // thresholds are the sizes at which the product begins or ends a shortcut. They are drawn so low
 // that a few dozen keys cross them. Zero is the product's default.
 type thresholds struct {
-	counts                             counts.Options
-	checkpointEvents, compactionWindow int
-	recentBytes                        int64
+	counts           counts.Options
+	compactionWindow int
+	recentBytes      int64
 	// spanKeys is the most that a delete ends one by one.
 	spanKeys                        int
 	evaluationRows, evaluationBytes int
@@ -26,7 +26,6 @@ func drawThresholds(c Case) *thresholds {
 			RunKeys: oneOf(c, "run keys", 2, 4, 8, 16, 32), StepKeys: oneOf(c, "step keys", 1, 2, 3),
 			PageRuns: oneOf(c, "page runs", 2, 4, 8, 0), ListRoomBytes: oneOf(c, "list room", 100, 400, 0),
 		},
-		checkpointEvents: oneOf(c, "checkpoint events", 4, 32, 256, 0),
 		compactionWindow: oneOf(c, "compaction window", 7, 30, 0),
 		recentBytes:      oneOf[int64](c, "recent bytes", 1, 4<<10, 16<<10, 256<<10),
 		spanKeys:         oneOf(c, "span keys", 1, 1, 1, 2, 8),
@@ -47,7 +46,7 @@ func (t *thresholds) tune(c *node.CoreConfig) {
 	if t == nil {
 		return
 	}
-	c.MVCC.Counts, c.MVCC.CheckpointEvents, c.MVCC.CompactionWindow = t.counts, t.checkpointEvents, t.compactionWindow
+	c.MVCC.Counts, c.MVCC.CompactionWindow = t.counts, t.compactionWindow
 	c.Router.SpanKeys, c.Limits.MaxDeletedKeys = int64(t.spanKeys), t.spanKeys
 	c.Limits.MaxEvaluationRows, c.Limits.MaxEvaluationBytes = t.evaluationRows, t.evaluationBytes
 	c.Watch.Limits = t.watch

@@ -1,0 +1,50 @@
+package counts
+
+// Forget folds the history at or below rev: counts below it are refused from
+// now on. It is called before the versions and events go that only revisions
+// below rev need. A revision below the forgotten one changes nothing.
+func (x *Index) Forget(rev int64) {
+	x.mu.Lock()
+	if rev <= x.mu.forgotten {
+		x.mu.Unlock()
+		return
+	}
+	x.mu.forgotten = rev
+	x.mu.Unlock()
+	x.ForgetSpan(nil, nil, func(_, _ []byte) int64 { return rev })
+}
+
+// ForgetSpan is Forget for GC thresholds that differ by span. It folds the history of each run that
+// overlaps [start, end) up to the lowest threshold of the run's keys, which lowest returns under the
+// index's locks. By then the Scanner reports these thresholds, and the caller refuses counts below them.
+func (x *Index) ForgetSpan(start, end []byte, lowest func(start, end []byte) int64) {
+	// Page by page, so that nobody waits for the whole.
+	for next := x.foldPage(span{start, end}, lowest); endBefore(next, end); {
+		next = x.foldPage(span{next, end}, lowest)
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.mu.dir.merge(span{start, end}, x.runKeys/2)
+}
+
+// foldPage folds the runs of the first page of s that overlap s, and returns the page's end.
+func (x *Index) foldPage(s span, lowest func(start, end []byte) int64) (next []byte) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	d := &x.mu.dir
+	next = d.pageEnd(d.page(s.start))
+	d.each(s.within(nil, next), func(_ *page, r *run, end []byte) {
+		r.lists.dropAll() // the history that made them worthwhile is about to go
+		if r.hist.oldest() != 0 || r.loaded > noHistory || r.settled < r.asOf {
+			cutter{runKeys: x.runKeys, forgotten: lowest(r.start, end)}.fold(r)
+		}
+	})
+	return next
+}
+
+// Forgotten returns the revision up to which the history of all keys is folded.
+func (x *Index) Forgotten() int64 {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return x.mu.forgotten
+}
