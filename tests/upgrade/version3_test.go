@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/tests/compat"
 	"github.com/hawser-kv/hawser/tests/ports"
 	"github.com/hawser-kv/hawser/tests/processes"
@@ -36,13 +37,13 @@ func (r *rolling) join(binary string) (*processes.Member, uint64) {
 }
 
 // awaitListed waits until `hawser upgrade status` shows the member alive, with these versions.
-func (r *rolling) awaitListed(m *processes.Member, supported, stored string) {
+func (r *rolling) awaitListed(m *processes.Member, supported, stored placementpb.Version) {
 	var out string
 	testcluster.Wait(r.t, func() string { return m.Name + " in\n" + out }, func() bool {
 		out, _ = hawser(r.t, r.endpoints[0], "upgrade", "status")
 		for line := range strings.Lines(out) {
 			if f := strings.Fields(line); len(f) == 6 && f[1] == m.Name {
-				return f[3] == "true" && f[4] == supported && f[5] == stored
+				return f[3] == "true" && f[4] == fmt.Sprintf("%d", supported) && f[5] == fmt.Sprintf("%d", stored)
 			}
 		}
 		return false
@@ -57,11 +58,11 @@ func TestMembersChangeAtVersion2AndOldOnesCannotJoinAt3(t *testing.T) {
 		r.replace(m, current)
 	}
 	joined, id := r.join(current)
-	r.awaitListed(joined, "4", "2")
+	r.awaitListed(joined, placementpb.MaxVersion, 2)
 	check(t, joined.Terminate(ctx))
 	r.install(old)
 	check(t, joined.Start())
-	r.awaitListed(joined, "2", "2")
+	r.awaitListed(joined, 2, 2)
 	r.load.progress()
 	joined.Kill()
 	must(t)(connect(t, "root", rootPassword, r.endpoints[0]).MemberRemove(ctx, id))
@@ -76,7 +77,7 @@ func TestMembersChangeAtVersion2AndOldOnesCannotJoinAt3(t *testing.T) {
 	}
 	r.install(current)
 	check(t, late.Start())
-	r.awaitListed(late, "4", "4")
+	r.awaitListed(late, placementpb.MaxVersion, placementpb.MaxVersion)
 	r.load.progress()
 	r.load.verify(r.endpoints)
 }
@@ -100,7 +101,7 @@ func TestProxiesAndTokensOverTheRaiseToVersion3(t *testing.T) {
 	}
 	must(t)(connect(t, "app", appPassword, oldProxy.ClientURL()).Put(ctx, "/app/proxied", ""))
 	r.expect(7, "standalone proxy", "upgrade", "finish")
-	r.awaitListed(r.Members[0], "4", "2")
+	r.awaitListed(r.Members[0], placementpb.MaxVersion, 2)
 
 	login, err := connect(t, "", "", r.endpoints[0]).Authenticate(ctx, "app", appPassword)
 	check(t, err)
