@@ -4,69 +4,125 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"sync"
 	"sync/atomic"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// cutFS keeps read errors from Pebble while an excise cuts tables. Pebble would take one for the end
-// of the table, and drop rows outside the span. CheckExcise finds the blocks that are unreadable
-// beforehand; a read that fails only during the cut is repeated once, and then halts the engine.
+// cuts keeps failed reads from Pebble while an excise cuts tables. Pebble would take one for the end
+// of the table, and drop rows outside the span. CheckExcise finds the blocks that are bad beforehand.
+// If one that a cut needs goes bad later, the engine halts. Other bad blocks do not halt it: LSM
+// compactions keep failing on those, which must not stop the excise that removes them.
+type cuts struct {
+	halter *halter
+	// needs reports whether the cut of a span may have made a failed read.
+	needs func(pebble.KeyRange, failedRead) bool
+	// suspect is set once a read of a table has failed.
+	suspect atomic.Bool
+	// flushing is set during a deferred cut. An excise that overlaps a memtable cuts later, in a flush
+	// of its own, perhaps after a restart. Its span is not known then.
+	flushing atomic.Bool
+	// spans has a *pebble.KeyRange for each excise in flight, as its key.
+	spans sync.Map
+}
+
+// failedRead is a read of a table. Its length is 0 if its place is unknown.
+type failedRead struct {
+	path           string
+	offset, length int64
+}
+
+// configure adds to the listeners that o has.
+func (c *cuts) configure(o *pebble.Options) {
+	// Deferring spares all writers the wait for a flush. But a deferred cut is in the WAL, so every
+	// start would halt if its block went bad for good, and any bad block halts it once.
+	o.Experimental.DisableIngestAsFlushable = c.suspect.Load
+	o.AddEventListener(pebble.EventListener{
+		FlushBegin: func(info pebble.FlushInfo) { c.flushing.Store(info.Ingest) },
+		FlushEnd:   func(pebble.FlushInfo) { c.flushing.Store(false) },
+		DataCorruption: func(info pebble.DataCorruptionInfo) {
+			if read := (failedRead{path: info.Path}); isSSTable(read.path) && c.failed(read) {
+				_ = c.halt(read, info.Details) // The reader has its own error.
+			}
+		},
+	})
+}
+
+// failed takes a failed read, and reports whether a cut may have made it.
+func (c *cuts) failed(r failedRead) bool {
+	c.suspect.Store(true)
+	found := c.flushing.Load()
+	for span := range c.spans.Range {
+		found = found || c.needs(*span.(*pebble.KeyRange), r)
+	}
+	return found
+}
+
+func (c *cuts) halt(r failedRead, err error) error {
+	return c.halter.halt(fmt.Sprintf("cannot read %s during an excise: %v; if this recurs at the next start, replace the member", r.path, err), err)
+}
+
+func isSSTable(name string) bool { return isTable(name) && !isBlob(name) }
+
+// cutFS reports the failed reads of tables. One that a cut may have made is first repeated.
 type cutFS struct {
 	vfs.FS
-	halter *halter
-	// calls counts the excises in flight. One that overlaps a memtable cuts later, in a flush of its
-	// own, during which flushing is set.
-	calls    atomic.Int32
-	flushing atomic.Bool
-	// checks counts the calls of CheckExcise after a failed read that have found no cut pending.
-	checks atomic.Int64
-	// unreadable maps each tableBlock whose last read failed to the value of checks at its first
-	// failure. anyUnreadable spares healthy disks the lookup.
-	unreadable    sync.Map
-	anyUnreadable atomic.Bool
+	cuts *cuts
 }
 
-type tableBlock struct {
-	name   string
-	offset int64
-}
-
-func (fs *cutFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+func (fs cutFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	f, err := fs.FS.Open(name, opts...)
-	if err != nil || !strings.HasSuffix(name, ".sst") {
+	if err != nil || !isSSTable(name) {
 		return f, err
 	}
-	return &cutFile{f, fs, name}, nil
-}
-
-// endangersCut records a failed read, and reports whether it may be a cut's. A block that has been
-// unreadable since before CheckExcise is not. LSM compactions keep failing on such a block, which
-// must not stop the excise that removes it.
-func (fs *cutFS) endangersCut(b tableBlock) bool {
-	checks := fs.checks.Load()
-	fs.anyUnreadable.Store(true)
-	since, _ := fs.unreadable.LoadOrStore(b, checks)
-	return since == checks && (fs.calls.Load() > 0 || fs.flushing.Load())
+	return &cutFile{f, fs.cuts, name}, nil
 }
 
 type cutFile struct {
 	vfs.File
-	fs   *cutFS
+	cuts *cuts
 	name string
 }
 
 func (f *cutFile) ReadAt(p []byte, offset int64) (int, error) {
 	n, err := f.File.ReadAt(p, offset)
-	if err != nil && !errors.Is(err, io.EOF) && f.fs.endangersCut(tableBlock{f.name, offset}) {
-		if n, err = f.File.ReadAt(p, offset); err != nil {
-			return n, f.fs.halter.halt(fmt.Sprintf("cannot read %s during an excise: %v; if this recurs at the next start, replace the member", f.name, err), err)
-		}
+	if err == nil || errors.Is(err, io.EOF) {
+		return n, err
 	}
-	if err == nil && f.fs.anyUnreadable.Load() {
-		f.fs.unreadable.Delete(tableBlock{f.name, offset})
+	read := failedRead{f.name, offset, int64(len(p))}
+	if !f.cuts.failed(read) {
+		return n, err
 	}
-	return n, err
+	if n, err = f.File.ReadAt(p, offset); err != nil {
+		return n, f.cuts.halt(read, err)
+	}
+	return n, nil
+}
+
+// repeatFS fails a read of its files that overlaps one that has failed before.
+type repeatFS struct {
+	vfs.FS
+	failed failedRead
+}
+
+func (fs repeatFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	f, err := fs.FS.Open(name, opts...)
+	if err != nil {
+		return nil, err
+	}
+	return repeatFile{f, fs.failed}, nil
+}
+
+type repeatFile struct {
+	vfs.File
+	failed failedRead
+}
+
+func (f repeatFile) ReadAt(p []byte, offset int64) (int, error) {
+	if offset < f.failed.offset+f.failed.length && f.failed.offset < offset+int64(len(p)) {
+		return 0, errors.New("this read has just failed")
+	}
+	return f.File.ReadAt(p, offset)
 }

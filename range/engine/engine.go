@@ -94,7 +94,7 @@ type Engine struct {
 	// synced is the notes of what is synced; nil if none are made.
 	synced *syncedTable
 	logs   *logFiles
-	cuts   *cutFS
+	cuts   cuts
 	spare  *spareFS
 	pace   *pacer
 
@@ -134,8 +134,9 @@ func Open(cfg Config) (_ *Engine, err error) {
 	e := &Engine{Fault: NewFault(), Identity: dir.id, dir: dir, memory: memory, simulated: cfg.Simulated}
 	e.halter.abort = cfg.Abort
 	e.halter.survived = func(err error) { e.Fault.Set(err) }
-	e.cuts = &cutFS{FS: haltFS{cfg.FS, &e.halter}, halter: &e.halter}
-	cfg.FS, dir.fs = e.cuts, e.cuts
+	e.cuts.halter, e.cuts.needs = &e.halter, e.cutNeeds
+	dir.fs = haltFS{cfg.FS, &e.halter}
+	cfg.FS = cutFS{dir.fs, &e.cuts}
 	e.setFormat(dir.id.Format)
 	if err := e.Fault.Write(func() error { return e.open(cfg) }); err != nil {
 		return nil, errors.Join(err, e.Close())

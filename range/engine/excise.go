@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // Excise drops the rows of [lower, upper) without reading them, and with them any corrupt block in
@@ -19,15 +20,28 @@ func (e *Engine) Excise(lower, upper []byte) error {
 	if err := e.CheckExcise(lower, upper); err != nil {
 		return err
 	}
-	defer e.BeginExcise()()
-	return e.Fault.Write(func() error { return e.DB.Excise(context.Background(), pebble.KeyRange{Start: lower, End: upper}) })
+	span := pebble.KeyRange{Start: lower, End: upper}
+	return e.GuardExcise(span, func() error { return e.DB.Excise(context.Background(), span) })
 }
 
-// BeginExcise must come between CheckExcise and a call of DB that excises. Until end is called, a
-// block that becomes unreadable halts the engine instead of losing rows.
-func (e *Engine) BeginExcise() (end func()) {
-	e.cuts.calls.Add(1)
-	return func() { e.cuts.calls.Add(-1) }
+// GuardExcise calls excise, which excises the span through DB after CheckExcise has passed. If a block
+// at one of its bounds has gone bad since, the engine halts instead of losing rows.
+func (e *Engine) GuardExcise(span pebble.KeyRange, excise func() error) error {
+	// The cut will not be deferred, so all writers would wait for the flush of what it overlaps.
+	if e.cuts.suspect.Load() {
+		if err := e.Fault.Write(e.DB.Flush); err != nil {
+			return err
+		}
+	}
+	e.cuts.spans.Store(&span, nil)
+	defer e.cuts.spans.Delete(&span)
+	return e.Fault.Write(excise)
+}
+
+// cutNeeds reports whether the cut of a span makes a read that has failed, or fails otherwise in
+// that table.
+func (e *Engine) cutNeeds(span pebble.KeyRange, r failedRead) bool {
+	return e.checkCuts(repeatFS{e.dir.fs, r}, span.Start, span.End, e.dir.fs.PathBase(r.path)) != nil
 }
 
 // cutError reports that a table cannot be read at a bound of an excise.
@@ -50,34 +64,29 @@ func (e *cutError) AtUpper() bool { return e.atUpper }
 // tables that cross a bound are opened: at most two per level or L0 sublevel. The error of such a
 // table has an AtUpper method that tells the bound.
 func (e *Engine) CheckExcise(lower, upper []byte) (err error) {
-	// This check clears the blocks that have failed so far, but not for the cut of an earlier excise.
-	if e.cuts.anyUnreadable.Load() && e.cuts.calls.Load() == 0 {
-		if err := e.Fault.Write(e.DB.Flush); err != nil {
-			return err
-		}
-		e.cuts.checks.Add(1)
-	}
 	for range 3 { // an LSM compaction may remove a listed table
-		if err = e.checkCuts(lower, upper); !errors.Is(err, os.ErrNotExist) {
+		if err = e.checkCuts(cutFS{e.dir.fs, &e.cuts}, lower, upper, ""); !errors.Is(err, os.ErrNotExist) {
 			break
 		}
 	}
 	return err
 }
 
-func (e *Engine) checkCuts(lower, upper []byte) error {
+// checkCuts reads through fs what the cut reads: in the table with that file name, or in all if it is empty.
+func (e *Engine) checkCuts(fs vfs.FS, lower, upper []byte, only string) error {
 	levels, err := e.DB.SSTables(pebble.WithKeyRangeFilter(lower, upper))
 	if err != nil {
 		return err
 	}
 	for _, t := range slices.Concat(levels...) {
 		left, right := bytes.Compare(t.Smallest.UserKey, lower) < 0, bytes.Compare(t.Largest.UserKey, upper) >= 0
-		if !left && !right {
+		name := t.BackingSSTNum.String() + ".sst"
+		if !left && !right || only != "" && name != only {
 			continue
 		}
-		path := e.dir.fs.PathJoin(e.dir.enginePath(), t.BackingSSTNum.String()+".sst")
+		path := fs.PathJoin(e.dir.enginePath(), name)
 		atUpper := !left
-		if err := e.withTable(path, func(it sstable.Iterator) error {
+		if err := e.withTable(fs, path, func(it sstable.Iterator) error {
 			if left && it.SeekLT(lower, 0) == nil && it.Error() != nil {
 				return it.Error()
 			}
@@ -93,8 +102,8 @@ func (e *Engine) checkCuts(lower, upper []byte) error {
 }
 
 // withTable calls read with an iterator over a table, which bypasses the block cache.
-func (e *Engine) withTable(path string, read func(sstable.Iterator) error) error {
-	file, err := e.dir.fs.Open(path)
+func (e *Engine) withTable(fs vfs.FS, path string, read func(sstable.Iterator) error) error {
+	file, err := fs.Open(path)
 	if err != nil {
 		return err
 	}

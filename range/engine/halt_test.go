@@ -148,9 +148,10 @@ func (m *modelled) install() error {
 		if err := errors.Join(w.Set([]byte("q0"), []byte("ingested")), w.Close(), m.CheckExcise(span.Start, span.End)); err != nil {
 			return err
 		}
-		defer m.BeginExcise()()
-		_, err = m.DB.IngestAndExcise(context.Background(), []string{path}, nil, nil, span)
-		return err
+		return m.GuardExcise(span, func() error {
+			_, err := m.DB.IngestAndExcise(context.Background(), []string{path}, nil, nil, span)
+			return err
+		})
 	})
 }
 

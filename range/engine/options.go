@@ -36,8 +36,8 @@ func (e *Engine) options(c Config) (*pebble.Options, error) {
 	o.Logger, o.EventListener = l, events(l, e.spare)
 	failed := o.EventListener.BackgroundError
 	o.EventListener.BackgroundError = func(err error) { e.failed.Store(true); failed(err) }
-	o.EventListener.FlushBegin = func(info pebble.FlushInfo) { e.cuts.flushing.Store(info.Ingest) }
-	o.EventListener.FlushEnd = func(pebble.FlushInfo) { e.cuts.flushing.Store(false); e.logs.signal() }
+	o.EventListener.FlushEnd = func(pebble.FlushInfo) { e.logs.signal() }
+	e.cuts.configure(o)
 	e.separation.enabled, e.separation.files = &e.raised, blobs
 	e.separation.configure(o)
 	if c.Stalled != nil {

@@ -1,8 +1,11 @@
 package snapshot
 
 import (
+	"context"
 	"errors"
 	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -29,7 +32,7 @@ type ExciseChecker interface {
 
 // exciseWatcher is an ExciseChecker that also guards the reads of the excise, as *engine.Engine does.
 type exciseWatcher interface {
-	BeginExcise() (end func())
+	GuardExcise(span pebble.KeyRange, excise func() error) error
 }
 
 // CheckEdges must pass before a span's versions are excised, or Pebble may drop rows beyond the
@@ -41,4 +44,19 @@ func CheckEdges(x ExciseChecker, span rangepb.Span) error {
 		return &EdgeError{Span: span, AtEnd: cut.AtUpper(), Err: err}
 	}
 	return err
+}
+
+// excise drops the rows of a span and adds the tables, if any, in one step.
+func (in *Incoming) excise(db *pebble.DB, span pebble.KeyRange, tables ...string) error {
+	run := func() error {
+		if len(tables) == 0 {
+			return db.Excise(context.Background(), span)
+		}
+		_, err := db.IngestAndExcise(context.Background(), tables, nil, nil, span)
+		return err
+	}
+	if e, ok := in.excises.(exciseWatcher); ok {
+		return e.GuardExcise(span, run)
+	}
+	return run()
 }

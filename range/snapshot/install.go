@@ -112,15 +112,12 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 
 // ingest adds the tables to the engine, and excises what they replace.
 func (in *Incoming) ingest(db *pebble.DB, groupTable string, span rangepb.Span) (err error) {
-	if e, ok := in.excises.(exciseWatcher); ok && (in.ExciseGroup || in.header.HasData) {
-		defer e.BeginExcise()()
-	}
 	lower, upper := mvcc.VersionSpan(span.Start, endOf(span))
 	switch versions := (pebble.KeyRange{Start: lower, End: upper}); {
 	case in.ExciseGroup:
 		err = in.exciseBoth(db, groupTable, versions)
 	case in.header.HasData:
-		_, err = db.IngestAndExcise(context.Background(), append([]string{groupTable}, in.tables...), nil, nil, versions)
+		err = in.excise(db, versions, append([]string{groupTable}, in.tables...)...)
 	default:
 		err = db.Ingest(context.Background(), []string{groupTable})
 	}

@@ -1,7 +1,6 @@
 package snapshot
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -38,13 +37,12 @@ func (in *Incoming) Remove(db *pebble.DB, store *mvcc.Store, t replica.Tombstone
 // the tombstone comes with the last, so an interrupted removal is repeated.
 func (in *Incoming) exciseBoth(db *pebble.DB, groupTable string, versions pebble.KeyRange) error {
 	if in.header.HasData {
-		if err := db.Excise(context.Background(), versions); err != nil {
+		if err := in.excise(db, versions); err != nil {
 			return err
 		}
 	}
 	rows := pebble.KeyRange{Start: keys.Group(in.header.Group, 0), End: keys.Group(in.header.Group+1, 0)}
-	_, err := db.IngestAndExcise(context.Background(), []string{groupTable}, nil, nil, rows)
-	return err
+	return in.excise(db, rows, groupTable)
 }
 
 // CheckTombstones returns replica.ErrRemoved if the snapshot of a range would bring a removed
