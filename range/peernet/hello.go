@@ -35,7 +35,7 @@ type hello struct {
 	Secure            bool // purposeRelay: use an https URL of the target
 	Cluster, From, To uint64
 	Session           sessionID
-	Carrier           uint64 // purposeResume: grows with each attempt
+	Carrier           uint64 // purposeResume: grows with each attempt; purposeRecall: that of the stalled carrier
 }
 
 // verdict is the receiver's decision about a hello.

@@ -54,7 +54,7 @@ func (n *Network) resumeSession(conn net.Conn, h hello) error {
 		return reply(conn, refusedSession)
 	}
 	in.carrier = h.Carrier
-	return in.move(conn, func() error { return reply(conn, accepted) })
+	return in.move(conn, h.Carrier, func() error { return reply(conn, accepted) })
 }
 
 // closeSessionsLocked closes the sessions that a node has opened.

@@ -156,7 +156,7 @@ func (n *Network) resume(ctx context.Context, s *session, p *peer, path *path, h
 		return err
 	}
 	// Another change of route must not interrupt this: the peer may have switched to conn already.
-	return s.move(conn, func() error { return n.greet(ctx, conn, h) })
+	return s.move(conn, h.Carrier, func() error { return n.greet(ctx, conn, h) })
 }
 
 // boundConn is a connection that a context closes.

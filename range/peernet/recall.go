@@ -26,7 +26,7 @@ func (n *Network) recallWhenStalled(in *inbound, id sessionID) {
 		if err != nil {
 			continue
 		}
-		err = n.tell(in.ctx, p, n.pathTo(p), hello{Purpose: purposeRecall, To: p.id, Session: id})
+		err = n.tell(in.ctx, p, n.pathTo(p), hello{Purpose: purposeRecall, To: p.id, Session: id, Carrier: c.number})
 		// The dialler has closed the session or has restarted, possibly as an older release.
 		if errors.Is(err, refusedSession) || errors.Is(err, refusedPurpose) {
 			_ = in.fail(refusedSession) // its users get the error
@@ -34,7 +34,8 @@ func (n *Network) recallWhenStalled(in *inbound, id sessionID) {
 	}
 }
 
-// answerRecall has a session that this node has dialled moved to a new carrier.
+// answerRecall has a session that this node has dialled moved to a new carrier, unless it has
+// left the stalled one already. Both ends often notice a stall at the same time.
 func (n *Network) answerRecall(conn net.Conn, h hello) error {
 	if err := n.checkTarget(conn, h); err != nil {
 		return err
@@ -45,7 +46,9 @@ func (n *Network) answerRecall(conn net.Conn, h hello) error {
 	if s == nil {
 		return reply(conn, refusedSession)
 	}
-	s.watchdog.recall(s.current())
+	if c := s.current(); c.number <= h.Carrier {
+		s.watchdog.recall(c)
+	}
 	return reply(conn, accepted)
 }
 

@@ -75,20 +75,22 @@ type carrier struct {
 	net.Conn
 	reader *bufio.Reader
 	sent   uint64 // guarded by session.out
+	// number is the hello.Carrier that both ends know it by, 0 for the first.
+	number uint64
 	// silentTicks is how long the session has waited on it without a sign of life.
 	silentTicks atomic.Int64
 	// recalled: the accepting end has found it stalled.
 	recalled atomic.Bool
 }
 
-func newCarrier(conn net.Conn) *carrier {
-	return &carrier{Conn: conn, reader: bufio.NewReaderSize(conn, maxPayload)}
+func newCarrier(conn net.Conn, number uint64) *carrier {
+	return &carrier{Conn: conn, number: number, reader: bufio.NewReaderSize(conn, maxPayload)}
 }
 
 func newSession(conn net.Conn) *session {
 	s := &session{local: conn.LocalAddr(), remote: conn.RemoteAddr()}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
-	s.mu.carrier = newCarrier(conn)
+	s.mu.carrier = newCarrier(conn, 0)
 	s.acks.send = s.acknowledgeSoon
 	return s
 }
@@ -101,7 +103,7 @@ func (s *session) current() *carrier {
 
 // move makes conn the carrier if handshake succeeds, and closes it otherwise. The other end may
 // close the old carrier during the handshake. Calls must not overlap.
-func (s *session) move(conn net.Conn, handshake func() error) error {
+func (s *session) move(conn net.Conn, number uint64, handshake func() error) error {
 	moving := make(chan struct{})
 	s.mu.Lock()
 	s.mu.moving = moving
@@ -115,7 +117,7 @@ func (s *session) move(conn net.Conn, handshake func() error) error {
 	}
 	unused := conn
 	if err == nil {
-		unused, s.mu.carrier = s.mu.carrier, newCarrier(conn)
+		unused, s.mu.carrier = s.mu.carrier, newCarrier(conn, number)
 	}
 	s.mu.moving = nil
 	s.mu.Unlock()

@@ -91,6 +91,24 @@ func TestLostAnswerIsRepeated(t *testing.T) {
 	})
 }
 
+func TestLateRecallKeepsTheNewConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := new(wired).start(t, 2)
+		dialler, acceptor, legs := w.open(1)
+		legs[0].Drop(silence.Both)
+		w.carry(dialler, acceptor, 100, promise)
+		s, n := dialler.Conn.(*session), w.nodes[2]
+		moved := s.current()
+		p, err := n.peer(1)
+		if err == nil {
+			err = n.tell(t.Context(), p, n.pathTo(p), hello{Purpose: purposeRecall, To: 1, Session: legs[0].Hello().Session})
+		}
+		if <-time.After(promise); err != nil || s.current() != moved {
+			t.Errorf("the stream is on carrier %d after %d: %v", s.current().number, moved.number, err)
+		}
+	})
+}
+
 func TestAcceptorLearnsOfALostClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dialler, acceptor, legs := new(wired).start(t, 2).open(1)
