@@ -55,7 +55,8 @@ func Find(t *background.Task, cfg Config) (*Cluster, error) {
 	c := &Cluster{cfg: cfg, report: searchReport{log: cfg.Logger}}
 	deadline := t.Now().Add(timeouts * cfg.ElectionTimeout)
 	for {
-		found, failures := c.askAll(t, nil)
+		found, errs := c.askAll(t, nil)
+		failures := errors.Join(errs...)
 		var best *placementpb.MemberDescription
 		for _, d := range found {
 			if d.ClusterId != found[0].ClusterId {
@@ -85,8 +86,8 @@ func Find(t *background.Task, cfg Config) (*Cluster, error) {
 	}
 }
 
-// askAll asks the members and the seeds, all at once.
-func (c *Cluster) askAll(t *background.Task, members []*placementpb.Node) (found []*placementpb.MemberDescription, failures error) {
+// askAll asks the members and the seeds, all at once. Unless t has stopped, failures has an entry for each, in that order.
+func (c *Cluster) askAll(t *background.Task, members []*placementpb.Node) (found []*placementpb.MemberDescription, failures []error) {
 	var targets [][]string
 	for _, m := range members {
 		targets = append(targets, m.PeerUrls)
@@ -115,9 +116,9 @@ func (c *Cluster) askAll(t *background.Task, members []*placementpb.Node) (found
 		return nil
 	})
 	if err != nil {
-		return nil, err
+		return nil, []error{err}
 	}
-	return slices.DeleteFunc(answers, func(d *placementpb.MemberDescription) bool { return d == nil }), errors.Join(errs...)
+	return slices.DeleteFunc(answers, func(d *placementpb.MemberDescription) bool { return d == nil }), errs
 }
 
 // Description returns the newest description by a member, normally the sequencer's node. The
@@ -170,7 +171,7 @@ func (c *Cluster) search(t *background.Task, members *membership.View) error {
 	for _, m := range known {
 		c.cfg.DescribeMember(m.NodeId, func(*placementpb.MemberDescription, error) {})
 	}
-	found, _ := c.askAll(t, known)
+	found, failures := c.askAll(t, known)
 	if t.Stopped() {
 		return nil
 	}
@@ -188,7 +189,8 @@ func (c *Cluster) search(t *background.Task, members *membership.View) error {
 	if own != nil {
 		other = nil
 	}
-	if c.replacement.confirmed(known, other, t.Now()) && !(other.ClusterId == c.Description().ClusterId && c.replacement.mayBeSplinter(known, other, t.Now())) {
+	if c.replacement.confirmed(known, other, t.Now()) &&
+		!c.replacement.mayBeSplinter(known, failures, other, other.ClusterId == c.Description().ClusterId, t.Now()) {
 		return fmt.Errorf("cluster %x was restored or replaced, or forced anew, and cluster %x answers at its addresses: restart the proxy to serve that one",
 			c.Description().ClusterId, other.ClusterId)
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -111,14 +112,38 @@ func TestProxyWithoutASequencerUsesItsConnectionsToTheMembers(t *testing.T) {
 }
 
 func TestProxyOutlastsASecondClusterOfAMinority(t *testing.T) {
-	run(t, func(t *testing.T, task *background.Task) {
-		own := described(7, placementpb.Version2, "x")
-		own.Members.Nodes = append(own.Members.Nodes, &placementpb.Node{NodeId: 2, PeerUrls: []string{"b"}}, &placementpb.Node{NodeId: 3, PeerUrls: []string{"c"}})
-		c := &Cluster{cfg: servers{"a": described(7, placementpb.Version2, "y")}.config(), report: searchReport{log: zap.NewNop()}}
-		c.member.Store(own)
-		c.Start(task.Group(), membership.NewView(99, nil, own.Members), func() uint64 { return 0 }, func(err error) { t.Error(err) })
-		task.Sleep(10 * time.Minute)
-	})
+	for name, tc := range map[string]struct {
+		clusterID uint64
+		// others is the error of the calls to the other two members.
+		others error
+		waits  bool
+	}{
+		"bootstrapped again":                 {7, syscall.ECONNREFUSED, true},
+		"restored, while the others are cut": {8, syscall.ETIMEDOUT, true},
+		"restored, after the others' end":    {8, syscall.ECONNREFUSED, false},
+	} {
+		run(t, func(t *testing.T, task *background.Task) {
+			own := described(7, placementpb.Version2, "x")
+			own.Members.Nodes = append(own.Members.Nodes, &placementpb.Node{NodeId: 2, PeerUrls: []string{"b"}}, &placementpb.Node{NodeId: 3, PeerUrls: []string{"c"}})
+			c := &Cluster{cfg: servers{}.config(), report: searchReport{log: zap.NewNop()}}
+			c.cfg.DescribeAt = func(urls []string, done Described) {
+				if urls[0] == "a" {
+					done(described(tc.clusterID, placementpb.Version2, "y"), nil)
+				} else {
+					done(nil, errors.New("connect: "+tc.others.Error()))
+				}
+			}
+			c.member.Store(own)
+			var ended atomic.Bool
+			c.Start(task.Group(), membership.NewView(99, nil, own.Members), func() uint64 { return 0 }, func(error) { ended.Store(true) })
+			if task.Sleep(splinterGrace - time.Minute); ended.Load() == tc.waits {
+				t.Errorf("%s: ended = %v", name, ended.Load())
+			}
+			if task.Sleep(2 * time.Minute); !ended.Load() {
+				t.Errorf("%s: the proxy waits for ever", name)
+			}
+		})
+	}
 }
 
 func TestJoinerWaitsForAMemberThatListsIt(t *testing.T) {

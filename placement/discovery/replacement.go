@@ -2,6 +2,8 @@ package discovery
 
 import (
 	"slices"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -25,22 +27,40 @@ func (r *replacement) confirmed(known []*placementpb.Node, other *placementpb.Me
 	if r.since.IsZero() {
 		r.since = now
 	}
-	for _, m := range other.Members.Nodes {
-		for _, url := range m.PeerUrls {
-			if slices.ContainsFunc(known, func(k *placementpb.Node) bool { return slices.Contains(k.PeerUrls, url) }) {
-				return true
-			}
-		}
-	}
-	return now.Sub(r.since) >= staleAddressGrace
+	return slices.ContainsFunc(known, func(m *placementpb.Node) bool { return advertises(other, m) }) || now.Sub(r.since) >= staleAddressGrace
+}
+
+// advertises reports whether a cluster has a member at a URL of a known one.
+func advertises(other *placementpb.MemberDescription, known *placementpb.Node) bool {
+	return slices.ContainsFunc(other.Members.Nodes, func(m *placementpb.Node) bool {
+		return slices.ContainsFunc(m.PeerUrls, func(url string) bool { return slices.Contains(known.PeerUrls, url) })
+	})
 }
 
 // splinterGrace is how long a proxy waits for the members that a second cluster has not replaced.
 const splinterGrace = 15 * time.Minute
 
-// mayBeSplinter reports whether a cluster that was bootstrapped again has started only a minority of
-// the known members. The others may be serving, out of this proxy's reach.
-func (r *replacement) mayBeSplinter(known []*placementpb.Node, other *placementpb.MemberDescription, now time.Time) bool {
-	left := slices.DeleteFunc(slices.Clone(known), func(m *placementpb.Node) bool { return other.Members.Get(m.NodeId).Started() })
-	return len(left) > len(known)/2 && now.Sub(r.since) < splinterGrace
+// mayBeSplinter reports whether another cluster has replaced only a minority of the known members. The
+// others may be serving, out of this proxy's reach. failures has the error of each one's last call.
+//
+// A cluster with the same id is an accident. One with another id was restored or forced anew on
+// purpose, so members that refuse connections count as gone too.
+func (r *replacement) mayBeSplinter(known []*placementpb.Node, failures []error, other *placementpb.MemberDescription, sameID bool, now time.Time) bool {
+	replaced, left := 0, 0
+	for i, m := range known {
+		switch {
+		case sameID && other.Members.Get(m.NodeId).Started(), !sameID && advertises(other, m):
+			replaced++
+		case sameID || !isRefusal(failures[i]):
+			left++
+		}
+	}
+	return (sameID || replaced > 0) && left > len(known)/2 && now.Sub(r.since) < splinterGrace
+}
+
+// isRefusal reports whether nothing listens at an address or a Unix socket. gRPC keeps only the text of a dial's error.
+func isRefusal(err error) bool {
+	return err != nil && slices.ContainsFunc([]error{syscall.ECONNREFUSED, syscall.ENOENT}, func(cause error) bool {
+		return strings.Contains(err.Error(), "connect: "+cause.Error())
+	})
 }
