@@ -102,9 +102,7 @@ func (r *Restore) checkAccess(ctx context.Context, p *archive.Point) error {
 	}); err != nil {
 		return err
 	}
-	if len(later) > 0 {
-		r.Warnings = append(r.Warnings, fmt.Sprintf("These users can read restored keys, and may have got that access after revision %d: %v", p.Revision, later))
-	}
+	r.warnOfLaterAccess(p, later)
 	if r.opts.AllowExposedKeys {
 		return nil
 	}
@@ -115,8 +113,15 @@ func (r *Restore) checkAccess(ctx context.Context, p *archive.Point) error {
 	return exposed.Err(fmt.Sprintf("the backup's users are newer than revision %d", p.Revision), remedy)
 }
 
+func (r *Restore) warnOfLaterAccess(p *archive.Point, users exposure.Report) {
+	if len(users) > 0 {
+		r.Warnings = append(r.Warnings, fmt.Sprintf("These users can read restored keys, and may have got that access after revision %d: %v", p.Revision, users))
+	}
+}
+
 // CheckReaders fails if one of a running cluster's grants covers a key of a prefix restore that its user
 // could not read in the cluster of the backup. It calls current only if that had authentication on.
+// It adds a warning for users whose access of that time has no date.
 func (r *Restore) CheckReaders(ctx context.Context, p *archive.Point, current func() ([]auth.Grant, error)) error {
 	saved, err := usersOf(p)
 	if err != nil || !saved.Enabled() {
@@ -130,18 +135,23 @@ func (r *Restore) CheckReaders(ctx context.Context, p *archive.Point, current fu
 	if err != nil {
 		return err
 	}
-	proven := slices.DeleteFunc(a.date(saved.Grants()), func(g auth.Grant) bool { return g.Since > a.readableThrough })
+	possible := slices.DeleteFunc(a.date(saved.Grants()), func(g auth.Grant) bool { return g.Since > a.readableThrough })
+	proven := slices.DeleteFunc(slices.Clone(possible), func(g auth.Grant) bool { return g.Undated })
 	grants = slices.DeleteFunc(grants, func(g auth.Grant) bool { return saved.Admin(g.User) == nil })
-	now, then, exposed := exposure.NewReaders(grants, 0), exposure.NewReaders(proven, 0), exposure.Report{}
+	now, perhaps, surely := exposure.NewReaders(grants, 0), exposure.NewReaders(possible, 0), exposure.NewReaders(proven, 0)
+	exposed, undated := exposure.Report{}, exposure.Report{}
 	if err := r.eachKey(ctx, p, func(key []byte) {
 		for _, g := range now.Of(key) {
-			if !then.Include(g.User, key) {
+			if !perhaps.Include(g.User, key) {
 				exposed[g.User] = g
+			} else if !surely.Include(g.User, key) {
+				undated[g.User] = g
 			}
 		}
 	}); err != nil {
 		return err
 	}
+	r.warnOfLaterAccess(p, undated)
 	return exposed.Err(fmt.Sprintf("the prefix has other readers than at revision %d of the backup", p.Revision), "take their access away first")
 }
 

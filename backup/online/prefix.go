@@ -58,6 +58,8 @@ type PrefixOptions struct {
 	AllowExposedKeys bool
 	// GrantedUnknown, unless nil, is told each lease that was granted with UnknownLeaseTTL.
 	GrantedUnknown func(id int64)
+	// Warn, unless nil, is told of users whose access to the keys could not be checked.
+	Warn func(text string)
 }
 
 // PrefixResult counts what RestorePrefix has done, also after an error.
@@ -87,8 +89,14 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 	}
 	defer sorted.Close()
 	if !opts.AllowExposedKeys {
+		earlier := len(sorted.Warnings)
 		if err := sorted.CheckReaders(ctx, p, func() ([]auth.Grant, error) { return c.grants(ctx) }); err != nil {
 			return PrefixResult{}, err
+		}
+		for _, text := range sorted.Warnings[earlier:] {
+			if opts.Warn != nil {
+				opts.Warn(text)
+			}
 		}
 	}
 	w.granted = func(id int64) {

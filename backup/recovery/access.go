@@ -21,6 +21,8 @@ type accessAudit struct {
 	readers  *exposure.Readers
 	// usersThrough is the revision up to which the recovered users are proven to have missed no change.
 	usersThrough int64
+	// overtaken: a survivor has seen later users.
+	overtaken bool
 	// kept and proven are the plan's revisions. No piece is complete above copied.
 	kept, proven, copied int64
 	// complete is the revision up to which the current piece has all changes.
@@ -49,7 +51,7 @@ func newAccessAudit(p *Plan) *accessAudit {
 			through = min(through, record.AuthAt)
 		}
 	}
-	a.readers, a.usersThrough = exposure.NewReaders(grants, from), through
+	a.readers, a.usersThrough, a.overtaken = exposure.NewReaders(grants, from), through, overtaken
 	return a
 }
 
@@ -65,8 +67,8 @@ func (e *evidence) usersPeriod() (from, through int64, overtaken bool) {
 	}
 	if g.state.Follow().ReadOnly() {
 		through = max(through, g.state.Bound)
-	} else {
-		through = max(through, auth.LastGranted(users.Grants()))
+	} else if last := auth.LastGranted(users.Grants()); last <= g.state.Bound { // A restore by a release up to 0.5.0 can leave higher dates.
+		through = max(through, last)
 	}
 	for _, s := range e.survivors {
 		m := s.authMark
@@ -86,10 +88,11 @@ func (e *evidence) usersPeriod() (from, through int64, overtaken bool) {
 	return from, through, overtaken
 }
 
+// beginPiece precedes the keys of a piece.
 func (a *accessAudit) beginPiece(p *piece) {
 	a.complete, a.ifDropped = min(p.reach(a.proven, false), a.copied), exposure.Report{}
 	e, g := a.evidence, a.evidence.meta
-	a.unmarked = p.source != nil && p.source.on == g.on && (g.on.authMark == authMark{} || g.on.cut == 0) && !g.former &&
+	a.unmarked = p.source != nil && p.source.on == g.on && (g.on.authMark == authMark{} || g.on.cut == 0) && !g.former && !a.overtaken &&
 		e.unknownTxn == math.MaxInt64 && p.reach(a.proven, true) >= p.behind
 }
 

@@ -29,16 +29,20 @@ func check(t *testing.T, err error) {
 
 // survivorAt returns one of five members, with replicas that have resolved a revision.
 func survivorAt(t *testing.T, nodeID uint64, cluster *placementpb.Bootstrap, revision int64, held ...*rangepb.RangeDescriptor) *survivor {
+	return survivorWith(t, nodeID, cluster, &meta.Restored{Revision: revision, Auth: auth.New()}, held...)
+}
+
+func survivorWith(t *testing.T, nodeID uint64, cluster *placementpb.Bootstrap, state *meta.Restored, held ...*rangepb.RangeDescriptor) *survivor {
 	db, err := pebble.Open("", mvcc.EngineOptions(vfs.NewMem()))
 	check(t, err)
 	t.Cleanup(func() { check(t, db.Close()) })
 	b := db.NewBatch()
 	check(t, raftlog.Bootstrap(db, b, keys.MetaGroupID, []uint64{1, 2, 3, 4, 5}, nil))
-	check(t, meta.StageRestored(b, cluster, &meta.Restored{Revision: revision, Auth: auth.New()}))
+	check(t, meta.StageRestored(b, cluster, state))
 	check(t, b.Commit(pebble.NoSync))
 	s := &survivor{Survivor: Survivor{NodeID: nodeID, DB: db}}
 	for _, d := range held {
-		s.replicas = append(s.replicas, &heldReplica{on: s, applied: d, stages: []stage{{desc: d, resolved: revision}}})
+		s.replicas = append(s.replicas, &heldReplica{on: s, applied: d, stages: []stage{{desc: d, resolved: state.Revision}}})
 	}
 	return s
 }

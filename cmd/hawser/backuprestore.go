@@ -205,6 +205,7 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	}
 	bar := newStageMeter(r.stderr)
 	var unknown []int64
+	var warnings []string
 	fallbacks := []string{"."}
 	if !archive.IsURL(r.dir) {
 		fallbacks = append(fallbacks, r.dir)
@@ -212,10 +213,13 @@ func (r *backupRestore) restorePrefix(ctx context.Context, point *archive.Point)
 	done, err := online.RestorePrefix(ctx, cluster, point, online.PrefixOptions{
 		Prefix: []byte(r.prefix), Existing: online.Existing(r.existing), Space: scratch.Temporary(fallbacks...), Progress: bar.update,
 		UnknownLeaseTTL: int64(r.unknownTTL / time.Second), GrantedUnknown: func(id int64) { unknown = append(unknown, id) },
-		AllowExposedKeys: r.member.AllowExposedKeys,
+		AllowExposedKeys: r.member.AllowExposedKeys, Warn: func(text string) { warnings = append(warnings, text) },
 	})
 	counts := fmt.Sprintf("written: %d, kept: %d, deleted: %d, leases granted: %d", done.Written, done.Kept, done.Deleted, done.LeasesGranted)
 	bar.end(err == nil)
+	for _, warning := range warnings {
+		fmt.Fprintln(r.stderr, "Warning:", warning)
+	}
 	if r.warnOfUnknownLeases(unknown); err != nil {
 		full := errors.Is(err, rpctypes.ErrGRPCNoSpace)
 		if err = dialer.explain(err); ctx.Err() != nil {

@@ -3,11 +3,14 @@ package backup
 import (
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/backup/datadir"
 	"github.com/hawser-kv/hawser/backup/recovery"
@@ -15,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
 
@@ -161,6 +165,39 @@ func TestRecoveryOfUsersFromBeforeAHandoverNeedsConsent(t *testing.T) {
 	wantExposed(t, []string{"neighbour", "old"}, voter, outside)
 }
 
+// Nothing shows a lone survivor that its users were current at its last write.
+func TestSnapshotWithoutAQuorumNeedsConsent(t *testing.T) {
+	for _, consent := range []bool{false, true} {
+		t.Run(fmt.Sprint("consent=", consent), func(t *testing.T) {
+			t.Parallel()
+			cluster := startCluster(t, 3, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost, c.Backups.AllowExposedKeys = 4, consent }})
+			last := cluster.Nodes[2]
+			h := beginHandover(t, last, "role")
+			token := must(last.Client().Authenticate(t.Context(), "root", "root"))(t).Token // A login needs a quorum.
+			c := must(clientv3.New(clientv3.Config{Endpoints: []string{address(last)}, Token: token, Logger: zap.NewNop()}))(t)
+			defer c.Close()
+			cluster.Nodes[0].Kill()
+			h.put("/p/last")
+			cluster.Nodes[1].Kill()
+			// As if the quorum had gone just before the member stored its mark. It may still do that once.
+			db, mark := last.Inside().Core().DB, keys.Node("auth-mark")
+			var err error
+			testcluster.Wait(t, func() string { return "a snapshot without the mark" }, func() bool {
+				must(0, db.Delete(mark, pebble.Sync))(t)
+				var resp *clientv3.SnapshotResponse
+				if resp, err = c.SnapshotWithVersion(t.Context()); err == nil {
+					_, err = io.Copy(io.Discard, resp.Snapshot)
+				}
+				_, closer, missing := db.Get(mark)
+				return missing != nil || closer.Close() != nil
+			})
+			if text := fmt.Sprint(err); consent && err != nil || !consent && !(strings.Contains(text, `user "old"`) && strings.Contains(text, "restart this member with --allow-exposed-keys")) {
+				t.Errorf("the snapshot ends with %v", err)
+			}
+		})
+	}
+}
+
 func TestRestoreFromBeforeAHandoverNeedsConsent(t *testing.T) {
 	eachHandover(t, func(t *testing.T, way string) {
 		n, dir := newHawser(t, 1, 0).start().Nodes[0], t.TempDir()
@@ -189,4 +226,17 @@ func TestRestoreFromBeforeAHandoverNeedsConsent(t *testing.T) {
 		}
 		wantExit(t, 0, "written: 2", "", append(prefix, "--prefix", "/", "--allow-exposed-keys")...)
 	})
+}
+
+// A snapshot has no dates of grants, like the data of releases up to 0.5.0.
+func TestPrefixRestoreWarnsOfAccessWithoutADate(t *testing.T) {
+	t.Parallel()
+	restored, dir := newHawser(t, 1, 0), t.TempDir()
+	restored.restore(save(t, beginHandover(t, newHawser(t, 1, 0).start().Nodes[0], "role").root), 0)
+	endpoint := address(restored.start().Nodes[0])
+	asRoot := []string{"--endpoints", endpoint, "--user", "root:root", "--dial-timeout", "1m", "--command-timeout", "1m"}
+	revision := commit(t, dial(t, endpoint, "root"), clientv3.OpPut("/p/later", "v")) - 1
+	wantExit(t, 0, "", "", append([]string{"create", dir}, asRoot...)...)
+	restore := append([]string{"restore", dir, "--revision", fmt.Sprint(revision), "--prefix", "/p/", "--existing", "replace"}, asRoot...)
+	wantExit(t, 0, fmt.Sprintf(`may have got that access after revision %d: user "old"`, revision), "", restore...)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -158,6 +159,30 @@ func TestUsersAheadOfTheKeys(t *testing.T) {
 		force.AllowExposedKeys, force.BumpRevision = true, 1
 		h.must(h.admin.Promote(h.ctx, force))
 		h.await("the accepted access", func() bool { count, _ := h.read("new", "p/secret"); return count == 1 })
+	})
+}
+
+func TestWatchWaitsForTheKeysBeforeItsGrant(t *testing.T) {
+	eachHandover(t, func(h *handover) {
+		h.hooks.paused.Store(true)
+		h.put("q/own")
+		h.await("the pause", h.hooks.held.Load)
+		granted := h.put("q/own")
+		if h.tenants == nil {
+			h.give("new", "p/")
+		} else {
+			h.must(h.tenants.SetTenant(h.ctx, &adminpb.SetTenantRequest{Name: "old", Users: []string{"new"}, SetUsers: true}))
+		}
+		h.await("the new user", func() bool { return h.cluster.Nodes[0].Inside().Core().Auth.View().GrantedAt("new") > 0 })
+		watch, err := pb.NewWatchClient(h.as("new").ActiveConnection()).Watch(h.ctx)
+		h.must(watch, err)
+		began := time.Now()
+		h.must(nil, watch.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("p/secret")}}}))
+		time.AfterFunc(100*time.Millisecond, func() { h.hooks.paused.Store(false) })
+		// On a slow machine the keys may take longer than the second for which it waits.
+		if created, err := watch.Recv(); err != nil && time.Since(began) < time.Second || err == nil && (created.Canceled || created.Header.Revision < granted) {
+			h.Errorf("the watch begins with %v, after a grant at %d: %v", created, granted, err)
+		}
 	})
 }
 

@@ -48,6 +48,8 @@ type hooks struct {
 	watchRevisions int64
 	// watchedFrom is the first revision of the last watch. The watch from stalledAt delivers nothing.
 	watchedFrom, stalledAt atomic.Int64
+	// paused keeps the watch from reading on, and held says that this has taken effect.
+	paused, held atomic.Bool
 	// storageVersion, unless empty, is the one that the source seems to have.
 	storageVersion string
 }
@@ -130,6 +132,11 @@ type hookedStream struct {
 }
 
 func (s hookedStream) Next(t *background.Task, timeout time.Duration) (follow.Changes, error) {
+	if s.hooks.paused.Load() {
+		s.hooks.held.Store(true)
+		t.Sleep(min(timeout, 10*time.Millisecond))
+		return follow.Changes{}, nil
+	}
 	changes, err := s.Stream.Next(t, timeout)
 	if s.hooks.stalledAt.Load() == s.from {
 		return follow.Changes{}, err
