@@ -109,13 +109,17 @@ func (p *peering) introduceTo(ctx context.Context, node uint64, wait bool) error
 	return err
 }
 
-// carry sends an introduction. One that may wait for a connection claims no quorum, which could be
-// long gone when it arrives.
+// carry sends an introduction to the node that it names.
 func (p *peering) carry(ctx context.Context, r *placementpb.IntroduceRequest, wait bool) (*placementpb.IntroduceResponse, error) {
 	conn, err := p.conn(r.To)
 	if err != nil {
 		return nil, err
 	}
+	return sendIntroduction(ctx, conn, r, wait)
+}
+
+// sendIntroduction claims no quorum if it may wait for a connection, because the quorum could be long gone by then.
+func sendIntroduction(ctx context.Context, conn grpc.ClientConnInterface, r *placementpb.IntroduceRequest, wait bool) (*placementpb.IntroduceResponse, error) {
 	r.HasQuorum = r.HasQuorum && !wait
 	return placementpb.NewNodesClient(conn).Introduce(ctx, r, grpc.WaitForReady(wait))
 }
