@@ -113,8 +113,9 @@ func (n *monitoredNode) Report(ranges []*placementpb.RangeStats) {
 	free, unreadable := c.engine.FreeBytes() // 0 keeps replicas away from a disk that cannot be read
 	report := &placementpb.StoreReport{
 		DiskUsed: uint64(c.engine.Size().Total), DiskFree: free, Quota: uint64(max(c.cfg.QuotaBytes, 0)), Ranges: ranges,
-		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(), StuckSnapshots: c.Ranges.Snapshots.Stuck(),
+		DiskFreeKnown: unreadable == nil, DiskStalled: c.pulse.Stalled(),
 	}
+	report.StuckSnapshots, report.DeliveredSnapshots = c.Ranges.Snapshots.Findings()
 	if report.Quota > 0 { // the quota counts uncompressed bytes
 		report.DiskUsed = uint64(c.Quota.Used())
 	}

@@ -142,6 +142,9 @@ func (d *Directory) StoreReported(nodeID uint64, report *placementpb.StoreReport
 	st.report = &placementpb.StoreReport{DiskUsed: report.DiskUsed, DiskFree: report.DiskFree, DiskFreeKnown: report.DiskFreeKnown, Quota: report.Quota}
 	st.fitness.stall.note(report.DiskStalled, d.view.now)
 	d.view.stores[nodeID] = st
+	for _, to := range report.DeliveredSnapshots {
+		d.snapshotDelivered(replicaRef{to.RangeId, to.ReplicaId})
+	}
 	for _, stuck := range report.StuckSnapshots {
 		d.snapshotStuck(nodeID, stuck)
 	}

@@ -11,12 +11,23 @@ import (
 
 // This file judges members that answer by the progress that they make.
 
+// The further values of StoreStatus.UnfitReason. They appear in JSON and in metrics.
+const (
+	unfitSnapshotsFail = "snapshots-fail"
+	unfitUnreachable   = "unreachable"
+	unfitLagging       = "lagging"
+)
+
 const (
 	// A member counts as down once its disk has been stalled for stallTimeouts election timeouts. It is
-	// unfit once a range's leader has not heard its learner for unheardTimeouts.
+	// unfit once a learner of it has not been heard for unheardTimeouts. After half of that, another leader tries.
 	stallTimeouts, unheardTimeouts = 2, 8
-	// loneTimeouts is how long one sender must fail to connect to it, if no other tries.
+	// lagTimeouts is how long a learner may answer without getting closer to its leader's log.
+	lagTimeouts = 30
+	// loneTimeouts is how long one node must fail to reach it, if no other tries.
 	loneTimeouts = 15
+	// lateTimeouts after a snapshot has arrived, an earlier sender may still report it as stuck.
+	lateTimeouts = 5
 	// An unfit member is avoided for a time that doubles with each relapse.
 	firstAvoidance, maxAvoidance = 30 * planner.Second, 4 * planner.Minute
 	// streakGap without a report ends a streak. It covers a change of the range's leader.
@@ -48,8 +59,12 @@ func (s streak) length(now planner.Millis) planner.Millis {
 type fitness struct {
 	// stall: its syncs do not return. behind: snapshots do not reach one of its voters.
 	stall, behind streak
-	// unconnected: senders of snapshots get no connection to it. firstSender began that streak, and
-	// confirmed says that another has joined it.
+	// stuck is the replica of the last report of a stuck snapshot. If one has arrived there since,
+	// reports of it are outdated before the time settled.
+	stuck   replicaRef
+	settled planner.Millis
+	// unconnected: senders of snapshots or leaders do not reach it. firstSender began that streak,
+	// and confirmed says that another has joined it.
 	unconnected streak
 	firstSender uint64
 	confirmed   bool
@@ -57,6 +72,8 @@ type fitness struct {
 	reason, cause    string
 	avoidance, until planner.Millis
 }
+
+type replicaRef struct{ rangeID, replicaID uint64 }
 
 // judge corrects a member's liveness. One that is really down starts afresh, so that a restart
 // after a repair needs no wait.
@@ -85,7 +102,10 @@ func (f *fitness) blame(now planner.Millis, reason, cause string) {
 	f.reason, f.cause, f.until = reason, cause, now+f.avoidance
 }
 
-// confirms takes a sender's failure to connect, and reports whether it is not the only one.
+// forgive ends the member's avoidance.
+func (f *fitness) forgive() { f.avoidance, f.until, f.unconnected = 0, 0, streak{} }
+
+// confirms takes a node's failure to reach the member, and reports whether it is not the only one.
 func (f *fitness) confirms(sender uint64, now planner.Millis) bool {
 	if !f.unconnected.active || now-f.unconnected.last > streakGap {
 		f.firstSender, f.confirmed = sender, false
@@ -95,23 +115,28 @@ func (f *fitness) confirms(sender uint64, now planner.Millis) bool {
 	return f.confirmed
 }
 
+// replica returns a replica of a range or of the meta group, or nil, and the name of that group.
+func (d *Directory) replica(ref replicaRef) (*rangepb.Replica, string) {
+	if ref.rangeID == 0 {
+		return d.view.meta.Desc.Replica(ref.replicaID), "the meta group"
+	}
+	return d.Get(ref.rangeID).Desc.Replica(ref.replicaID), fmt.Sprint("range ", ref.rangeID)
+}
+
 // snapshotStuck takes a sender's word that snapshots do not reach a replica. One sender that cannot
 // connect may be at fault itself, so its word takes longer and never costs the member a voter.
 func (d *Directory) snapshotStuck(sender uint64, stuck *placementpb.StuckSnapshot) {
-	v := d.view
-	desc, name := v.meta.Desc, "the meta group"
-	if stuck.RangeId != 0 {
-		desc, name = d.Get(stuck.RangeId).Desc, fmt.Sprint("range ", stuck.RangeId)
-	}
-	r := desc.Replica(stuck.ReplicaId)
-	if !v.member(r.GetNodeId()).Heard {
+	v, ref := d.view, replicaRef{stuck.RangeId, stuck.ReplicaId}
+	r, name := d.replica(ref)
+	st := v.stores[r.GetNodeId()]
+	f := &st.fitness
+	if !v.member(r.GetNodeId()).Heard || f.stuck == ref && v.now < f.settled {
 		return
 	}
-	st := v.stores[r.NodeId]
-	f := &st.fitness
+	f.stuck, f.settled = ref, 0
 	certain := !stuck.NoConnection || f.confirms(sender, v.now)
 	if certain || f.unconnected.length(v.now) >= v.timeouts(loneTimeouts) {
-		f.blame(v.now, placementpb.UnfitSnapshotsFail, fmt.Sprintf("snapshots of %s from node %s fail with %q", name, v.label(sender), stuck.Cause))
+		f.blame(v.now, unfitSnapshotsFail, fmt.Sprintf("snapshots of %s from node %s fail with %q", name, v.label(sender), stuck.Cause))
 	}
 	if certain && !r.Learner {
 		f.behind.note(true, v.now)
@@ -119,28 +144,99 @@ func (d *Directory) snapshotStuck(sender uint64, stuck *placementpb.StuckSnapsho
 	v.stores[r.NodeId] = st
 }
 
+// snapshotDelivered clears a member once a snapshot has reached the replica that was stuck. Others
+// prove nothing: small ones may arrive while a large one never does.
+func (d *Directory) snapshotDelivered(ref replicaRef) {
+	v := d.view
+	r, _ := d.replica(ref)
+	st, ok := v.stores[r.GetNodeId()]
+	if f := &st.fitness; ok && f.stuck == ref && f.settled == 0 {
+		if f.behind, f.settled = (streak{}), v.now+v.timeouts(lateTimeouts); f.reason == unfitSnapshotsFail {
+			f.forgive()
+		}
+		v.stores[r.NodeId] = st
+	}
+}
+
+// learnerWatch is what the reports of a range's leaders show of one learner on a live member.
+type learnerWatch struct {
+	replicaID uint64
+	// unheard: leaders do not hear it. handedOver: one of them was asked to let another try.
+	unheard    streak
+	handedOver bool
+	// closest is the fewest entries that it has lacked, or 0. lagging is how long it has answered since
+	// then, apart from the time of snapshots, which their sender judges.
+	closest           uint64
+	lagging, reported planner.Millis
+}
+
+// lags takes a report, and returns the time without progress.
+func (w *learnerWatch) lags(p *rangepb.ReplicaProgress, now planner.Millis) planner.Millis {
+	switch {
+	case p.CaughtUp:
+		w.closest, w.lagging = 0, 0
+	case !p.Heard || p.Behind == 0:
+	case w.closest == 0 || p.Behind < w.closest:
+		w.closest, w.lagging = p.Behind, 0
+	default:
+		w.lagging += min(now-w.reported, planner.Second) // A range that waits for its turn is not polled.
+	}
+	w.reported = now
+	return w.lagging
+}
+
 // judgeLearners takes a leader's report. A learner that has just caught up clears its member, and
-// one that stays silent counts against it.
+// one that stays silent or behind counts against it.
 func (d *Directory) judgeLearners(x *rangeEntry, progress []*rangepb.ReplicaProgress, caughtUp []uint64) {
 	v := d.view
 	_, outgoing := x.Desc.Move()
 	for _, node := range caughtUp {
 		if st, ok := v.stores[node]; ok && node != outgoing.GetNodeId() && !slices.Contains(x.caughtUp, node) {
-			st.fitness.avoidance, st.fitness.until, st.fitness.unconnected = 0, 0, streak{}
+			st.fitness.forgive()
 			v.stores[node] = st
 		}
 	}
-	var silent *rangepb.Replica
+	var leader uint64
+	if i := slices.IndexFunc(progress, (*rangepb.ReplicaProgress).GetLeader); i >= 0 {
+		leader = x.Desc.Replica(progress[i].ReplicaId).GetNodeId()
+	}
+	before := x.learners
+	x.learners = nil
 	for _, p := range progress {
-		if r := x.Desc.Replica(p.ReplicaId); r.GetLearner() && p.Down && v.member(r.NodeId).Heard {
-			silent = r
+		r := x.Desc.Replica(p.ReplicaId)
+		if !r.GetLearner() || !v.member(r.NodeId).Heard {
+			continue
 		}
+		w, st := learnerWatch{replicaID: p.ReplicaId}, v.stores[r.NodeId]
+		if i := slices.IndexFunc(before, func(w learnerWatch) bool { return w.replicaID == p.ReplicaId }); i >= 0 {
+			w = before[i]
+		}
+		if w.lags(p, v.now) >= v.timeouts(lagTimeouts) && p.Heard && p.Behind > 0 {
+			st.fitness.blame(v.now, unfitLagging, fmt.Sprintf("its new replica of range %d answers, but does not catch up with the log on node %s", x.id(), v.label(leader)))
+		}
+		if p.Heard || p.Down { // A new leader knows neither at first.
+			w.unheard.note(p.Down, v.now)
+		}
+		// The leader may be at fault itself, as in snapshotStuck.
+		if f, silence := &st.fitness, w.unheard.length(v.now); p.Down && silence >= v.timeouts(unheardTimeouts/2) {
+			certain := f.confirms(leader, v.now)
+			if !certain && !w.handedOver {
+				x.handOver, w.handedOver = true, true
+			}
+			if certain && silence >= v.timeouts(unheardTimeouts) || f.unconnected.length(v.now) >= v.timeouts(loneTimeouts) {
+				f.blame(v.now, unfitUnreachable, fmt.Sprintf("the leader of range %d, node %s, gets no answer from it", x.id(), v.label(leader)))
+			}
+		}
+		x.learners, v.stores[r.NodeId] = append(x.learners, w), st
 	}
-	if x.unheard.note(silent != nil, v.now); x.unheard.length(v.now) >= v.timeouts(unheardTimeouts) {
-		st := v.stores[silent.NodeId]
-		st.fitness.blame(v.now, placementpb.UnfitUnreachable, fmt.Sprintf("the leader of range %d gets no answer from it", x.id()))
-		v.stores[silent.NodeId] = st
-	}
+}
+
+// TakeHandOver reports, once, that a range's leader should let another voter try to reach a learner.
+func (d *Directory) TakeHandOver(id uint64) bool {
+	x := d.table.get(id)
+	due := x.handOver
+	x.handOver = false
+	return due
 }
 
 // exceptUnfit qualifies the statement that no live node can take a replica.

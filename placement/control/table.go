@@ -86,8 +86,9 @@ type rangeEntry struct {
 	ticks, silence int
 	// unresponsive: that silence was too long, so the range queues behind the others.
 	unresponsive bool
-	// unheard is how long its leader has not heard a learner that the sequencer hears.
-	unheard streak
+	// learners and handOver belong to judgeLearners.
+	learners []learnerWatch
+	handOver bool
 }
 
 // rangeTable holds all ranges. Its rows are copied on write, so a snapshot costs one pointer per

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // reportStuck has node 1 report that no snapshot reaches the unfit node.
@@ -80,4 +81,94 @@ func TestVoterThatNoSnapshotReachesIsReplaced(t *testing.T) {
 	if m.replicasOn(4) != 2 {
 		t.Errorf("ranges: %v", m.ranges)
 	}
+}
+
+// ticksUntilUnfit repairs a range onto node 4, whose learner does not catch up, and counts the ticks until
+// that node is unfit. It returns 0 if that does not happen. report changes the leader's reports.
+func ticksUntilUnfit(t *testing.T, report func(tick int, poll *placementpb.ReplicaPoll, voters []*rangepb.ReplicaProgress, learner *rangepb.ReplicaProgress)) (int, string) {
+	m := newElasticModel(t, 1, 4, 3, 1)
+	m.set(0, &placementpb.Settings{RepairAfterMs: new(uint64(500))})
+	m.unfit, m.down[2] = 4, true
+	m.until("the learner", func() bool { return m.ranges[1].ReplicaOn(4) != nil })
+	for tick := 1; tick < 1000; tick++ {
+		m.amend = func(poll *placementpb.ReplicaPoll, all []*rangepb.ReplicaProgress) {
+			report(tick, poll, all[:3], all[3])
+		}
+		if m.tick(); m.unfitness(4) != "" {
+			return tick, m.unfitness(4)
+		}
+	}
+	return 0, ""
+}
+
+func TestLearnerIsJudgedByItsDistanceFromTheLog(t *testing.T) {
+	for name, c := range map[string]struct {
+		behind func(tick int) int
+		// unfitAt is in seconds.
+		unfitAt int
+	}{
+		"it takes no entries":          {func(int) int { return 500 }, 30},
+		"it is slower than the writes": {func(tick int) int { return 500 + tick }, 30},
+		"it needs a snapshot, too":     {func(tick int) int { return 500 * (tick / 100 % 2) }, 70},
+		"it gains slowly":              {func(tick int) int { return 500 - tick/100 }, 0},
+		"its snapshot takes long":      {func(int) int { return 0 }, 0},
+	} {
+		ticks, cause := ticksUntilUnfit(t, func(tick int, _ *placementpb.ReplicaPoll, _ []*rangepb.ReplicaProgress, learner *rangepb.ReplicaProgress) {
+			learner.Behind = uint64(c.behind(tick))
+		})
+		if got := ticks / 10; got != c.unfitAt || got > 0 && !strings.Contains(cause, "does not catch up") {
+			t.Errorf("%s: unfit after %d s, want %d: %s", name, got, c.unfitAt, cause)
+		}
+	}
+}
+
+func TestUnheardLearnerIsTriedByASecondLeader(t *testing.T) {
+	for name, c := range map[string]struct {
+		handsOver, nextHears bool
+		unfitAt              int
+	}{
+		"the leader is at fault":  {true, true, 0},
+		"the learner is at fault": {true, false, 8},
+		"no other voter can lead": {false, false, 19},
+	} {
+		handedOver := 0
+		ticks, cause := ticksUntilUnfit(t, func(tick int, poll *placementpb.ReplicaPoll, voters []*rangepb.ReplicaProgress, learner *rangepb.ReplicaProgress) {
+			if poll.HandOver && c.handsOver {
+				handedOver = tick
+			}
+			learner.Heard, learner.Down = false, true
+			if handedOver > 0 {
+				voters[0].Leader, voters[2].Leader = false, true
+				learner.Heard, learner.Down = c.nextHears, !c.nextHears && tick > handedOver+10
+			}
+		})
+		if ticks/10 != c.unfitAt {
+			t.Errorf("%s: unfit after %d ticks, want %d s: %s", name, ticks, c.unfitAt, cause)
+		}
+	}
+}
+
+func TestDeliveredSnapshotClearsAVoter(t *testing.T) {
+	m := newElasticModel(t, 1, 3, 3, 2)
+	deliver := func(rangeID uint64) {
+		m.send(3, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: &placementpb.StoreReport{
+			DiskFree: 1 << 40, DeliveredSnapshots: []*placementpb.ReplicaRef{{RangeId: rangeID, ReplicaId: 2}},
+		}}})
+	}
+	report := func() {
+		m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_StoreReport{StoreReport: &placementpb.StoreReport{
+			DiskFree: 1 << 40, StuckSnapshots: []*placementpb.StuckSnapshot{{RangeId: 1, ReplicaId: 2, Cause: "no inodes"}},
+		}}})
+	}
+	m.until("the finding", func() bool { report(); return m.unfitness(2) != "" })
+	deliver(2)
+	if m.tick(); m.unfitness(2) == "" {
+		t.Error("the snapshot of another range clears it")
+	}
+	deliver(1)
+	report() // The first sender does not know yet.
+	if m.tick(); m.unfitness(2) != "" {
+		t.Errorf("after the snapshot: %s", m.unfitness(2))
+	}
+	m.until("a relapse", func() bool { report(); return m.unfitness(2) != "" })
 }

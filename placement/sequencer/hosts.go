@@ -80,7 +80,9 @@ func (h rangeHost) PollReplicas(id uint64) {
 	if x := s.directory.get(id); x.open && s.speech.settled(x.intentBarrier) {
 		n := s.sessions.get(x.reg.node)
 		m := s.speech.to(n)
-		m.Body = &placementpb.FromSequencer_ReplicaPoll{ReplicaPoll: &placementpb.ReplicaPoll{RangeId: id, Intent: x.intent}}
+		m.Body = &placementpb.FromSequencer_ReplicaPoll{ReplicaPoll: &placementpb.ReplicaPoll{
+			RangeId: id, Intent: x.intent, HandOver: s.control.Directory.TakeHandOver(id),
+		}}
 		s.speech.say(&x.outbox, n, m, 0)
 	}
 }

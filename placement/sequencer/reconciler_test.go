@@ -40,7 +40,9 @@ type elasticModel struct {
 	// copying: the learners of ranges do not catch up.
 	copying bool
 	// unfit is a node whose learners do not either, or 0.
-	unfit    uint64
+	unfit uint64
+	// amend, unless nil, changes the progress that a polled leader reports.
+	amend    func(*placementpb.ReplicaPoll, []*rangepb.ReplicaProgress)
 	sessions map[uint64]uint64
 	inbox    []*placementpb.FromSequencer // of node 1
 	last     *placementpb.FromSequencer   // the last answer to node 1
@@ -204,7 +206,11 @@ func (m *elasticModel) deliver(msg *placementpb.FromSequencer) {
 			d = m.after(d, change)
 			m.ranges[d.RangeId] = d
 		}
-		m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_ReplicaReport{ReplicaReport: &placementpb.ReplicaReport{Desc: d, Progress: m.progress(d)}}})
+		progress := m.progress(d)
+		if m.amend != nil {
+			m.amend(b.ReplicaPoll, progress)
+		}
+		m.send(1, &placementpb.ToSequencer{Body: &placementpb.ToSequencer_ReplicaReport{ReplicaReport: &placementpb.ReplicaReport{Desc: d, Progress: progress}}})
 	case *placementpb.FromSequencer_Member, *placementpb.FromSequencer_Split, *placementpb.FromSequencer_Deactivated,
 		*placementpb.FromSequencer_Placement, *placementpb.FromSequencer_SplitOrder:
 		m.last = msg

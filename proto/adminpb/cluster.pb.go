@@ -1364,7 +1364,7 @@ type NodeStatus struct {
 	// catching_up: it is alive, but its votes cannot be counted on yet.
 	CatchingUp bool `protobuf:"varint,13,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
 	// unfit_reason is empty unless the node answers but makes no progress: "disk-stalled",
-	// "snapshots-fail" or "unreachable". A problem of the kind "node-unfit" has the details.
+	// "snapshots-fail", "unreachable" or "lagging". A problem of the kind "node-unfit" has the details.
 	UnfitReason   string `protobuf:"bytes,14,opt,name=unfit_reason,json=unfitReason,proto3" json:"unfit_reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -6956,9 +6956,12 @@ func (x *ReplicaIntent) GetChange() *rangepb.ReplicaChange {
 
 // ReplicaPoll asks a range's leader for a ReplicaReport, and to carry out the intent.
 type ReplicaPoll struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
-	Intent        *ReplicaIntent         `protobuf:"bytes,2,opt,name=intent,proto3" json:"intent,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	RangeId uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	Intent  *ReplicaIntent         `protobuf:"bytes,2,opt,name=intent,proto3" json:"intent,omitempty"`
+	// hand_over asks it to let another voter lead, because it does not hear a learner on a live member.
+	// Releases up to 0.5.0 ignore it.
+	HandOver      bool `protobuf:"varint,45,opt,name=hand_over,json=handOver,proto3" json:"hand_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7005,6 +7008,13 @@ func (x *ReplicaPoll) GetIntent() *ReplicaIntent {
 		return x.Intent
 	}
 	return nil
+}
+
+func (x *ReplicaPoll) GetHandOver() bool {
+	if x != nil {
+		return x.HandOver
+	}
+	return false
 }
 
 // ReplicaReport is a leader's applied descriptor and the progress of its replicas.
@@ -10468,10 +10478,11 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\rReplicaIntent\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x125\n" +
-	"\x06change\x18\x03 \x01(\v2\x1d.hawser.rangepb.ReplicaChangeR\x06change\"c\n" +
+	"\x06change\x18\x03 \x01(\v2\x1d.hawser.rangepb.ReplicaChangeR\x06change\"\x80\x01\n" +
 	"\vReplicaPoll\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x129\n" +
-	"\x06intent\x18\x02 \x01(\v2!.hawser.placementpb.ReplicaIntentR\x06intent\"\x81\x01\n" +
+	"\x06intent\x18\x02 \x01(\v2!.hawser.placementpb.ReplicaIntentR\x06intent\x12\x1b\n" +
+	"\thand_over\x18- \x01(\bR\bhandOver\"\x81\x01\n" +
 	"\rReplicaReport\x123\n" +
 	"\x04desc\x18\x01 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x04desc\x12;\n" +
 	"\bprogress\x18\x02 \x03(\v2\x1f.hawser.rangepb.ReplicaProgressR\bprogress\"\x80\x01\n" +

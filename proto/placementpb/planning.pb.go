@@ -405,8 +405,10 @@ type StoreReport struct {
 	DiskStalled   bool `protobuf:"varint,7,opt,name=disk_stalled,json=diskStalled,proto3" json:"disk_stalled,omitempty"`
 	// stuck_snapshots are some of those that the node tries to send, in every report.
 	StuckSnapshots []*StuckSnapshot `protobuf:"bytes,8,rep,name=stuck_snapshots,json=stuckSnapshots,proto3" json:"stuck_snapshots,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// delivered_snapshots are some of the replicas that have taken one from the node since its last report.
+	DeliveredSnapshots []*ReplicaRef `protobuf:"bytes,45,rep,name=delivered_snapshots,json=deliveredSnapshots,proto3" json:"delivered_snapshots,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *StoreReport) Reset() {
@@ -491,6 +493,13 @@ func (x *StoreReport) GetDiskStalled() bool {
 func (x *StoreReport) GetStuckSnapshots() []*StuckSnapshot {
 	if x != nil {
 		return x.StuckSnapshots
+	}
+	return nil
+}
+
+func (x *StoreReport) GetDeliveredSnapshots() []*ReplicaRef {
+	if x != nil {
+		return x.DeliveredSnapshots
 	}
 	return nil
 }
@@ -1301,7 +1310,7 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x18_backup_full_interval_msB\x16\n" +
 	"\x14_backup_retention_msB\x11\n" +
 	"\x0f_backup_hold_msB\x14\n" +
-	"\x12_backup_recipients\"\xe6\x02\n" +
+	"\x12_backup_recipients\"\xb7\x03\n" +
 	"\vStoreReport\x12\x1b\n" +
 	"\tdisk_used\x18\x01 \x01(\x04R\bdiskUsed\x12\x1b\n" +
 	"\tdisk_free\x18\x02 \x01(\x04R\bdiskFree\x12\x14\n" +
@@ -1310,7 +1319,8 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\acorrupt\x18\x05 \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\acorrupt\x12&\n" +
 	"\x0fdisk_free_known\x18\x06 \x01(\bR\rdiskFreeKnown\x12!\n" +
 	"\fdisk_stalled\x18\a \x01(\bR\vdiskStalled\x12J\n" +
-	"\x0fstuck_snapshots\x18\b \x03(\v2!.hawser.placementpb.StuckSnapshotR\x0estuckSnapshots\"\x84\x01\n" +
+	"\x0fstuck_snapshots\x18\b \x03(\v2!.hawser.placementpb.StuckSnapshotR\x0estuckSnapshots\x12O\n" +
+	"\x13delivered_snapshots\x18- \x03(\v2\x1e.hawser.placementpb.ReplicaRefR\x12deliveredSnapshots\"\x84\x01\n" +
 	"\rStuckSnapshot\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -1453,21 +1463,22 @@ var file_proto_placementpb_planning_proto_depIdxs = []int32{
 	7,  // 0: hawser.placementpb.StoreReport.ranges:type_name -> hawser.placementpb.RangeStats
 	6,  // 1: hawser.placementpb.StoreReport.corrupt:type_name -> hawser.placementpb.ReplicaRef
 	5,  // 2: hawser.placementpb.StoreReport.stuck_snapshots:type_name -> hawser.placementpb.StuckSnapshot
-	1,  // 3: hawser.placementpb.PlacementRequest.action:type_name -> hawser.placementpb.PlacementRequest.Action
-	3,  // 4: hawser.placementpb.PlacementRequest.settings:type_name -> hawser.placementpb.Settings
-	13, // 5: hawser.placementpb.PlacementRequest.policy:type_name -> hawser.placementpb.PolicyChange
-	2,  // 6: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
-	14, // 7: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
-	6,  // 8: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
-	3,  // 9: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
-	11, // 10: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
-	10, // 11: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
-	7,  // 12: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	6,  // 3: hawser.placementpb.StoreReport.delivered_snapshots:type_name -> hawser.placementpb.ReplicaRef
+	1,  // 4: hawser.placementpb.PlacementRequest.action:type_name -> hawser.placementpb.PlacementRequest.Action
+	3,  // 5: hawser.placementpb.PlacementRequest.settings:type_name -> hawser.placementpb.Settings
+	13, // 6: hawser.placementpb.PlacementRequest.policy:type_name -> hawser.placementpb.PolicyChange
+	2,  // 7: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
+	14, // 8: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
+	6,  // 9: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
+	3,  // 10: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
+	11, // 11: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
+	10, // 12: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
+	7,  // 13: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_planning_proto_init() }

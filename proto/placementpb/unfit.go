@@ -1,8 +1,4 @@
 package placementpb
 
-// The values of StoreStatus.UnfitReason. They appear in JSON and in metrics.
-const (
-	UnfitDiskStalled   = "disk-stalled"
-	UnfitSnapshotsFail = "snapshots-fail"
-	UnfitUnreachable   = "unreachable"
-)
+// UnfitDiskStalled is the value of StoreStatus.UnfitReason for a member whose syncs do not return.
+const UnfitDiskStalled = "disk-stalled"

@@ -441,7 +441,10 @@ type ReplicaProgress struct {
 	Heard bool `protobuf:"varint,4,opt,name=heard,proto3" json:"heard,omitempty"`
 	Down  bool `protobuf:"varint,5,opt,name=down,proto3" json:"down,omitempty"`
 	// caught_up: it has the group's data and receives entries as they are appended.
-	CaughtUp      bool `protobuf:"varint,6,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
+	CaughtUp bool `protobuf:"varint,6,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
+	// behind counts the committed entries that it lacks. It is 0 while a snapshot is on its way, and
+	// from releases up to 0.5.0.
+	Behind        uint64 `protobuf:"varint,45,opt,name=behind,proto3" json:"behind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -516,6 +519,13 @@ func (x *ReplicaProgress) GetCaughtUp() bool {
 		return x.CaughtUp
 	}
 	return false
+}
+
+func (x *ReplicaProgress) GetBehind() uint64 {
+	if x != nil {
+		return x.Behind
+	}
+	return 0
 }
 
 // AppliedState is the part of a replica's state that commits in the same
@@ -672,7 +682,7 @@ const file_proto_rangepb_range_proto_rawDesc = "" +
 	"\x10KIND_ADD_LEARNER\x10\x01\x12\x10\n" +
 	"\fKIND_PROMOTE\x10\x02\x12\x0f\n" +
 	"\vKIND_DEMOTE\x10\x03\x12\x17\n" +
-	"\x13KIND_REMOVE_LEARNER\x10\x04\"\xa9\x01\n" +
+	"\x13KIND_REMOVE_LEARNER\x10\x04\"\xc1\x01\n" +
 	"\x0fReplicaProgress\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x18\n" +
@@ -680,7 +690,8 @@ const file_proto_rangepb_range_proto_rawDesc = "" +
 	"\x06leader\x18\x03 \x01(\bR\x06leader\x12\x14\n" +
 	"\x05heard\x18\x04 \x01(\bR\x05heard\x12\x12\n" +
 	"\x04down\x18\x05 \x01(\bR\x04down\x12\x1b\n" +
-	"\tcaught_up\x18\x06 \x01(\bR\bcaughtUp\"R\n" +
+	"\tcaught_up\x18\x06 \x01(\bR\bcaughtUp\x12\x16\n" +
+	"\x06behind\x18- \x01(\x04R\x06behind\"R\n" +
 	"\fAppliedState\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x18\n" +

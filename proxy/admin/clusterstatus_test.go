@@ -71,7 +71,7 @@ func TestClusterStatusCountsFailuresAndNamesProblems(t *testing.T) {
 			"degraded survives=0 replicas-corrupt[2] ranges-under-replicated[2]"},
 		"no free byte":   {three(), func(v *clusterView) { v.loads[1].DiskFreeKnown = true }, "degraded survives=1 disk-low"},
 		"a stalled disk": {three(), func(v *clusterView) { v.loads[1].DiskStalled = true }, "degraded survives=0 node-unfit"},
-		"failing snapshots": {three(), func(v *clusterView) { v.planner.Stores[0].UnfitReason = placementpb.UnfitSnapshotsFail },
+		"failing snapshots": {three(), func(v *clusterView) { v.planner.Stores[0].UnfitReason = "snapshots-fail" },
 			"degraded survives=1 node-unfit"},
 		"one catching up":            {three(), lag([]uint64{2}, 3), "degraded survives=0 node-catching-up[2] ranges-under-replicated[2]"},
 		"only the meta replica lags": {five(5), lag(nil, 3), "degraded survives=1 node-catching-up"},

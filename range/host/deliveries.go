@@ -2,6 +2,7 @@ package host
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -19,6 +20,8 @@ const (
 	// patientReviews is how long a receiver may be silent, or wait for another of its replicas. It
 	// gets one more for each installBytes that it has taken, because installing them takes time.
 	patientReviews, installBytes = 30, 1 << 20
+	// A silent attempt is cancelled after giveUpFactor times that, since a low rate makes chunks rare.
+	giveUpFactor = 2
 	// While they are stuck without a connection, the range is handed over every handOverReviews: the
 	// fault may be here.
 	handOverReviews = 5
@@ -29,12 +32,23 @@ const (
 
 	// maxStuck and maxCauseBytes bound a report.
 	maxStuck, maxCauseBytes = 64, 300
-
-	// tooManySnapshots is in the answer of a receiver whose slots are taken. Errors arrive as text.
-	tooManySnapshots = "too many snapshots"
-	// noConnection is in the error of an attempt that has not reached the receiver.
-	noConnection = "code = Unavailable"
 )
+
+// carrierError is the error of an attempt whose carrier knows why it has failed.
+type carrierError interface {
+	error
+	// ReceiverBusy reports that the receiver's slots are taken, and Unconnected that it was not reached.
+	ReceiverBusy() bool
+	Unconnected() bool
+}
+
+// waitsForAnotherReplica reports whether a receiver has refused for that reason. Only the text of its
+// error arrives, also from earlier releases, so these texts are part of the protocol.
+func waitsForAnotherReplica(cause string) bool {
+	return slices.ContainsFunc([]error{snapshot.ErrOverlap, snapshot.ErrPending, errNotErased}, func(err error) bool {
+		return strings.Contains(cause, err.Error())
+	})
+}
 
 type recipient struct{ group, replica uint64 }
 
@@ -43,9 +57,10 @@ type delivery struct {
 	// cause is the error of the last of failures. failing counts the reviews since the first, and
 	// sinceFailure those since the last.
 	cause                           string
+	noConnection                    bool
 	failures, failing, sinceFailure int
 	// moving: an attempt has passed furthest, the most bytes that a failed one has sent. silent: an
-	// attempt has stopped.
+	// attempt has stopped, and none has got further since.
 	furthest       int64
 	moving, silent bool
 	// idle and stuck count the reviews in a row in which it was so.
@@ -54,21 +69,18 @@ type delivery struct {
 
 // isStuck judges the attempts. Only a learner has an alternative to waiting for another replica of its node.
 func (d *delivery) isStuck(learner bool) bool {
-	waits := slices.ContainsFunc([]error{snapshot.ErrOverlap, snapshot.ErrPending, errNotErased}, func(err error) bool {
-		return strings.Contains(d.cause, err.Error())
-	})
 	switch {
 	case d.silent:
 		return true
 	case d.moving || d.failures < minFailures:
 		return false
-	case waits:
+	case waitsForAnotherReplica(d.cause):
 		return learner && d.failing >= patientReviews
 	}
 	return d.failing >= failingReviews
 }
 
-func (d *delivery) unconnected() bool { return !d.silent && strings.Contains(d.cause, noConnection) }
+func (d *delivery) unconnected() bool { return !d.silent && d.noConnection }
 
 func (s *Snapshots) deliveryLocked(o *OutgoingSnapshot) *delivery {
 	to := recipient{o.Group, o.Replica}
@@ -82,19 +94,23 @@ func (s *Snapshots) deliveryLocked(o *OutgoingSnapshot) *delivery {
 func (s *Snapshots) endedLocked(o *OutgoingSnapshot, err error) {
 	if err == nil {
 		delete(s.mu.deliveries, recipient{o.Group, o.Replica})
+		if len(s.mu.delivered) < maxStuck {
+			s.mu.delivered = append(s.mu.delivered, &placementpb.ReplicaRef{RangeId: o.Group, ReplicaId: o.Replica})
+		}
 		return
 	}
 	d := s.deliveryLocked(o)
-	if d.idle = 0; o.unreadable || strings.Contains(err.Error(), tooManySnapshots) {
+	carrier, known := errors.AsType[carrierError](err)
+	if d.idle = 0; o.unreadable || known && carrier.ReceiverBusy() {
 		return
 	}
-	d.sinceFailure = 0
+	d.sinceFailure, d.noConnection = 0, known && carrier.Unconnected()
 	// A receiver that refuses the first chunk is heard only after some more have left.
 	d.cause, d.failures, d.furthest = err.Error(), d.failures+1, max(d.furthest, o.sent.Load()+installBytes)
 }
 
-// OnGiveUp has cancel called, perhaps repeatedly, once the snapshot's replica has left its range.
-// cancel must not block.
+// OnGiveUp has cancel called, perhaps repeatedly, once the snapshot's replica has left its range, or its
+// receiver has long been silent. cancel must not block.
 func (o *OutgoingSnapshot) OnGiveUp(cancel func()) {
 	o.s.mu.Lock()
 	defer o.s.mu.Unlock()
@@ -106,14 +122,13 @@ func (s *Snapshots) Review() {
 	for _, to := range s.recipients() {
 		desc := s.h.Readers.Known(to.group)
 		replica := desc.Replica(to.replica)
-		handOver, cancels := s.review(to, replica.GetLearner())
-		switch {
-		case to.group == keys.MetaGroupID || desc == nil:
-		case replica == nil && to.replica < desc.UnusedReplicaID():
-			for _, cancel := range cancels {
-				cancel()
-			}
-		case handOver:
+		isRange := to.group != keys.MetaGroupID && desc != nil
+		left := isRange && replica == nil && to.replica < desc.UnusedReplicaID()
+		handOver, cancels := s.review(to, replica.GetLearner(), left)
+		for _, cancel := range cancels {
+			cancel()
+		}
+		if handOver && isRange && !left {
 			s.h.Leaders.Transfer(to.group, 0, func(error) {}) // Without an heir this node keeps trying.
 		}
 	}
@@ -133,8 +148,9 @@ func (s *Snapshots) recipients() []recipient {
 	})
 }
 
-// review judges a delivery. It returns whether another leader should try, and what cancels its attempts.
-func (s *Snapshots) review(to recipient, learner bool) (handOver bool, cancels []func()) {
+// review judges a delivery. It returns whether another leader should try, and what cancels the attempts
+// that are given up. left says that the replica has left its range.
+func (s *Snapshots) review(to recipient, learner, left bool) (handOver bool, cancels []func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	d := s.mu.deliveries[to]
@@ -144,7 +160,7 @@ func (s *Snapshots) review(to recipient, learner bool) (handOver bool, cancels [
 	if d.sinceFailure++; d.sinceFailure > recentReviews && !d.moving {
 		d.failures, d.failing = 0, 0
 	}
-	d.idle, d.failing, d.moving, d.silent = d.idle+1, d.failing+min(d.failures, 1), false, false
+	d.idle, d.failing, d.moving = d.idle+1, d.failing+min(d.failures, 1), false
 	for _, o := range s.mu.sending[to.group] {
 		if o.Replica != to.replica {
 			continue
@@ -153,8 +169,10 @@ func (s *Snapshots) review(to recipient, learner bool) (handOver bool, cancels [
 		if o.quiet++; sent == 0 || sent > o.reviewed { // Before its first chunk it waits for its turn.
 			o.reviewed, o.quiet = sent, 0
 		}
-		d.idle, d.moving, d.silent = 0, sent > d.furthest, o.quiet >= patientReviews+int(sent/installBytes)
-		if o.giveUp != nil {
+		patience := patientReviews + int(sent/installBytes)
+		d.idle, d.moving = 0, sent > d.furthest
+		d.silent = o.quiet >= patience || d.silent && !d.moving
+		if o.giveUp != nil && (left || o.quiet >= giveUpFactor*patience) {
 			cancels = append(cancels, *o.giveUp)
 		}
 	}
@@ -167,8 +185,9 @@ func (s *Snapshots) review(to recipient, learner bool) (handOver bool, cancels [
 	return d.stuck%handOverReviews == 1 && d.unconnected(), cancels
 }
 
-// Stuck returns the first of the replicas whose snapshots were stuck at the last Review.
-func (s *Snapshots) Stuck() (stuck []*placementpb.StuckSnapshot) {
+// Findings returns the first of the replicas whose snapshots were stuck at the last Review, and the
+// first of those that have taken one since the last call.
+func (s *Snapshots) Findings() (stuck []*placementpb.StuckSnapshot, delivered []*placementpb.ReplicaRef) {
 	recipients := s.recipients()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -183,5 +202,6 @@ func (s *Snapshots) Stuck() (stuck []*placementpb.StuckSnapshot) {
 			})
 		}
 	}
-	return stuck
+	delivered, s.mu.delivered = s.mu.delivered, nil
+	return stuck, delivered
 }

@@ -1,12 +1,17 @@
 package host
 
 import (
+	"context"
 	"errors"
 	"testing"
 
 	"github.com/hawser-kv/hawser/range/snapshot"
-	"github.com/hawser-kv/hawser/range/transport"
 )
+
+type busyError struct{ error }
+
+func (busyError) ReceiverBusy() bool { return true }
+func (busyError) Unconnected() bool  { return false }
 
 func TestOnlySnapshotsWithoutProgressAreStuck(t *testing.T) {
 	const never = 0
@@ -21,7 +26,8 @@ func TestOnlySnapshotsWithoutProgressAreStuck(t *testing.T) {
 		"queued":                {attempt: func(int) (int64, error) { return 0, nil }},
 		"slow":                  {attempt: func(i int) (int64, error) { return int64(i / 10), nil }},
 		"a long installation":   {attempt: func(int) (int64, error) { return 256 << 20, nil }},
-		"a busy receiver":       {attempt: failing(transport.ErrTooManySnapshots)},
+		"a busy receiver":       {attempt: failing(busyError{refused})},
+		"a key that looks busy": {attempt: failing(errors.New(`range from "too many snapshots": I/O error`)), stuckAt: failingReviews},
 		"a voter lacks a split": {attempt: failing(snapshot.ErrOverlap), voter: true},
 		"a blocked learner":     {attempt: failing(snapshot.ErrOverlap), stuckAt: patientReviews},
 		"refused":               {attempt: failing(refused), voter: true, stuckAt: failingReviews},
@@ -42,12 +48,55 @@ func TestOnlySnapshotsWithoutProgressAreStuck(t *testing.T) {
 				o = &OutgoingSnapshot{Group: 1, Replica: 4}
 			}
 			s.mu.sending[1] = []*OutgoingSnapshot{o}
-			if s.review(s.recipients()[0], !tc.voter); len(s.Stuck()) > 0 {
+			s.review(s.recipients()[0], !tc.voter, false)
+			if stuck, _ := s.Findings(); len(stuck) > 0 {
 				got = i
 			}
 		}
 		if got != tc.stuckAt {
 			t.Errorf("%s: stuck at review %d, want %d", name, got, tc.stuckAt)
+		}
+	}
+}
+
+// The voter must stay stuck between the attempts, or it would never be repaired.
+func TestSilentSnapshotIsRepeatedUntilOneArrives(t *testing.T) {
+	s, attempts := newSnapshots(&Host{}, nil), 0
+	begin := func() *OutgoingSnapshot {
+		o := &OutgoingSnapshot{Group: 1, Replica: 4, s: s}
+		o.OnGiveUp(func() {})
+		o.sent.Store(100)
+		s.mu.sending[1], attempts = []*OutgoingSnapshot{o}, attempts+1
+		return o
+	}
+	o := begin()
+	for i := 1; i <= 5*patientReviews; i++ {
+		if _, cancels := s.review(s.recipients()[0], false, false); len(cancels) > 0 {
+			s.endedLocked(o, context.Canceled)
+			o = begin()
+		}
+		if stuck, delivered := s.Findings(); (len(stuck) > 0) != (i > patientReviews) || len(delivered) > 0 {
+			t.Fatalf("review %d: stuck %v, delivered %v", i, stuck, delivered)
+		}
+	}
+	clear(s.mu.sending)
+	s.endedLocked(o, nil)
+	if stuck, delivered := s.Findings(); attempts != 3 || len(stuck) > 0 || len(delivered) != 1 {
+		t.Errorf("after %d attempts: stuck %v, delivered %v", attempts, stuck, delivered)
+	}
+	if _, delivered := s.Findings(); len(delivered) > 0 {
+		t.Errorf("reported again: %v", delivered)
+	}
+}
+
+func TestRefusalsOfRelease050AreUnderstood(t *testing.T) {
+	for _, text := range []string{
+		"snapshot: the span is another replica's here",
+		"snapshot: a large deletion of the span is still being written out",
+		"host: an earlier replica of the range is not erased yet",
+	} {
+		if !waitsForAnotherReplica("rpc error: code = FailedPrecondition desc = " + text) {
+			t.Errorf("%q counts as a failure", text)
 		}
 	}
 }

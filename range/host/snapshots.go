@@ -7,6 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -59,6 +60,8 @@ type Snapshots struct {
 		sending map[uint64][]*OutgoingSnapshot
 		// deliveries are the replicas that these are for, and those whose last snapshot has just failed.
 		deliveries map[recipient]*delivery
+		// delivered are for the next call of Findings.
+		delivered []*placementpb.ReplicaRef
 		// replacing are the ranges whose data is being replaced: no replica begins from
 		// it. false: that was interrupted, and is to be gone on with.
 		replacing map[uint64]bool

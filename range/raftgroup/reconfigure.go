@@ -29,6 +29,9 @@ func (g *Group) Progress() []*rangepb.ReplicaProgress {
 			r.Down = !g.Sleep.up(other)
 			r.Heard = other.heard && !r.Down
 			r.CaughtUp = p.State == tracker.StateReplicate && p.Match+nearEntries >= g.committed
+			if p.State != tracker.StateSnapshot {
+				r.Behind = g.committed - min(p.Match, g.committed)
+			}
 		}
 		all = append(all, r)
 	})

@@ -27,7 +27,7 @@ type intentState struct {
 	since uint64
 }
 
-// handleReplicaPoll carries out the intent of a poll, if it has one, and reports.
+// handleReplicaPoll carries out what a poll asks for, and reports.
 func (l *leader) handleReplicaPoll(m *placementpb.ReplicaPoll) {
 	l.sleep.idleTicks = 0
 	if in := m.Intent; in != nil && in.Version == l.state.stagedState().desc.ReplicaSetVersion {
@@ -35,6 +35,9 @@ func (l *leader) handleReplicaPoll(m *placementpb.ReplicaPoll) {
 			l.intent = intentState{awaited: in.Version + 1, since: l.tick}
 		}
 		l.proposeIntent(in)
+	}
+	if m.HandOver {
+		l.transfer.ask(&Transfer{}, l.tick)
 	}
 	l.reportReplicas()
 }

@@ -1,11 +1,6 @@
 package transport
 
-import (
-	"context"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-)
+import "context"
 
 // UrgentSink is a SnapshotSink that works faster for an urgent snapshot.
 type UrgentSink interface {
@@ -43,7 +38,7 @@ func (r *reception) open() (err error) {
 	case slots <- struct{}{}:
 		r.slots = slots
 	default:
-		return status.Error(codes.ResourceExhausted, ErrTooManySnapshots.Error())
+		return errReceiverBusy
 	}
 	sink, err := r.t.cfg.Snapshots(r.from)
 	if err == nil {

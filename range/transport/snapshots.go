@@ -49,6 +49,20 @@ const (
 // ErrTooManySnapshots refuses a snapshot while as many as may are being received.
 var ErrTooManySnapshots = errors.New("transport: too many snapshots are being received")
 
+// sendError is the failure of a snapshot's stream. Its methods tell the sender what it means.
+type sendError struct{ error }
+
+func (e sendError) Unwrap() error { return e.error }
+
+// ReceiverBusy reports that the receiver's slots were taken.
+func (e sendError) ReceiverBusy() bool { return errors.Is(e.error, errReceiverBusy) }
+
+// Unconnected reports that the receiver was not reached, or that the connection broke.
+func (e sendError) Unconnected() bool { return status.Code(e.error) == codes.Unavailable }
+
+// errReceiverBusy is ErrTooManySnapshots on the wire.
+var errReceiverBusy = status.Error(codes.ResourceExhausted, ErrTooManySnapshots.Error())
+
 type snapshotServer interface {
 	takeSnapshot(s grpc.ServerStream) error
 }
@@ -90,6 +104,9 @@ func (t *Transport) SendSnapshotWith(ctx context.Context, node uint64, u Urgency
 	defer func() {
 		if fromStranger(err) {
 			closeSocket()
+		}
+		if err != nil {
+			err = sendError{err}
 		}
 	}()
 	s, err := p.snapshots.NewStream(ctx, &snapshotDesc.Streams[0], "/"+snapshotService+"/"+streamName, callOptions()...)

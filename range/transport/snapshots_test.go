@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/tests/deadline"
+	"github.com/hawser-kv/hawser/tests/ports"
 )
 
 // sink is what takes a snapshot in a test.
@@ -190,17 +191,23 @@ func TestSnapshotsAreRefused(t *testing.T) {
 	if err := a.SendSnapshot(t.Context(), 7, numbered(5, -1)); err == nil {
 		t.Error("to a node that is no peer")
 	}
-	if err := b.SendSnapshot(t.Context(), 1, numbered(5, -1)); status.Code(err) != codes.Unimplemented {
+	if err := b.SendSnapshot(t.Context(), 1, numbered(5, -1)); status.Code(err) != codes.Unimplemented || err.(sendError).ReceiverBusy() || err.(sendError).Unconnected() {
 		t.Errorf("to a node that takes none: %v", err)
 	}
 	for range maxSnapshotReceives {
 		b.receiving <- struct{}{}
 	}
-	if err := a.SendSnapshot(t.Context(), 2, numbered(5, -1)); status.Code(err) != codes.ResourceExhausted {
+	if err := a.SendSnapshot(t.Context(), 2, numbered(5, -1)); status.Code(err) != codes.ResourceExhausted || !err.(sendError).ReceiverBusy() {
 		t.Errorf("too many: %v", err)
 	}
 	if n, _, _ := s.state(); n != 0 {
 		t.Errorf("%d chunks were taken", n)
+	}
+	if err := a.SetPeer(9, ports.Loopback(t)); err != nil {
+		t.Fatal(err)
+	}
+	if err := a.SendSnapshot(t.Context(), 9, numbered(5, -1)); !err.(sendError).Unconnected() {
+		t.Errorf("to a node that is down: %v", err)
 	}
 }
 

@@ -6,9 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -29,7 +26,12 @@ const (
 	neverSyncs
 )
 
-var errUntrusted = status.Error(codes.Unavailable, "simulation: the certificate is not trusted")
+// untrustedError is the transport's error for a snapshot that gets no connection.
+type untrustedError struct{}
+
+func (untrustedError) Error() string      { return "simulation: the certificate is not trusted" }
+func (untrustedError) ReceiverBusy() bool { return false }
+func (untrustedError) Unconnected() bool  { return true }
 
 // silentTransferTime is how long a sender waits for a receiver that says nothing.
 const silentTransferTime = 35 * time.Second

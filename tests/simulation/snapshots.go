@@ -64,7 +64,7 @@ func (n *simNode) sendSnapshot(o *host.OutgoingSnapshot) {
 			return
 		}
 		if t.to.handicap == untrusted {
-			t.end(errUntrusted)
+			t.end(untrustedError{})
 			return
 		}
 		p := n.peers
