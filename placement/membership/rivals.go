@@ -16,11 +16,14 @@ import (
 func (a *Admission) hasQuorum() bool { return a.cfg.HasQuorum != nil && a.cfg.HasQuorum() }
 
 // contradicts reports whether a member list gives some member another data directory than the one
-// that this node knows. Within one cluster that never changes.
+// that this node knows, or is no older and still has a member that was removed. Neither happens within
+// one cluster.
 func (a *Admission) contradicts(l *placementpb.NodeList) bool {
 	recorded, known := a.cfg.Recorded(), meta.Nodes(a.cfg.Members.Known())
+	own := a.cfg.Members.List()
 	return slices.ContainsFunc(l.GetNodes(), func(m *placementpb.Node) bool {
-		return m.Started() && (recorded.IsOther(m.NodeId, m.Incarnation) || known.IsOther(m.NodeId, m.Incarnation))
+		return m.Started() && (recorded.IsOther(m.NodeId, m.Incarnation) || known.IsOther(m.NodeId, m.Incarnation)) ||
+			own.Removed(m.NodeId) && l.Generation() >= own.Generation()
 	})
 }
 
