@@ -1,7 +1,7 @@
 package main
 
-// version4Mutants break the rules that came with cluster version 4. They were written without
-// reading the simulation.
+// version4Mutants break the rules that came with cluster version 4. Those down to probe-ignores-log
+// were written without reading the simulation.
 var version4Mutants = []mutant{
 	{
 		name: "scope-counts-unconfirmed", rule: "R6",
@@ -23,6 +23,7 @@ var version4Mutants = []mutant{
 		name: "whole-cut-wakes-nobody", rule: "R6",
 		change: "Watchers that wait for a whole cut keep waiting after it has come.",
 		edits:  []edit{{"proxy/watch/view.go", "v.unscoped.releaseAll(release)", ""}},
+		test:   &unitTest{"./proxy/watch", "TestWholeCutReleasesAnEventOutsideTheScope"},
 	},
 	{
 		name: "unscoped-replica-is-current", rule: "R6",
@@ -85,5 +86,34 @@ var version4Mutants = []mutant{
 		name: "probe-ignores-log", rule: "promise 3",
 		change: "A leader that cannot commit gives a probe its latch, so servers take the range as available.",
 		edits:  []edit{{"range/replica/latches.go", "len(q.accesses) == 0 || ", ""}},
+	},
+	{
+		name: "tenant-id-is-reused", rule: "R15",
+		change: "The id of a removed tenant is free again, and with it its floor and its block of lease ids.",
+		edits: []edit{{"placement/auth/tenants.go", "n.tenants, rows.DroppedTenants = placementpb.NewTenantSet(all), []uint64{old.Id}",
+			"n.tenants, rows.DroppedTenants = placementpb.NewTenantSet(all), []uint64{old.Id}; n.lastTenant = 0; " +
+				"for _, o := range all { n.lastTenant = max(n.lastTenant, o.Id) }; rows.Header = n.header()"}},
+	},
+	{
+		name: "tenant-before-upgrade", rule: "R15",
+		change: "The sequencer proposes a tenant below cluster version 4.",
+		edits: []edit{{"placement/sequencer/tenants.go", "if s.version.proposed.Number() < placementpb.Version4 {\n\t\treturn nil, &placementpb.AuthError{",
+			"if false {\n\t\treturn nil, &placementpb.AuthError{"}},
+	},
+	{
+		name: "scope-before-upgrade", rule: "R6",
+		change: "A node names a scope at cluster version 3.",
+		edits:  []edit{{"cmd/node/frontend.go", "f.Version.Current() >= placementpb.Version4 &&", "f.Version.Current() >= placementpb.Version3 &&"}},
+	},
+	{
+		name: "empty-probe-before-upgrade", rule: "promise 3",
+		change: "A probe latches no keys below cluster version 4, which earlier releases reject.",
+		edits:  []edit{{"proxy/router/probe.go", "r.cfg.Version() >= placementpb.Version4", "r.cfg.Version() >= placementpb.Version2"}},
+	},
+	{
+		name: "copysets-before-upgrade", rule: "R12",
+		change: "A rebalance records the setting copysets at cluster version 3.",
+		edits:  []edit{{"placement/control/copysets.go", "records.CommittedVersion >= placementpb.Version4", "records.CommittedVersion >= placementpb.Version3"}},
+		test:   &unitTest{"./placement/sequencer", "TestRebalanceKeepsReplicasInCopysets"},
 	},
 }

@@ -121,6 +121,18 @@ func (a *auditor) said(p *peers, m *placementpb.ToSequencer) {
 		a.reported[at] = max(a.reported[at], body.MergeReport.Resolved)
 	case *placementpb.ToSequencer_TxnCommit:
 		a.checkLatches(body.TxnCommit)
+	case *placementpb.ToSequencer_CutScope:
+		a.needsVersion4(p.n, m)
+	}
+}
+
+// needsVersion4 checks that a server sends a message only once the cluster version allows it. a may be nil.
+func (a *auditor) needsVersion4(from *simNode, m fmt.Stringer) {
+	if a == nil {
+		return
+	}
+	if version := from.front().Version.Current(); version < placementpb.Version4 {
+		a.w.failed(fmt.Errorf("a message of cluster version 4 is sent at version %d: %v", version, m))
 	}
 }
 

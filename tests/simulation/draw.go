@@ -270,8 +270,11 @@ func (d drawing) operations(o *Options) {
 		o.Follow, o.script, o.Steps = true, followAndPromote, 1000
 	}
 	if d.has(oldVersion) {
-		if o.MaxVersion = oneOf(d.Case, "version", placementpb.Version2, placementpb.Version3); o.Follow || o.Backups {
-			o.MaxVersion = placementpb.Version3
+		switch o.MaxVersion = oneOf(d.Case, "version", placementpb.Version2, placementpb.Version3, placementpb.Version4); {
+		case o.Follow && d.has(tenantUse): // The source has tenants.
+			o.MaxVersion = placementpb.Version4
+		case o.Follow || o.Backups:
+			o.MaxVersion = max(o.MaxVersion, placementpb.Version3)
 		}
 	}
 	if d.has(longOutage) { // as many seeds for each order of magnitude

@@ -127,7 +127,7 @@ var featureRules = []featureRule{
 	{feature: merges, percent: 35, needs: []Feature{splits}},
 	{feature: leaseUse, percent: 60, local: true},
 	{feature: authUse, percent: 30, local: true},
-	{feature: tenantUse, percent: 15, favouredBy: []Feature{manyNodes, nineNodes, zoneLoss}, needs: []Feature{authUse}, excludes: []Feature{oldVersion, longOutage}, local: true},
+	{feature: tenantUse, percent: 15, favouredBy: []Feature{manyNodes, nineNodes, zoneLoss, oldVersion, upgrade}, needs: []Feature{authUse}, excludes: []Feature{longOutage}, local: true},
 	{feature: sharedStreams, percent: 40, local: true},
 	{feature: prefixQuotas, percent: 20},
 	{feature: transfers, percent: 70},

@@ -171,6 +171,9 @@ func (p *peer) Write(m *rangepb.WriteRequest, done func(*rangepb.WriteResponse, 
 func (p *peer) Latch(m *rangepb.LatchRequest, done func(*rangepb.LatchResponse, error)) (cancel func()) {
 	p.to.w.stats.Forwarded++
 	p.carries(m)
+	if len(m.Spans) == 0 {
+		p.to.w.auditor.needsVersion4(p.from.n, m)
+	}
 	out := &rangepb.LatchResponse{}
 	return p.start(func(err error) { done(out, err) }, func(x *exchange) {
 		server := p.to.core.Remote

@@ -28,12 +28,14 @@ type landlord struct {
 	// asked is the highest revision at which a tenant has tried to compact, and acknowledged the
 	// highest at which it has succeeded, by id.
 	asked, acknowledged map[uint64]int64
+	// created has the created revision of each tenant that a server has shown, by id.
+	created map[uint64]int64
 	// reads numbers the readers, which are clients of one request each.
 	reads int
 }
 
 func newLandlord(w *world) *landlord {
-	l := &landlord{w: w, asked: map[uint64]int64{}, acknowledged: map[uint64]int64{}}
+	l := &landlord{w: w, asked: map[uint64]int64{}, acknowledged: map[uint64]int64{}, created: map[uint64]int64{}}
 	w.repeat(60*time.Millisecond, l.act)
 	return l
 }
@@ -45,6 +47,7 @@ func (l *landlord) act() {
 		return
 	}
 	view := n.front().Auth.View()
+	l.checkIDs(view.Tenants().All())
 	wanted := simTenants[w.rng.IntN(len(simTenants))]
 	switch t, draw := view.Tenants().ByName(wanted.Name), w.rng.IntN(40); {
 	case !view.Enabled():
@@ -53,7 +56,7 @@ func (l *landlord) act() {
 		l.create(n, wanted)
 	case t.Removing:
 		l.change(n, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_FINISH_REMOVAL, Tenant: t})
-	case draw == 0 && wanted != simTenants[0]:
+	case (draw == 0 || draw >= 38) && wanted != simTenants[0]:
 		l.change(n, &placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_BEGIN_REMOVAL, Tenant: t})
 	case draw < 3:
 		users := [][]string{nil, {"u"}, {"v"}}[w.rng.IntN(3)]
@@ -66,6 +69,16 @@ func (l *landlord) act() {
 		l.overlap(n, t)
 	default:
 		l.read(n, t)
+	}
+}
+
+// checkIDs checks that no id is given to a second tenant. A copy of a source may forget the removed ones.
+func (l *landlord) checkIDs(tenants []*placementpb.Tenant) {
+	for _, t := range tenants {
+		if created, known := l.created[t.Id]; known && created != t.Created && l.w.following == nil {
+			l.w.failed(fmt.Errorf("the tenants that were created at revisions %d and %d have the same id %d (R15)", created, t.Created, t.Id))
+		}
+		l.created[t.Id] = t.Created
 	}
 }
 
