@@ -153,7 +153,7 @@ func (h *compactionTest) crash() {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	survived := h.s.Forgotten()
+	survived := h.s.Floor(nil, nil)
 	if it.Last() {
 		rev, _, _, err := splitEventKey(it.Key())
 		if err != nil {

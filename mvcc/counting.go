@@ -97,10 +97,8 @@ func (c *liveCounts) count(start, end []byte, rev int64) (int64, error) {
 
 // countWith is count with a choice of how to look at keys.
 func (c *liveCounts) countWith(keys counts.Scanner, start, end []byte, rev int64) (int64, error) {
-	if list := c.reader.gaps.list.Load(); list != nil {
-		if lower, upper := VersionSpan(start, end); rev < c.reader.gaps.floor(lower, upper) {
-			return 0, ErrCompacted
-		}
+	if !emptyInterval(start, end) && c.reader.gaps.byKey().Hides(rev, start, end) {
+		return 0, ErrCompacted
 	}
 	n, err := c.index.Count(start, end, rev, keys)
 	if errors.Is(err, counts.ErrForgotten) {

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/mvcc/keys"
 )
@@ -128,19 +129,9 @@ func (s *skewedStore) raise(r *skewedRange, start string) {
 	if r.applied <= s.s.Floor([]byte(start), []byte(end)) {
 		return
 	}
-	s.commit(func(b *pebble.Batch) error {
-		return s.s.reader.gaps.change(b, func(*gap) bool { return true }, newGap([]byte(start), []byte(end), r.applied))
-	})
+	s.must(s.s.reader.raiseThresholds(gc.Within([]byte(start), []byte(end), r.applied, 0), 0, pebble.NoSync))
 	s.removed = max(s.removed, r.applied)
-	s.s.counts.forget([]byte(start), []byte(end), func(start, end []byte) int64 {
-		lowest := int64(latestRevision)
-		for key := []byte{0}; key[0] < 0x80; key[0]++ { // thresholds change only at keys of one byte
-			if next := []byte{key[0] + 1}; bytes.Compare(start, next) < 0 && !emptyInterval(key, end) {
-				lowest = min(lowest, s.s.Floor(key, next))
-			}
-		}
-		return lowest
-	})
+	s.s.counts.forget([]byte(start), []byte(end), s.s.GC.Thresholds().Lowest)
 	s.commit(func(b *pebble.Batch) error {
 		var last []byte
 		lower, upper := VersionSpan([]byte(start), []byte(end))

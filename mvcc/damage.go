@@ -25,7 +25,7 @@ func (s *Store) DamageForTesting(kind Derived, key []byte, variant int) (damaged
 	wrong := v
 	wrong.version++
 	switch {
-	case kind == DerivedEvents && rev > s.reader.readable():
+	case kind == DerivedEvents && rev > s.reader.gaps.byKey().At(key):
 		return true, damageEvent(s.db, key, Place{rev, c.sub}, variant)
 	case kind == DerivedLeases && v.lease != 0:
 		return true, s.db.Delete(appendLeaseKey(nil, v.lease, key), pebble.NoSync)

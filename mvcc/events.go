@@ -63,7 +63,7 @@ type EventRow struct {
 // the keyspace, with after < revision <= upTo in the order of (revision, sub),
 // until fn returns false or an error. Everything up to upTo is applied.
 //
-// ErrCompacted if a revision above after is forgotten, so that the events could
+// ErrCompacted if a revision above after is below a GC threshold of these keys, so that the events could
 // not be complete. What is compacted while it runs is still there.
 //
 // It walks the revision index, so its cost is that of all events between the
@@ -73,7 +73,7 @@ func (s *Store) Events(start, end []byte, after, upTo int64, prevKV bool, fn fun
 	if emptyInterval(start, end) {
 		return nil
 	}
-	return s.walkEvents(Place{Revision: after + 1}, upTo, prevKV, func(row EventRow) (want, more bool) {
+	return s.walkEvents([]Access{{Start: start, End: end}}, Place{Revision: after + 1}, upTo, prevKV, func(row EventRow) (want, more bool) {
 		return bytes.Compare(row.Key, start) >= 0 && (end == nil || bytes.Compare(row.Key, end) < 0), true
 	}, fn)
 }
@@ -83,7 +83,13 @@ func (s *Store) Events(start, end []byte, after, upTo int64, prevKV bool, fn fun
 // walk goes on to it at all. A row whose version is not there any more is picked
 // in vain.
 func (s *Store) PickEvents(after, upTo int64, pick func(EventRow) (want, more bool), fn func(Event) error) error {
-	return s.walkEvents(Place{Revision: after + 1}, upTo, false, pick, func(e Event) (bool, error) { return true, fn(e) })
+	return s.PickEventsOf([]Access{{}}, after, upTo, pick, fn)
+}
+
+// PickEventsOf is PickEvents for a caller who needs only the events of spans. pick also sees rows of
+// other keys, but those may be incomplete.
+func (s *Store) PickEventsOf(spans []Access, after, upTo int64, pick func(EventRow) (want, more bool), fn func(Event) error) error {
+	return s.walkEvents(spans, Place{Revision: after + 1}, upTo, false, pick, func(e Event) (bool, error) { return true, fn(e) })
 }
 
 // KeyError says that an event cannot be read because of the data of its key, not of the
@@ -98,8 +104,8 @@ func (e *KeyError) Error() string { return fmt.Sprintf("mvcc: events of %q: %v",
 // Unwrap returns the cause.
 func (e *KeyError) Unwrap() error { return e.Err }
 
-// walkEvents begins at a place.
-func (s *Store) walkEvents(from Place, upTo int64, prevKV bool, pick func(EventRow) (want, more bool), fn func(Event) (more bool, err error)) (err error) {
+// walkEvents walks the rows of all keys from a place on, if those of spans are complete.
+func (s *Store) walkEvents(spans []Access, from Place, upTo int64, prevKV bool, pick func(EventRow) (want, more bool), fn func(Event) (more bool, err error)) (err error) {
 	if from.Revision > upTo {
 		return nil
 	}
@@ -120,8 +126,11 @@ func (s *Store) walkEvents(from Place, upTo int64, prevKV bool, pick func(EventR
 		return fmt.Errorf("mvcc: clone iterator: %w", err)
 	}
 	defer func() { err = errors.Join(err, index.Close()) }()
-	if err := s.reader.checkReadable(from.Revision); err != nil {
-		return err
+	thresholds := s.reader.gaps.byKey()
+	for _, span := range spans {
+		if thresholds.Hides(from.Revision, span.Start, span.End) {
+			return ErrCompacted
+		}
 	}
 	if !s.reader.indexIntactSince(epoch) {
 		return ErrReindexing
@@ -146,7 +155,7 @@ func (s *Store) walkEvents(from Place, upTo int64, prevKV bool, pick func(EventR
 		if !want {
 			continue
 		}
-		ev, ok, err := c.event(key, rev, sub, prevKV, s.reader.readable())
+		ev, ok, err := c.event(key, rev, sub, prevKV && !thresholds.HidesKey(rev-1, key))
 		if err != nil {
 			return &KeyError{Key: bytes.Clone(key), Err: err}
 		}
@@ -165,7 +174,7 @@ func (s *Store) walkEvents(from Place, upTo int64, prevKV bool, pick func(EventR
 
 // event makes the event that a row of the index names, from its version. Rows are hints: ok is
 // false if the version is not there, as when the key's range left this node.
-func (c *cursor) event(key []byte, rev int64, sub uint32, prevKV bool, forgotten int64) (ev Event, ok bool, err error) {
+func (c *cursor) event(key []byte, rev int64, sub uint32, prevKV bool) (ev Event, ok bool, err error) {
 	ev = Event{Revision: rev, Sub: sub}
 	c.seek = appendVersionKey(c.seek[:0], key, rev, sub)
 	if !c.it.SeekPrefixGE(c.seek) || !bytes.Equal(c.it.Key(), c.seek) {
@@ -184,7 +193,7 @@ func (c *cursor) event(key []byte, rev int64, sub uint32, prevKV bool, forgotten
 	} else if ev.Kv, err = newKeyValue(key, &v, rev); err != nil {
 		return ev, false, err
 	}
-	if prevKV && v.eventKind() != eventCreate && rev-1 >= forgotten {
+	if prevKV && v.eventKind() != eventCreate {
 		// The previous key-value is that of the revision before: not one that the same
 		// transaction has overwritten.
 		if ev.PrevKv, err = c.get(ev.Kv.Key, rev-1); err != nil {

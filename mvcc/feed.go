@@ -46,7 +46,7 @@ func (s *Store) ReadEvents(spans []Access, from Place, upTo int64, limit EventsL
 			}
 		}
 	}
-	err = s.readEvents(&part, from, upTo, limit, pause, func(row EventRow) bool { return inSpans(spans, row.Key) })
+	err = s.readEvents(&part, spans, from, upTo, limit, pause, func(row EventRow) bool { return inSpans(spans, row.Key) })
 	return part, err
 }
 
@@ -61,7 +61,7 @@ var ErrLargeRevision = errors.New("mvcc: a revision has more events than are rea
 func (s *Store) FeedEvents(start, end []byte, after, upTo int64, limit EventsLimit) (part EventsPart, err error) {
 	// The list first: what a step moves from it to the engine meanwhile is in both.
 	list := s.pending.list.Load()
-	err = s.readEvents(&part, Place{Revision: after + 1}, upTo, limit, nil, func(row EventRow) bool {
+	err = s.readEvents(&part, []Access{{Start: start, End: end}}, Place{Revision: after + 1}, upTo, limit, nil, func(row EventRow) bool {
 		return bytes.Compare(row.Key, start) >= 0 && (end == nil || bytes.Compare(row.Key, end) < 0) && !list.names(row.Revision, row.Sub, row.Key)
 	})
 	if err != nil {
@@ -108,12 +108,13 @@ func (l *pendingList) appendEvents(events []Event, start, end []byte, after, upT
 	return events
 }
 
-func (s *Store) readEvents(part *EventsPart, from Place, upTo int64, limit EventsLimit, pause func() error, wants func(EventRow) bool) error {
+// readEvents adds to part the events that wants picks, all of which are in spans.
+func (s *Store) readEvents(part *EventsPart, spans []Access, from Place, upTo int64, limit EventsLimit, pause func() error, wants func(EventRow) bool) error {
 	part.Next = Place{Revision: max(from.Revision, upTo+1)}
 	rows, size := 0, 0
 	revisions, last := 0, int64(0)
 	var paused error
-	err := s.walkEvents(from, upTo, false, func(row EventRow) (want, more bool) {
+	err := s.walkEvents(spans, from, upTo, false, func(row EventRow) (want, more bool) {
 		if rows > 0 && (rows >= limit.Rows || size >= limit.Bytes || limit.Revisions > 0 && revisions >= limit.Revisions && row.Revision > last) {
 			part.Next = Place{row.Revision, row.Sub}
 			return false, false

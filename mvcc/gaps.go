@@ -2,196 +2,108 @@ package mvcc
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
-// A snapshot of a range comes from a node that may have forgotten more than this one.
-// Then its versions are complete from the sender's forgotten revision on only, its floor,
-// while those of other ranges are from the forgotten revision of this engine on: a *gap*
-// in the span below the floor. A read of the span below the floor is refused as one of a
-// forgotten revision. Floors are at most the compacted revision, so nobody reads there
-// who may. A gap ends when this engine has forgotten as much.
-//
-// The number of gaps is at most that of replicas; mostly there is none.
+// gaps holds the GC threshold of each key (R9): below it, the key's history has a gap and cannot be
+// read. Thresholds only rise. A compaction raises them, and so does a snapshot from a node that has
+// removed more.
 type gaps struct {
-	mu   sync.Mutex // held by who changes the list
-	list atomic.Pointer[[]gap]
+	mu      sync.Mutex // held by whoever raises them
+	current atomic.Pointer[thresholds]
 }
 
-type gap struct {
-	start, end   []byte // of the span, end nil for the end of the keyspace
-	lower, upper []byte // the same among the prefixes of version keys
-	floor        int64
+// thresholds are the same revisions by user key, and by the prefix of version keys.
+type thresholds struct{ byKey, byPrefix gc.Thresholds }
+
+func (g *gaps) set(t gc.Thresholds) {
+	g.current.Store(&thresholds{t, t.Rekey(func(key []byte) []byte { return appendVersionPrefix(nil, key) })})
 }
 
-// Rows, under keys.MVCCMetaPrefix:
-//
-//	"gap." | start length | start | 0 or (1 | end) -> format (1) | floor
-const gapName = "gap."
+func (g *gaps) byKey() gc.Thresholds { return g.current.Load().byKey }
 
-const gapFormat byte = 1
-
-func newGap(start, end []byte, floor int64) gap {
-	g := gap{start: bytes.Clone(start), floor: floor}
-	if len(end) > 0 {
-		g.end = bytes.Clone(end)
-	}
-	g.lower, g.upper = VersionSpan(g.start, g.end)
-	return g
+// hides reports whether a revision is below the threshold of some version key in [lower, upper).
+func (g *gaps) hides(rev int64, lower, upper []byte) bool {
+	return g.current.Load().byPrefix.Hides(rev, lower, upper)
 }
 
-func (g *gap) key() []byte {
-	k := binary.AppendUvarint(keys.MVCCMeta(gapName), uint64(len(g.start)))
-	k = append(k, g.start...)
-	if g.end == nil {
-		return append(k, 0)
-	}
-	return append(append(k, 1), g.end...)
+// floor returns the highest threshold of the version keys in [lower, upper). nil is no bound.
+func (g *gaps) floor(lower, upper []byte) int64 {
+	return g.current.Load().byPrefix.Highest(lower, upper)
 }
 
-func (g *gap) value() []byte { return binary.AppendUvarint([]byte{gapFormat}, uint64(g.floor)) }
+// floorOf returns the threshold of the key with a prefix.
+func (g *gaps) floorOf(prefix []byte) int64 { return g.current.Load().byPrefix.At(prefix) }
 
-func decodeGap(rest, row []byte) (gap, error) {
-	bad := func() (gap, error) { return gap{}, fmt.Errorf("%w: gap %x: %x", errCorruptRow, rest, row) }
-	k, v := effectDecoder{rest: rest}, effectDecoder{rest: row}
-	start := k.bytes()
-	if k.bad || len(k.rest) == 0 || k.rest[0] > 1 || (k.rest[0] == 0) != (len(k.rest) == 1) || len(row) == 0 || row[0] != gapFormat {
-		return bad()
-	}
-	v.rest = v.rest[1:]
-	floor := v.uvarint()
-	if v.bad || len(v.rest) > 0 || floor>>63 != 0 {
-		return bad()
-	}
-	return newGap(start, k.rest[1:], int64(floor)), nil
-}
-
-// load reads the rows at the start.
-func (g *gaps) load(db *pebble.DB) error {
-	var list []gap
-	err := visitMeta(db, gapName, func(rest, row []byte) error {
-		one, err := decodeGap(rest, row)
-		list = append(list, one)
+// loadThresholds reads the thresholds of the engine.
+func (r *reader) loadThresholds() error {
+	base, err := ForgottenIn(r.db)
+	if err != nil {
 		return err
-	})
-	if err == nil && len(list) > 0 {
-		g.list.Store(&list)
 	}
-	return err
+	t, err := gc.Load(r.db)
+	r.forgotten.Store(base)
+	r.gaps.set(t)
+	return thresholdsError(err)
 }
 
-// change replaces the list and stages the rows that differ.
-func (g *gaps) change(b *pebble.Batch, keep func(*gap) bool, add ...gap) error {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	var list []gap
-	if old := g.list.Load(); old != nil {
-		for i := range *old {
-			if one := (*old)[i]; keep(&one) {
-				list = append(list, one)
-			} else if err := b.Delete(one.key(), nil); err != nil {
-				return err
-			}
-		}
-	}
-	for i := range add {
-		list = append(list, add[i])
-		if err := b.Set(add[i].key(), add[i].value(), nil); err != nil {
-			return err
-		}
-	}
-	if len(list) == 0 {
-		g.list.Store(nil)
+// raiseThresholds raises the thresholds to at least to, and the forgotten revision to at least base,
+// which no key of to is below.
+func (r *reader) raiseThresholds(to gc.Thresholds, base int64, sync *pebble.WriteOptions) (err error) {
+	r.gaps.mu.Lock()
+	defer r.gaps.mu.Unlock()
+	old := r.gaps.byKey()
+	if !to.Exceeds(old) && base <= r.forgotten.Load() {
 		return nil
 	}
-	list = slices.Clip(list)
-	g.list.Store(&list)
+	to, base = gc.Max(old, to), max(base, r.forgotten.Load())
+	b := r.db.NewBatch()
+	defer func() { err = errors.Join(err, b.Close()) }()
+	if err := gc.Stage(b, r.db, to, base); err != nil {
+		return thresholdsError(err)
+	}
+	if err := b.Commit(sync); err != nil {
+		return fmt.Errorf("mvcc: raise the GC thresholds: %w", err)
+	}
+	r.gaps.set(to)
+	r.forgotten.Store(base)
 	return nil
 }
 
-// floor returns the largest floor of a gap that has version keys of [lower, upper), 0 if
-// there is none; nil bounds are those of all versions.
-func (g *gaps) floor(lower, upper []byte) (floor int64) {
-	list := g.list.Load()
-	if list == nil {
-		return 0
+func thresholdsError(err error) error {
+	switch {
+	case errors.Is(err, gc.ErrMalformed):
+		return fmt.Errorf("%w: %w", errCorruptRow, err)
+	case err != nil:
+		return fmt.Errorf("mvcc: %w", err)
 	}
-	for i := range *list {
-		one := &(*list)[i]
-		if (upper == nil || bytes.Compare(one.lower, upper) < 0) && (lower == nil || bytes.Compare(lower, one.upper) < 0) {
-			floor = max(floor, one.floor)
-		}
-	}
-	return floor
+	return nil
 }
 
-// floorOf is floor for the key with a prefix.
-func (g *gaps) floorOf(prefix []byte) (floor int64) {
-	list := g.list.Load()
-	if list == nil {
-		return 0
-	}
-	for i := range *list {
-		if one := &(*list)[i]; bytes.Compare(one.lower, prefix) <= 0 && bytes.Compare(prefix, one.upper) < 0 {
-			floor = max(floor, one.floor)
-		}
-	}
-	return floor
-}
+// Floor returns the highest GC threshold in [start, end), end empty for the end of the keyspace.
+func (s *Store) Floor(start, end []byte) int64 { return s.reader.gaps.byKey().Highest(start, end) }
 
-// Floor returns the revision from which on the versions of [start, end) are complete, end
-// empty for the end of the keyspace: at least what is forgotten.
-func (s *Store) Floor(start, end []byte) int64 {
-	if len(end) == 0 {
-		end = nil
-	}
-	lower, upper := VersionSpan(start, end)
-	return max(s.reader.forgotten.Load(), s.reader.gaps.floor(lower, upper))
-}
-
-// ForgottenIn returns what is forgotten in a view of an engine.
+// ForgottenIn is Store.Forgotten in a view of an engine.
 func ForgottenIn(r pebble.Reader) (int64, error) {
-	row, closer, err := r.Get(forgottenKey)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return 0, nil
-	}
-	if err != nil {
-		return 0, fmt.Errorf("mvcc: read %x: %w", forgottenKey, err)
-	}
-	rev, err := decodeForgotten(row)
-	return rev, errors.Join(err, closer.Close())
+	base, err := gc.LoadBase(r)
+	return base, thresholdsError(err)
 }
 
-// FloorIn is Floor in a view of an engine, and PendingIn says whether a deletion of a span
-// that touches [start, end) is not written out in it.
+// FloorIn is Store.Floor in a view of an engine.
 func FloorIn(db pebble.Reader, start, end []byte) (floor int64, err error) {
-	if floor, err = ForgottenIn(db); err != nil {
-		return 0, err
-	}
-	if len(end) == 0 {
-		end = nil
-	}
-	lower, upper := VersionSpan(start, end)
-	err = visitMeta(db, gapName, func(rest, row []byte) error {
-		one, err := decodeGap(rest, row)
-		if err == nil && bytes.Compare(one.lower, upper) < 0 && bytes.Compare(lower, one.upper) < 0 {
-			floor = max(floor, one.floor)
-		}
-		return err
-	})
-	return floor, err
+	t, err := gc.Load(db)
+	return t.Highest(start, end), thresholdsError(err)
 }
 
-// PendingIn: see FloorIn.
+// PendingIn reports whether a deletion that touches [start, end) is pending in a view of an engine.
 func PendingIn(db pebble.Reader, start, end []byte) (pending bool, err error) {
 	err = visitMeta(db, pendingName, func(rest, row []byte) error {
 		d, err := decodePending(rest, row)

@@ -70,7 +70,7 @@ func (s *Store) hashVersions(start, end []byte, rev, compactRev int64, h hashSin
 	}
 	if c.pending.from(start, end, 0) <= rev {
 		err = ErrPending
-	} else if max(s.reader.forgotten.Load(), s.reader.gaps.floor(lower, upper)) > max(compactRev, 0) || rev < compactRev {
+	} else if s.reader.gaps.hides(max(compactRev, 0), lower, upper) || rev < compactRev {
 		err = ErrCompacted
 	} else {
 		err = c.hashVersions(rev, compactRev, h)

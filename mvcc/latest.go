@@ -29,9 +29,9 @@ func (l *Latest) Revision() int64 { return l.rev }
 // Get implements View.
 func (l *Latest) Get(key []byte) (*mvccpb.KeyValue, error) {
 	if kv, ok, err := l.s.reader.recentGet(key, l.rev); ok || err != nil {
-		return kv, errors.Join(err, l.s.reader.checkReadable(l.rev))
+		return kv, errors.Join(err, l.s.reader.checkKey(l.rev, key))
 	}
-	c, err := l.s.reader.openAt(l.rev, nil, nil, true)
+	c, err := l.s.reader.openKeyAt(l.rev, key)
 	if err != nil {
 		return nil, err
 	}
@@ -41,9 +41,9 @@ func (l *Latest) Get(key []byte) (*mvccpb.KeyValue, error) {
 
 func (l *Latest) head(key []byte) (head, error) {
 	if h, ok := l.s.reader.recentHead(key, l.rev); ok {
-		return h, l.s.reader.checkReadable(l.rev)
+		return h, l.s.reader.checkKey(l.rev, key)
 	}
-	c, err := l.s.reader.openAt(l.rev, nil, nil, true)
+	c, err := l.s.reader.openKeyAt(l.rev, key)
 	if err != nil {
 		return head{}, err
 	}
@@ -74,7 +74,7 @@ func (l *Latest) At(rev int64) (View, error) {
 	if rev > l.rev {
 		panic(fmt.Sprintf("mvcc: state at %d from a view of %d", rev, l.rev))
 	}
-	if err := l.s.reader.checkReadable(rev); err != nil {
+	if err := l.s.reader.checkAnyKey(rev); err != nil {
 		return nil, err
 	}
 	return &Latest{l.s, rev}, nil

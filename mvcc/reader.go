@@ -23,25 +23,35 @@ type reader struct {
 	recent  *recent
 	heads   headRows
 
-	// forgotten is the largest revision below which nothing can be read any
-	// more. It is durable before the first version goes.
+	// gaps has the GC thresholds, and forgotten is a revision that none is below.
+	gaps      gaps
 	forgotten atomic.Int64
-	// gaps are spans that are complete from a later revision on.
-	gaps gaps
 
 	cursors sync.Pool // of *cursor, without an engine iterator
 }
 
 // openAt returns a cursor over [lower, upper) of the engine for a read at a revision;
-// the caller releases it. ErrCompacted if the revision is forgotten.
+// the caller releases it. ErrCompacted if the revision is below a GC threshold there.
 func (r *reader) openAt(rev int64, lower, upper []byte, pointReads bool) (*cursor, error) {
 	c, err := r.openCursor(lower, upper, pointReads)
 	if err != nil {
 		return nil, err
 	}
 	// Only now: what the cursor sees cannot be forgotten any more.
-	if rev < max(r.forgotten.Load(), r.gaps.floor(lower, upper)) {
+	if r.gaps.hides(rev, lower, upper) {
 		return nil, errors.Join(ErrCompacted, r.release(c))
+	}
+	return c, nil
+}
+
+// openKeyAt is openAt for a point read.
+func (r *reader) openKeyAt(rev int64, key []byte) (*cursor, error) {
+	c, err := r.openCursor(nil, nil, true)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.checkKey(rev, key); err != nil {
+		return nil, errors.Join(err, r.release(c))
 	}
 	return c, nil
 }
@@ -88,14 +98,18 @@ func (r *reader) releaseAfter(c *cursor, err error) error {
 	return err
 }
 
-// readable is the revision from which on all versions are complete.
-func (r *reader) readable() int64 { return max(r.forgotten.Load(), r.gaps.floor(nil, nil)) }
+// checkKey returns ErrCompacted for a revision below a key's GC threshold. Call it after the key was
+// read, or its iterator opened: a threshold rises before its versions go (R9).
+func (r *reader) checkKey(rev int64, key []byte) error {
+	if r.gaps.byKey().HidesKey(rev, key) {
+		return ErrCompacted
+	}
+	return nil
+}
 
-// checkReadable returns ErrCompacted for a revision that is forgotten. It is
-// called after the iterator that reads at the revision was opened: a revision
-// is forgotten before its versions go (revisions.md R9).
-func (r *reader) checkReadable(rev int64) error {
-	if rev < r.readable() {
+// checkAnyKey returns ErrCompacted for a revision at which no key can be read.
+func (r *reader) checkAnyKey(rev int64) error {
+	if rev < r.gaps.byKey().Lowest(nil, nil) {
 		return ErrCompacted
 	}
 	return nil

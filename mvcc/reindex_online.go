@@ -60,7 +60,7 @@ func (x Reindexer) Rebuild(e Exciser) error {
 	if err := s.db.Delete(reindexKey, pebble.Sync); err != nil {
 		return err
 	}
-	s.compaction.again()
+	s.compaction.again(nil, nil)
 	s.reader.indexEpoch.Add(1)
 	return nil
 }

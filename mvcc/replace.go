@@ -1,19 +1,20 @@
 package mvcc
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/internal/gc"
 )
 
 // Replacement is what must happen around a replacement of the versions of a span by those
 // of a snapshot of its range:
 //
-//	Begin          the batch is committed and synced: counts are taken from the keys, a gap is noted
+//	Begin          the batch is committed and synced: counts are taken from the keys, GC thresholds rise
 //	the versions   change, in one step
-//	Finish         events, lease index, counts; what is left of the gap
+//	Finish         events, lease index, counts
 //
 // Nothing is applied to the span meanwhile. If the process dies between the change and
 // the end of Finish, it is called again after the next Open, before anything is applied.
@@ -22,6 +23,9 @@ type Replacement struct {
 	start, end []byte // end nil for the end of the keyspace
 	// floor is the revision from which on the new versions are complete.
 	floor int64
+	// Floors, which may be set before Begin, has the keys whose versions are complete only from a
+	// later revision on.
+	Floors *gc.Thresholds
 	// Rest, if it is set, is called between the steps of Finish.
 	Rest func()
 }
@@ -35,16 +39,18 @@ func (s *Store) Replace(start, end []byte, floor int64) *Replacement {
 	return &Replacement{s: s, start: start, end: end, floor: floor}
 }
 
-// Begin stages what must be durable before the versions change.
+// Begin stages what must be durable before the versions change. The GC thresholds rise at once, and
+// become durable with b.
 func (r *Replacement) Begin(b *pebble.Batch) error {
 	s := r.s
-	// Until the versions have changed the old floor counts, too.
-	lower, upper := VersionSpan(r.start, r.end)
-	if floor := max(r.floor, s.reader.gaps.floor(lower, upper)); floor > s.reader.forgotten.Load() {
-		if err := s.reader.gaps.change(b, func(*gap) bool { return true }, newGap(r.start, r.end, floor)); err != nil {
-			return err
-		}
+	floors := gc.Uniform(r.floor)
+	if r.Floors != nil {
+		floors = gc.Max(floors, *r.Floors)
 	}
+	if err := s.reader.raiseThresholds(gc.Min(floors, gc.Within(r.start, r.end, gc.Unbounded, 0)), 0, pebble.NoSync); err != nil {
+		return err
+	}
+	s.compaction.again(r.start, r.end)
 	// A scrub that does not see the replacement begin must find the counts invalid.
 	err := s.counts.index.Invalidate(b, r.start, r.end)
 	s.replacements.Add(1)
@@ -61,30 +67,12 @@ func (r *Replacement) Finish() error {
 		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
 	}
 	r.s.recent.clear()
-	r.s.compaction.again()
-	// The counts are made from the history above the floors, so these must be final by then.
-	err := r.setFloor()
-	if err == nil {
-		err = r.s.counts.index.Reset(r.start, r.end, restingScanner{r.s.counts.keys(), r.Rest})
-	}
+	r.s.compaction.again(r.start, r.end)
+	err := r.s.counts.index.Reset(r.start, r.end, restingScanner{r.s.counts.keys(), r.Rest})
 	if err != nil {
 		return fmt.Errorf("mvcc: restore [%q, %q): %w", r.start, r.end, err)
 	}
 	return nil
-}
-
-// setFloor replaces the gaps within the span by that of the new versions.
-func (r *Replacement) setFloor() error {
-	return r.s.counts.commitNotes(func(b *pebble.Batch) error {
-		within := func(g *gap) bool {
-			return bytes.Compare(r.start, g.start) <= 0 && (r.end == nil || g.end != nil && bytes.Compare(g.end, r.end) <= 0)
-		}
-		var left []gap
-		if r.floor > r.s.reader.forgotten.Load() {
-			left = append(left, newGap(r.start, r.end, r.floor))
-		}
-		return r.s.reader.gaps.change(b, func(g *gap) bool { return !within(g) }, left...)
-	})
 }
 
 // restingScanner calls rest, unless it is nil, between the steps of a long history.

@@ -76,7 +76,7 @@ func TestReplacementRestsBetweenSteps(t *testing.T) {
 }
 
 // The second snapshot of a range comes from a node that has forgotten less than the first one's sender.
-// The counts must then have the history that the versions show, or the range cannot split.
+// The GC threshold stays, and the counts must agree with the versions above it, or the range cannot split.
 func TestReplacementWithALowerFloorCanSplit(t *testing.T) {
 	h := newHistory(t)
 	for range 2 {
@@ -91,8 +91,8 @@ func TestReplacementWithALowerFloorCanSplit(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n, err := h.s.counts.count([]byte("a"), nil, 3); n != 2 || err != nil {
-		t.Errorf("%d keys at revision 3: %v", n, err)
+	if n, err := h.s.counts.count([]byte("a"), nil, 6); n != 2 || err != nil || h.s.Floor(nil, nil) != 6 {
+		t.Errorf("%d keys at revision 6, and the GC threshold %d: %v", n, h.s.Floor(nil, nil), err)
 	}
 	b := h.s.db.NewBatch()
 	if err := errors.Join(h.s.EnsureBoundary(b, []byte("b")), b.Close()); err != nil {

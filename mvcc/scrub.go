@@ -218,7 +218,7 @@ func (r *repairs) commit() error {
 		return err
 	}
 	s.recent.clear() // it may have learned from a wrong head row
-	s.compaction.again()
+	s.compaction.again(nil, nil)
 	for _, m := range r.staged {
 		s.mismatches.report(m)
 	}

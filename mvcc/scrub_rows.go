@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/internal/gc"
 )
 
 // rowScrub compares versions with their event, lease and head rows and with the recent versions.
@@ -15,8 +17,9 @@ type rowScrub struct {
 	versions *cursor
 	// index reads event and lease rows in the same state.
 	index *pebble.Iterator
-	// floor is the revision up to which compaction may have removed event rows.
-	floor, complete int64
+	// thresholds are the revisions below which compaction may have removed event rows.
+	thresholds gc.Thresholds
+	complete   int64
 	// firstEvent is the key of the oldest event row.
 	firstEvent []byte
 
@@ -39,7 +42,7 @@ func scrubRows(repairs *repairs, start, end []byte, complete int64) (err error) 
 		return err
 	}
 	defer func() { err = s.reader.releaseAfter(c, err) }()
-	r := rowScrub{repairs: repairs, versions: c, floor: s.Floor(start, end), complete: complete, key: bytes.Clone(start)}
+	r := rowScrub{repairs: repairs, versions: c, thresholds: s.reader.gaps.byKey(), complete: complete, key: bytes.Clone(start)}
 	if r.index, err = c.it.Clone(pebble.CloneOptions{IterOptions: &pebble.IterOptions{}}); err != nil {
 		return err
 	}
@@ -175,7 +178,8 @@ func (r *rowScrub) checkEvent(prior Place) error {
 		return nil
 	}
 	// Below the floor, an event row is needed only to lead compaction to garbage.
-	needed := at.Revision >= r.floor || prior != Place{} || r.aboveKind == eventDelete
+	floor := r.thresholds.At(r.key)
+	needed := at.Revision >= floor || prior != Place{} || r.aboveKind == eventDelete
 	if r.scratch = appendEventKey(r.scratch[:0], at.Revision, at.Sub, r.key); !needed && bytes.Compare(r.scratch, r.firstEvent) < 0 {
 		return nil
 	}
@@ -189,7 +193,7 @@ func (r *rowScrub) checkEvent(prior Place) error {
 		detail = "a version has no event"
 	case err != nil || event.kind != r.aboveKind:
 		detail = "an event differs from its version"
-	case at.Revision > r.floor && event.prior != Place{} && event.prior != prior:
+	case at.Revision > floor && event.prior != Place{} && event.prior != prior:
 		detail = "an event names a wrong prior version"
 	default:
 		return nil

@@ -30,23 +30,24 @@ type StateView struct {
 	replacements int64
 	resets       int64 // of the counts, from before the engine was pinned
 	latched      bool
+	// thresholds are from after the engine was pinned or, until then, from when the view was made.
+	thresholds *thresholds
 }
 
-// View returns a view of the state at rev, which may be math.MaxInt64: the
-// newest state of now. ErrCompacted if rev is forgotten. The caller knows that
-// everything at or below rev is applied. A read of the view returns ErrCompacted,
-// too, if it is the first that needs the engine and rev was forgotten since, and
-// ErrReplaced if a Replacement has begun since.
+// View returns a view of the state at rev, which may be math.MaxInt64: the newest state of now.
+// The caller knows that everything at or below rev is applied. It returns ErrCompacted if no key can
+// be read at rev. A read of the view returns ErrCompacted if rev is below the GC threshold of its keys,
+// and ErrReplaced if a Replacement has begun since.
 func (s *Store) View(rev int64) (*StateView, error) {
 	n := &StateView{s: s, rev: rev, cleared: s.recent.cleared.Load(), replacements: s.replacements.Load()}
-	n.base = n
+	n.base, n.thresholds = n, s.reader.gaps.current.Load()
 	if rev == latestRevision {
 		// The state of now is this one, and not that of the first read.
 		if err := n.pin(); err != nil {
 			return nil, err
 		}
 	}
-	return n, s.reader.checkReadable(rev)
+	return n, s.reader.checkAnyKey(rev)
 }
 
 // pin opens the iterator of the base, if none is open.
@@ -55,14 +56,14 @@ func (n *StateView) pin() error {
 		return nil
 	}
 	n.resets = n.s.counts.index.Resets()
-	c, err := n.s.reader.openAt(n.rev, nil, nil, true)
+	c, err := n.s.reader.openCursor(nil, nil, true)
 	if err != nil {
 		return err
 	}
 	if err := n.steady(); err != nil {
 		return errors.Join(err, n.s.reader.release(c))
 	}
-	n.gets = c
+	n.gets, n.thresholds = c, n.s.reader.gaps.current.Load()
 	return nil
 }
 
@@ -97,8 +98,7 @@ func (n *StateView) Get(key []byte) (kv *mvccpb.KeyValue, err error) {
 	if invariants.Enabled {
 		defer n.plain().verifyGet(key, &kv, &err)
 	}
-	if n.usesRecent() {
-		// No need to look at what is forgotten: the version is the one at rev.
+	if n.usesRecent() && !n.hides(key) {
 		if kv, ok, err := n.s.reader.recentGet(key, n.rev); ok || err != nil {
 			return kv, err
 		}
@@ -114,7 +114,7 @@ func (n *StateView) head(key []byte) (h head, err error) {
 	if invariants.Enabled {
 		defer n.plain().verifyHead(key, &h, &err)
 	}
-	if n.usesRecent() {
+	if n.usesRecent() && !n.hides(key) {
 		if h, ok := n.s.reader.recentHead(key, n.rev); ok {
 			return h, nil
 		}
@@ -130,12 +130,18 @@ func (n *StateView) head(key []byte) (h head, err error) {
 // that of now.
 func (n *StateView) usesRecent() bool { return n.base.rev != latestRevision }
 
+// hides reports whether the revision is below a key's GC threshold.
+func (n *StateView) hides(key []byte) bool { return n.base.thresholds.byKey.HidesKey(n.rev, key) }
+
 // seek reads the newest version of key at or below the revision from the engine.
 // If it is the newest of all, the recent versions learn it.
 func (n *StateView) seek(key []byte, need detail) (v version, modRevision int64, found bool, err error) {
 	b := n.base
 	if err := b.pin(); err != nil {
 		return v, 0, false, err
+	}
+	if n.hides(key) {
+		return v, 0, false, ErrCompacted
 	}
 	if !n.usesRecent() {
 		return b.gets.seekVersion(key, n.rev, need)
@@ -182,6 +188,9 @@ func (n *StateView) within(start, end []byte, fn func(c *cursor) error) error {
 	b := n.base
 	if err := b.pin(); err != nil {
 		return err
+	}
+	if b.thresholds.byKey.Hides(n.rev, start, end) {
+		return ErrCompacted
 	}
 	lower, upper := VersionSpan(start, end)
 	c := b.spare
@@ -243,7 +252,7 @@ func (n *StateView) At(rev int64) (View, error) {
 	if err := n.base.pin(); err != nil {
 		return nil, err
 	}
-	if err := n.s.reader.checkReadable(rev); err != nil {
+	if err := n.s.reader.checkAnyKey(rev); err != nil {
 		return nil, err
 	}
 	return &StateView{s: n.s, base: n.base, rev: rev}, nil

@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -10,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc/counts"
 	"github.com/hawser-kv/hawser/mvcc/keys"
@@ -26,11 +26,7 @@ const (
 	storeFormatFirst  byte = 1
 )
 
-// Rows about the store itself.
-var (
-	storeFormatKey = keys.MVCCMeta("format")
-	forgottenKey   = keys.MVCCMeta("forgotten")
-)
+var storeFormatKey = keys.MVCCMeta("format")
 
 // Options of a Store. The zero value means the defaults.
 type Options struct {
@@ -68,6 +64,8 @@ const DefaultCompactionWindow = 16 << 10
 type Store struct {
 	// CompactionHashes are the hashes taken before the last compactions.
 	CompactionHashes CompactionHashes
+	// GC removes the garbage of compactions, span by span.
+	GC gc.Store
 
 	db *pebble.DB
 
@@ -100,7 +98,8 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	s.CompactionHashes.store = s
 	s.reader.db, s.reader.pending, s.reader.recent = db, s.pending, s.recent
 	s.counts.db, s.counts.reader = db, &s.reader
-	s.compaction.reader = &s.reader
+	s.compaction.reader, s.compaction.counts, s.GC = &s.reader, &s.counts, &s.compaction
+	s.compaction.done.Store(&gc.Thresholds{})
 	s.compaction.windowEvents = cmp.Or(max(opts.CompactionWindow, 0), DefaultCompactionWindow)
 	format, err := s.readFormat()
 	if err != nil {
@@ -111,15 +110,10 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	}
 	s.reader.heads.db, s.reader.heads.allowed = db, opts.SeparatesValues
 	s.reader.heads.exist.Store(format >= storeFormatHeads)
-	forgotten, err := s.loadForgotten()
-	if err != nil {
+	if err := s.reader.loadThresholds(); err != nil {
 		return nil, err
 	}
-	s.reader.forgotten.Store(forgotten)
 	if err := s.pending.load(db); err != nil {
-		return nil, err
-	}
-	if err := s.reader.gaps.load(db); err != nil {
 		return nil, err
 	}
 	if s.recent.known, err = s.lastRevision(); err != nil {
@@ -141,8 +135,8 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 // committed, and nothing is applied meanwhile or afterwards.
 func (s *Store) Close() error { return s.counts.close() }
 
-// Forgotten returns the revision below which nothing can be read. It is zero
-// while nothing was compacted.
+// Forgotten returns the revision below which no key can be read. It is zero until a compaction has
+// covered all keys. The GC threshold of a span may be higher: see Floor.
 func (s *Store) Forgotten() int64 { return s.reader.forgotten.Load() }
 
 // readFormat returns the format of the store, 0 if it is new. Errors:
@@ -159,21 +153,6 @@ func (s *Store) readFormat() (byte, error) {
 		return 0, fmt.Errorf("%w: store format %x", errCorruptRow, row)
 	}
 	return row[0], nil
-}
-
-func (s *Store) loadForgotten() (int64, error) {
-	row, err := s.metaRow(forgottenKey)
-	if err != nil || row == nil {
-		return 0, err
-	}
-	return decodeForgotten(row)
-}
-
-func decodeForgotten(row []byte) (int64, error) {
-	if len(row) != 8 || row[0]&0x80 != 0 {
-		return 0, fmt.Errorf("%w: forgotten revision %x", errCorruptRow, row)
-	}
-	return int64(binary.BigEndian.Uint64(row)), nil
 }
 
 // lastRevision returns the largest revision of an event in the engine, or of a

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc/keys"
 )
 
@@ -44,7 +45,7 @@ func TestStoreOfTheFormatBefore(t *testing.T) {
 func TestStoreThatCannotBeOpenedKeepsItsFormat(t *testing.T) {
 	s := newStore(t)
 	b := s.db.NewBatch()
-	for key, row := range map[string][]byte{string(storeFormatKey): {storeFormatBefore}, string(forgottenKey): {1}} {
+	for key, row := range map[string][]byte{string(storeFormatKey): {storeFormatBefore}, string(keys.MVCCMeta("forgotten")): {1}} {
 		if err := b.Set([]byte(key), row, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -161,7 +162,7 @@ func TestW9EventsBelowTheForgottenRevisionAreRefused(t *testing.T) {
 	for range 5 {
 		h.put("a", "v")
 	}
-	h.s.reader.forgotten.Store(4)
+	h.s.reader.gaps.set(gc.Uniform(4))
 	count := func(after int64) (n int, err error) {
 		err = h.s.Events(nil, nil, after, h.rev, true, func(ev Event) (bool, error) {
 			n++

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/hawser-kv/hawser/internal/gc"
 )
 
 // Version is one stored version of a key, as backups see it. A tombstone has only a key and a place.
@@ -85,30 +87,38 @@ type PinnedVersions interface {
 	Close() error
 }
 
-// PinVersions pins the versions of spans that Retention keeps. Everything up to rev must be
-// applied. It returns ErrPending while a deletion in spans at or below rev is not materialised, and
-// ErrCompacted if a revision above compacted is forgotten.
+// PinVersions is PinAbove for one compacted revision.
 func (s *Store) PinVersions(spans []Access, rev, compacted int64) (PinnedVersions, error) {
+	return s.PinAbove(spans, rev, gc.Uniform(compacted))
+}
+
+// PinAbove pins the versions of spans that Retention keeps, with each key compacted at its floor.
+// Everything up to rev must be applied. It returns ErrPending while a deletion in spans at or below
+// rev is not materialised, and ErrCompacted if a key's GC threshold is above its floor.
+func (s *Store) PinAbove(spans []Access, rev int64, floors gc.Thresholds) (PinnedVersions, error) {
 	lower, upper := VersionSpan(nil, nil)
 	c, err := s.reader.openCursor(lower, upper, false)
 	if err != nil {
 		return nil, err
 	}
-	p := &pinnedVersions{reader: &s.reader, cursor: c, retention: Retention{Revision: rev, Compacted: compacted}}
+	p := &pinnedVersions{reader: &s.reader, cursor: c, retention: Retention{Revision: rev}}
 	for _, span := range spans {
-		lower, upper := VersionSpan(span.Start, span.End)
-		switch {
-		case emptyInterval(span.Start, span.End):
+		if emptyInterval(span.Start, span.End) {
 			continue
-		case c.pending.from(span.Start, span.End, 0) <= rev:
-			return nil, s.reader.releaseAfter(c, ErrPending)
-		case max(s.reader.forgotten.Load(), s.reader.gaps.floor(lower, upper)) > max(compacted, 0):
-			return nil, s.reader.releaseAfter(c, ErrCompacted)
 		}
-		if n := len(p.bounds); n > 0 && bytes.Equal(p.bounds[n-1].upper, lower) {
-			p.bounds[n-1].upper = upper
-		} else {
-			p.bounds = append(p.bounds, engineBounds{lower, upper})
+		if c.pending.from(span.Start, span.End, 0) <= rev {
+			return nil, s.reader.releaseAfter(c, ErrPending)
+		}
+		for part := range floors.Spans(span.Start, span.End) {
+			lower, upper := VersionSpan(part.Start, part.End)
+			if s.reader.gaps.hides(max(part.Revision, 0), lower, upper) {
+				return nil, s.reader.releaseAfter(c, ErrCompacted)
+			}
+			if n := len(p.bounds) - 1; n >= 0 && bytes.Equal(p.bounds[n].upper, lower) && p.bounds[n].compacted == part.Revision {
+				p.bounds[n].upper = upper
+			} else {
+				p.bounds = append(p.bounds, pinnedSpan{lower, upper, part.Revision})
+			}
 		}
 	}
 	for _, b := range p.bounds {
@@ -121,12 +131,15 @@ func (s *Store) PinVersions(spans []Access, rev, compacted int64) (PinnedVersion
 	return p, nil
 }
 
-type engineBounds struct{ lower, upper []byte }
+type pinnedSpan struct {
+	lower, upper []byte
+	compacted    int64
+}
 
 type pinnedVersions struct {
 	reader    *reader
 	cursor    *cursor
-	bounds    []engineBounds
+	bounds    []pinnedSpan
 	retention Retention
 	diskBytes int64
 }
@@ -139,6 +152,7 @@ func (p *pinnedVersions) Each(visit func(key, row []byte) error) error {
 	it := p.cursor.it
 	for _, b := range p.bounds {
 		it.SetBounds(b.lower, b.upper)
+		p.retention.Compacted = b.compacted
 		for ok := it.First(); ok; ok = it.Next() {
 			if IsHeadKey(it.Key()) {
 				continue

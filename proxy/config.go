@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -165,6 +166,9 @@ type Config struct {
 	Storage   Storage
 	Alarms    Alarms
 	Replicas  Replicas
+	// AwaitFloors waits until the node has removed the history below floors that have risen. nil: it
+	// stores none.
+	AwaitFloors func(context.Context, gc.Thresholds) error
 	// Admission is the keyspace's. nil: the server makes its own.
 	Admission *admission.Controller
 	// Ready is closed when the node has joined its cluster. Until then the server answers

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/floors"
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -44,6 +46,8 @@ type kvServer struct {
 	// logID is a request id of the size that etcd would put into its log
 	// entries: the low half of the member id on top.
 	logID uint64
+	// awaitFloors is Config.AwaitFloors.
+	awaitFloors func(context.Context, gc.Thresholds) error
 }
 
 // Errors of RangeStream, without etcd's prefix (etcd/RS1).
@@ -429,8 +433,8 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (resp *
 	return resp, nil
 }
 
-// compact compacts the caller's tenant or, for root, the keys outside all tenants. With tenants, it
-// cannot wait for the removal, which follows the lowest floor (R15).
+// compact compacts the caller's tenant or, for root, the keys outside all tenants. A physical
+// compaction waits for the removal of those keys' history only (R15).
 func (s *kvServer) compact(ctx context.Context, r *pb.CompactionRequest) (resp *pb.CompactionResponse, err error) {
 	var c caller
 	var rev int64
@@ -446,10 +450,13 @@ func (s *kvServer) compact(ctx context.Context, r *pb.CompactionRequest) (resp *
 		}
 		return nil, toGRPC(err)
 	}
-	if r.Physical && tenantsOf(c.view) == nil {
-		if err := s.storage.WaitCompacted(ctx, r.Revision); err != nil {
-			return nil, toGRPC(err)
-		}
+	if tenants := tenantsOf(c.view); r.Physical && tenants == nil {
+		err = s.storage.WaitCompacted(ctx, r.Revision)
+	} else if r.Physical && s.awaitFloors != nil {
+		err = s.awaitFloors(ctx, floors.Only(c.space.Tenant(), tenants, r.Revision))
+	}
+	if err != nil {
+		return nil, toGRPC(err)
 	}
 	resp = &pb.CompactionResponse{Header: &pb.ResponseHeader{Revision: rev}}
 	s.hdr.fill(resp.Header)

@@ -181,7 +181,8 @@ func (s *Server) register() (*etcdServices, error) {
 	forward := forwarder{standby: c.Standby, guard: c.Guard, router: c.Router, hdr: hdr, tokens: &certificateTokens{}, timeout: c.RequestTimeout}
 	kv := &kvServer{
 		router: c.Router, gate: admit, guard: c.Guard, hdr: hdr, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
-		limits: mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
+		awaitFloors: c.AwaitFloors,
+		limits:      mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
 		logID: c.MemberID<<48 | 1, sampler: c.sampler(), readiness: c.Readiness, policy: c.Policy, forward: forward, refusals: s.refusals,
 	}
 	kv.tenants = &tenantMetrics{guard: c.Guard, leads: func() bool { return c.Meta.Leader() == c.MemberID }}

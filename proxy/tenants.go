@@ -133,14 +133,19 @@ func (g *Guard) moved(c *caller) bool {
 	return v != c.view && (spaceOf(v, c.User).ID() != c.space.ID() || !c.view.Enabled() && tenantsOf(v) != nil)
 }
 
+// hasFloors reports whether some keys may be compacted further than the cluster.
+func (g *Guard) hasFloors(v AuthView) bool {
+	floors, ok := g.auth.(Floors)
+	return ok && (tenantsOf(v) != nil || floors.FloorRemains())
+}
+
 // floorsFor returns the floors that bind a caller, or nil if there are none. A standby and a backup
 // copy all history that the cluster still has.
 func (g *Guard) floorsFor(ctx context.Context, c *caller) func(start, end []byte) int64 {
-	floors, ok := g.auth.(Floors)
-	tenants := tenantsOf(c.view)
-	if !ok || tenants == nil && !floors.FloorRemains() || standby.FromFollower(ctx) && c.view.Admin(c.User) == nil {
+	if !g.hasFloors(c.view) || standby.FromFollower(ctx) && c.view.Admin(c.User) == nil {
 		return nil
 	}
+	floors, tenants := g.auth.(Floors), tenantsOf(c.view)
 	return func(start, end []byte) int64 { return floors.Floor(tenants, start, end) }
 }
 

@@ -1,7 +1,9 @@
 package node
 
 import (
+	"context"
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -16,7 +18,6 @@ func (s compacting) run(t *background.Task) error {
 		if err := s.c.Compactor.Run(t); !isDamage(err) || !s.c.Integrity.CompactionStopped(t, err) {
 			return err
 		}
-		s.c.Compactor.Resume()
 	}
 }
 
@@ -26,6 +27,42 @@ func (s compacting) Backlog() int64 { return s.c.MVCC.Backlog() }
 
 func (s compacting) SetForgotten(rev int64) error {
 	return s.c.engine.Fault.Write(func() error { return s.c.MVCC.SetForgotten(rev) })
+}
+
+func (s compacting) Thresholds() gc.Thresholds { return s.c.MVCC.GC.Thresholds() }
+
+func (s compacting) Removed() gc.Thresholds { return s.c.MVCC.GC.Removed() }
+
+func (s compacting) BeginPass(to gc.Thresholds) error {
+	return s.c.engine.Fault.Write(func() error { return s.c.MVCC.GC.BeginPass(to) })
+}
+
+func (s compacting) StepPass(maxEvents int) (pass gc.Pass, err error) {
+	err = s.c.engine.Fault.Write(func() error {
+		pass, err = s.c.MVCC.GC.StepPass(maxEvents)
+		return err
+	})
+	if pass.Ended && pass.Collected > 0 {
+		s.c.collections.Add(1)
+	}
+	return pass, err
+}
+
+// hurried reports whether space is short, or three quarters of the quota are used.
+func (s compacting) hurried() bool {
+	quota := s.c.cfg.QuotaBytes
+	return s.c.reclaimer.Urgent() || quota > 0 && s.c.Quota.Used() > quota/4*3
+}
+
+// flush removes the garbage that can be removed now. It ends with the context, and leaves errors to
+// the compactor.
+func (s compacting) flush(ctx context.Context) {
+	done := make(chan struct{})
+	defer s.c.Compactor.Flush(func(error) { close(done) })()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
 }
 
 func (s compacting) Pending() int64 { return s.c.MVCC.Pending() }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -88,6 +89,8 @@ type CoreConfig struct {
 	LogCacheBytes int64
 	// Compactor says how gently the compactor works; what it works on is filled in.
 	Compactor compactor.Config
+	// KeepHistory returns a revision that acts as a hold which never ends, for a simulation. May be nil.
+	KeepHistory func() int64
 	// AutoCompaction says when the node compacts the keyspace by itself; nil: never.
 	AutoCompaction *autocompact.Policy
 	// Materialiser says how gently the materialiser works; what it works on is filled in.
@@ -172,6 +175,8 @@ type Core struct {
 	// Admission says whether this node may take part yet.
 	Admission *membership.Admission
 	Compactor *compactor.Compactor
+	// collections counts the compactor's passes that found events.
+	collections atomic.Int64
 	// Materialiser writes out large deletions.
 	Materialiser *materialiser.Materialiser
 	// Integrity knows what is corrupt on this node.

@@ -148,6 +148,7 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 		},
 		Compactor: compactor.Config{
 			BatchLimit: c.CompactionBatchLimit, Pause: c.CompactionSleepInterval, GraceTicks: atLeast(10 * time.Second),
+			DelayTicks: atLeast(front.Router.RequestTimeout), GatherTicks: ticks(time.Minute),
 		},
 	}
 }

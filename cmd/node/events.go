@@ -19,9 +19,6 @@ func (c *Core) takeCut(cut *placementpb.Cut) {
 	c.Ranges.Eraser.Cut(cut)
 	c.MVCC.CompactionHashes.Observe(cut.Compacted)
 	c.backupHold.Request(cut.Compacted)
-	if c.Compactor.Waiting() {
-		c.Compactor.Kick()
-	}
 }
 
 // Tick passes one tick, the heartbeat interval, to what the store does not drive:
@@ -36,7 +33,6 @@ func (c *Core) Tick(awaitTicks int) {
 	c.Holds.Tick(c.cfg.Store.TickInterval, c.reclaimer.Urgent)
 	c.backupHold.Tick()
 	c.Cluster.Admission.GiveWay(c.Placement.UnderHeavyLoad())
-	// Feeds of other nodes move the frontier, too, and do not tell the compactor.
 	c.Compactor.Tick()
 	for _, id := range c.catchUp.Tick() {
 		c.Cluster.Ranges.Nudge(id)
@@ -60,7 +56,4 @@ func (c *Core) Applied(chunk rangepb.FeedChunk, events []mvcc.Event) {
 	c.Watch.Applied(chunk, events)
 	c.Remote.Applied(chunk, events)
 	c.Materialiser.Kick()
-	if c.Compactor.Waiting() {
-		c.Compactor.Kick()
-	}
 }

@@ -145,6 +145,7 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	kc.Router.Sequencer, kc.Router.Leases, kc.Router.Version = f.Client, f.Client, f.Version.Current
 	kc.CanScopeCuts, kc.ScopeCuts = f.canScopeCuts, f.scopeCuts
 	kc.Ranges.Slack = f.cfg.Router.Slack
+	kc.Router.Floors, kc.Watch.Floors = floorsOf(f), floorsOf(f)
 	kc.Router.Fenced = f.Standby.fenced
 	kc.Follow = func() *placementpb.FollowState { return f.Follow.State() }
 	if f.peers != nil && f.peers.TuneKeyspace != nil {

@@ -16,11 +16,12 @@ import (
 	"github.com/hawser-kv/hawser/range/integrity"
 )
 
-// wireIntegrity connects the monitor. ids are the local replicas.
-func wireIntegrity(c *Core, ids []uint64) {
+// wireIntegrity connects the monitor.
+func wireIntegrity(c *Core) {
 	c.Integrity.Connect(integrity.Config{
 		ClusterID: c.ClusterID, ElectionTimeout: c.cfg.electionTimeout(), Version: c.Version.Current,
 		Store: c.MVCC, Ranges: c.Ranges, Compactor: c.Compactor, Routes: c.Cluster.Ranges, Frontier: c.Frontier,
+		CompleteFor: c.Frontier.CompleteFor, AwaitRemoval: c.Compactor.Await,
 		FeedLost: c.Cluster.Feeds.Lost, EndWatchers: c.Watch.Damaged, Alarms: c.Alarms,
 		Query: checkClientOf(c.Frontend).Query, ThreadClock: c.cfg.threadClock, UseIndex: c.Cluster.useIndex,
 		Directory: func() integrity.Directory {
@@ -32,9 +33,6 @@ func wireIntegrity(c *Core, ids []uint64) {
 	})
 	if c.cfg.Registry != nil {
 		registerScrubMetrics(c.cfg.Registry, c.Integrity)
-	}
-	for _, id := range ids {
-		c.Integrity.Compactions.Loaded(id)
 	}
 }
 
@@ -77,7 +75,8 @@ func wireEraser(c *Core) {
 func checkClientOf(f *Frontend) *check.Client {
 	return &check.Client{
 		ClusterID: f.ClusterID, NodeID: f.NodeID, Local: f.local.hasher, Others: f.Keyspace.Ranges, Alarms: f.Alarms,
-		Range: func(key []byte) *rangepb.RangeDescriptor { return f.Router.Directory().Lookup(key) },
+		Floors: floorsOf(f),
+		Range:  func(key []byte) *rangepb.RangeDescriptor { return f.Router.Directory().Lookup(key) },
 		Ask: func(t *background.Task, timeout time.Duration, ranges []*placementpb.RangeEpoch) (*placementpb.QueryAnswer, error) {
 			return retry.WhileNotServing(t, timeout, func(done func(*placementpb.QueryAnswer, error)) func() {
 				return f.Client.Query(placementpb.Unchecked, ranges, done)

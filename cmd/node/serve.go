@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"net"
 	"net/http"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/cmd/version"
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/proxy"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 	"github.com/hawser-kv/hawser/proxy/remote"
@@ -26,6 +28,7 @@ type ownServices struct {
 	Stats         func() proxy.Stats
 	BusiestRanges func() []uint64
 	LocalRead     func() error
+	AwaitFloors   func(context.Context, gc.Thresholds) error
 	Leases        func() (ids []int64, ok bool)
 }
 
@@ -37,7 +40,7 @@ func (n *Node) services() ownServices {
 		Meta: &c.Meta, Storage: c, Replicas: replicasOf(c), Stats: c.Stats, BusiestRanges: c.busiestRanges,
 		QuotaBytes: max(n.cfg.QuotaBackendBytes, 0), Inspector: c.Statistics.inspector, Readiness: readiness{c},
 		LocalRead: func() error { return c.engine.ProbeRead(keys.Node("founding")) },
-		Leases:    c.localLeases,
+		Leases:    c.localLeases, AwaitFloors: compacting{c}.awaitFloors,
 	}
 }
 
@@ -67,7 +70,8 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 			Stopping:         n.draining,
 		}),
 		Meta: own.Meta, Storage: own.Storage, Replicas: own.Replicas, Stats: own.Stats, BusiestRanges: own.BusiestRanges,
-		QuotaBytes: own.QuotaBytes, Inspector: own.Inspector, Readiness: own.Readiness, LocalRead: own.LocalRead,
+		AwaitFloors: own.AwaitFloors,
+		QuotaBytes:  own.QuotaBytes, Inspector: own.Inspector, Readiness: own.Readiness, LocalRead: own.LocalRead,
 		Alarms: c.Alarms, Awaited: c.awaited, Metrics: n.metrics, Ready: ready,
 		Follower:  followChecker{followCalls{c, n.draining}, n},
 		Placement: placementAdmin{c}, NodeLoads: c.NodeLoads, TransferLeader: remote.Leaders{Ranges: c.Keyspace.Ranges}.Transfer,

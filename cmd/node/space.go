@@ -20,7 +20,8 @@ func wireSpace(c *Core) {
 			defer c.Statistics.Settle(ctx)
 			return c.engine.Flush(ctx)
 		},
-		Alarms: set, Logger: c.log,
+		Collect: func(done func(error)) func() { return c.Compactor.Flush(done) },
+		Alarms:  set, Logger: c.log,
 	})
 	c.Frontend.Alarms = &alarms{Set: set, quota: c.Quota}
 	c.Policy.Meter = prefixquota.NewMeter(meteredData{c})
@@ -28,7 +29,7 @@ func wireSpace(c *Core) {
 	c.reclaimer = reclaim.NewDisk(reclaim.Config{
 		Engine: c.engine, QuotaBytes: c.cfg.QuotaBytes,
 		LogBytes: func() int64 { return c.Ranges.LogBytes() },
-		Removed:  func() int64 { return c.Compactor.Removed() },
+		Removed:  c.collections.Load,
 		LowDisk:  c.LowSpace, OverQuota: c.Quota.Exceeded, Alarmed: set.NoSpace,
 		Fault: c.Err, Logger: c.log,
 	})

@@ -34,9 +34,10 @@ func (c *Core) LiveKeys() int64 {
 // LowSpace says whether puts are refused because the disk has too little room.
 func (c *Core) LowSpace() bool { return c.Store.LowSpace() }
 
-// Defragment rewrites the engine so that what is deleted takes no room. Reads
-// and writes go on meanwhile.
+// Defragment removes the garbage of compactions, and rewrites the engine so that what is deleted takes
+// no room. Reads and writes go on meanwhile.
 func (c *Core) Defragment(ctx context.Context) error {
+	compacting{c}.flush(ctx)
 	if c.cfg.QuotaBytes > 0 {
 		defer c.Statistics.Settle(ctx)
 	}

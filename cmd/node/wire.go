@@ -67,7 +67,7 @@ func (c *Core) wire() error {
 	if err := wireBackups(c); err != nil {
 		return err
 	}
-	wireIntegrity(c, ids)
+	wireIntegrity(c)
 	if err := c.wireStore(); err != nil {
 		return err
 	}
@@ -213,9 +213,9 @@ func (c *Core) wireKeyspace(ids []uint64) error {
 func (c *Core) wireCompaction() {
 	cc := c.cfg.Compactor
 	cc.Store, cc.Logger = compacting{c}, c.log
-	cc.Complete = c.Integrity.Compactions.Complete
+	cc.CompleteByKey, cc.Floors = c.Integrity.Compactions.CompleteByKey, compacting{c}.removable
 	cc.Yield = c.Keyspace.Admission.Yield
-	cc.Hurry, cc.Hold = c.reclaimer.Urgent, c.Integrity.Compactions.Hold
+	cc.Hurry, cc.Hold = compacting{c}.hurried, c.Integrity.Compactions.Hold
 	if c.measures != nil {
 		cc.Stepped, cc.Finished = c.measures.stepped, c.measures.compacted
 	}
@@ -225,9 +225,7 @@ func (c *Core) wireCompaction() {
 	mc.Finished = func() {
 		c.Watch.HistoryGrew()
 		c.Remote.HistoryGrew()
-		if c.Compactor.Waiting() {
-			c.Compactor.Kick()
-		}
+		c.Compactor.Kick()
 	}
 	mc.Damaged = c.Integrity.DeletionDamaged
 	mc.Awaited = func() bool {

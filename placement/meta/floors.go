@@ -5,6 +5,9 @@ import "github.com/hawser-kv/hawser/proto/placementpb"
 // floorRow holds a Floor. A cluster that never had a tenant has none.
 const floorRow byte = 's'
 
+// formerFloorRow holds the Floor of a removed tenant, by revision and id.
+const formerFloorRow byte = 'F'
+
 // floors is the part with the compacted revisions of the tenants and of the keys outside them (R15).
 // A floor only rises, and is at most the bound.
 type floors struct {
@@ -46,11 +49,22 @@ func (f *floors) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, err e
 	return true, nil
 }
 
-// authChanged drops the floor of a tenant that is gone.
+// authChanged drops the floor of a tenant that is gone, and keeps the one that the change leaves.
 func (f *floors) authChanged(e *entry, c *placementpb.AuthChange) {
 	if id := f.all.AuthChanged(c); id != 0 {
 		e.drop(rowKey(floorRow, id))
 	}
+	if left := c.GetTenant().GetFloor(); left != nil {
+		var dropped *placementpb.Floor
+		if f.state.FormerFloors, dropped = f.state.FormerFloors.With(left); dropped != nil {
+			e.drop(formerFloorKey(dropped))
+		}
+		e.set(formerFloorKey(left), left)
+	}
+}
+
+func formerFloorKey(f *placementpb.Floor) []byte {
+	return rowKey(formerFloorRow, uint64(f.Revision), f.Tenant)
 }
 
 func (f *floors) rows() []rowKind {
@@ -63,6 +77,16 @@ func (f *floors) rows() []rowKind {
 			return r.corrupt("floor of tenant %d", m.Tenant)
 		}
 		f.all[m.Tenant] = m.Revision
+		return nil
+	}}, {formerFloorRow, 2, func(r *row) error {
+		m := &placementpb.Floor{}
+		if err := r.decode(m); err != nil {
+			return err
+		}
+		if uint64(m.Revision) != r.ids[0] || m.Tenant != r.ids[1] || len(m.Prefix) == 0 {
+			return r.corrupt("floor %d of removed tenant %d", m.Revision, m.Tenant)
+		}
+		f.state.FormerFloors = append(f.state.FormerFloors, m)
 		return nil
 	}}}
 }

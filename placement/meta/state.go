@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -28,6 +29,8 @@ type State struct {
 	Header
 	// Holds are the holds on history, or nil. They are immutable.
 	Holds *placementpb.Holds
+	// FormerFloors are the floors of removed tenants (R15).
+	FormerFloors tenantfloors.Former
 
 	directory      directory
 	leases         leases

@@ -45,7 +45,8 @@ func needsVersion4(cmd *placementpb.MetaCommand) bool {
 
 // needsVersion5 reports whether a command is valid only from cluster version 5 on.
 func needsVersion5(cmd *placementpb.MetaCommand) bool {
-	return cmd.GetHolds() != nil || cmd.GetClusterVersion().Number() >= placementpb.Version5
+	return cmd.GetHolds() != nil || cmd.GetClusterVersion().Number() >= placementpb.Version5 ||
+		cmd.GetAuth().GetTenant().GetFloor() != nil
 }
 
 // checkGate rejects a command that the cluster version does not allow yet. The command that

@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/floors"
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -18,8 +20,13 @@ type Copy struct {
 	mu struct {
 		sync.RWMutex
 		floors placementpb.Floors
+		// former has the floors of removed tenants.
+		former gc.Thresholds
 		// compacted is the cluster's compacted revision, while there are floors.
 		compacted int64
+		// byKey is the last result of ByKey, for those tenants. A change of the floors drops it.
+		byKey   *gc.Thresholds
+		tenants *placementpb.TenantSet
 	}
 	// any is whether there are floors. Only Cut uses it.
 	any bool
@@ -36,29 +43,55 @@ func (c *Copy) Cut(cut *placementpb.Cut) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if cut.First || c.mu.floors == nil {
-		c.mu.floors = placementpb.Floors{}
+		c.mu.floors, c.mu.former, c.mu.byKey = placementpb.Floors{}, gc.Thresholds{}, nil
 	}
-	c.mu.floors.Set(cut.Floors)
+	var former floors.Former
+	for _, f := range cut.Floors {
+		if c.mu.byKey = nil; len(f.Prefix) > 0 {
+			former = append(former, f)
+		} else {
+			c.mu.floors[f.Tenant] = f.Revision
+		}
+	}
+	if former != nil {
+		c.mu.former = gc.Max(c.mu.former, former.ByKey())
+	}
 	for _, change := range cut.AuthChanges {
 		c.mu.floors.AuthChanged(change)
 	}
-	c.mu.compacted, c.any = cut.Compacted, len(c.mu.floors) > 0
+	c.mu.compacted, c.any = cut.Compacted, len(c.mu.floors) > 0 || c.mu.former.Highest(nil, nil) > 0
 }
 
 // Floor returns the highest floor in [start, end), or -1. An empty end is that of the keyspace.
 func (c *Copy) Floor(tenants *placementpb.TenantSet, start, end []byte) int64 {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.mu.floors.OfSpan(tenants, start, end)
+	floor := c.mu.floors.OfSpan(tenants, start, end)
+	if former := c.mu.former.Highest(start, end); former > 0 {
+		return max(floor, former)
+	}
+	return floor
 }
 
-// FloorRemains reports whether the floor of the keys outside all tenants is above the cluster's
+// ByKey returns the floor of each key, or 0. It reads the tenants under its lock: with older tenants
+// than floors, a new tenant's keys would get the floor of the keys outside.
+func (c *Copy) ByKey(current func() *placementpb.TenantSet) gc.Thresholds {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if tenants := current(); c.mu.byKey == nil || tenants != c.mu.tenants {
+		byKey := gc.Max(floors.ByKey(c.mu.floors, tenants), c.mu.former)
+		c.mu.byKey, c.mu.tenants = &byKey, tenants
+	}
+	return *c.mu.byKey
+}
+
+// FloorRemains reports whether a floor of the keys outside all tenants is above the cluster's
 // compacted revision. That can outlast the last tenant.
 func (c *Copy) FloorRemains() bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	floor, ok := c.mu.floors[0]
-	return ok && floor > c.mu.compacted
+	return ok && floor > c.mu.compacted || c.mu.former.Highest(nil, nil) > max(c.mu.compacted, 0)
 }
 
 // All returns a copy of the floors.

@@ -89,7 +89,7 @@ func (s *Sequencer) Applied(index uint64, cmd *placementpb.MetaCommand) {
 	case *placementpb.MetaCommand_Auth:
 		s.changes.elsewhere()
 		s.authentication.commit(c.Auth, s.changes.newest)
-		s.floors.committed.AuthChanged(c.Auth)
+		s.floors.authCommitted(c.Auth, s.changes.newest)
 		s.policy.commit(meta.PolicyAfterAuth(s.policy.committed, c.Auth), &s.changes)
 		// All nodes hear of it before the client does (R9).
 		s.changes.now = true

@@ -76,7 +76,7 @@ func (s *Sequencer) firstCut(n *node) {
 	cut.Backup = s.backup.committed
 	s.holds.fill(cut, 0)
 	s.policy.fill(cut, 0)
-	cut.Floors = s.floors.committed.List()
+	cut.Floors = append(s.floors.committed.List(), s.floors.former...)
 	s.following.fill(cut, 0)
 	cut.Nodes = s.membership.committedList()
 	s.speech.cut(n, cut)

@@ -177,7 +177,7 @@ func (s *Sequencer) load(st *meta.State) {
 	s.backup = backupProgress{proposed: st.Backup(), committed: st.Backup()}
 	s.holds = newHolds(s, st.Holds)
 	s.policy = policy{proposed: st.Policy(), committed: st.Policy()}
-	s.floors = newFloors(st.Floors())
+	s.floors = newFloors(st.Floors(), st.FormerFloors)
 	s.membership = newMembership(st.Members())
 	s.directory.nextID = st.NextRangeID
 	for _, r := range st.Ranges() {

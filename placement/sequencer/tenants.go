@@ -6,13 +6,14 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // This file has the rules for tenants (R15).
 
 // completeTenantChange returns the change to propose. A new tenant gets the newest revision, and the
-// next id in whose block no lease lives.
+// next id in whose block no lease lives. A dropped one leaves its keys compacted at the newest revision.
 func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placementpb.AuthChange, error) {
 	if s.version.proposed.Number() < placementpb.Version4 {
 		return nil, &placementpb.AuthError{
@@ -20,9 +21,14 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 			Message: placementpb.TenantsNeedUpgrade,
 		}
 	}
+	c = proto.CloneOf(c)
+	c.Floor = nil
+	if t := s.authentication.proposed.Tenants().ByID(c.Tenant.GetId()); t != nil &&
+		c.Action == placementpb.TenantChange_ACTION_FINISH_REMOVAL && s.version.proposed.Number() >= placementpb.Version5 {
+		c.Floor = &placementpb.Floor{Tenant: t.Id, Prefix: t.Prefix, Revision: s.bound.revision()}
+	}
 	if c.Action == placementpb.TenantChange_ACTION_CREATE && c.Tenant != nil {
 		used := map[uint64]bool{}
-		c = proto.CloneOf(c)
 		c.Tenant.Id, c.Tenant.Created = s.authentication.proposed.LastTenant()+1, s.bound.revision()
 		s.leasing.table.EachID(func(lease int64) {
 			if id := placementpb.LeaseBlock(lease); id >= c.Tenant.Id {
@@ -40,6 +46,8 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 // validated against the proposed ones, and nodes are told the committed ones.
 type floors struct {
 	proposed, committed placementpb.Floors
+	// former are the committed floors of removed tenants.
+	former tenantfloors.Former
 	// recent are the committed rises that some node's newest cut may lack.
 	recent []floorChange
 }
@@ -50,8 +58,17 @@ type floorChange struct {
 	risen  []*placementpb.Floor
 }
 
-func newFloors(stored placementpb.Floors) floors {
-	return floors{proposed: maps.Clone(stored), committed: maps.Clone(stored)}
+func newFloors(stored placementpb.Floors, former tenantfloors.Former) floors {
+	return floors{proposed: maps.Clone(stored), committed: maps.Clone(stored), former: former}
+}
+
+// authCommitted takes a committed change of the auth state, by its number among all changes.
+func (f *floors) authCommitted(c *placementpb.AuthChange, number uint64) {
+	f.committed.AuthChanged(c)
+	if left := c.GetTenant().GetFloor(); left != nil {
+		f.former, _ = f.former.With(left)
+		f.recent = append(f.recent, floorChange{number, []*placementpb.Floor{left}})
+	}
 }
 
 // fill puts into the cut what rose after the number.

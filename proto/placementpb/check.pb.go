@@ -94,7 +94,9 @@ type HashReplicaRequest struct {
 	Shared bool `protobuf:"varint,11,opt,name=shared,proto3" json:"shared,omitempty"`
 	// verdict ends a comparison: the node records it for [start, end), and reads nothing. It is sent
 	// only to a node that has answered with derived_checked.
-	Verdict       HashReplicaRequest_Verdict `protobuf:"varint,12,opt,name=verdict,proto3,enum=hawser.placementpb.HashReplicaRequest_Verdict" json:"verdict,omitempty"`
+	Verdict HashReplicaRequest_Verdict `protobuf:"varint,12,opt,name=verdict,proto3,enum=hawser.placementpb.HashReplicaRequest_Verdict" json:"verdict,omitempty"`
+	// floors are encoded gc.Thresholds, which replace compacted where they are higher. They need cluster version 5.
+	Floors        []byte `protobuf:"bytes,40,opt,name=floors,proto3" json:"floors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -211,6 +213,13 @@ func (x *HashReplicaRequest) GetVerdict() HashReplicaRequest_Verdict {
 		return x.Verdict
 	}
 	return HashReplicaRequest_VERDICT_UNSPECIFIED
+}
+
+func (x *HashReplicaRequest) GetFloors() []byte {
+	if x != nil {
+		return x.Floors
+	}
+	return nil
 }
 
 type HashReplicaResponse struct {
@@ -475,7 +484,7 @@ var File_proto_placementpb_check_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_check_proto_rawDesc = "" +
 	"\n" +
-	"\x1dproto/placementpb/check.proto\x12\x12hawser.placementpb\"\xd1\x03\n" +
+	"\x1dproto/placementpb/check.proto\x12\x12hawser.placementpb\"\xe9\x03\n" +
 	"\x12HashReplicaRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +
@@ -493,7 +502,8 @@ const file_proto_placementpb_check_proto_rawDesc = "" +
 	" \x01(\bR\n" +
 	"background\x12\x16\n" +
 	"\x06shared\x18\v \x01(\bR\x06shared\x12H\n" +
-	"\averdict\x18\f \x01(\x0e2..hawser.placementpb.HashReplicaRequest.VerdictR\averdict\"N\n" +
+	"\averdict\x18\f \x01(\x0e2..hawser.placementpb.HashReplicaRequest.VerdictR\averdict\x12\x16\n" +
+	"\x06floors\x18( \x01(\fR\x06floors\"N\n" +
 	"\aVerdict\x12\x17\n" +
 	"\x13VERDICT_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eVERDICT_PASSED\x10\x01\x12\x16\n" +

@@ -187,9 +187,11 @@ type TenantChange struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Action TenantChange_Action    `protobuf:"varint,1,opt,name=action,proto3,enum=hawser.placementpb.TenantChange_Action" json:"action,omitempty"`
 	// tenant is found by its name.
-	Tenant        *Tenant  `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	Users         []string `protobuf:"bytes,3,rep,name=users,proto3" json:"users,omitempty"`
-	SetUsers      bool     `protobuf:"varint,4,opt,name=set_users,json=setUsers,proto3" json:"set_users,omitempty"`
+	Tenant   *Tenant  `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Users    []string `protobuf:"bytes,3,rep,name=users,proto3" json:"users,omitempty"`
+	SetUsers bool     `protobuf:"varint,4,opt,name=set_users,json=setUsers,proto3" json:"set_users,omitempty"`
+	// floor is what stays of a tenant that is dropped, from cluster version 5. Only the sequencer sets it.
+	Floor         *Floor `protobuf:"bytes,40,opt,name=floor,proto3" json:"floor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -252,12 +254,21 @@ func (x *TenantChange) GetSetUsers() bool {
 	return false
 }
 
+func (x *TenantChange) GetFloor() *Floor {
+	if x != nil {
+		return x.Floor
+	}
+	return nil
+}
+
 // Floor is the compacted revision of a tenant or, with tenant 0, of the keys outside all tenants.
 // It is also its durable row.
 type Floor struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tenant        uint64                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	Revision      int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Tenant   uint64                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Revision int64                  `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// prefix is set once the tenant is removed.
+	Prefix        []byte `protobuf:"bytes,40,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -304,6 +315,13 @@ func (x *Floor) GetRevision() int64 {
 		return x.Revision
 	}
 	return 0
+}
+
+func (x *Floor) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
 }
 
 // RaiseFloors is a command of the meta log, and the part of a request that names floors.
@@ -372,22 +390,24 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\acreated\x18\x04 \x01(\x03R\acreated\x12+\n" +
 	"\x11retention_seconds\x18\x05 \x01(\x03R\x10retentionSeconds\x12\x1a\n" +
 	"\bremoving\x18\x06 \x01(\bR\bremoving\x123\n" +
-	"\x05limit\x18\a \x01(\v2\x1d.hawser.placementpb.UserLimitR\x05limit\"\xb0\x02\n" +
+	"\x05limit\x18\a \x01(\v2\x1d.hawser.placementpb.UserLimitR\x05limit\"\xe1\x02\n" +
 	"\fTenantChange\x12?\n" +
 	"\x06action\x18\x01 \x01(\x0e2'.hawser.placementpb.TenantChange.ActionR\x06action\x122\n" +
 	"\x06tenant\x18\x02 \x01(\v2\x1a.hawser.placementpb.TenantR\x06tenant\x12\x14\n" +
 	"\x05users\x18\x03 \x03(\tR\x05users\x12\x1b\n" +
-	"\tset_users\x18\x04 \x01(\bR\bsetUsers\"x\n" +
+	"\tset_users\x18\x04 \x01(\bR\bsetUsers\x12/\n" +
+	"\x05floor\x18( \x01(\v2\x19.hawser.placementpb.FloorR\x05floor\"x\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CREATE\x10\x01\x12\x0e\n" +
 	"\n" +
 	"ACTION_SET\x10\x02\x12\x18\n" +
 	"\x14ACTION_BEGIN_REMOVAL\x10\x03\x12\x19\n" +
-	"\x15ACTION_FINISH_REMOVAL\x10\x04\";\n" +
+	"\x15ACTION_FINISH_REMOVAL\x10\x04\"S\n" +
 	"\x05Floor\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\x04R\x06tenant\x12\x1a\n" +
-	"\brevision\x18\x02 \x01(\x03R\brevision\"q\n" +
+	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x16\n" +
+	"\x06prefix\x18( \x01(\fR\x06prefix\"q\n" +
 	"\vRaiseFloors\x121\n" +
 	"\x06floors\x18\x01 \x03(\v2\x19.hawser.placementpb.FloorR\x06floors\x12!\n" +
 	"\tcompacted\x18\x02 \x01(\x03H\x00R\tcompacted\x88\x01\x01B\f\n" +
@@ -420,12 +440,13 @@ var file_proto_placementpb_tenant_proto_depIdxs = []int32{
 	5, // 0: hawser.placementpb.Tenant.limit:type_name -> hawser.placementpb.UserLimit
 	0, // 1: hawser.placementpb.TenantChange.action:type_name -> hawser.placementpb.TenantChange.Action
 	1, // 2: hawser.placementpb.TenantChange.tenant:type_name -> hawser.placementpb.Tenant
-	3, // 3: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	3, // 3: hawser.placementpb.TenantChange.floor:type_name -> hawser.placementpb.Floor
+	3, // 4: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_tenant_proto_init() }

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -92,8 +93,8 @@ func (c *Checker) checkAt(t *background.Task, key []byte, s *scope) (*rangepb.Ra
 	var suspects []uint64
 	for attempt, pause := 1, c.RetryPause; ; attempt, pause = attempt+1, 2*pause {
 		d := c.Nodes.Lookup(key)
-		result, aborted, err := c.compare(t, d, s)
 		last := attempt >= maxAttempts
+		result, aborted, err := c.compare(t, d, s, last)
 		if err != nil && (last || !errors.Is(err, errRefused)) {
 			return nil, nil, err
 		}
@@ -118,9 +119,9 @@ func (c *Checker) checkAt(t *background.Task, key []byte, s *scope) (*rangepb.Ra
 	}
 }
 
-// compare hashes all voters at the newest revision. aborted says that another attempt may get
+// compare hashes all voters at the newest revision, above the floors of their keys. aborted says that another attempt may get
 // more hashes.
-func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor, s *scope) (result *adminpb.RangeCheck, aborted bool, err error) {
+func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor, s *scope, last bool) (result *adminpb.RangeCheck, aborted bool, err error) {
 	replicas, err := s.replicas(d)
 	if err != nil {
 		return nil, false, err
@@ -133,7 +134,7 @@ func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor, s *sco
 		return nil, false, fmt.Errorf("%w (range %d: %s)", errRefused, d.RangeId, at.Reason)
 	}
 	result = &adminpb.RangeCheck{RangeId: d.RangeId, Revision: at.Revision}
-	errs := make([]error, len(replicas))
+	errs, floors := make([]error, len(replicas)), c.floors(s.span(d), at.Revision, last)
 	var (
 		ended   atomic.Int64
 		changed background.Signal
@@ -145,7 +146,9 @@ func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor, s *sco
 			defer changed.Notify()
 			defer ended.Add(1)
 			var h *placementpb.HashReplicaResponse
-			h, errs[i] = c.Nodes.Hash(t, r.NodeId, s.request(d, voter, at))
+			request := s.request(d, voter, at)
+			request.Floors = floors
+			h, errs[i] = c.Nodes.Hash(t, r.NodeId, request)
 			switch {
 			case status.Code(errs[i]) == codes.DataLoss:
 				r.State, r.Error = adminpb.ReplicaCheck_STATE_CORRUPT, status.Convert(errs[i]).Message()
@@ -171,6 +174,23 @@ func (c *Checker) compare(t *background.Task, d *rangepb.RangeDescriptor, s *sco
 	s.note(result)
 	judge(result)
 	return result, slices.ContainsFunc(errs, func(err error) bool { return status.Code(err) == codes.Aborted }), t.Context().Err()
+}
+
+// floors returns the encoded floors of a span for a comparison at a revision, or nil if the cluster
+// has none. The last attempt leaves out all history, so that no removal can abort it.
+func (c *Checker) floors(span rangepb.Span, revision int64, last bool) []byte {
+	nodes, ok := c.Nodes.(interface{ floors() gc.Thresholds })
+	if !ok {
+		return nil
+	}
+	floors := nodes.floors()
+	switch {
+	case floors.Highest(nil, nil) == 0:
+		return nil
+	case last:
+		return gc.Uniform(revision).Encode()
+	}
+	return gc.Min(floors, gc.Within(span.Start, span.End, revision, 0)).Encode()
 }
 
 // judge sets the outcome, and the state of each replica that has a hash. The majority is one of all

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -49,6 +50,8 @@ type Client struct {
 	Alarms            Alarms
 	// Local is nil on a standalone proxy.
 	Local Local
+	// Floors returns revisions that no GC threshold is above, apart from the compacted revision. May be nil.
+	Floors func() gc.Thresholds
 	// Range returns the range that has a key.
 	Range func(key []byte) *rangepb.RangeDescriptor
 	// Ask queries the sequencer for some ranges. It retries until the timeout while none serves.
@@ -58,6 +61,13 @@ type Client struct {
 // Checker returns a checker that works through c.
 func (c *Client) Checker(log *zap.Logger) *Checker {
 	return &Checker{Nodes: c, RetryPause: retryPause, Logger: log}
+}
+
+func (c *Client) floors() gc.Thresholds {
+	if c.Floors == nil {
+		return gc.Thresholds{}
+	}
+	return c.Floors()
 }
 
 // Lookup implements Nodes.

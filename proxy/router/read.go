@@ -409,7 +409,7 @@ func (o *read) evaluate(attempt int) {
 	if !o.noView {
 		var err error
 		if v, err = o.r.cfg.Ranges.View(o.point.At, o.pieces); err != nil {
-			if errors.Is(err, mvcc.ErrCompacted) {
+			if errors.Is(err, mvcc.ErrCompacted) && o.rev <= 0 {
 				err = errAskAgain
 			}
 			o.evaluated(attempt, err)

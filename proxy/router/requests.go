@@ -116,6 +116,7 @@ func (r *Router) Range(ctx context.Context, permit uint64, req *pb.RangeRequest)
 	return res.Range, nil
 }
 
+// planRange reads at the revision that the request names, or at R.
 func planRange(req *mvcc.Request, share *Share, res **mvcc.Result) readPlan {
 	rng := req.Range
 	if rng.Revision != 0 { // the view is at the revision already
@@ -126,7 +127,9 @@ func planRange(req *mvcc.Request, share *Share, res **mvcc.Result) readPlan {
 		spans: req.Spans(), rev: req.Range.Revision, permit: req.Permit, serializable: req.Range.Serializable, share: share,
 		eval: func(p Point, v mvcc.OpenView, _ []rangepb.Piece) error {
 			resp, err := mvcc.EvaluateRange(v, rng, share)
-			if err != nil {
+			if err != nil && req.Range.Revision > 0 {
+				return err // a GC threshold follows only committed compactions (R9)
+			} else if err != nil {
 				return forgotten(err)
 			}
 			*res = &mvcc.Result{Range: resp}
@@ -212,11 +215,19 @@ func (r *Router) LocalHashKV(ctx context.Context, rev int64) (Hash, error) {
 	return r.hashKV(ctx, placementpb.Unchecked, rev, true)
 }
 
+// hashKV takes the highest floor for the compacted revision, since one hash covers all keys (R15).
 func (r *Router) hashKV(ctx context.Context, permit uint64, rev int64, serializable bool) (Hash, error) {
 	var h Hash
 	err := r.readAt(ctx, readPlan{
 		spans: []mvcc.Access{{Start: []byte{}}}, rev: rev, permit: permit, serializable: serializable, noView: true,
 		eval: func(p Point, _ mvcc.OpenView, pieces []rangepb.Piece) error {
+			if r.cfg.Floors != nil {
+				if floor := r.cfg.Floors().Highest(nil, nil); 0 < rev && rev < floor {
+					return mvcc.ErrCompacted
+				} else if floor > 0 {
+					p.Compacted = max(p.Compacted, min(floor, p.At))
+				}
+			}
 			h = Hash{Revision: p.Revision, HashRevision: p.At, Compacted: p.Compacted}
 			if rev < 0 { // etcd hashes what is at or below it: nothing
 				h.HashRevision = rev

@@ -23,6 +23,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -43,6 +44,8 @@ type Config struct {
 	// Fenced reports whether the cluster is fenced or follows another. Other nodes then read for
 	// themselves, which tells them so. May be nil.
 	Fenced func() bool
+	// Floors returns revisions that no GC threshold is above, apart from the compacted revision. May be nil.
+	Floors func() gc.Thresholds
 	// Go runs f apart from its caller, never inline, for the requests of other nodes. nil: on a goroutine.
 	Go func(f func())
 	// After calls f once, d from now, unless stopped before. nil:

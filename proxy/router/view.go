@@ -9,8 +9,8 @@ import (
 )
 
 // evaluate evaluates a transaction or write on the view of a point. Explicit
-// revisions of its ranges are judged by what the sequencer (S) said (etcd/T6), never by
-// what a range has. errAskAgain when one was forgotten under way.
+// revisions of its ranges are judged by what the sequencer (S) said (etcd/T6), and by the GC
+// thresholds of their keys. errAskAgain if the point itself has fallen below one.
 func evaluate(p Point, v mvcc.View, req *mvcc.Request, env mvcc.Env) (*mvcc.Result, error) {
 	env.Current, env.Compacted = p.Revision, p.Compacted
 	noting := &notingView{View: v}
@@ -57,13 +57,6 @@ func (n *notingView) Count(start, end []byte) (int64, error) {
 	c, err := n.View.Count(start, end)
 	n.note(err)
 	return c, err
-}
-
-// At returns the state at rev.
-func (n *notingView) At(rev int64) (mvcc.View, error) {
-	v, err := n.View.At(rev)
-	n.note(err)
-	return v, err
 }
 
 func (n *notingView) note(err error) {

@@ -279,12 +279,15 @@ func (h *Hub) NextTask() (*Task, bool) {
 	h.reads++
 	t := &Task{After: first.pos, limits: h.limits, retry: first.failures > 1}
 	h.retries.running = h.retries.running || t.retry
-	cohort := h.cohortOf(first)
+	cohort, floors := h.cohortOf(first), h.floors()
 	h.sift(func(w *watcher) bool {
 		// The task would not reach watchers that are far ahead, and they could ride in
 		// another.
 		if w.pos < t.After || w.pos-t.After > int64(h.limits.ReadRows) || w.pos >= w.ride.upTo || h.cohortOf(w) != cohort {
 			return true
+		}
+		if w.pos > t.After && floors.Hides(t.After+1, w.start, w.end) {
+			return true // its keys may lack the beginning, which would fail the task
 		}
 		t.riders = append(t.riders, w)
 		t.UpTo = max(t.UpTo, w.ride.upTo)
@@ -319,7 +322,7 @@ func (h *Hub) TaskDone(t *Task, res TaskResult) {
 		}
 	}
 	if errors.Is(res.err, mvcc.ErrCompacted) {
-		h.compactedUnder(t.After, here)
+		h.compactedUnder(t, here)
 		return
 	}
 	for _, w := range res.failed {
@@ -382,20 +385,35 @@ func (h *Hub) waitAgain(ws []*watcher) {
 	h.tasks = append(h.tasks, ws...)
 }
 
-// compactedUnder cancels those of the watchers whose history is forgotten: what
-// follows the revision after is.
-func (h *Hub) compactedUnder(after int64, ws []*watcher) {
+// maxBlindRetries last some seconds.
+const maxBlindRetries = 10
+
+// compactedUnder cancels those riders of a task whose history is removed: that of some rider is, just
+// above the revision after.
+func (h *Hub) compactedUnder(t *Task, ws []*watcher) {
 	_, compacted := h.frontier.Revision()
-	// Another node may have forgotten it before the cut that says so is here. A compaction
-	// keeps the events of its own revision, so it was at after+2 at least.
-	compacted = max(compacted, after+2)
+	floors, first := h.floors(), t.riders[0]
+	known := compacted > t.After+1 || slices.ContainsFunc(t.riders, func(w *watcher) bool { return floors.Hides(t.After+1, w.start, w.end) })
+	// Another node may have removed it before the cut that says so is here. With floors, the error
+	// does not tell whose keys those are.
+	blind := !known && floors.Highest(nil, nil) > 0 && first.failures < maxBlindRetries &&
+		slices.ContainsFunc(t.riders, func(w *watcher) bool { return w.group != first.group })
+	if !known && !blind {
+		compacted = t.After + 2 // a compaction keeps the events of its own revision
+	}
 	var others []*watcher
 	for _, w := range ws {
-		if w.pos+1 < compacted {
-			h.cancelCompacted(w, compacted)
-		} else {
-			others = append(others, w)
+		if floor := max(compacted, floors.Highest(w.start, w.end)); w.pos+1 < floor {
+			h.cancelCompacted(w, floor)
+			continue
 		}
+		if blind {
+			w.failures = max(w.failures+1, 2)
+		}
+		others = append(others, w)
+	}
+	if blind {
+		others = h.retries.rest(others)
 	}
 	h.waitAgain(others)
 }

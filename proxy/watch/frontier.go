@@ -351,6 +351,17 @@ func (f *Frontier) Complete(start, end []byte) int64 {
 	return f.completeLocked(start, end, f.mu.horizon.of(start, end))
 }
 
+// CompleteFor returns the revision up to which a replica with this span is complete, if it has
+// resolved a revision. Unlike Complete, it does not count what feeds of other replicas have brought.
+func (f *Frontier) CompleteFor(rangeID uint64, span rangepb.Span, resolved int64) int64 {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	if x := f.mu.byID[rangeID]; x != nil && sameSpan(x.span(), span) && resolved >= x.m {
+		return max(resolved, f.mu.horizon.of(x.start, x.end))
+	}
+	return resolved
+}
+
 // completeLocked is the minimum of what the pending ranges of a span have and
 // of revision, which the others have.
 func (f *Frontier) completeLocked(start, end []byte, revision int64) int64 {

@@ -4,6 +4,7 @@ import (
 	"math"
 	"sync"
 
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/internal/invariants"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -70,6 +71,8 @@ type Hub struct {
 	queued int
 	// eventsComplete is Config.EventsComplete.
 	eventsComplete func(start, end []byte, after int64) int64
+	// floors is Config.Floors.
+	floors func() gc.Thresholds
 	// demandChanged is Config.DemandChanged.
 	demandChanged func(rangeIDs []uint64)
 	previous      PreviousDemand
@@ -136,6 +139,7 @@ func NewHub(f *Frontier, limits Limits) *Hub {
 	return &Hub{
 		frontier: f, limits: limits, view: newView(), match: newMatcher[*group](), streams: make(map[int64]*Stream),
 		eventsComplete: func(_, _ []byte, _ int64) int64 { return math.MaxInt64 },
+		floors:         func() gc.Thresholds { return gc.Thresholds{} },
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -42,6 +43,8 @@ type Config struct {
 	// after of the keys of [start, end), end empty for the end of the keyspace, that
 	// were applied; see HistoryGrew. Nil: it always has.
 	EventsComplete func(start, end []byte, after int64) int64
+	// Floors returns revisions that no GC threshold is above, apart from the compacted revision. May be nil.
+	Floors func() gc.Thresholds
 	// DemandChanged is told for which ranges Frontier.Follows has changed, other than by a cut. It
 	// must not block or call the service. Required with Frontier.OnDemand.
 	DemandChanged func(rangeIDs []uint64)
@@ -76,6 +79,9 @@ func NewService(frontier *Frontier, cfg Config) *Service {
 	}
 	if cfg.EventsComplete != nil {
 		s.hub.eventsComplete = cfg.EventsComplete
+	}
+	if cfg.Floors != nil {
+		s.hub.floors = cfg.Floors
 	}
 	s.hub.demandChanged = cfg.DemandChanged
 	s.mu.streams = make(map[*Stream]struct{})

@@ -13,13 +13,15 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/range/shortage"
 )
 
 // ErrStopped ends the waiting for a compaction when the node stops.
 var ErrStopped = errors.New("compactor: stopped")
 
-// Store is the engine's data, as the compactor needs it (mvcc.Store).
+// Store is the engine's data, as the compactor needs it (mvcc.Store). If it is also a gc.Store, each
+// span has its own threshold.
 type Store interface {
 	// Forgotten is the revision below which versions may be gone.
 	Forgotten() int64
@@ -48,8 +50,13 @@ type Config struct {
 	// below it may be removed, for the revision index would not name what
 	// comes later.
 	Complete func() int64
-	// Hold reports that a replica may still apply revisions at or below the forgotten one, or
-	// below Complete. Nothing is forgotten or removed meanwhile. May be nil.
+	// CompleteByKey, if set, replaces Complete with a revision for each key.
+	CompleteByKey func() gc.Thresholds
+	// Floors returns how far keys may be removed beyond the revision of Request. It may fall again.
+	// May be nil.
+	Floors func() gc.Thresholds
+	// Hold reports that Complete cannot be relied on. Nothing is forgotten or removed meanwhile.
+	// May be nil.
 	Hold func() bool
 	// BatchLimit is the number of revisions one step removes. Default 1000.
 	BatchLimit int
@@ -65,6 +72,11 @@ type Config struct {
 	Spread time.Duration
 	// GraceTicks is the length of a grace period (BeginGrace) in calls of Tick. 0: none.
 	GraceTicks int
+	// DelayTicks is how long a threshold stays behind a compaction, so that reads in flight finish.
+	DelayTicks int
+	// GatherTicks separates the starts of passes that read mostly other spans' events, so that each
+	// serves many spans.
+	GatherTicks int
 	// Hurry says that room is short: nothing is spread or put off. May be nil.
 	Hurry func() bool
 	// Yield returns the least pause after a step that took so long, unless the work is urgent.
@@ -81,31 +93,27 @@ type Config struct {
 // Safe for concurrent use,
 // except that one caller at a time may Step.
 type Compactor struct {
-	cfg  Config
-	kick background.Signal
+	cfg   Config
+	store gc.Store
+	kick  background.Signal
 	// own is the group of Start.
 	own *background.Group
 	// preparing is true between the steps of a Preparer, which are not spread.
 	preparing atomic.Bool
+	// passing is true while the store has a pass, and passes counts those that have ended.
+	passing atomic.Bool
+	passes  atomic.Int64
 	// stepping is held during a step.
 	stepping sync.Mutex
 	mu       struct {
 		sync.Mutex
-		// wanted is the compacted revision, finished the one up to which
-		// everything is removed.
-		wanted, finished int64
-		// again counts how often rows came from elsewhere, of which some may be garbage
-		// already; redone is the count up to which they are removed.
-		again, redone int
-		waiters       []waiter
-		err           error
-		grace         grace
+		// requested is the compacted revision, and finished the highest up to which the garbage of
+		// all keys was removed.
+		requested, finished int64
+		schedule            schedule
+		waiters             []*waiter
+		err                 error
 	}
-}
-
-type waiter struct {
-	revision int64
-	done     func(error)
 }
 
 // New returns a compactor that does nothing before Start, or Step.
@@ -122,7 +130,14 @@ func New(cfg Config) *Compactor {
 	if cfg.Logger == nil {
 		cfg.Logger = zap.NewNop()
 	}
-	return &Compactor{cfg: cfg}
+	store, ok := cfg.Store.(gc.Store)
+	if !ok {
+		store = &uniformStore{Store: cfg.Store}
+	}
+	if cfg.CompleteByKey == nil {
+		cfg.CompleteByKey = func() gc.Thresholds { return gc.Uniform(max(cfg.Complete(), cfg.Store.Forgotten())) }
+	}
+	return &Compactor{cfg: cfg, store: store}
 }
 
 // Request tells the compacted revision. It only grows.
@@ -131,10 +146,11 @@ func (c *Compactor) Request(revision int64) {
 		p.Requested(revision)
 	}
 	c.mu.Lock()
-	grew := revision > c.mu.wanted
-	c.mu.wanted = max(c.mu.wanted, revision)
+	grew := revision > c.mu.requested
+	c.mu.requested = max(c.mu.requested, revision)
 	c.mu.Unlock()
 	if grew {
+		c.refresh()
 		c.Kick()
 	}
 }
@@ -142,35 +158,28 @@ func (c *Compactor) Request(revision int64) {
 // Again says that rows came by a snapshot: what of them is garbage by a compaction that
 // has ended here is removed, too.
 func (c *Compactor) Again() {
-	c.mu.Lock()
-	c.mu.again++
-	c.mu.Unlock()
-	c.Kick()
-}
-
-// Resume forgets the fault that ended Run, which may then be called again.
-func (c *Compactor) Resume() {
-	c.mu.Lock()
-	c.mu.err = nil
-	c.mu.Unlock()
+	if s, ok := c.store.(*uniformStore); ok { // a gc.Store notices by itself
+		s.again()
+	}
 	c.Kick()
 }
 
 // Kick has the compactor look whether it can go on: the frontier moved.
 func (c *Compactor) Kick() { c.kick.Notify() }
 
-// Waiting says whether a compaction waits for the frontier or is under way.
+// Waiting says whether some garbage is still to be removed, now or later.
 func (c *Compactor) Waiting() bool {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.mu.finished < c.mu.wanted || c.mu.redone < c.mu.again
+	wanted := c.mu.schedule.wanted
+	c.mu.Unlock()
+	return c.passing.Load() || wanted.Exceeds(c.store.Removed())
 }
 
 // Wanted returns the newest compacted revision that was requested.
 func (c *Compactor) Wanted() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mu.wanted
+	return c.mu.requested
 }
 
 // Removed returns the revision up to which everything that compactions made garbage
@@ -181,73 +190,79 @@ func (c *Compactor) Removed() int64 {
 	return c.mu.finished
 }
 
-// WhenRemoved calls done once everything that the compaction of revision made
-// garbage is removed: at once if it is. An error is the fault that ended the
-// compactor.
-func (c *Compactor) WhenRemoved(revision int64, done func(error)) {
-	c.mu.Lock()
-	if c.mu.finished < revision && c.mu.err == nil {
-		c.mu.waiters = append(c.mu.waiters, waiter{revision, done})
-		c.mu.Unlock()
-		c.Kick() // it may be waiting out a grace period
-		return
-	}
-	err := c.mu.err
-	if c.mu.finished >= revision {
-		err = nil
-	}
-	c.mu.Unlock()
-	done(err)
-}
-
 // Step does a bounded amount of work. It reports whether there is more to do
 // right away. After a shortage (shortage.Is) the same is to be done again; after any
 // other error there is nothing more: the engine failed.
 func (c *Compactor) Step() (more bool, err error) {
 	c.mu.Lock()
-	wanted, finished, again, err := c.mu.wanted, c.mu.finished, c.mu.again, c.mu.err
-	redone := c.mu.redone
+	err = c.mu.err
 	c.mu.Unlock()
-	if err != nil || finished >= wanted && redone == again {
+	if err != nil {
 		return false, err
 	}
 	c.stepping.Lock()
 	defer c.stepping.Unlock()
-	if c.cfg.Hold != nil && c.cfg.Hold() {
+	if c.held() {
+		c.tell(c.flushing(), nil)
 		return false, nil // each Tick brings a Kick
 	}
-	// One after the other: with a higher target the store would begin again, and
-	// never end while targets come faster than it reaches one.
-	if forgotten := c.cfg.Store.Forgotten(); finished >= forgotten && forgotten < wanted {
-		next, ok := c.due(forgotten, wanted)
-		if !ok || c.cfg.Hold != nil && c.cfg.Hold() { // a replica may have fallen behind meanwhile
-			return false, nil // Kick comes when the frontier has moved, and with each Tick
+	// One pass after the other: one that began again at each higher target might never end.
+	if !c.passing.Load() {
+		flushing := c.flushing()
+		to := c.due()
+		if !to.Exceeds(c.store.Removed()) {
+			c.preparing.Store(false)
+			c.tell(flushing, nil)
+			return false, nil
 		}
-		if p, ok := c.cfg.Store.(Preparer); ok {
-			more := p.Prepare(next)
-			if c.preparing.Store(more); more {
-				return true, nil
-			}
+		if c.held() || c.prepare(to.Lowest(nil, nil)) { // a snapshot may have come meanwhile
+			return c.preparing.Load(), nil
 		}
-		if err := c.cfg.Store.SetForgotten(next); err != nil {
-			return false, c.fail(fmt.Errorf("compactor: forget revisions below %d: %w", next, err))
+		if err := c.store.BeginPass(to); err != nil {
+			return false, c.fail(fmt.Errorf("compactor: forget revisions below %d: %w", to.Highest(nil, nil), err))
 		}
+		c.passing.Store(true)
+		c.mu.Lock()
+		c.mu.schedule.began()
+		c.mu.Unlock()
 	}
-	target := c.cfg.Store.Forgotten()
-	done, err := c.cfg.Store.CompactStep(c.cfg.BatchLimit)
+	pass, err := c.store.StepPass(c.cfg.BatchLimit)
 	if err != nil {
-		return false, c.fail(fmt.Errorf("compactor: remove revisions below %d: %w", target, err))
+		return false, c.fail(fmt.Errorf("compactor: remove revisions below %d: %w", c.store.Thresholds().Highest(nil, nil), err))
 	}
-	if !done {
+	if !pass.Ended {
 		return true, nil
 	}
-	// The store has begun at its first row after each Again.
-	c.mu.Lock()
-	c.mu.redone = again
-	c.mu.Unlock()
-	c.cfg.Logger.Info("finished scheduled compaction", zap.Int64("compact-revision", target))
-	c.finish(target, nil)
+	c.ended(pass)
 	return c.Waiting(), nil
+}
+
+func (c *Compactor) held() bool { return c.cfg.Hold != nil && c.cfg.Hold() }
+
+// prepare does a step of what must precede the removal of all keys' history below a revision, and
+// reports whether more remains.
+func (c *Compactor) prepare(revision int64) (more bool) {
+	if p, ok := c.cfg.Store.(Preparer); ok && revision > c.cfg.Store.Forgotten() {
+		more = p.Prepare(revision)
+	}
+	c.preparing.Store(more)
+	return more
+}
+
+// ended records a pass, and tells those who waited for it.
+func (c *Compactor) ended(pass gc.Pass) {
+	revision := c.store.Removed().Lowest(nil, nil)
+	c.mu.Lock()
+	rose := revision > c.mu.finished
+	c.mu.finished = max(c.mu.finished, revision)
+	c.mu.schedule.ended(pass, c.cfg.GatherTicks)
+	c.mu.Unlock()
+	c.passing.Store(false)
+	c.passes.Add(1)
+	if rose {
+		c.cfg.Logger.Info("finished scheduled compaction", zap.Int64("compact-revision", revision))
+	}
+	c.tell(nil, nil)
 }
 
 // AwaitStep waits for the step in progress, if there is one. Later steps see the current Hold.
@@ -256,49 +271,15 @@ func (c *Compactor) AwaitStep() {
 	defer c.stepping.Unlock()
 }
 
-func (c *Compactor) finished() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.mu.finished
-}
-
+// fail ends all waits, unless the error is a shortage.
 func (c *Compactor) fail(err error) error {
 	if !shortage.Is(err) {
-		c.finish(0, err)
+		c.tell(nil, err)
 	}
 	return err
 }
 
-// finish records progress or the fault, and tells who waits.
-func (c *Compactor) finish(revision int64, err error) {
-	c.mu.Lock()
-	c.mu.finished = max(c.mu.finished, revision)
-	if err != nil {
-		c.mu.err = err
-	}
-	var tell []waiter
-	kept := c.mu.waiters[:0]
-	for _, w := range c.mu.waiters {
-		if err != nil || w.revision <= c.mu.finished {
-			tell = append(tell, w)
-		} else {
-			kept = append(kept, w)
-		}
-	}
-	clear(c.mu.waiters[len(kept):])
-	c.mu.waiters = kept
-	c.mu.Unlock()
-	for _, w := range tell {
-		w.done(err)
-	}
-}
-
-// Awaited says whether somebody waits for what a compaction removes (WhenRemoved).
-func (c *Compactor) Awaited() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.mu.waiters) > 0
-}
+func (c *Compactor) hurried() bool { return c.cfg.Hurry != nil && c.cfg.Hurry() }
 
 // urgent says whether somebody waits for the removal, or room is short.
-func (c *Compactor) urgent() bool { return c.Awaited() || c.cfg.Hurry != nil && c.cfg.Hurry() }
+func (c *Compactor) urgent() bool { return c.Awaited() || c.hurried() }

@@ -1,6 +1,7 @@
 package compactor
 
 import (
+	"errors"
 	"time"
 
 	"go.uber.org/zap"
@@ -29,15 +30,20 @@ func (c *Compactor) pause(took, left time.Duration) time.Duration {
 	return max(pause, min(left/time.Duration(steps)-took, maxPause))
 }
 
-// Run compacts until the task's group stops, or until the engine fails, whose fault it returns.
+// Run compacts until the task's group stops, or until the engine fails, whose fault it returns. It
+// may then be called again, which forgets the fault.
 func (c *Compactor) Run(t *background.Task) error {
-	// The compaction at target should be over at end. since is when work on it began.
-	var target int64
-	var since, end time.Time
+	c.mu.Lock()
+	if !errors.Is(c.mu.err, ErrStopped) {
+		c.mu.err = nil
+	}
+	c.mu.Unlock()
+	// since is when work on the current pass began.
+	var since time.Time
 	return background.Paced{
 		Wake: &c.kick,
 		Step: func() (bool, error) {
-			began, finished := t.Now(), c.finished()
+			began, passes := t.Now(), c.passes.Load()
 			if since.IsZero() {
 				since = began
 			}
@@ -45,7 +51,7 @@ func (c *Compactor) Run(t *background.Task) error {
 			if err != nil {
 				return false, err
 			}
-			done := c.finished() > finished
+			done := c.passes.Load() > passes
 			if c.cfg.Stepped != nil && (more || done) {
 				c.cfg.Stepped(t.Now().Sub(began))
 			}
@@ -55,14 +61,14 @@ func (c *Compactor) Run(t *background.Task) error {
 			if done || !more {
 				since = time.Time{}
 			}
-			if !more {
-				target = 0
-			} else if forgotten := c.cfg.Store.Forgotten(); forgotten != target {
-				target, end = forgotten, began.Add(c.cfg.Spread)
-			}
 			return more, nil
 		},
-		Pause:     func(took time.Duration) time.Duration { return c.pause(took, end.Sub(t.Now())) },
+		Pause: func(took time.Duration) time.Duration {
+			if since.IsZero() { // between two passes
+				return c.pause(took, 0)
+			}
+			return c.pause(took, since.Add(c.cfg.Spread).Sub(t.Now()))
+		},
 		Transient: shortage.Is,
 		Retrying:  func(err error) { c.cfg.Logger.Warn("compaction paused by resource exhaustion", zap.Error(err)) },
 	}.Run(t)
@@ -78,5 +84,5 @@ func (c *Compactor) Stop() {
 		c.own.Stop()
 		c.own.Wait()
 	}
-	c.finish(0, ErrStopped)
+	c.tell(nil, ErrStopped)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -24,12 +25,17 @@ const digestStepBytes = 64 << 10
 // ErrDiverged is the fault of a replica whose hash differs from that of a majority.
 var ErrDiverged = fmt.Errorf("%w: its data differs from that of the other replicas", replica.ErrCorrupt)
 
-// Digest hashes the versions of a piece that a store holds at rev once its compaction at compacted
-// has finished. So replicas agree however far each has compacted. The versions are pinned first: no
-// later compaction, split or removal changes the result. It calls pause between steps.
+// Digest is DigestAbove for one compacted revision.
 func (h *Host) Digest(ctx context.Context, p rangepb.Piece, rev, compacted int64, pause func()) (*placementpb.HashReplicaResponse, error) {
+	return h.DigestAbove(ctx, p, rev, gc.Uniform(compacted), pause)
+}
+
+// DigestAbove hashes the versions of a piece that a store holds at rev once each key is compacted at
+// its floor. So replicas agree however far each has compacted. The versions are pinned first: no
+// later compaction, split or removal changes the result. It calls pause between steps.
+func (h *Host) DigestAbove(ctx context.Context, p rangepb.Piece, rev int64, floors gc.Thresholds, pause func()) (*placementpb.HashReplicaResponse, error) {
 	pieces := []rangepb.Piece{p}
-	pinned, err := h.PinVersions(rev, compacted, pieces)
+	pinned, err := h.pinAbove(rev, floors, pieces)
 	if err != nil {
 		return nil, err
 	}

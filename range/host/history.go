@@ -17,7 +17,7 @@ import (
 // split from.
 type History struct{ h *Host }
 
-// PickEvents is mvcc.Store.PickEvents for keys of spans. If some of them are not here now, it
+// PickEvents is mvcc.Store.PickEventsOf. If some of them are not here now, it
 // is a *rangepb.Error that says Unresolved, and nothing was picked.
 func (x History) PickEvents(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
 	replacements := x.h.Readers.Replacements()
@@ -27,7 +27,11 @@ func (x History) PickEvents(spans []rangepb.Span, after, upTo int64, pick func(m
 	// The walk has a view of the engine of its own, which does not change under it. It is
 	// open when the first row comes.
 	opened, replaced := false, false
-	err := x.h.cfg.MVCC.PickEvents(after, upTo, func(row mvcc.EventRow) (want, more bool) {
+	needed := make([]mvcc.Access, len(spans))
+	for i, s := range spans {
+		needed[i] = mvcc.Access{Start: s.Start, End: s.End}
+	}
+	err := x.h.cfg.MVCC.PickEventsOf(needed, after, upTo, func(row mvcc.EventRow) (want, more bool) {
 		if !opened {
 			if opened, replaced = true, x.h.Readers.Replacements() != replacements; replaced {
 				return false, false

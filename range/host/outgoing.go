@@ -8,6 +8,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/range/engine"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/range/raftgroup"
@@ -112,6 +113,7 @@ func (o *OutgoingSnapshot) Next(dst []byte) (chunk []byte, last bool, err error)
 			return nil, false, err
 		}
 		o.source.ChunkBytes = o.ChunkBytes
+		o.source.SpanFloors = o.s.cfg.Engine.ClusterVersion() >= uint32(placementpb.Version5)
 		o.breaks = o.s.cfg.Engine.Breaks()
 	}
 	if o.breaks.Begin(); !o.IsUrgent() {

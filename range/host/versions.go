@@ -3,19 +3,25 @@ package host
 import (
 	"errors"
 
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
 // PinVersions pins the versions of pieces in the local engine; see mvcc.Store.PinVersions.
 func (h *Host) PinVersions(rev, compacted int64, pieces []rangepb.Piece) (pinned mvcc.PinnedVersions, err error) {
+	return h.pinAbove(rev, gc.Uniform(compacted), pieces)
+}
+
+// pinAbove is PinVersions with a floor for each key.
+func (h *Host) pinAbove(rev int64, floors gc.Thresholds, pieces []rangepb.Piece) (pinned mvcc.PinnedVersions, err error) {
 	spans := make([]mvcc.Access, len(pieces))
 	for i, p := range pieces {
 		spans[i] = mvcc.Access{Start: p.Start, End: p.End}
 	}
 	var failed error
 	err = h.Readers.Steady(pieces, func() error {
-		pinned, failed = h.cfg.MVCC.PinVersions(spans, rev, compacted)
+		pinned, failed = h.cfg.MVCC.PinAbove(spans, rev, floors)
 		return nil
 	}, func() error {
 		if failed != nil {

@@ -1,14 +1,15 @@
 package integrity
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"math"
-	"slices"
+	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -18,121 +19,111 @@ import (
 // what came before it, or lacks some of its events.
 var ErrBlocked = errors.New("a corrupt range blocks physical compaction")
 
-// Compactions keeps the compactor from passing a local replica that is corrupt or new, and serves
-// the hashes that are taken before each compaction.
+// Compactions tells the compactor how far the local replicas are complete, waits for it on behalf of
+// requests, and serves the hashes that are taken before each compaction.
 type Compactions struct {
-	cfg         *Config
-	newReplicas newReplicas
+	cfg *Config
+	// installing counts the snapshots that are being installed.
+	installing atomic.Int64
 }
 
-func (c *Compactions) connect(cfg *Config) {
-	c.cfg = cfg
-	r := &c.newReplicas
-	r.settled, r.arriving = c.settled, cfg.Routes.Arriving
-	r.complete = func() bool { return c.indexed() >= cfg.Store.Forgotten() }
-}
+// Complete returns the revision up to which the revision index has the events of all keys.
+func (c *Compactions) Complete() int64 { return c.completeByKey().Lowest(nil, nil) }
 
-// indexed returns the revision up to which the frontier has passed and no deletion is pending.
-func (c *Compactions) indexed() int64 {
-	return min(c.cfg.Frontier.Complete(nil, nil), c.cfg.Store.PendingFrom()-1)
-}
-
-// Complete returns the revision up to which the revision index has all events.
-func (c *Compactions) Complete() int64 {
-	_, applied := c.corruptBehind()
-	return min(c.indexed(), applied)
-}
-
-// Hold reports whether the compactor must wait for a new replica, or for the revision index.
-func (c *Compactions) Hold() bool { return c.newReplicas.hold() || c.cfg.Store.Reindexing() }
-
-// Loaded takes a replica that was found at startup. It may have been catching up when the node
-// stopped.
-func (c *Compactions) Loaded(rangeID uint64) {
-	if _, ok := c.cfg.Ranges.Readers.Resolved(rangeID); ok && c.cfg.Routes.HasOthers(c.cfg.Ranges.Readers.Descriptor(rangeID)) {
-		c.newReplicas.add(rangeID)
+// CompleteByKey returns the revision of each key up to which this node will write no more versions
+// or events, unless a snapshot comes. Below cluster version 5, all keys get the lowest.
+func (c *Compactions) CompleteByKey() gc.Thresholds {
+	if c.cfg.Version() < placementpb.Version5 {
+		return gc.Uniform(c.Complete())
 	}
+	return c.completeByKey()
 }
+
+// completeByKey goes by the local replicas, not by the frontier, which other nodes' feeds move too.
+// A key without a replica is unbounded.
+func (c *Compactions) completeByKey() gc.Thresholds {
+	dir, readers := c.cfg.Directory(), c.cfg.Ranges.Readers
+	if dir == nil {
+		return gc.Thresholds{}
+	}
+	var bounds []gc.Thresholds
+	spans := readers.Spans()
+	for id, span := range spans { // in any order
+		// The span is read again, because a split or merge changes what the revision is about.
+		complete, _ := readers.Resolved(id)
+		if d := readers.Descriptor(id); d != nil && d.Span().Covers(span) {
+			complete = c.cfg.CompleteFor(id, span, complete)
+		} else {
+			complete = 0
+		}
+		bounds = append(bounds, gc.Within(span.Start, span.End, complete, gc.Unbounded))
+	}
+	damaged, _ := c.cfg.Ranges.Damaged.List()
+	for _, id := range damaged {
+		if _, loaded := spans[id]; !loaded && dir.ByID(id) != nil {
+			bounds = append(bounds, gc.Within(dir.ByID(id).Start, dir.ByID(id).End, 0, gc.Unbounded))
+		}
+	}
+	// Last, since a deletion is pending before its revision is resolved.
+	for _, p := range c.cfg.Store.PendingIn(nil, nil) {
+		bounds = append(bounds, gc.Within(p.Start, p.End, p.Revision-1, gc.Unbounded))
+	}
+	return gc.Min(bounds...)
+}
+
+// Hold reports whether the compactor must wait, because a snapshot is bringing a replica that
+// CompleteByKey may not know yet, or for the revision index.
+func (c *Compactions) Hold() bool { return c.installing.Load() > 0 || c.cfg.Store.Reindexing() }
+
+// Loaded does nothing: the compactor finds the replicas by itself.
+func (c *Compactions) Loaded(rangeID uint64) {}
 
 // Installing holds the compactor back for a snapshot: see host.SnapshotConfig.Installing.
 func (c *Compactions) Installing(rangeID uint64) (done func()) {
-	done = c.newReplicas.install(rangeID)
+	c.installing.Add(1)
 	c.cfg.Compactor.AwaitStep()
-	return done
+	return func() { c.installing.Add(-1) }
 }
 
-// settled reports whether the proxy knows the state of a local replica. A snapshot can arrive
-// before the cut that lists its replica. After that cut the replica serves, counts as arriving, or
-// has been removed again.
-func (c *Compactions) settled(id uint64) bool {
-	local := c.cfg.Ranges.Readers.Descriptor(id)
-	if !c.cfg.Routes.HasOthers(local) || c.cfg.Ranges.Damaged.Has(id) {
-		return true
-	}
-	known := c.cfg.Routes.Shared(id)
-	return known != nil && known.ReplicaSetVersion >= local.ReplicaSetVersion
-}
-
-// corruptBehind returns the corrupt range that has applied least of what others have, and up to
-// which revision. The frontier does not tell, because it follows the other nodes. Without such a
-// range the revision is the largest there is.
-func (c *Compactions) corruptBehind() (id uint64, applied int64) {
-	ranges := c.cfg.Ranges
-	applied = math.MaxInt64
-	ids, _ := ranges.Damaged.List()
-	dir := c.cfg.Directory()
-	if dir == nil {
-		return 0, applied
-	}
-	for _, one := range ids {
-		d := ranges.Readers.Descriptor(one)
-		if d == nil {
-			d = dir.ByID(one)
-		}
-		if d == nil {
+// blocked returns the error of a corrupt range that keeps a removal from finishing, because it has
+// not applied what came before, or has a large deletion that is not written out.
+func (c *Compactions) blocked(damaged []uint64, want gc.Thresholds) error {
+	for _, b := range c.cfg.Store.BlockedSpans() {
+		if b.Revision > want.Highest(b.Start, b.End) {
 			continue
 		}
-		resolved, _ := ranges.Readers.Resolved(one)
-		// It may have been split since.
-		for _, p := range dir.Pieces([]mvcc.Access{{Start: d.Start, End: d.Span().End}}) {
-			if resolved < applied && c.cfg.Frontier.Taken(p.Span()) > resolved {
-				id, applied = one, resolved
-			}
-		}
-	}
-	return id, applied
-}
-
-// blocked returns the error of a corrupt range that keeps the compaction at rev from finishing,
-// because it holds the frontier back or has a large deletion that is not written out.
-func (c *Compactions) blocked(damaged []uint64, rev int64) error {
-	if c.cfg.Store.Forgotten() < rev {
-		// Compactions that were asked for since are done together with this one.
-		if err := c.cfg.Ranges.Blocked(max(rev, c.cfg.Compactor.Wanted())); err != nil {
+		if err := c.cfg.Ranges.Blocked(b.Revision); err != nil {
 			err.Err = ErrBlocked
 			return err
 		}
 	}
-	if len(damaged) == 0 {
+	dir := c.cfg.Directory()
+	if len(damaged) == 0 || dir == nil {
 		return nil
 	}
-	if id, applied := c.corruptBehind(); applied < rev && c.cfg.Store.Forgotten() < rev {
-		return &rangepb.Error{Kind: rangepb.Corrupt, RangeID: id, Err: ErrBlocked}
-	}
-	lagging := c.cfg.Frontier.Lagging()
+	complete, removed := c.completeByKey(), c.cfg.Store.GC.Removed()
 	for _, id := range damaged {
-		if _, found := slices.BinarySearch(lagging, id); found {
+		d := cmp.Or(c.cfg.Ranges.Readers.Descriptor(id), dir.ByID(id))
+		if d == nil {
+			continue
+		}
+		if own := gc.Min(want, gc.Within(d.Start, d.End, gc.Unbounded, 0)); own.Exceeds(complete) && own.Exceeds(removed) {
 			return &rangepb.Error{Kind: rangepb.Corrupt, RangeID: id, Err: ErrBlocked}
 		}
 	}
 	return nil
 }
 
-// Wait waits, on behalf of a request, until the garbage of a compaction is removed here. It fails
-// at once if a corrupt range prevents that.
+// Wait is WaitFor with one revision for all keys.
 func (c *Compactions) Wait(ctx context.Context, rev int64) error {
+	return c.WaitFor(ctx, gc.Uniform(rev))
+}
+
+// WaitFor waits, on behalf of a request, until the garbage of each key is removed here up to its
+// revision. It fails at once if a corrupt range prevents that.
+func (c *Compactions) WaitFor(ctx context.Context, want gc.Thresholds) error {
 	done := make(chan error, 1)
-	c.cfg.Compactor.WhenRemoved(rev, func(err error) { done <- ClientError(err) })
+	defer c.cfg.AwaitRemoval(want, func(err error) { done <- ClientError(err) })()
 	for {
 		select {
 		case err := <-done:
@@ -140,7 +131,7 @@ func (c *Compactions) Wait(ctx context.Context, rev int64) error {
 		default:
 		}
 		damaged, changed := c.cfg.Ranges.Damaged.List()
-		if err := c.blocked(damaged, rev); err != nil {
+		if err := c.blocked(damaged, want); err != nil {
 			return err
 		}
 		select {

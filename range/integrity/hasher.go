@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/engine"
@@ -84,11 +85,15 @@ func (h *Hasher) Hash(t *background.Task, r *placementpb.HashReplicaRequest) (*p
 
 // scan takes the hash first, since a compaction may soon pass its revision.
 func (h *Hasher) scan(t *background.Task, r *placementpb.HashReplicaRequest, p rangepb.Piece, pace pace) (*placementpb.HashReplicaResponse, error) {
-	err := h.await(t, p, r.ReplicaId)
+	floors, err := gc.Decode(r.Floors)
+	if err != nil {
+		return nil, status.Error(codes.InvalidArgument, err.Error())
+	}
+	err = h.await(t, p, r.ReplicaId)
 	if pace.Begin(); err != nil {
 		return nil, err
 	}
-	resp, err := h.cfg.Ranges.Digest(t.Context(), p, r.Revision, r.Compacted, pace.Rest)
+	resp, err := h.cfg.Ranges.DigestAbove(t.Context(), p, r.Revision, gc.Max(floors, gc.Uniform(r.Compacted)), pace.Rest)
 	if err != nil {
 		return nil, h.status(r.RangeId, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/internal/scrub"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -67,6 +68,11 @@ type Config struct {
 	Alarms          Alarms
 	// Directory returns nil before the first cut.
 	Directory func() Directory
+	// CompleteFor is watch.Frontier.CompleteFor. If it is nil, a replica is complete as far as the
+	// frontier is, provided that it has resolved what the frontier has taken.
+	CompleteFor func(rangeID uint64, span rangepb.Span, resolved int64) int64
+	// AwaitRemoval is compactor.Compactor.Await. If it is nil, all keys are awaited.
+	AwaitRemoval func(want gc.Thresholds, done func(error)) (cancel func())
 	// Version returns the cluster version.
 	Version func() placementpb.Version
 	// FeedLost has another node feed the watchers of a range. EndWatchers ends those of a span.
@@ -116,13 +122,27 @@ func (m *Monitor) Connect(cfg Config) {
 	if cfg.UseIndex == nil {
 		cfg.UseIndex = func(bool) {}
 	}
+	if cfg.CompleteFor == nil {
+		cfg.CompleteFor = func(_ uint64, span rangepb.Span, resolved int64) int64 {
+			if complete := cfg.Frontier.Complete(span.Start, span.End); resolved >= cfg.Frontier.Taken(span) {
+				return max(complete, resolved)
+			}
+			return resolved
+		}
+	}
+	if cfg.AwaitRemoval == nil {
+		cfg.AwaitRemoval = func(want gc.Thresholds, done func(error)) func() {
+			cfg.Compactor.WhenRemoved(want.Highest(nil, nil), done)
+			return func() {}
+		}
+	}
 	if m.Index.Rebuilt() {
 		m.rescue.note()
 	}
 	m.Hasher.cfg, m.Hasher.engine, m.Hasher.scrub = m.cfg, m.engine, &m.Scrub
 	m.Scrub.cfg, m.Scrub.derived = m.cfg, derived{m.cfg, m.engine, &m.Index}
 	m.Scrub.journal, m.Scrub.budget.Clock = scrub.OpenJournal(m.engine.DB, m.engine.Fault.Write), cfg.ThreadClock
-	m.Compactions.connect(m.cfg)
+	m.Compactions.cfg = m.cfg
 }
 
 // Start starts the tasks that keep the alarm and rebuild derived state.

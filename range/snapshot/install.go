@@ -54,7 +54,7 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 	if err != nil {
 		return err
 	}
-	rows := append(slices.Clone(in.groupRows), own...)
+	rows, floor := append(slices.Clone(in.groupRows), own...), in.header.lowestFloor()
 	b := db.NewBatch()
 	defer func() { err = errors.Join(err, b.Close()) }()
 	if in.header.HasData {
@@ -69,9 +69,11 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 			return err
 		}
 		if in.descriptor { // a removal leaves no replica to complete
-			rows = append(rows, markRow(in.header.Group, in.header.Floor))
+			rows = append(rows, markRow(in.header.Group, floor))
 		}
-		if err := store.Replace(span.Start, span.End, in.header.Floor).Begin(b); err != nil {
+		r := store.Replace(span.Start, span.End, floor)
+		r.Floors = in.header.Floors
+		if err := r.Begin(b); err != nil {
 			return err
 		}
 	}
@@ -102,7 +104,7 @@ func (in *Incoming) install(db *pebble.DB, store *mvcc.Store, own []raftlog.Row)
 	}
 	in.step("ingested")
 	if in.header.HasData {
-		if err := finish(db, store, in.header.Group, span, in.header.Floor, in.Rest); err != nil {
+		if err := finish(db, store, in.header.Group, span, floor, in.Rest); err != nil {
 			return err
 		}
 	}

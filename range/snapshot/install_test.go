@@ -125,7 +125,11 @@ func TestFloorOfASnapshot(t *testing.T) {
 		if got := b.store.Forgotten(); b.store.Floor(y.Start, y.End) != got {
 			t.Errorf("%s: the other range is complete from %d on, forgotten is %d", when, b.store.Floor(y.Start, y.End), got)
 		}
-		if _, err := b.store.Latest().At(floor - 1); !errors.Is(err, mvcc.ErrCompacted) {
+		below, err := b.store.Latest().At(floor - 1)
+		if err == nil {
+			_, err = below.Get(x.Start)
+		}
+		if !errors.Is(err, mvcc.ErrCompacted) {
 			t.Errorf("%s: a read at %d: %v", when, floor-1, err)
 		}
 		if err := b.store.Events(nil, []byte("m"), floor-2, floor, false, func(mvcc.Event) (bool, error) { return true, nil }); !errors.Is(err, mvcc.ErrCompacted) {

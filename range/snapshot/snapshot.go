@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/durable"
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -38,8 +39,12 @@ var ErrStream = errors.New("snapshot: bad stream")
 // received, has keys of the span.
 var ErrOverlap = errors.New("snapshot: the span is another replica's here")
 
-// streamVersion is the version of a stream, the first byte of its first chunk.
-const streamVersion = 1
+// The version of a stream is the first byte of its first chunk.
+const (
+	streamVersion = 1
+	// floorsStreamVersion adds Header.Floors.
+	floorsStreamVersion = 2
+)
 
 // chunkBytes is the size at which a chunk is closed; a larger row has one of its own.
 const chunkBytes = 256 << 10
@@ -56,6 +61,8 @@ type Header struct {
 	HasData bool
 	// Floor is the revision from which on the versions are complete.
 	Floor int64
+	// Floors, if set, replaces Floor with a revision for each key. It needs cluster version 5.
+	Floors *gc.Thresholds
 	// Epoch is the range's. The receiver takes it from the descriptor, which comes before the
 	// versions; it is 0 until then.
 	Epoch uint64
@@ -64,6 +71,14 @@ type Header struct {
 func (h *Header) String() string {
 	md := h.Message.GetSnapshot().GetMetadata()
 	return fmt.Sprintf("snapshot of group %d at index %d of term %d for replica %d", h.Group, md.GetIndex(), md.GetTerm(), h.Message.GetTo())
+}
+
+// lowestFloor returns the revision below which no version of the span is complete.
+func (h *Header) lowestFloor() int64 {
+	if h.Floors == nil {
+		return h.Floor
+	}
+	return h.Floors.Lowest(h.Span.Start, h.Span.End)
 }
 
 // Index returns the index and term of the last entry whose effects are in the rows.
@@ -109,12 +124,17 @@ func appendBytes(dst, b []byte) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
 }
 
+// append encodes the header in the oldest version that can hold it.
 func (h *Header) append(dst []byte) ([]byte, error) {
 	m, err := proto.MarshalOptions{Deterministic: true}.Marshal(h.Message)
 	if err != nil {
 		return nil, fmt.Errorf("snapshot: encode %v: %w", h.Message, err)
 	}
-	dst = append(dst, streamVersion)
+	if h.Floors == nil {
+		dst = append(dst, streamVersion)
+	} else {
+		dst = appendBytes(append(dst, floorsStreamVersion), h.Floors.Encode())
+	}
 	dst = binary.AppendUvarint(dst, h.Group)
 	dst = binary.AppendUvarint(dst, uint64(h.Floor))
 	if h.HasData {
@@ -155,15 +175,20 @@ func (f *fields) bytes() []byte {
 	return b
 }
 
+// decodeHeader reads a header of any version.
 func decodeHeader(body []byte) (*Header, error) {
-	if len(body) > 0 && body[0] > streamVersion {
-		return nil, &durable.NewerFormatError{What: "snapshot stream", Format: uint32(body[0]), Known: streamVersion}
+	if len(body) > 0 && body[0] > floorsStreamVersion {
+		return nil, &durable.NewerFormatError{What: "snapshot stream", Format: uint32(body[0]), Known: floorsStreamVersion}
 	}
-	if len(body) < 1 || body[0] != streamVersion {
+	if len(body) < 1 || body[0] < streamVersion {
 		return nil, fmt.Errorf("%w: no header", ErrStream)
 	}
-	f := &fields{rest: body[1:]}
-	h := &Header{Group: f.uvarint(), Floor: int64(f.uvarint())}
+	f, h := &fields{rest: body[1:]}, &Header{}
+	if body[0] == floorsStreamVersion {
+		floors, err := gc.Decode(f.bytes())
+		h.Floors, f.bad = &floors, f.bad || err != nil
+	}
+	h.Group, h.Floor = f.uvarint(), int64(f.uvarint())
 	switch f.uvarint() {
 	case 0:
 	case 1:

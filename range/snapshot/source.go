@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -22,8 +23,11 @@ import (
 type Source struct {
 	// ChunkBytes is the size at which a chunk is closed, at least 2; 0: 256 KiB.
 	ChunkBytes int
+	// SpanFloors lets the header have a floor for each key. It needs cluster version 5.
+	SpanFloors bool
 
 	header *Header
+	floors gc.Thresholds // 0 outside the span
 	view   *pebble.Snapshot
 	parts  []part // still to be read
 	it     *pebble.Iterator
@@ -70,7 +74,7 @@ func NewSource(db *pebble.DB, group uint64, m *raftpb.Message) (_ *Source, err e
 	return s, nil
 }
 
-// addVersions adds the versions of the range.
+// addVersions adds the versions of the range, and their GC thresholds.
 func (s *Source) addVersions(group uint64) error {
 	saved, err := replica.Load(s.view, group)
 	if err != nil {
@@ -86,6 +90,10 @@ func (s *Source) addVersions(group uint64) error {
 	if err != nil {
 		return err
 	}
+	if s.floors, err = gc.Load(s.view); err != nil {
+		return err
+	}
+	s.floors = gc.Min(s.floors, gc.Within(span.Start, span.End, gc.Unbounded, 0))
 	lower, upper := mvcc.VersionSpan(span.Start, endOf(span))
 	s.parts = append(s.parts, part{lower, upper})
 	s.header.Span, s.header.HasData, s.header.Floor = span, true, floor
@@ -113,6 +121,9 @@ func (s *Source) Next(dst []byte) (chunk []byte, last bool, err error) {
 	seal := func(b []byte) []byte { s.sum.seal(&b, base); return b }
 	if !s.began {
 		s.began = true
+		if h := s.header; s.SpanFloors && s.floors.Lowest(h.Span.Start, h.Span.End) < h.Floor {
+			h.Floors = &s.floors
+		}
 		b, err := s.header.append(append(dst, chunkHeader))
 		if err != nil {
 			return nil, false, err

@@ -71,7 +71,7 @@ func TestDamagedStreamIsRefused(t *testing.T) {
 	}
 	must(t, in.Discard())
 	newer := bytes.Clone(chunks[0])
-	newer[1] = streamVersion + 1
+	newer[1] = floorsStreamVersion + 1
 	newer = newer[:len(newer)-4]
 	new(sum).seal(&newer, 0)
 	var n *durable.NewerFormatError

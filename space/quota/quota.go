@@ -28,9 +28,11 @@ type Config struct {
 	// InUse measures what counts against the quota.
 	InUse func() int64
 	// Flush makes InUse as exact as it can be, which takes a flush of the memtables.
-	Flush  func(context.Context) error
-	Alarms Alarms
-	Logger *zap.Logger
+	Flush func(context.Context) error
+	// Collect removes the garbage of compactions that is still there, and then calls done. May be nil.
+	Collect func(done func(error)) (cancel func())
+	Alarms  Alarms
+	Logger  *zap.Logger
 }
 
 // Quota bounds the bytes in use on a node. It is safe for concurrent use.
@@ -154,7 +156,14 @@ func (q *Quota) awaitIdle(t *background.Task, patience, left func() time.Duratio
 	return true
 }
 
+// collectPatience is how long a put waits for the removal of garbage before it is measured.
+const collectPatience = 2 * time.Second
+
+// flushAndAdmit measures exactly, without the history that is compacted already.
 func (q *Quota) flushAndAdmit(t *background.Task, left func() time.Duration, bytes int64) (fits, flushed bool) {
+	if wait := min(collectPatience, left()/2); q.cfg.Collect != nil && wait > 0 {
+		_ = background.AwaitErr(t, wait, q.cfg.Collect) // what is left counts against the quota
+	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	if timeout := left(); timeout != background.Forever {

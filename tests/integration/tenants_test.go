@@ -283,6 +283,9 @@ func TestTenantsCompactAlone(t *testing.T) {
 	if store.Forgotten() != last {
 		t.Errorf("the GC threshold is %d, want %d", store.Forgotten(), last)
 	}
+	// That one had no history to hash, since the removals compacted the tenants' keys.
+	last = revisionOfPut(t, n.root, "/c")
+	must(t)(n.root.Compact(ctx, last, clientv3.WithCompactPhysical()))
 	if hash, _ := store.CompactionHashes.Get(last); hash == nil {
 		t.Error("a compaction without tenants has no hash")
 	}

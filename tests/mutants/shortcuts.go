@@ -99,12 +99,12 @@ var shortcutMutants = []mutant{
 	{
 		name: "prior-loses-its-sub", rule: shortcutRule,
 		change: "Compaction looks for a prior at the first sub of its revision.",
-		edits:  []edit{{"mvcc/compaction.go", "g.remove(oldest.key, oldest.prior)", "g.remove(oldest.key, Place{Revision: oldest.prior.Revision})"}},
+		edits:  []edit{{"mvcc/garbage.go", "g.remove(oldest.key, oldest.prior)", "g.remove(oldest.key, Place{Revision: oldest.prior.Revision})"}},
 	},
 	{
 		name: "compaction-stops-at-window", rule: shortcutRule,
 		change: "Compaction ends after its first window.",
-		edits:  []edit{{"mvcc/compaction.go", "return c.window != nil || !c.ended, nil", "return c.window != nil, nil"}},
+		edits:  []edit{{"mvcc/compaction.go", "len(p.window)+len(p.unread) == 0", "len(p.window) == 0"}},
 	},
 	{
 		name: "deletion-hides-later-put", rule: shortcutRule,

@@ -17,13 +17,13 @@ var tenantMutants = []mutant{
 	},
 	{
 		name: "cluster-never-follows-floors", rule: "R15",
-		change: "While there are tenants, no garbage is removed.",
+		change: "While there are tenants, the cluster's compacted revision stays where it is.",
 		edits:  []edit{{"placement/sequencer/tenants.go", "if c.Retention != nil || tenants.Len() == 0 {", "if tenants.Len() == 0 {"}},
 	},
 	{
 		name: "first-cut-lacks-floors", rule: "R15",
 		change: "A server that subscribes again forgets the tenants' compactions.",
-		edits:  []edit{{"placement/sequencer/cut.go", "cut.Floors = s.floors.committed.List()", ""}},
+		edits:  []edit{{"placement/sequencer/cut.go", "append(s.floors.committed.List(), ", "append([]*placementpb.Floor(nil), "}},
 	},
 	{
 		name: "floors-wait-for-a-session", rule: "R15",

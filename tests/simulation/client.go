@@ -268,7 +268,7 @@ func (c *simClient) splitAt(drawKey func() []byte) {
 func (c *simClient) compact() {
 	w := c.w
 	rev := c.lastRevision() - 10 - w.rng.Int64N(20)
-	if n := w.pickServer(); n != nil && rev > 1 && w.outage.admitsCompaction() {
+	if n := w.pickServer(); n != nil && rev > 1 {
 		w.stats.Compactions++
 		answered := n.asks()
 		n.front().Router.StartCompact(placementpb.Unchecked, rev, func(_ *placementpb.CompactResult, err error) {

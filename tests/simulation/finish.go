@@ -76,7 +76,7 @@ func (w *world) finish() error {
 	for _, c := range w.clients {
 		c.finish(&w.run, last)
 	}
-	w.stats.Watches = len(w.run.Watches)
+	w.truthRead, w.stats.Watches = true, len(w.run.Watches)
 	for _, wt := range w.run.Watches {
 		for _, r := range wt.Responses {
 			w.stats.Events += len(r.Events)
@@ -114,6 +114,9 @@ func (w *world) finish() error {
 	if err := w.following.finish(); err != nil {
 		return err
 	}
+	if err := w.awaitRemoval(); err != nil {
+		return err
+	}
 	return w.checker.replicasEqual(w)
 }
 
@@ -144,11 +147,7 @@ func (n *simNode) finish(last, compacted int64) error {
 	if damaged, _ := c.Damaged(); len(damaged) > 0 {
 		return fmt.Errorf("the corrupt replicas of the ranges %v are not replaced", damaged)
 	}
-	left, err := c.MVCC.Garbage()
-	if err == nil && left != 0 {
-		err = fmt.Errorf("%d versions are left by the compaction at %d", left, c.MVCC.Forgotten())
-	}
-	return err
+	return n.checkGarbage()
 }
 
 // awaitLastRevision lets all leases end, and all watchers reach the revision after that.

@@ -92,12 +92,12 @@ func (n *simNode) countAndScan(span rangepb.Span, revision int64) (count, scanne
 func (n *simNode) checkGarbage() error {
 	c := n.core
 	damaged, _ := c.Damaged()
-	if c.Compactor.Waiting() || c.Compactor.Removed() < c.MVCC.Forgotten() || len(damaged) > 0 || !c.Ranges.Eraser.Idle() {
+	if c.MVCC.GC.Thresholds().Exceeds(c.MVCC.GC.Removed()) || len(damaged) > 0 || !c.Ranges.Eraser.Idle() {
 		return nil
 	}
 	left, err := c.MVCC.Garbage()
 	if err == nil && left != 0 {
-		err = fmt.Errorf("node %d: %d versions are left by the compaction at %d", n.index, left, c.MVCC.Forgotten())
+		err = fmt.Errorf("node %d: %d versions are left by the compaction at %v", n.index, left, c.MVCC.GC.Thresholds())
 	}
 	return err
 }
@@ -117,17 +117,14 @@ func (w *world) awaitHoldings(last int64) error {
 
 func (w *world) checkHoldings(last int64) error {
 	hashes := map[uint64][]byte{}
-	compacted := int64(0)
-	for _, n := range w.remaining() {
-		compacted = max(compacted, n.core.Compactor.Wanted())
-	}
+	floors := w.highestThresholds()
 	for _, n := range w.remaining() {
 		held := slices.DeleteFunc(n.core.Router.Directory().All(), func(d *rangepb.RangeDescriptor) bool { return d.ReplicaOn(n.id()) == nil })
 		if err := errors.Join(n.checkRows(held), n.checkCounts()); err != nil {
 			return err
 		}
 		for _, d := range held {
-			h, err := n.core.Ranges.Digest(context.Background(), rangepb.Piece{RangeID: d.RangeId, Epoch: d.Epoch, Start: d.Start, End: d.Span().End}, last, compacted, func() {})
+			h, err := n.core.Ranges.DigestAbove(context.Background(), rangepb.Piece{RangeID: d.RangeId, Epoch: d.Epoch, Start: d.Start, End: d.Span().End}, last, floors, func() {})
 			if err != nil {
 				return fmt.Errorf("node %d cannot hash %v: %w", n.index, d, err)
 			}

@@ -382,7 +382,7 @@ func (m *mover) ticked(n *simNode) error {
 	if len(m.w.clients) == 0 || m.w.rng.IntN(5) > 0 {
 		return nil
 	}
-	return errors.Join(n.checkCounts(), n.checkGarbage(), m.w.diverger.checkAlarms(n))
+	return errors.Join(n.checkCounts(), n.checkGarbage(), n.checkThresholds(), m.w.diverger.checkAlarms(n))
 }
 
 // expects reports whether an error that a node logs comes from a replica that the mover has stopped.

@@ -138,7 +138,8 @@ func (n *simNode) config() node.CoreConfig {
 		MaxVersion:     w.maxVersion(n),
 		Boundaries:     w.opt.Boundaries,
 		Connect:        n.connect,
-		Compactor:      compactor.Config{BatchLimit: w.compactorBatch()},
+		Compactor:      compactor.Config{BatchLimit: w.compactorBatch(), DelayTicks: w.removalDelayTicks()},
+		KeepHistory:    w.keptForTheTruth,
 		Materialiser:   materialiser.Config{StepKeys: 1, Pause: 50 * time.Millisecond},
 		AutoCompaction: w.compactionPolicy(),
 	}

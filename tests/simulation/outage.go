@@ -46,8 +46,6 @@ type outage struct {
 	slow    *simNode
 	// busyKey is written all the time while a slow node is probed.
 	busyKey []byte
-	// nextCompaction is when a client may compact again beside the slow node.
-	nextCompaction time.Duration
 }
 
 // runOutage takes a cluster through an outage, and ends it.
@@ -62,7 +60,7 @@ func (w *world) runOutage() error {
 	w.opt.NoTransfers = true // each move of the sequencer gives leases their whole TTL again
 	w.healed()
 	o := &outage{w: w}
-	for _, phase := range []func() error{o.recover, o.spread, o.prepare, o.begin, o.probe, o.endure, o.operate, o.promote, o.end, o.stallBusyRange} {
+	for _, phase := range []func() error{o.recover, o.spread, o.prepare, o.begin, o.probe, o.collect, o.endure, o.operate, o.promote, o.end, o.stallBusyRange} {
 		if err := phase(); err != nil {
 			if o.slow != nil {
 				return fmt.Errorf("outage with the slow node %d: %w", o.slow.index, err)
@@ -194,19 +192,6 @@ func (o *outage) begin() error {
 		}
 	}
 	return w.stepFor(outageNoticed)
-}
-
-// admitsCompaction spaces compactions beside a slow node. Each may make a read that waits for one of its
-// replicas begin again (R9), which the manual excepts. o may be nil.
-func (o *outage) admitsCompaction() bool {
-	if o == nil || o.slow == nil {
-		return true
-	}
-	if o.w.time.now < o.nextCompaction {
-		return false
-	}
-	o.nextCompaction = o.w.time.now + promisedWithin/2
-	return true
 }
 
 // fail kills a node, or cuts it off in both directions or in one. Proxies may still reach it.

@@ -90,6 +90,8 @@ type world struct {
 	stats Stats
 	trace uint64
 	fail  error
+	// truthRead is set once the truth has every event.
+	truthRead bool
 }
 
 func newWorld(opt Options) (*world, error) {

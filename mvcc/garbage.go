@@ -1,0 +1,145 @@
+package mvcc
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/hawser-kv/hawser/internal/invariants"
+)
+
+// garbage stages the removal of what a step finds.
+type garbage struct {
+	c        *compaction
+	pass     *pass
+	batch    *pebble.Batch
+	key      []byte
+	versions *cursor // opened when first needed
+	removed  uint64  // versions
+}
+
+func (g *garbage) close() error {
+	err := g.batch.Close()
+	if g.versions != nil {
+		err = errors.Join(err, g.c.reader.release(g.versions))
+	}
+	return err
+}
+
+// ofKey stages the removal of what the events of one key in a step, oldest first, make garbage: all
+// their versions but the newest, that too if it is a tombstone below the target, and what was before
+// the oldest. Their index rows go in the same batch, unless the pass's range deletion will take them.
+func (g *garbage) ofKey(events []namedVersion) error {
+	target := g.pass.to.At(events[0].key)
+	for _, e := range events {
+		if g.pass.rowByRow && e.rev < target {
+			g.key = appendEventKey(g.key[:0], e.rev, e.sub, e.key)
+			if err := g.batch.Delete(g.key, nil); err != nil {
+				return err
+			}
+		}
+	}
+	for i, e := range events {
+		if last := i == len(events)-1; last && !(e.kind == eventDelete && e.rev < target) {
+			break
+		}
+		if err := g.remove(e.key, Place{e.rev, e.sub}); err != nil {
+			return err
+		}
+	}
+	switch oldest := events[0]; {
+	case oldest.prior != Place{}:
+		if invariants.Enabled {
+			g.c.verifyPrior(oldest)
+		}
+		return g.remove(oldest.key, oldest.prior)
+	case oldest.kind == eventCreate && oldest.rev < target:
+		// Before the creation there is nothing, or a tombstone. An event of its own
+		// removes the tombstone, unless it is of the target itself.
+		return nil
+	default:
+		return g.removeBefore(oldest)
+	}
+}
+
+func (g *garbage) remove(key []byte, at Place) error {
+	g.key = appendVersionKey(g.key[:0], key, at.Revision, at.Sub)
+	g.removed++
+	return g.batch.Delete(g.key, nil)
+}
+
+// removeBefore stages the removal of the version before an event. The versions
+// before that are named by events of their own, which had their turn, unless they
+// are older than the index: nothing else will name those, so they go, too.
+func (g *garbage) removeBefore(e namedVersion) error {
+	if g.versions == nil {
+		c, err := g.c.reader.openCursor(nil, nil, false)
+		if err != nil {
+			return err
+		}
+		g.versions = c
+	}
+	g.c.lookups++
+	it := g.versions.it
+	g.key = appendVersionKey(g.key[:0], e.key, e.rev, e.sub)
+	for ok := it.SeekPrefixGE(g.key); ok; ok = it.Next() {
+		k := it.Key()
+		_, rev, sub, isVersion := splitVersionKey(k)
+		if !isVersion {
+			return fmt.Errorf("%w: version key %x", errCorruptRow, k)
+		}
+		if rev == e.rev && sub == e.sub {
+			continue
+		}
+		if err := g.batch.Delete(k, nil); err != nil {
+			return err
+		}
+		g.removed++
+		if rev >= g.pass.first {
+			break
+		}
+	}
+	return it.Error()
+}
+
+// Garbage returns the number of versions that no read at or above their GC
+// threshold can see: none once a pass has reached all thresholds. It walks all
+// versions, for tests and for who looks for a leak.
+func (s *Store) Garbage() (n int64, err error) {
+	lower, upper := VersionSpan(nil, nil)
+	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper, SkipPoint: IsHeadKey})
+	if err != nil {
+		return 0, fmt.Errorf("mvcc: open iterator: %w", err)
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	var at []byte       // prefix of the key
+	superseded := false // by a version at or below the threshold
+	var threshold int64
+	for ok := it.First(); ok; ok = it.Next() {
+		prefix, rev, _, isVersion := splitVersionKey(it.Key())
+		if !isVersion {
+			return 0, fmt.Errorf("%w: version key %x", errCorruptRow, it.Key())
+		}
+		if !bytes.Equal(prefix, at) {
+			at, superseded, threshold = append(at[:0], prefix...), false, s.reader.gaps.floorOf(prefix)
+		}
+		if rev > threshold {
+			continue
+		}
+		row, err := it.ValueAndErr()
+		if err != nil {
+			return 0, fmt.Errorf("mvcc: count garbage: %w", err)
+		}
+		v, err := decodeVersionValue(row, rev)
+		if err != nil {
+			return 0, err
+		}
+		if superseded || v.tombstone && rev < threshold {
+			n++
+		}
+		superseded = true
+	}
+	return n, it.Error()
+}

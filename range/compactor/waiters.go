@@ -1,0 +1,89 @@
+package compactor
+
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/internal/gc"
+)
+
+// waiter waits until the garbage of each key is removed up to a revision. Its keys skip all delays.
+type waiter struct {
+	want gc.Thresholds
+	// flush: it waits for no incomplete range, and ends when nothing more can be removed.
+	flush bool
+	done  func(error)
+}
+
+// WhenRemoved calls done once everything that the compaction of revision made
+// garbage is removed: at once if it is. An error is the fault that ended the
+// compactor.
+func (c *Compactor) WhenRemoved(revision int64, done func(error)) {
+	c.Await(gc.Uniform(revision), done)
+}
+
+// Await is WhenRemoved with a revision for each key. done may still be called after cancel.
+func (c *Compactor) Await(want gc.Thresholds, done func(error)) (cancel func()) {
+	c.refresh()
+	return c.add(&waiter{want: want, done: done})
+}
+
+// Flush is Await for all garbage that can be removed now.
+func (c *Compactor) Flush(done func(error)) (cancel func()) {
+	return c.add(&waiter{want: c.refresh(), flush: true, done: done})
+}
+
+func (c *Compactor) add(w *waiter) (cancel func()) {
+	c.mu.Lock()
+	c.mu.waiters = append(c.mu.waiters, w)
+	c.mu.Unlock()
+	c.tell(nil, nil)
+	c.Kick()
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.mu.waiters = slices.DeleteFunc(c.mu.waiters, func(other *waiter) bool { return other == w })
+	}
+}
+
+// Awaited says whether somebody waits for what a compaction removes.
+func (c *Compactor) Awaited() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.mu.waiters) > 0
+}
+
+// flushing returns the waiters of Flush.
+func (c *Compactor) flushing() []*waiter {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(c.mu.waiters), func(w *waiter) bool { return !w.flush })
+}
+
+// tell ends the waits that are satisfied, and those that are flushed. A fault, which stays, ends all.
+func (c *Compactor) tell(flushed []*waiter, fault error) {
+	var satisfied, failed []*waiter
+	c.mu.Lock()
+	if fault == nil {
+		fault = c.mu.err
+	}
+	c.mu.err = fault
+	removed := c.store.Removed()
+	c.mu.waiters = slices.DeleteFunc(c.mu.waiters, func(w *waiter) bool {
+		switch {
+		case !w.want.Exceeds(removed) || slices.Contains(flushed, w):
+			satisfied = append(satisfied, w)
+		case fault != nil:
+			failed = append(failed, w)
+		default:
+			return false
+		}
+		return true
+	})
+	c.mu.Unlock()
+	for _, w := range satisfied {
+		w.done(nil)
+	}
+	for _, w := range failed {
+		w.done(fault)
+	}
+}

@@ -1,0 +1,46 @@
+package main
+
+// historyMutants break the removal of history by span.
+var historyMutants = []mutant{
+	{
+		name: "threshold-passes-own-range", rule: "R9",
+		change: "A node removes history as far as any feed has come, although its replica lags.",
+		edits: []edit{{"proxy/watch/frontier.go", "x != nil && sameSpan(x.span(), span) && resolved >= x.m {",
+			"x != nil && sameSpan(x.span(), span) {"}},
+	},
+	{
+		name: "lost-range-holds-all-garbage", rule: "R9",
+		change: "All keys of a node wait for its least complete replica.",
+		edits:  []edit{{"range/integrity/compactions.go", "if c.cfg.Version() < placementpb.Version5 {", "if c.cfg.Version() < placementpb.Version5+1 {"}},
+	},
+	{
+		name: "scan-ignores-threshold", rule: "R9",
+		change: "A scan below its span's GC threshold is answered.",
+		edits:  []edit{{"mvcc/stateview.go", "if b.thresholds.byKey.Hides(n.rev, start, end) {", "if false {"}},
+	},
+	{
+		name: "pass-starts-at-the-highest", rule: "R9",
+		change: "A pass reads the index only from where the most advanced of some adjacent spans has stopped.",
+		edits:  []edit{{"mvcc/compaction_pass.go", "done.Lowest(s.Start, s.End), s.Revision}", "min(done.Highest(nil, nil), s.Revision), s.Revision}"}},
+	},
+	{
+		name: "snapshot-takes-highest-floor", rule: "R15",
+		change: "A range's snapshot compacts all its tenants at the highest GC threshold.",
+		edits:  []edit{{"range/snapshot/source.go", "s.SpanFloors && ", "false && "}},
+	},
+	{
+		name: "floors-remove-nothing", rule: "R15",
+		change: "A tenant's compaction only hides its history.",
+		edits:  []edit{{"cmd/node/floors.go", "return f.Floors.ByKey(tenants)", "return gc.Min(gc.Thresholds{}, f.Floors.ByKey(tenants))"}},
+	},
+	{
+		name: "outside-floor-removes-tenants", rule: "R15",
+		change: "The floor of the keys outside also removes the tenants' history.",
+		edits:  []edit{{"internal/floors/floors.go", "max(floors.Of(t), 0)}", "max(floors.Of(t), floors.Of(nil), 0)}"}},
+	},
+	{
+		name: "first-cut-lacks-former-floors", rule: "R15",
+		change: "A server that subscribes again forgets the floors of removed tenants.",
+		edits:  []edit{{"placement/sequencer/cut.go", "s.floors.former...)", "s.floors.former[:0]...)"}},
+	},
+}
