@@ -27,6 +27,11 @@ func TestSmallStore(t *testing.T) {
 	}
 }
 
+func TestSmallTenant(t *testing.T) {
+	t.Parallel()
+	Run(t, Options{Seed: 3, Keys: 4000, Members: 1, Repeats: 1, Tenant: true})
+}
+
 // TestLargeStores is not parallel, because it measures the CPU time of its process.
 func TestLargeStores(t *testing.T) {
 	first, seeds := setting(t, "SEED", strconv.Atoi), setting(t, "SEEDS", strconv.Atoi)
@@ -46,6 +51,7 @@ func TestLargeStores(t *testing.T) {
 	etcdtools.Server.Path(t)
 	began, cpuBefore := time.Now(), cpuTime(t)
 	for done := 1; ; done++ {
+		opt.Tenant = opt.Seed/2%2 == 1
 		passed := t.Run(fmt.Sprint(opt.Seed), func(t *testing.T) { Run(t, opt) })
 		elapsed, cpu := time.Since(began), cpuTime(t)-cpuBefore
 		t.Logf("seeds: %d, elapsed: %v, CPU with servers: %v", done, elapsed.Round(time.Second), cpu.Round(time.Second))

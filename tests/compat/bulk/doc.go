@@ -5,7 +5,9 @@
 // run grows the store to its size, and then performs every action at least once. Each request goes to
 // both servers, and each read to every running member. A seed repeats the requests, but not the timing.
 //
-// TestSmallStore runs one fixed seed. TestLargeStores runs if one of the first four variables is set,
+// Two seeds out of each four compare a tenant, beside neighbours that write and compact at other times.
+//
+// TestSmallStore and TestSmallTenant run one fixed seed. TestLargeStores runs if one of the first four variables is set,
 // and starts seeds until it reaches a limit or one fails:
 //
 //	HAWSER_BULK_SEEDS=10      number of seeds

@@ -39,6 +39,9 @@ func (r *run) checkRanges() {
 	r.retry(func(ctx context.Context) error {
 		cmd := exec.CommandContext(ctx, compat.ShippedBinary(r.t), "range", "check", "-o", "json",
 			"--endpoints", endpoint, "--command-timeout", timeout.String())
+		if r.mix.Tenant {
+			cmd.Args = append(cmd.Args, "--user", "root:"+password)
+		}
 		var stderr strings.Builder
 		cmd.Env, cmd.Stderr = []string{}, &stderr
 		out, err := cmd.Output()

@@ -25,7 +25,7 @@ func (r *run) split() {
 }
 
 func (r *run) splitAt(key []byte) {
-	r.requestSplit(&adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: key}})
+	r.requestSplit(&adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: r.stored(key)}})
 }
 
 func (r *run) requestSplit(request *adminpb.SplitRangeRequest) {
@@ -71,7 +71,7 @@ func (r *run) locate(key []byte) (ranges []*adminpb.RangeInfo, i int) {
 		ranges = list.GetRanges()
 		return err
 	})
-	for i+1 < len(ranges) && bytes.Compare(ranges[i+1].Desc.Start, key) <= 0 {
+	for i+1 < len(ranges) && bytes.Compare(ranges[i+1].Desc.Start, r.stored(key)) <= 0 {
 		i++
 	}
 	return ranges, i

@@ -13,6 +13,8 @@ type Options struct {
 	Members int
 	// Repeats is the most times that an action is performed once the store has its size.
 	Repeats int
+	// Tenant compares a tenant, beside neighbours that write and compact.
+	Tenant bool
 }
 
 // mix is what a seed decides for a whole run.

@@ -88,11 +88,11 @@ func (r *run) compactAt(revision int64) {
 
 func (r *run) compareHashes() { r.compareHashesAt(r.drawRevision()) }
 
-// compareHashesAt compares HashKV unless etcd still stores padding. It leaves out the compacted
+// compareHashesAt compares HashKV unless etcd still stores padding, or a tenant would ask. It leaves out the compacted
 // revision, whose hash a server forgets at a restart.
 func (r *run) compareHashesAt(revision int64) {
 	h := &r.history
-	if padded := h.lastSkipped > h.compacted; padded || revision == h.compacted {
+	if padded := h.lastSkipped > h.compacted; padded || revision == h.compacted || r.mix.Tenant {
 		return
 	}
 	r.note("hash at %d", revision)

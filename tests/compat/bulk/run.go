@@ -23,6 +23,7 @@ type run struct {
 	cluster *processes.Cluster
 	// members are those that are running.
 	members []*server
+	tenancy tenancy
 
 	tables []*table
 	// spans are those that were drawn for reads.
@@ -57,7 +58,9 @@ func Run(t *testing.T, opt Options) Stats {
 	r := &run{t: t, rng: rng, mix: drawMix(rng, opt), history: history{current: 1, writes: []int64{1}}}
 	t.Logf("mix: %+v", r.mix)
 	defer r.report()
-	r.startServers()
+	if r.startServers(); r.mix.Tenant {
+		r.createTenants()
+	}
 
 	deck := weighted(rng, r.mix.Repeats, actions...)
 	for r.appendTable(); r.liveKeys() < r.mix.Keys; r.grow() {
@@ -79,7 +82,9 @@ func Run(t *testing.T, opt Options) Stats {
 }
 
 func (r *run) perform(a action) {
-	a(r)
+	if a(r); r.mix.Tenant {
+		r.disturb()
+	}
 	r.readSome()
 }
 

@@ -32,7 +32,7 @@ func (r *run) startServers() {
 	etcd := etcdtools.StartEtcd(r.t, largeTxns, election, "--quota-backend-bytes=8000000000")
 	r.etcd = r.dial(etcd.Endpoint, nil)
 	// An election on an overloaded machine would leave a write with an ambiguous result.
-	flags := []string{largeTxns, "--election-timeout=5000"}
+	flags := []string{largeTxns, "--election-timeout=5000", "--bcrypt-cost=4", "--auth-token-ttl=1000000"}
 	r.cluster = processes.Run(r.t, processes.Options{
 		Binary: compat.ShippedBinary(r.t), Dir: r.t.TempDir(), Members: r.mix.Members, Flags: flags,
 	})
@@ -42,8 +42,11 @@ func (r *run) startServers() {
 }
 
 func (r *run) dial(address string, m *processes.Member) *server {
-	conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32)))
+	options := []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(math.MaxInt32))}
+	if m != nil {
+		options = append(options, r.tenancy.dialOptions()...)
+	}
+	conn, err := grpc.NewClient("passthrough:///"+address, options...)
 	r.must(err)
 	r.t.Cleanup(func() { conn.Close() })
 	return &server{compat.NewClient(conn, timeout), conn, m}
