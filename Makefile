@@ -339,7 +339,7 @@ bench-leases: build ## 100,000 leases that expire at once, and a failover with a
 	go run ./tests/bench/leases $(BENCHFLAGS)
 
 .PHONY: bench-tenants
-bench-tenants: build ## 1,000 tenants beside ten etcd clusters, the removal of a large one, and the CPU of a put (BENCHFLAGS=-h)
+bench-tenants: build bin/releases/e0529a7/hawser ## 1,000 tenants beside ten etcd clusters, the removal of a large one, and the cost of puts and history (BENCHFLAGS=-h)
 	go run ./tests/bench/tenants $(BENCHFLAGS)
 
 .PHONY: bench-overload

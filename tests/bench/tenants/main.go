@@ -1,5 +1,5 @@
 // Command tenants measures what a tenant costs beside a private etcd, what its neighbours notice of
-// its removal, and the CPU of its puts. docs/reference/tenants.md has the method and the figures.
+// its removal, the CPU of its puts, and what its history costs. docs/reference/tenants.md has the method and the figures.
 package main
 
 import (
@@ -14,15 +14,17 @@ import (
 )
 
 type options struct {
-	hawser, dir                      string
+	hawser, release, dir             string
 	tenants, etcds, keys, valueBytes int
 	removedKeys, rate, turns, puts   int
+	versions, periods                int
 	period                           time.Duration
 }
 
 // parts each start their own servers.
 var parts = map[string]func(context.Context, options) error{
 	"etcd": footprintOfEtcds, "hawser": footprintOfTenants, "removal": measureRemoval, "put": measurePuts,
+	"disk": measureDisk, "collection": measureCollection, "plain": comparePlainCPU,
 }
 
 func main() { harness.Main("tenants", run) }
@@ -30,8 +32,11 @@ func main() { harness.Main("tenants", run) }
 func run(ctx context.Context, args []string) error {
 	var o options
 	flags := flag.NewFlagSet("tenants", flag.ContinueOnError)
-	list := flags.String("parts", "etcd,hawser,removal,put", "what to measure")
+	list := flags.String("parts", "etcd,hawser,removal,put,disk,collection,plain", "what to measure")
 	flags.StringVar(&o.hawser, "hawser", "bin/hawser", "the server's binary")
+	flags.StringVar(&o.release, "release", "bin/releases/e0529a7/hawser", "the binary that the part plain compares with")
+	flags.IntVar(&o.versions, "versions", 200_000, "versions that a round of compactions removes")
+	flags.IntVar(&o.periods, "periods", 15, "periods for which the disk is watched")
 	flags.StringVar(&o.dir, "dir", "bin/bench", "directory for the data, on a disk; what is made there is removed")
 	flags.IntVar(&o.tenants, "tenants", 1000, "tenants of the Hawser cluster")
 	flags.IntVar(&o.etcds, "etcds", 10, "etcd clusters, each with one client")
@@ -40,12 +45,12 @@ func run(ctx context.Context, args []string) error {
 	flags.DurationVar(&o.period, "period", 20*time.Second, "interval of a client's renewals and compactions, and length of a measurement")
 	flags.IntVar(&o.removedKeys, "removed-keys", 1_000_000, "keys of the tenant that is removed")
 	flags.IntVar(&o.rate, "rate", 400, "requests per second of its neighbours together")
-	flags.IntVar(&o.turns, "turns", 30, "pairs of turns in which puts are compared")
+	flags.IntVar(&o.turns, "turns", 30, "pairs of turns in which puts are compared; a fifth of it for rounds of compactions")
 	flags.IntVar(&o.puts, "puts", 2000, "puts in a turn")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if flags.NArg() > 0 || min(o.tenants, o.etcds, o.keys, o.valueBytes, o.removedKeys, o.rate, o.turns, o.puts) < 1 || o.period < 2*time.Second {
+	if flags.NArg() > 0 || min(o.tenants, o.etcds, o.keys, o.valueBytes, o.removedKeys, o.rate, o.turns, o.puts, o.versions, o.periods) < 1 || o.period < 2*time.Second {
 		return errors.New("give only flags, positive numbers, and a period of at least 2s")
 	}
 	names := strings.Split(*list, ",")
