@@ -224,6 +224,16 @@ func TestHistoryFollowsTheThresholdOfItsOwnKeys(t *testing.T) {
 	}
 }
 
+func TestARunKeepsTheHistoryOfItsSlowestKeys(t *testing.T) {
+	s := newStored(t)
+	s.create(2, "a", "b", "c")
+	s.keys.thresholds = []threshold{{}, {start: "m", rev: 4}}
+	s.x.ForgetSpan([]byte("m"), nil, s.keys.lowest)
+	if n := mustCount(t, s.x, nil, []byte("m"), 3, s.keys); n != 2 {
+		t.Errorf("%d keys at revision 3, want 2", n)
+	}
+}
+
 // An earlier release creates a key and leaves one of these rows. Its own are in tests/upgrade.
 func TestRowsOfAnEarlierReleaseHaveAllKeysCounted(t *testing.T) {
 	for name, row := range map[string][2]string{

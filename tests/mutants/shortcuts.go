@@ -45,7 +45,7 @@ var shortcutMutants = []mutant{
 		name: "fold-ignores-neighbour", rule: shortcutRule,
 		change: "A run is folded up to the threshold of the compacted span, above that of its other keys.",
 		edits:  []edit{{"mvcc/counts/forget.go", "lowest(r.start, end)", "lowest(s.start, s.end)"}},
-		test:   &unitTest{"./mvcc/counts", "TestCountIsExactAtEveryReadableRevision"},
+		test:   &unitTest{"./mvcc/counts", "TestARunKeepsTheHistoryOfItsSlowestKeys"},
 	},
 	{
 		name: "verify-below-threshold", rule: shortcutRule,
