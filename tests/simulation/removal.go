@@ -111,7 +111,7 @@ func (w *world) highestThresholds() (highest gc.Thresholds) {
 	return highest
 }
 
-// collect waits until the majority has removed the garbage of every replica that has passed the last
+// collect waits until the majority has removed the garbage of every available replica that has passed the last
 // compaction, whatever the other ranges do.
 func (o *outage) collect() error {
 	for _, n := range o.w.remaining() {
@@ -120,7 +120,7 @@ func (o *outage) collect() error {
 		}
 		c, compacted := n.core, n.core.Compactor.Wanted()
 		for _, d := range c.Ranges.Readers.AppendServed(nil) {
-			if resolved, _ := c.Ranges.Readers.Resolved(d.RangeId); resolved < compacted {
+			if resolved, _ := c.Ranges.Readers.Resolved(d.RangeId); resolved < compacted || !o.hasQuorum(d) {
 				continue
 			}
 			err := o.w.stepUntil(fmt.Sprintf("the removal of the history of %v up to %d on node %d", d, compacted, n.index), time.Minute, func() bool {
