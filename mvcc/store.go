@@ -66,6 +66,8 @@ type Store struct {
 	CompactionHashes CompactionHashes
 	// GC removes the garbage of compactions, span by span.
 	GC gc.Store
+	// Sizes reads the size and the lifetime of each version.
+	Sizes versionSizes
 
 	db *pebble.DB
 
@@ -96,6 +98,7 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 		s.panicOnMismatch()
 	}
 	s.CompactionHashes.store = s
+	s.Sizes.store = s
 	s.reader.db, s.reader.pending, s.reader.recent = db, s.pending, s.recent
 	s.counts.db, s.counts.reader = db, &s.reader
 	s.compaction.reader, s.compaction.counts, s.GC = &s.reader, &s.counts, &s.compaction

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/internal/gc"
+	"github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -195,6 +196,8 @@ type Config struct {
 	// Policy enforces the quotas of prefixes, and Limiter the limits of users. Both may be nil.
 	Policy  Policy
 	Limiter *userlimit.Limiter
+	// History measures and compacts the history of tenants. May be nil.
+	History *history.Cluster
 	// NodeLoads asks all nodes how busy they are, and returns what those say that answer
 	// before ctx ends, by id. nil: none is asked.
 	NodeLoads func(ctx context.Context) map[uint64]*placementpb.NodeLoad

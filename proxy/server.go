@@ -192,6 +192,7 @@ func (s *Server) register() (*etcdServices, error) {
 	adminpb.RegisterAdminServer(s.grpc, s.admin)
 	adminpb.RegisterQuotasServer(s.grpc, s.admin)
 	adminpb.RegisterTenantsServer(s.grpc, s.admin)
+	adminpb.RegisterTenantHistoryServer(s.grpc, s.admin)
 	adminpb.RegisterFollowServer(s.grpc, s.admin)
 	adminpb.RegisterPreflightServer(s.grpc, s.admin)
 	s.health = health.NewServer()

@@ -39,6 +39,9 @@ func (a adminTenants) Describe(prefix []byte) (all []*adminpb.Tenant) {
 		if l := t.Limit; l != nil {
 			d.Limit = &adminpb.Limit{RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases}
 		}
+		if h := t.History; h != nil {
+			d.HistoryQuota = &adminpb.HistoryQuota{Bytes: h.Bytes, Refuse: h.Refuse}
+		}
 		if floors, ok := a.guard.auth.(Floors); ok {
 			d.Compacted = max(floors.Floor(tenants, t.Prefix, t.End()), 0)
 		}

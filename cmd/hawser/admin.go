@@ -82,6 +82,7 @@ type admin struct {
 	adminpb.AdminClient
 	adminpb.QuotasClient
 	adminpb.TenantsClient
+	adminpb.TenantHistoryClient
 	conn     *grpc.ClientConn
 	endpoint string
 	timeout  time.Duration
@@ -121,6 +122,7 @@ func (c *connection) open(ctx context.Context) (*admin, error) {
 			return nil, failf(exitUsage, "--endpoints: %s: %w", endpoint, err)
 		}
 		a := &admin{AdminClient: adminpb.NewAdminClient(conn), QuotasClient: adminpb.NewQuotasClient(conn), TenantsClient: adminpb.NewTenantsClient(conn), conn: conn, endpoint: endpoint, timeout: c.commandTimeout}
+		a.TenantHistoryClient = adminpb.NewTenantHistoryClient(conn)
 		probe, cancel := context.WithTimeout(ctx, c.dialTimeout)
 		// The connection's state cannot tell whether a call reached a server: it may change after the reply.
 		var reached peer.Peer

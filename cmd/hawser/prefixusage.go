@@ -20,7 +20,8 @@ func (a *app) usageCommand() *cobra.Command {
 		Short: "Show keys and bytes by prefix",
 		Long: `Show the number of live keys and the approximate size of each prefix below PREFIX. Levels are
 separated by "/". Sizes are uncompressed, and include old versions until they are compacted.
-The quotas and tenants that overlap PREFIX follow. Quotas count only live keys and their current values.`,
+The quotas and tenants that overlap PREFIX follow, the latter with their live data and history.
+Quotas count only live keys and their current values.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if r.Limit == 0 {

@@ -30,12 +30,14 @@ become the tenant's. Authentication must be enabled, and the users must exist.`,
 	}
 	create.Flags().StringVar(&t.prefix, "prefix", "", "where the tenant's keys are stored; it cannot change")
 	set := &cobra.Command{
-		Use: "set NAME", Short: "Change the users, retention or limits of a tenant", Example: "  hawser tenant set team-a --users alice,bob --retention 10m",
+		Use: "set NAME", Short: "Change the users, retention, history quota or limits of a tenant", Example: "  hawser tenant set team-a --users alice,bob --retention 10m",
 		Args: cobra.ExactArgs(1), RunE: t.set,
 	}
 	for _, sub := range []*cobra.Command{create, set} {
 		sub.Flags().StringSliceVar(&t.users, "users", nil, "all users of the tenant")
 		durationVar(sub.Flags(), &t.retention, "retention", 0, "age at which the tenant's history is compacted (1h for a new tenant)")
+		addBoundFlag(sub, &t.history.Bytes, "history-quota", true, "most bytes of old versions that the tenant may keep")
+		sub.Flags().Var(historyActionFlag{&t.history.Refuse}, "history-action", "above the history quota, compact the tenant early or refuse its puts (compact for a new tenant)")
 		addLimitFlags(sub, &t.limit)
 	}
 	list := &cobra.Command{
@@ -52,7 +54,7 @@ keys stay, unless --delete-keys is given. If the command is interrupted, run it 
 		Args: cobra.ExactArgs(1), RunE: t.remove,
 	}
 	remove.Flags().BoolVar(&t.deleteKeys, "delete-keys", false, "also delete all keys under the tenant's prefix")
-	for _, sub := range []*cobra.Command{create, list, set, remove} {
+	for _, sub := range []*cobra.Command{create, list, set, t.compactCommand(), remove} {
 		t.format.addFlag(sub)
 		cmd.AddCommand(sub)
 	}
@@ -68,6 +70,7 @@ type tenantCommands struct {
 	users      []string
 	retention  time.Duration
 	limit      adminpb.Limit
+	history    adminpb.HistoryQuota
 	deleteKeys bool
 }
 
@@ -89,7 +92,7 @@ func (t *tenantCommands) create(cmd *cobra.Command, args []string) error {
 		return failf(exitUsage, "give --prefix, such as /tenants/a/")
 	}
 	return t.show(cmd.Context(), args[0], func(srv *admin) error {
-		_, err := call(cmd.Context(), srv, srv.CreateTenant, &adminpb.CreateTenantRequest{Name: args[0], Prefix: []byte(t.prefix), Users: t.users, RetentionSeconds: retention, Limit: &t.limit})
+		_, err := call(cmd.Context(), srv, srv.CreateTenant, &adminpb.CreateTenantRequest{Name: args[0], Prefix: []byte(t.prefix), Users: t.users, RetentionSeconds: retention, Limit: &t.limit, HistoryQuota: &t.history})
 		return err
 	})
 }
@@ -99,9 +102,9 @@ func (t *tenantCommands) set(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	r := &adminpb.SetTenantRequest{Name: args[0], Users: t.users, SetUsers: cmd.Flags().Changed("users"), RetentionSeconds: retention, Limit: &t.limit}
-	if !r.SetUsers && retention == 0 && proto.Size(r.Limit) == 0 {
-		return failf(exitUsage, "give --users, --retention or a limit")
+	r := &adminpb.SetTenantRequest{Name: args[0], Users: t.users, SetUsers: cmd.Flags().Changed("users"), RetentionSeconds: retention, Limit: &t.limit, HistoryQuota: &t.history}
+	if !r.SetUsers && retention == 0 && proto.Size(r.Limit)+proto.Size(r.HistoryQuota) == 0 {
+		return failf(exitUsage, "give --users, --retention, --history-quota, --history-action or a limit")
 	}
 	return t.show(cmd.Context(), args[0], func(srv *admin) error {
 		_, err := call(cmd.Context(), srv, srv.SetTenant, r)
@@ -131,6 +134,10 @@ type tenantJSON struct {
 	BytesPerSecond    int64    `json:"bytes_per_second"`
 	Watchers          int64    `json:"watchers"`
 	Leases            int64    `json:"leases"`
+	HistoryQuotaBytes int64    `json:"history_quota_bytes"`
+	HistoryAction     string   `json:"history_action"`
+	// Size is null if the server does not measure it.
+	Size *tenantSizeJSON `json:"size"`
 }
 
 // show makes a change, unless it is nil, and shows the tenant of a name, or all.
@@ -161,6 +168,7 @@ func tenantsJSON(tenants []*adminpb.Tenant) []tenantJSON {
 		all = append(all, tenantJSON{
 			t.Name, t.Prefix, append([]string{}, t.Users...), t.RetentionSeconds, t.Compacted, t.Removing, t.Id,
 			t.Limit.GetRequestsPerSecond(), t.Limit.GetBytesPerSecond(), t.Limit.GetWatchers(), t.Limit.GetLeases(),
+			t.HistoryQuota.GetBytes(), historyAction(t.HistoryQuota.GetRefuse()), tenantSizeOf(t.Size),
 		})
 	}
 	return all
@@ -176,12 +184,12 @@ func writeTenants(w io.Writer, tenants []*adminpb.Tenant) error {
 		case len(t.Users) == 0:
 			users = "-"
 		}
-		rows = append(rows, []string{
+		rows = append(rows, append([]string{
 			strconv.FormatUint(t.ID, 10), t.Name, adminpb.KeyText(t.Prefix), (time.Duration(t.RetentionSeconds) * time.Second).String(), strconv.FormatInt(t.CompactedRevision, 10),
 			countBoundText(t.RequestsPerSecond), sizeBoundText(t.BytesPerSecond), countBoundText(t.Watchers), countBoundText(t.Leases), users,
-		})
+		}, t.historyCells()...))
 	}
-	return writeTable(w, []string{"ID", "TENANT", "PREFIX", "RETENTION", "COMPACTED", "REQUESTS/S", "BYTES/S", "WATCHERS", "LEASES", "USERS"}, rows)
+	return writeTable(w, []string{"ID", "TENANT", "PREFIX", "RETENTION", "COMPACTED", "REQUESTS/S", "BYTES/S", "WATCHERS", "LEASES", "USERS", "LIVE", "HISTORY", "UNFREED", "HISTORY QUOTA"}, rows)
 }
 
 func (t *tenantCommands) remove(cmd *cobra.Command, args []string) error {

@@ -93,6 +93,8 @@ type CoreConfig struct {
 	KeepHistory func() int64
 	// AutoCompaction says when the node compacts the keyspace by itself; nil: never.
 	AutoCompaction *autocompact.Policy
+	// AutoCompactionWindow is the window of a periodic AutoCompaction, which then outlasts restarts.
+	AutoCompactionWindow time.Duration
 	// Materialiser says how gently the materialiser works; what it works on is filled in.
 	Materialiser materialiser.Config
 	// Leaders says how eagerly the leaders of ranges are spread over the nodes.

@@ -135,7 +135,8 @@ func (n *Node) coreConfig(cluster config.Cluster) CoreConfig {
 			},
 		},
 		QuotaBytes: c.QuotaBackendBytes, CorruptCheckTime: c.CorruptCheckTime, AutoCompaction: compactionPolicy(c.Config),
-		ScrubInterval: c.ScrubInterval, threadClock: threadTime,
+		AutoCompactionWindow: compactionWindow(c.Config),
+		ScrubInterval:        c.ScrubInterval, threadClock: threadTime,
 		Sequencer: sequencer.Config{
 			WakeTicks: ticks(c.ElectionTimeout), SplitTicks: atLeast(5 * time.Second), UpgradeTicks: atLeast(3 * time.Second), PromoteTicks: ticks(time.Minute),
 			TickMillis: c.HeartbeatInterval.Milliseconds(), SeparateLeaseTicks: true,

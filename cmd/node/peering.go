@@ -189,6 +189,7 @@ func (p *peering) begin(ctx context.Context) error {
 	placementpb.RegisterNodesServer(p.server, nodesServer{core: c})
 	placementpb.RegisterAvailabilityServer(p.server, availabilityServer{core: c})
 	placementpb.RegisterMeterServer(p.server, meterServer{core: c})
+	placementpb.RegisterHistoryMeterServer(p.server, historyServer{core: c})
 	placementpb.RegisterJoinsServer(p.server, doorServer{door: c.Door(p.n.joinNode(c.NodeID), p.n.cfg.AcceptJoins)})
 	placementpb.RegisterProxiesServer(p.server, proxiesServer{core: c})
 	placementremote.NewServer(placementremote.ServerConfig{

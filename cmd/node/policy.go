@@ -29,6 +29,8 @@ type policy struct {
 	Limiter userlimit.Limiter
 	// Meter is nil on a standalone proxy.
 	Meter *prefixquota.Meter
+	// History measures the history of tenants, and enforces its quotas.
+	History *tenantHistory
 
 	front   *Frontend
 	current atomic.Pointer[placementpb.Policy]
@@ -40,7 +42,7 @@ type policy struct {
 
 func newPolicy(f *Frontend) *policy {
 	p := &policy{front: f}
-	p.Gate = prefixquota.NewGate(prefixquota.Cluster{
+	replicas := prefixquota.Cluster{
 		ClusterID: f.ClusterID, NodeID: f.NodeID,
 		Ranges: func(span rangepb.Span) (ranges []*rangepb.RangeDescriptor) {
 			if directory := f.Router.Directory(); directory != nil {
@@ -63,7 +65,8 @@ func newPolicy(f *Frontend) *policy {
 			return f.Router.Start(req, p.group.Load().Exec, done)
 		},
 		Silent: func(node uint64) bool { return f.Keyspace.Ranges.Silent(node) },
-	})
+	}
+	p.Gate, p.History = prefixquota.NewGate(replicas), newTenantHistory(f, replicas)
 	return p
 }
 
@@ -71,8 +74,10 @@ func newPolicy(f *Frontend) *policy {
 func (p *policy) Start(g *background.Group) {
 	p.group.Store(g)
 	p.Gate.Start(g, p.reports)
+	p.History.Gate.Start(g, func() bool { return false })
 	if p.Meter != nil {
 		p.Meter.Start(g)
+		p.History.Meter.Start(g)
 	}
 }
 
@@ -95,11 +100,37 @@ func (p *policy) Cut(cut *placementpb.Cut) {
 		p.Meter.Cut(cut)
 	}
 	p.Gate.Cut(cut)
+	p.History.Gate.Cut(cut)
 }
 
-// Admit implements proxy.Policy.
+// HasHistoryQuotas reports whether Admit is needed although no prefix has a quota.
+func (p *policy) HasHistoryQuotas() bool { return p.History.Gate.HasQuotas() }
+
+// Admit implements proxy.Policy. A request passes the prefix quotas, and then the history quotas.
 func (p *policy) Admit(ctx context.Context, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error) {
-	ticket := p.Gate.Enter(req)
+	first, err := p.pass(ctx, p.Gate, req, reserve)
+	if err != nil {
+		return nil, err
+	}
+	second, err := p.pass(ctx, p.History.Gate.Gate, req, reserve)
+	switch {
+	case first == nil:
+		return second, err
+	case err != nil:
+		first(false)
+		return nil, err
+	case second == nil:
+		return first, nil
+	}
+	return func(ambiguous bool) {
+		first(ambiguous)
+		second(ambiguous)
+	}, nil
+}
+
+// pass is Admit for one gate.
+func (p *policy) pass(ctx context.Context, gate *prefixquota.Gate, req *mvcc.Request, reserve func() (release func(), err error)) (done func(ambiguous bool), err error) {
+	ticket := gate.Enter(req)
 	if ticket == nil {
 		return nil, nil
 	}

@@ -56,7 +56,7 @@ func (n *process) serve(own ownServices, ready <-chan struct{}) error {
 		Guard: n.guard, Passwords: n.passwords,
 		ClusterID: c.ClusterID, MemberID: c.NodeID, Members: c.Members,
 		Version: version.Get().Version, ClusterVersion: &c.Version,
-		Policy: c.Policy, Limiter: &c.Policy.Limiter,
+		Policy: c.Policy, Limiter: &c.Policy.Limiter, History: c.Policy.History.Cluster,
 		Router: c.Router, Admission: c.Keyspace.Admission, Standby: c.Standby.Gate,
 		Watch: proxy.NewWatchServer(proxy.WatchConfig{
 			Service: c.Watch, Current: c.currentOrLocal, Guard: n.guard, Limiter: &c.Policy.Limiter, Logger: n.log,

@@ -24,7 +24,7 @@ func wireSpace(c *Core) {
 		Alarms:  set, Logger: c.log,
 	})
 	c.Frontend.Alarms = &alarms{Set: set, quota: c.Quota}
-	c.Policy.Meter = prefixquota.NewMeter(meteredData{c})
+	c.Policy.Meter, c.Policy.History.Meter = prefixquota.NewMeter(meteredData{c}), newHistoryMeter(c)
 	c.copyFrontend()
 	c.reclaimer = reclaim.NewDisk(reclaim.Config{
 		Engine: c.engine, QuotaBytes: c.cfg.QuotaBytes,

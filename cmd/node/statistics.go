@@ -28,7 +28,7 @@ type statistics struct {
 func (c *Core) wireStatistics() {
 	c.Statistics.last = new(atomic.Pointer[placementpb.StoreReport])
 	c.Statistics.Monitor = stats.New(stats.Config{
-		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites,
+		Data: c.MVCC, Node: &monitoredNode{c: c}, Logger: c.log, MinOverloadWrites: c.cfg.MinOverloadWrites, Tenants: c.tenants,
 		After: func(d time.Duration, f func()) func() { return c.cfg.Router.After(d, f) },
 		// The quota's count of compressed values is only as new as the sizes.
 		Hurry: func() bool { return c.cfg.QuotaBytes > 0 && c.Quota.Used() > c.cfg.QuotaBytes/3*2 },

@@ -71,7 +71,7 @@ func (c *Core) StartTasks(g *background.Group, fail func(error)) {
 func (c *Core) StartMemberTasks(g *background.Group) {
 	periodicCheckOf(c).Start(g)
 	scrubOf(c).Start(g)
-	startAutoCompaction(g, &c.cfg, c.Router)
+	startAutoCompaction(g, c)
 	startRetention(g, c)
 	startBackups(c, g)
 	startFollower(c, g)

@@ -11,7 +11,6 @@ import (
 	"github.com/hawser-kv/hawser/placement/retention"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
-	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/tenant"
 )
 
@@ -38,24 +37,20 @@ func (c *Core) SaveTenantSnapshot(ctx context.Context, id uint64, pause func()) 
 
 var _ proxy.TenantSnapshotter = (*Core)(nil)
 
-// startRetention starts the compaction of tenants by age. The keys outside them need a retention too,
-// or they would keep every tenant's garbage on disk.
+// startRetention starts compaction by age. The keys outside the tenants need a retention too, unless
+// auto-compaction gives them one.
 func startRetention(g *background.Group, c *Core) {
+	history := c.Policy.History
 	task := retention.Task{
 		Floors: &c.Floors, Timeout: c.cfg.Router.RequestTimeout, Logger: c.log,
-		Tenants:  func() *placementpb.TenantSet { return c.Auth.View().Tenants() },
-		Revision: c.Frontier.Revision,
-		Leads:    func() bool { return c.Meta.Leader() == c.NodeID },
+		Tenants: c.tenants, Revision: c.Frontier.Revision, Version: c.Version.Current, LastChanges: history.LastChanges,
+		Window: c.cfg.AutoCompactionWindow, Compact: autoCompactor{g, c.Frontend}.compact,
+		Leads: func() bool { return c.Meta.Leader() == c.NodeID },
 		Raise: func(floors []*placementpb.Floor, done func(error)) func() {
-			request := &placementpb.CompactRequest{Permit: placementpb.Unchecked, Retention: &placementpb.RaiseFloors{Floors: floors}}
-			return c.Router.StartCompactTenants(request, func(res *placementpb.CompactResult, err error) {
-				if err == nil {
-					_, err = c.Router.CompactOutcome(0, res)
-				} else if errors.Is(err, router.ErrReadOnly) { // a follower compacts when its source does
-					err = nil
-				}
-				done(err)
-			})
+			return history.Raise(placementpb.Unchecked, floors, func(err error) { done(unlessReadOnly(err)) })
+		},
+		Store: func(l *placementpb.Timeline) {
+			c.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Timeline{Timeline: l}})
 		},
 	}
 	if c.cfg.AutoCompaction == nil {

@@ -101,7 +101,7 @@ func (s *State) tenantAfter(old *placementpb.Tenant, c *placementpb.TenantChange
 		if asked.RetentionSeconds != 0 {
 			t.RetentionSeconds = asked.RetentionSeconds
 		}
-		proto.Merge(t, &placementpb.Tenant{Limit: asked.Limit})
+		proto.Merge(t, &placementpb.Tenant{Limit: asked.Limit, History: asked.History})
 		return t, checkTenant(t)
 	case placementpb.TenantChange_ACTION_BEGIN_REMOVAL:
 		if old.Removing {
@@ -121,7 +121,7 @@ var tenantName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`)
 
 func checkTenant(t *placementpb.Tenant) error {
 	l := t.GetLimit()
-	bounds := []int64{l.GetRequestsPerSecond(), l.GetBytesPerSecond(), l.GetWatchers(), l.GetLeases()}
+	bounds := []int64{l.GetRequestsPerSecond(), l.GetBytesPerSecond(), l.GetWatchers(), l.GetLeases(), t.GetHistory().GetBytes()}
 	switch {
 	case slices.Min(bounds) < 0 || slices.Max(bounds) > placementpb.MaxPolicyValue:
 		return invalid("a tenant's limits must not be negative or above %d", int64(placementpb.MaxPolicyValue))

@@ -37,6 +37,7 @@ import (
 //	'u' | user id (8)                    AuthUser
 //	'w' | kind (8) | member id (8)       Alarm
 //	'x' | tenant id (8)                  Tenant
+//	'y'                                  Timeline
 //
 // Numbers are big endian. A value is a message, sealed (sealedRows).
 const (

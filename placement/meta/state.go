@@ -31,6 +31,8 @@ type State struct {
 	Holds *placementpb.Holds
 	// FormerFloors are the floors of removed tenants (R15).
 	FormerFloors tenantfloors.Former
+	// Timeline has the times of revisions, or is nil. It is immutable.
+	Timeline *placementpb.Timeline
 
 	directory      directory
 	leases         leases
@@ -86,6 +88,7 @@ func New() *State {
 	s.add(&s.fast)
 	s.add(&s.backup)
 	s.add(holds{s})
+	s.add(timeline{s})
 	s.policy = policy{current: &placementpb.Policy{}, authentication: &s.authentication}
 	s.add(&s.policy)
 	s.following.state = s

@@ -27,6 +27,9 @@ type Copy struct {
 		// byKey is the last result of ByKey, for those tenants. A change of the floors drops it.
 		byKey   *gc.Thresholds
 		tenants *placementpb.TenantSet
+		// timeline came with the first cut of the subscription of this number.
+		timeline     *placementpb.Timeline
+		subscription uint64
 	}
 	// any is whether there are floors. Only Cut uses it.
 	any bool
@@ -36,6 +39,11 @@ type Copy struct {
 func (c *Copy) Cut(cut *placementpb.Cut) {
 	if cut.Auth != nil || len(cut.AuthChanges) > 0 {
 		defer c.changed.Notify()
+	}
+	if cut.First {
+		c.mu.Lock()
+		c.mu.timeline, c.mu.subscription = cut.Timeline, c.mu.subscription+1
+		c.mu.Unlock()
 	}
 	if !c.any && len(cut.Floors) == 0 {
 		return
@@ -99,4 +107,11 @@ func (c *Copy) All() placementpb.Floors {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	return maps.Clone(c.mu.floors)
+}
+
+// timeline returns the one that was stored when the subscription began, and the number of that subscription.
+func (c *Copy) timeline() (*placementpb.Timeline, uint64) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.mu.timeline, c.mu.subscription
 }

@@ -1,13 +1,15 @@
 package retention
 
 import (
+	"cmp"
 	"errors"
-	"slices"
+	"maps"
 	"time"
 
 	"go.uber.org/zap"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -18,11 +20,16 @@ const (
 	steps = 10
 	// maxPause bounds how long the cluster's compacted revision lags behind the lowest floor.
 	maxPause = 5 * time.Second
+	// maxSpacing bounds the time between two stored samples, and between two attempts for a tenant with
+	// a range that does not answer.
+	maxSpacing = time.Minute
+	// maxPeriod bounds the time between two compactions by Window, as in etcd.
+	maxPeriod = time.Hour
 )
 
 // Task raises the floors that their retention has passed, and lets the cluster's compacted revision
-// follow the lowest. Every member keeps the times of revisions, in memory, and the sequencer's acts.
-// It does nothing while there are no tenants.
+// follow the lowest. Every member keeps the times of revisions in memory, and the sequencer's acts.
+// It does nothing while there is neither a tenant nor a Window.
 type Task struct {
 	Floors *Copy
 	// Tenants returns the tenants, and Revision the newest and the compacted revision, as the node knows them.
@@ -36,20 +43,31 @@ type Task struct {
 	Raise   func(floors []*placementpb.Floor, done func(error)) (cancel func())
 	Timeout time.Duration
 	Logger  *zap.Logger
+
+	// Version returns the cluster version. The remaining fields are used from version 5 on. May be nil.
+	Version func() placementpb.Version
+	// Store sends a timeline to the sequencer.
+	Store func(*placementpb.Timeline)
+	// LastChanges is that of history.Cluster.
+	LastChanges func(*background.Task, []history.Cutoff) ([]history.Change, error)
+	// Window is that of periodic auto-compaction, or 0. Until the node has run for so long, the task
+	// calls Compact in its place.
+	Window  time.Duration
+	Compact func(revision int64, done func(error)) (cancel func())
 }
 
 // Start runs the task until the group stops.
 func (r Task) Start(g *background.Group) {
 	g.Go(func(t *background.Task) {
-		var past timeline
+		s := &state{Task: r, began: t.Now()}
 		var failing background.Episode
 		for !t.Stopped() {
 			tenants, pause := r.Tenants(), background.Forever
-			if tenants.Len() == 0 && !r.Floors.FloorRemains() {
-				past = nil
+			if tenants.Len() == 0 && !r.Floors.FloorRemains() && r.Window == 0 {
+				s.seen = nil
 			} else {
 				var err error
-				if pause, err = r.step(t, tenants, &past); failing.Begins(err) && !t.Stopped() {
+				if pause, err = s.step(t, tenants); failing.Begins(err) && !t.Stopped() {
 					r.Logger.Warn("failed to compact tenants by their retention; retrying", zap.Error(err))
 				}
 			}
@@ -58,66 +76,142 @@ func (r Task) Start(g *background.Group) {
 	})
 }
 
+// state is what the task remembers. Its times count from began, on the monotonic clock.
+type state struct {
+	Task
+	began time.Time
+	// seen is what this node has observed itself.
+	seen timeline
+	// stored was resumed in the subscription of this number.
+	stored       storedTimeline
+	subscription uint64
+	// examined has the last attempt to raise each floor, by tenant id.
+	examined map[uint64]attempt
+	// windowDue is the earliest time of the next compaction by Window.
+	windowDue time.Duration
+}
+
+type attempt struct {
+	time       time.Duration
+	incomplete bool
+}
+
+// subject is a tenant, or nil for the keys outside all.
+type subject struct {
+	tenant    *placementpb.Tenant
+	retention time.Duration
+}
+
 // step notes the revision, compacts what is due, and returns the time until the next step.
-func (r Task) step(t *background.Task, tenants *placementpb.TenantSet, past *timeline) (pause time.Duration, _ error) {
-	newest, compacted := r.Revision()
-	now, floors := t.Now(), r.Floors.All()
-	past.add(now, newest)
-	pause = maxPause
-	var due []*placementpb.Floor
-	consider := func(tenant *placementpb.Tenant, retention time.Duration) {
-		pause = min(pause, retention/steps)
-		if revision := past.at(now.Add(-retention).Truncate(retention / steps)); revision > max(floors.Of(tenant), compacted, 1) {
-			due = append(due, &placementpb.Floor{Tenant: tenant.GetId(), Revision: revision})
-		}
-	}
+func (s *state) step(t *background.Task, tenants *placementpb.TenantSet) (pause time.Duration, _ error) {
+	newest, compacted := s.Revision()
+	now, floors := t.Now().Sub(s.began), s.Floors.All()
+	s.seen.add(now, newest)
+	var subjects []subject
 	for _, tenant := range tenants.All() {
-		consider(tenant, time.Duration(tenant.RetentionSeconds)*time.Second)
+		subjects = append(subjects, subject{tenant, time.Duration(tenant.RetentionSeconds) * time.Second})
 	}
-	if r.Outside > 0 && tenants.Len() > 0 {
-		consider(nil, r.Outside)
+	if s.Outside > 0 && tenants.Len() > 0 {
+		subjects = append(subjects, subject{nil, s.Outside})
 	}
-	if !r.Leads() || len(due) == 0 && floors.Lowest(tenants) <= compacted {
+	shortest, longest := cmp.Or(s.Window, background.Forever), s.Window
+	for _, x := range subjects {
+		shortest, longest = min(shortest, x.retention), max(longest, x.retention)
+	}
+	if pause = min(maxPause, shortest/steps); !s.Leads() {
 		return pause, nil
 	}
-	err := background.AwaitErr(t, r.Timeout, func(done func(error)) func() { return r.Raise(due, done) })
-	if errors.Is(err, mvcc.ErrCompacted) {
-		err = nil
+	var err error
+	if s.hasVersion5() && longest > 0 {
+		s.store(now, t.Now(), newest, min(shortest/steps, maxSpacing), longest/2)
+		err = s.compactByWindow(t, now, max(floors.Of(nil), compacted, 1))
 	}
-	return pause, err
-}
-
-// timeline is revisions that existed at some times, oldest first.
-type timeline []sample
-
-type sample struct {
-	time     time.Time
-	revision int64
-}
-
-// add notes a revision. It thins the samples to about a tenth of their age, so that a year takes a
-// few hundred.
-func (l *timeline) add(now time.Time, revision int64) {
-	kept := (*l)[:0]
-	for i, s := range *l {
-		if len(kept) == 0 || i == len(*l)-1 || (*l)[i+1].time.Sub(kept[len(kept)-1].time) > now.Sub(s.time)/steps {
-			kept = append(kept, s)
+	maps.DeleteFunc(s.examined, func(id uint64, _ attempt) bool { return id != 0 && tenants.ByID(id) == nil })
+	var due []history.Cutoff
+	for _, x := range subjects {
+		if revision := s.at(now - x.retention); s.isDue(x, now) && revision > max(floors.Of(x.tenant), compacted, 1) {
+			due = append(due, history.Cutoff{Tenant: x.tenant, Revision: revision, Enough: s.at(now - x.retention - x.retention/steps)})
 		}
 	}
-	if len(kept) == 0 || revision > kept[len(kept)-1].revision {
-		kept = append(kept, sample{now, revision})
-	}
-	*l = kept
+	return pause, cmp.Or(s.raise(t, now, due, floors.Lowest(tenants) > compacted), err)
 }
 
-// at returns the newest revision that is known to have existed at a time, or 0.
-func (l timeline) at(then time.Time) int64 {
-	after := slices.IndexFunc(l, func(s sample) bool { return s.time.After(then) })
-	if after < 0 {
-		after = len(l)
+func (s *state) hasVersion5() bool { return s.Version != nil && s.Version() >= placementpb.Version5 }
+
+// store adds a sample to the meta group's timeline, if one is due.
+func (s *state) store(now time.Duration, wall time.Time, newest int64, spacing, maxGap time.Duration) {
+	if stored, subscription := s.Floors.timeline(); subscription != s.subscription {
+		s.stored, s.subscription = resume(stored, now, wall, maxGap), subscription
 	}
-	if after == 0 {
-		return 0
+	if next := s.stored.add(now, wall, newest, spacing); next != nil && s.subscription != 0 {
+		s.Store(next)
 	}
-	return l[after-1].revision
+}
+
+// at returns the newest revision that is known to have existed at a time, or 0. The node's own
+// observations come first, because they depend on no wall clock.
+func (s *state) at(then time.Duration) int64 { return cmp.Or(s.seen.at(then), s.stored.at(then)) }
+
+// isDue reports whether a step of a subject's retention has begun since the last attempt. Subjects with
+// one retention are due together.
+func (s *state) isDue(x subject, now time.Duration) bool {
+	last, ok := s.examined[x.tenant.GetId()]
+	interval := x.retention / steps
+	if last.incomplete {
+		interval = min(interval, maxSpacing)
+	}
+	return !ok || now.Truncate(interval) > last.time
+}
+
+// raise compacts up to the cut-offs: from cluster version 5, at the last change before each. follow says
+// that the cluster's compacted revision is below all floors.
+func (s *state) raise(t *background.Task, now time.Duration, due []history.Cutoff, follow bool) (err error) {
+	changes := make([]history.Change, len(due))
+	for i, c := range due {
+		changes[i].Revision = c.Revision
+	}
+	if s.hasVersion5() {
+		if changes, err = s.LastChanges(t, due); err != nil {
+			return err
+		}
+	}
+	var floors []*placementpb.Floor
+	for i, c := range changes {
+		if c.Revision > 0 {
+			floors = append(floors, &placementpb.Floor{Tenant: due[i].Tenant.GetId(), Revision: c.Revision})
+		}
+	}
+	if len(floors) > 0 || follow {
+		if err := s.await(t, func(done func(error)) func() { return s.Raise(floors, done) }); err != nil {
+			return err
+		}
+	}
+	if s.examined == nil {
+		s.examined = map[uint64]attempt{}
+	}
+	for i, c := range changes {
+		s.examined[due[i].Tenant.GetId()] = attempt{now, c.Incomplete}
+	}
+	return nil
+}
+
+// compactByWindow stands in for periodic auto-compaction, which knows only the time since the node's start.
+func (s *state) compactByWindow(t *background.Task, now time.Duration, compacted int64) error {
+	revision := s.stored.at(now - s.Window)
+	if s.Window == 0 || s.seen.at(now-s.Window) != 0 || now < s.windowDue || revision <= compacted {
+		return nil
+	}
+	err := s.await(t, func(done func(error)) func() { return s.Compact(revision, done) })
+	if err == nil {
+		s.windowDue = now + min(s.Window, maxPeriod)
+	}
+	return err
+}
+
+// await waits for a compaction. It is no error if another was first.
+func (s *state) await(t *background.Task, start func(done func(error)) (cancel func())) error {
+	if err := background.AwaitErr(t, s.Timeout, start); !errors.Is(err, mvcc.ErrCompacted) {
+		return err
+	}
+	return nil
 }

@@ -114,6 +114,8 @@ func (s *Sequencer) judgeServing(n *node, m *placementpb.ToSequencer) {
 		s.control.Directory.StoreReported(n.id, b.StoreReport)
 	case *placementpb.ToSequencer_Hold:
 		s.holds.asked(b.Hold)
+	case *placementpb.ToSequencer_Timeline:
+		s.timeline.reported(b.Timeline, s.version.committed.Number(), &s.proposals)
 	case *placementpb.ToSequencer_BackupReport:
 		s.backup.reported(n, b.BackupReport, s.version.committed.Number(), &s.proposals, s.speech.voters.self)
 	case *placementpb.ToSequencer_Follow:
@@ -185,6 +187,7 @@ func (s *Sequencer) refuse(n *node, m *placementpb.ToSequencer, reason placement
 		s.speech.placementResult(n, &placementpb.PlacementResult{Id: b.Placement.Id, Refused: true, Reason: reason}, 0, 0)
 	case *placementpb.ToSequencer_ReplicaReport, *placementpb.ToSequencer_MergeReport: // the next poll brings another
 	case *placementpb.ToSequencer_BackupReport, *placementpb.ToSequencer_Hold: // its node repeats it
+	case *placementpb.ToSequencer_Timeline: // the next one has its samples too
 	case *placementpb.ToSequencer_Follow:
 		s.following.refuse(n, b.Follow.Id, reason)
 	default:

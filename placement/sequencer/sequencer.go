@@ -38,6 +38,7 @@ type Sequencer struct {
 	alarms         alarms
 	backup         backupProgress
 	holds          holds
+	timeline       timeline
 	policy         policy
 	floors         floors
 	membership     membership
@@ -176,6 +177,7 @@ func (s *Sequencer) load(st *meta.State) {
 	s.alarms = newAlarms(st.Alarms())
 	s.backup = backupProgress{proposed: st.Backup(), committed: st.Backup()}
 	s.holds = newHolds(s, st.Holds)
+	s.timeline = timeline{proposed: st.Timeline, committed: st.Timeline}
 	s.policy = policy{proposed: st.Policy(), committed: st.Policy()}
 	s.floors = newFloors(st.Floors(), st.FormerFloors)
 	s.membership = newMembership(st.Members())

@@ -21,6 +21,12 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 			Message: placementpb.TenantsNeedUpgrade,
 		}
 	}
+	if c.GetTenant().GetHistory() != nil && s.version.proposed.Number() < placementpb.Version5 {
+		return nil, &placementpb.AuthError{
+			Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT,
+			Message: "a history quota needs cluster version 5: upgrade every member, then run `hawser upgrade finish`",
+		}
+	}
 	c = proto.CloneOf(c)
 	c.Floor = nil
 	if t := s.authentication.proposed.Tenants().ByID(c.Tenant.GetId()); t != nil &&

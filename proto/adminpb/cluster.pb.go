@@ -1508,7 +1508,7 @@ type Problem struct {
 	// message may quote node names, and must be shown as text.
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
 	// command addresses the problem, or shows more of it. It names nodes by id, so it contains
-	// no text that a user chose.
+	// no text that a user chose, except for a tenant's name, which needs no quoting.
 	Command string `protobuf:"bytes,4,opt,name=command,proto3" json:"command,omitempty"`
 	// node_id is the member concerned, or 0. range_ids are the first of the ranges concerned.
 	NodeId   uint64   `protobuf:"varint,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`

@@ -34,7 +34,10 @@ type Tenant struct {
 	Removing         bool     `protobuf:"varint,6,opt,name=removing,proto3" json:"removing,omitempty"`
 	Id               uint64   `protobuf:"varint,7,opt,name=id,proto3" json:"id,omitempty"`
 	// limit bounds all users of the tenant together. Here and below, it names no user.
-	Limit         *Limit `protobuf:"bytes,8,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit        *Limit        `protobuf:"bytes,8,opt,name=limit,proto3" json:"limit,omitempty"`
+	HistoryQuota *HistoryQuota `protobuf:"bytes,60,opt,name=history_quota,json=historyQuota,proto3" json:"history_quota,omitempty"`
+	// size is absent if the server cannot measure it.
+	Size          *TenantSize `protobuf:"bytes,61,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -125,21 +128,252 @@ func (x *Tenant) GetLimit() *Limit {
 	return nil
 }
 
+func (x *Tenant) GetHistoryQuota() *HistoryQuota {
+	if x != nil {
+		return x.HistoryQuota
+	}
+	return nil
+}
+
+func (x *Tenant) GetSize() *TenantSize {
+	if x != nil {
+		return x.Size
+	}
+	return nil
+}
+
+// HistoryQuota bounds a tenant's history. Setting it needs cluster version 5.
+type HistoryQuota struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// bytes is 0 for no bound.
+	Bytes *int64 `protobuf:"varint,1,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
+	// refuse: above the bound the tenant's puts are rejected. Otherwise it is compacted early.
+	Refuse        *bool `protobuf:"varint,2,opt,name=refuse,proto3,oneof" json:"refuse,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryQuota) Reset() {
+	*x = HistoryQuota{}
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryQuota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryQuota) ProtoMessage() {}
+
+func (x *HistoryQuota) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryQuota.ProtoReflect.Descriptor instead.
+func (*HistoryQuota) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *HistoryQuota) GetBytes() int64 {
+	if x != nil && x.Bytes != nil {
+		return *x.Bytes
+	}
+	return 0
+}
+
+func (x *HistoryQuota) GetRefuse() bool {
+	if x != nil && x.Refuse != nil {
+		return *x.Refuse
+	}
+	return false
+}
+
+// TenantSize estimates the stored versions of one replica, before compression.
+type TenantSize struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	LiveBytes int64                  `protobuf:"varint,1,opt,name=live_bytes,json=liveBytes,proto3" json:"live_bytes,omitempty"`
+	// history_bytes is what a compaction at the newest revision would free.
+	HistoryBytes int64 `protobuf:"varint,2,opt,name=history_bytes,json=historyBytes,proto3" json:"history_bytes,omitempty"`
+	// unfreed_bytes is what is compacted, and still stored.
+	UnfreedBytes int64 `protobuf:"varint,3,opt,name=unfreed_bytes,json=unfreedBytes,proto3" json:"unfreed_bytes,omitempty"`
+	// incomplete: a range did not answer, or only from a replica that is behind.
+	Incomplete    bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantSize) Reset() {
+	*x = TenantSize{}
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantSize) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantSize) ProtoMessage() {}
+
+func (x *TenantSize) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantSize.ProtoReflect.Descriptor instead.
+func (*TenantSize) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TenantSize) GetLiveBytes() int64 {
+	if x != nil {
+		return x.LiveBytes
+	}
+	return 0
+}
+
+func (x *TenantSize) GetHistoryBytes() int64 {
+	if x != nil {
+		return x.HistoryBytes
+	}
+	return 0
+}
+
+func (x *TenantSize) GetUnfreedBytes() int64 {
+	if x != nil {
+		return x.UnfreedBytes
+	}
+	return 0
+}
+
+func (x *TenantSize) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
+type CompactTenantsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Either name or all is set.
+	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	All           bool   `protobuf:"varint,2,opt,name=all,proto3" json:"all,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompactTenantsRequest) Reset() {
+	*x = CompactTenantsRequest{}
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompactTenantsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompactTenantsRequest) ProtoMessage() {}
+
+func (x *CompactTenantsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompactTenantsRequest.ProtoReflect.Descriptor instead.
+func (*CompactTenantsRequest) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *CompactTenantsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CompactTenantsRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
+type CompactTenantsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompactTenantsResponse) Reset() {
+	*x = CompactTenantsResponse{}
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompactTenantsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompactTenantsResponse) ProtoMessage() {}
+
+func (x *CompactTenantsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompactTenantsResponse.ProtoReflect.Descriptor instead.
+func (*CompactTenantsResponse) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{4}
+}
+
 type CreateTenantRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Prefix []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	Users  []string               `protobuf:"bytes,3,rep,name=users,proto3" json:"users,omitempty"`
 	// retention_seconds is 0 for the default.
-	RetentionSeconds int64  `protobuf:"varint,4,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
-	Limit            *Limit `protobuf:"bytes,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	RetentionSeconds int64         `protobuf:"varint,4,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
+	Limit            *Limit        `protobuf:"bytes,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	HistoryQuota     *HistoryQuota `protobuf:"bytes,60,opt,name=history_quota,json=historyQuota,proto3" json:"history_quota,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *CreateTenantRequest) Reset() {
 	*x = CreateTenantRequest{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[1]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -151,7 +385,7 @@ func (x *CreateTenantRequest) String() string {
 func (*CreateTenantRequest) ProtoMessage() {}
 
 func (x *CreateTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[1]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -164,7 +398,7 @@ func (x *CreateTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTenantRequest.ProtoReflect.Descriptor instead.
 func (*CreateTenantRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{1}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CreateTenantRequest) GetName() string {
@@ -202,6 +436,13 @@ func (x *CreateTenantRequest) GetLimit() *Limit {
 	return nil
 }
 
+func (x *CreateTenantRequest) GetHistoryQuota() *HistoryQuota {
+	if x != nil {
+		return x.HistoryQuota
+	}
+	return nil
+}
+
 type CreateTenantResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -210,7 +451,7 @@ type CreateTenantResponse struct {
 
 func (x *CreateTenantResponse) Reset() {
 	*x = CreateTenantResponse{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[2]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -222,7 +463,7 @@ func (x *CreateTenantResponse) String() string {
 func (*CreateTenantResponse) ProtoMessage() {}
 
 func (x *CreateTenantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[2]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -235,7 +476,7 @@ func (x *CreateTenantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTenantResponse.ProtoReflect.Descriptor instead.
 func (*CreateTenantResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{2}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{6}
 }
 
 type SetTenantRequest struct {
@@ -246,15 +487,16 @@ type SetTenantRequest struct {
 	SetUsers bool     `protobuf:"varint,3,opt,name=set_users,json=setUsers,proto3" json:"set_users,omitempty"`
 	// retention_seconds is 0 for no change.
 	RetentionSeconds int64 `protobuf:"varint,4,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
-	// limit changes the bounds that are present.
-	Limit         *Limit `protobuf:"bytes,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	// limit and history_quota change the fields that are present.
+	Limit         *Limit        `protobuf:"bytes,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	HistoryQuota  *HistoryQuota `protobuf:"bytes,60,opt,name=history_quota,json=historyQuota,proto3" json:"history_quota,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetTenantRequest) Reset() {
 	*x = SetTenantRequest{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[3]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -266,7 +508,7 @@ func (x *SetTenantRequest) String() string {
 func (*SetTenantRequest) ProtoMessage() {}
 
 func (x *SetTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[3]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -279,7 +521,7 @@ func (x *SetTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTenantRequest.ProtoReflect.Descriptor instead.
 func (*SetTenantRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{3}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SetTenantRequest) GetName() string {
@@ -317,6 +559,13 @@ func (x *SetTenantRequest) GetLimit() *Limit {
 	return nil
 }
 
+func (x *SetTenantRequest) GetHistoryQuota() *HistoryQuota {
+	if x != nil {
+		return x.HistoryQuota
+	}
+	return nil
+}
+
 type SetTenantResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -325,7 +574,7 @@ type SetTenantResponse struct {
 
 func (x *SetTenantResponse) Reset() {
 	*x = SetTenantResponse{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[4]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -337,7 +586,7 @@ func (x *SetTenantResponse) String() string {
 func (*SetTenantResponse) ProtoMessage() {}
 
 func (x *SetTenantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[4]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -350,7 +599,7 @@ func (x *SetTenantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTenantResponse.ProtoReflect.Descriptor instead.
 func (*SetTenantResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{4}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{8}
 }
 
 type RemoveTenantRequest struct {
@@ -365,7 +614,7 @@ type RemoveTenantRequest struct {
 
 func (x *RemoveTenantRequest) Reset() {
 	*x = RemoveTenantRequest{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[5]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -377,7 +626,7 @@ func (x *RemoveTenantRequest) String() string {
 func (*RemoveTenantRequest) ProtoMessage() {}
 
 func (x *RemoveTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[5]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -390,7 +639,7 @@ func (x *RemoveTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTenantRequest.ProtoReflect.Descriptor instead.
 func (*RemoveTenantRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{5}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RemoveTenantRequest) GetName() string {
@@ -427,7 +676,7 @@ type RemoveTenantResponse struct {
 
 func (x *RemoveTenantResponse) Reset() {
 	*x = RemoveTenantResponse{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[6]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -439,7 +688,7 @@ func (x *RemoveTenantResponse) String() string {
 func (*RemoveTenantResponse) ProtoMessage() {}
 
 func (x *RemoveTenantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[6]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -452,7 +701,7 @@ func (x *RemoveTenantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveTenantResponse.ProtoReflect.Descriptor instead.
 func (*RemoveTenantResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{6}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RemoveTenantResponse) GetDone() bool {
@@ -493,7 +742,7 @@ type ListTenantsRequest struct {
 
 func (x *ListTenantsRequest) Reset() {
 	*x = ListTenantsRequest{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[7]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -505,7 +754,7 @@ func (x *ListTenantsRequest) String() string {
 func (*ListTenantsRequest) ProtoMessage() {}
 
 func (x *ListTenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[7]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -518,7 +767,7 @@ func (x *ListTenantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTenantsRequest.ProtoReflect.Descriptor instead.
 func (*ListTenantsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{7}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListTenantsRequest) GetName() string {
@@ -538,7 +787,7 @@ type ListTenantsResponse struct {
 
 func (x *ListTenantsResponse) Reset() {
 	*x = ListTenantsResponse{}
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[8]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -550,7 +799,7 @@ func (x *ListTenantsResponse) String() string {
 func (*ListTenantsResponse) ProtoMessage() {}
 
 func (x *ListTenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_tenant_proto_msgTypes[8]
+	mi := &file_proto_adminpb_tenant_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -563,7 +812,7 @@ func (x *ListTenantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTenantsResponse.ProtoReflect.Descriptor instead.
 func (*ListTenantsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{8}
+	return file_proto_adminpb_tenant_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListTenantsResponse) GetTenants() []*Tenant {
@@ -577,7 +826,7 @@ var File_proto_adminpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/adminpb/tenant.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\"\xee\x01\n" +
+	"\x1aproto/adminpb/tenant.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\"\xe1\x02\n" +
 	"\x06Tenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x14\n" +
@@ -586,20 +835,42 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\tcompacted\x18\x05 \x01(\x03R\tcompacted\x12\x1a\n" +
 	"\bremoving\x18\x06 \x01(\bR\bremoving\x12\x0e\n" +
 	"\x02id\x18\a \x01(\x04R\x02id\x12+\n" +
-	"\x05limit\x18\b \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\"\xb1\x01\n" +
+	"\x05limit\x18\b \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\x12A\n" +
+	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\x12.\n" +
+	"\x04size\x18= \x01(\v2\x1a.hawser.adminpb.TenantSizeR\x04size\"[\n" +
+	"\fHistoryQuota\x12\x19\n" +
+	"\x05bytes\x18\x01 \x01(\x03H\x00R\x05bytes\x88\x01\x01\x12\x1b\n" +
+	"\x06refuse\x18\x02 \x01(\bH\x01R\x06refuse\x88\x01\x01B\b\n" +
+	"\x06_bytesB\t\n" +
+	"\a_refuse\"\x95\x01\n" +
+	"\n" +
+	"TenantSize\x12\x1d\n" +
+	"\n" +
+	"live_bytes\x18\x01 \x01(\x03R\tliveBytes\x12#\n" +
+	"\rhistory_bytes\x18\x02 \x01(\x03R\fhistoryBytes\x12#\n" +
+	"\runfreed_bytes\x18\x03 \x01(\x03R\funfreedBytes\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x04 \x01(\bR\n" +
+	"incomplete\"=\n" +
+	"\x15CompactTenantsRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
+	"\x03all\x18\x02 \x01(\bR\x03all\"\x18\n" +
+	"\x16CompactTenantsResponse\"\xf4\x01\n" +
 	"\x13CreateTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x14\n" +
 	"\x05users\x18\x03 \x03(\tR\x05users\x12+\n" +
 	"\x11retention_seconds\x18\x04 \x01(\x03R\x10retentionSeconds\x12+\n" +
-	"\x05limit\x18\x05 \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\"\x16\n" +
-	"\x14CreateTenantResponse\"\xb3\x01\n" +
+	"\x05limit\x18\x05 \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\x12A\n" +
+	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\"\x16\n" +
+	"\x14CreateTenantResponse\"\xf6\x01\n" +
 	"\x10SetTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1b\n" +
 	"\tset_users\x18\x03 \x01(\bR\bsetUsers\x12+\n" +
 	"\x11retention_seconds\x18\x04 \x01(\x03R\x10retentionSeconds\x12+\n" +
-	"\x05limit\x18\x05 \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\"\x13\n" +
+	"\x05limit\x18\x05 \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\x12A\n" +
+	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\"\x13\n" +
 	"\x11SetTenantResponse\"Z\n" +
 	"\x13RemoveTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
@@ -619,7 +890,9 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\fCreateTenant\x12#.hawser.adminpb.CreateTenantRequest\x1a$.hawser.adminpb.CreateTenantResponse\x12P\n" +
 	"\tSetTenant\x12 .hawser.adminpb.SetTenantRequest\x1a!.hawser.adminpb.SetTenantResponse\x12Y\n" +
 	"\fRemoveTenant\x12#.hawser.adminpb.RemoveTenantRequest\x1a$.hawser.adminpb.RemoveTenantResponse\x12V\n" +
-	"\vListTenants\x12\".hawser.adminpb.ListTenantsRequest\x1a#.hawser.adminpb.ListTenantsResponseB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
+	"\vListTenants\x12\".hawser.adminpb.ListTenantsRequest\x1a#.hawser.adminpb.ListTenantsResponse2p\n" +
+	"\rTenantHistory\x12_\n" +
+	"\x0eCompactTenants\x12%.hawser.adminpb.CompactTenantsRequest\x1a&.hawser.adminpb.CompactTenantsResponseB+Z)github.com/hawser-kv/hawser/proto/adminpbb\x06proto3"
 
 var (
 	file_proto_adminpb_tenant_proto_rawDescOnce sync.Once
@@ -633,37 +906,47 @@ func file_proto_adminpb_tenant_proto_rawDescGZIP() []byte {
 	return file_proto_adminpb_tenant_proto_rawDescData
 }
 
-var file_proto_adminpb_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_proto_adminpb_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_proto_adminpb_tenant_proto_goTypes = []any{
-	(*Tenant)(nil),               // 0: hawser.adminpb.Tenant
-	(*CreateTenantRequest)(nil),  // 1: hawser.adminpb.CreateTenantRequest
-	(*CreateTenantResponse)(nil), // 2: hawser.adminpb.CreateTenantResponse
-	(*SetTenantRequest)(nil),     // 3: hawser.adminpb.SetTenantRequest
-	(*SetTenantResponse)(nil),    // 4: hawser.adminpb.SetTenantResponse
-	(*RemoveTenantRequest)(nil),  // 5: hawser.adminpb.RemoveTenantRequest
-	(*RemoveTenantResponse)(nil), // 6: hawser.adminpb.RemoveTenantResponse
-	(*ListTenantsRequest)(nil),   // 7: hawser.adminpb.ListTenantsRequest
-	(*ListTenantsResponse)(nil),  // 8: hawser.adminpb.ListTenantsResponse
-	(*Limit)(nil),                // 9: hawser.adminpb.Limit
+	(*Tenant)(nil),                 // 0: hawser.adminpb.Tenant
+	(*HistoryQuota)(nil),           // 1: hawser.adminpb.HistoryQuota
+	(*TenantSize)(nil),             // 2: hawser.adminpb.TenantSize
+	(*CompactTenantsRequest)(nil),  // 3: hawser.adminpb.CompactTenantsRequest
+	(*CompactTenantsResponse)(nil), // 4: hawser.adminpb.CompactTenantsResponse
+	(*CreateTenantRequest)(nil),    // 5: hawser.adminpb.CreateTenantRequest
+	(*CreateTenantResponse)(nil),   // 6: hawser.adminpb.CreateTenantResponse
+	(*SetTenantRequest)(nil),       // 7: hawser.adminpb.SetTenantRequest
+	(*SetTenantResponse)(nil),      // 8: hawser.adminpb.SetTenantResponse
+	(*RemoveTenantRequest)(nil),    // 9: hawser.adminpb.RemoveTenantRequest
+	(*RemoveTenantResponse)(nil),   // 10: hawser.adminpb.RemoveTenantResponse
+	(*ListTenantsRequest)(nil),     // 11: hawser.adminpb.ListTenantsRequest
+	(*ListTenantsResponse)(nil),    // 12: hawser.adminpb.ListTenantsResponse
+	(*Limit)(nil),                  // 13: hawser.adminpb.Limit
 }
 var file_proto_adminpb_tenant_proto_depIdxs = []int32{
-	9, // 0: hawser.adminpb.Tenant.limit:type_name -> hawser.adminpb.Limit
-	9, // 1: hawser.adminpb.CreateTenantRequest.limit:type_name -> hawser.adminpb.Limit
-	9, // 2: hawser.adminpb.SetTenantRequest.limit:type_name -> hawser.adminpb.Limit
-	0, // 3: hawser.adminpb.ListTenantsResponse.tenants:type_name -> hawser.adminpb.Tenant
-	1, // 4: hawser.adminpb.Tenants.CreateTenant:input_type -> hawser.adminpb.CreateTenantRequest
-	3, // 5: hawser.adminpb.Tenants.SetTenant:input_type -> hawser.adminpb.SetTenantRequest
-	5, // 6: hawser.adminpb.Tenants.RemoveTenant:input_type -> hawser.adminpb.RemoveTenantRequest
-	7, // 7: hawser.adminpb.Tenants.ListTenants:input_type -> hawser.adminpb.ListTenantsRequest
-	2, // 8: hawser.adminpb.Tenants.CreateTenant:output_type -> hawser.adminpb.CreateTenantResponse
-	4, // 9: hawser.adminpb.Tenants.SetTenant:output_type -> hawser.adminpb.SetTenantResponse
-	6, // 10: hawser.adminpb.Tenants.RemoveTenant:output_type -> hawser.adminpb.RemoveTenantResponse
-	8, // 11: hawser.adminpb.Tenants.ListTenants:output_type -> hawser.adminpb.ListTenantsResponse
-	8, // [8:12] is the sub-list for method output_type
-	4, // [4:8] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	13, // 0: hawser.adminpb.Tenant.limit:type_name -> hawser.adminpb.Limit
+	1,  // 1: hawser.adminpb.Tenant.history_quota:type_name -> hawser.adminpb.HistoryQuota
+	2,  // 2: hawser.adminpb.Tenant.size:type_name -> hawser.adminpb.TenantSize
+	13, // 3: hawser.adminpb.CreateTenantRequest.limit:type_name -> hawser.adminpb.Limit
+	1,  // 4: hawser.adminpb.CreateTenantRequest.history_quota:type_name -> hawser.adminpb.HistoryQuota
+	13, // 5: hawser.adminpb.SetTenantRequest.limit:type_name -> hawser.adminpb.Limit
+	1,  // 6: hawser.adminpb.SetTenantRequest.history_quota:type_name -> hawser.adminpb.HistoryQuota
+	0,  // 7: hawser.adminpb.ListTenantsResponse.tenants:type_name -> hawser.adminpb.Tenant
+	5,  // 8: hawser.adminpb.Tenants.CreateTenant:input_type -> hawser.adminpb.CreateTenantRequest
+	7,  // 9: hawser.adminpb.Tenants.SetTenant:input_type -> hawser.adminpb.SetTenantRequest
+	9,  // 10: hawser.adminpb.Tenants.RemoveTenant:input_type -> hawser.adminpb.RemoveTenantRequest
+	11, // 11: hawser.adminpb.Tenants.ListTenants:input_type -> hawser.adminpb.ListTenantsRequest
+	3,  // 12: hawser.adminpb.TenantHistory.CompactTenants:input_type -> hawser.adminpb.CompactTenantsRequest
+	6,  // 13: hawser.adminpb.Tenants.CreateTenant:output_type -> hawser.adminpb.CreateTenantResponse
+	8,  // 14: hawser.adminpb.Tenants.SetTenant:output_type -> hawser.adminpb.SetTenantResponse
+	10, // 15: hawser.adminpb.Tenants.RemoveTenant:output_type -> hawser.adminpb.RemoveTenantResponse
+	12, // 16: hawser.adminpb.Tenants.ListTenants:output_type -> hawser.adminpb.ListTenantsResponse
+	4,  // 17: hawser.adminpb.TenantHistory.CompactTenants:output_type -> hawser.adminpb.CompactTenantsResponse
+	13, // [13:18] is the sub-list for method output_type
+	8,  // [8:13] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_tenant_proto_init() }
@@ -672,15 +955,16 @@ func file_proto_adminpb_tenant_proto_init() {
 		return
 	}
 	file_proto_adminpb_quota_proto_init()
+	file_proto_adminpb_tenant_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_tenant_proto_rawDesc), len(file_proto_adminpb_tenant_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   13,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_proto_adminpb_tenant_proto_goTypes,
 		DependencyIndexes: file_proto_adminpb_tenant_proto_depIdxs,

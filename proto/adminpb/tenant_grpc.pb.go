@@ -247,3 +247,111 @@ var Tenants_ServiceDesc = grpc.ServiceDesc{
 	Streams:  []grpc.StreamDesc{},
 	Metadata: "proto/adminpb/tenant.proto",
 }
+
+const (
+	TenantHistory_CompactTenants_FullMethodName = "/hawser.adminpb.TenantHistory/CompactTenants"
+)
+
+// TenantHistoryClient is the client API for TenantHistory service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// TenantHistory is served beside Tenants, under the same rules.
+type TenantHistoryClient interface {
+	// CompactTenants discards the history of tenants. It does not wait for the removal.
+	CompactTenants(ctx context.Context, in *CompactTenantsRequest, opts ...grpc.CallOption) (*CompactTenantsResponse, error)
+}
+
+type tenantHistoryClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewTenantHistoryClient(cc grpc.ClientConnInterface) TenantHistoryClient {
+	return &tenantHistoryClient{cc}
+}
+
+func (c *tenantHistoryClient) CompactTenants(ctx context.Context, in *CompactTenantsRequest, opts ...grpc.CallOption) (*CompactTenantsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CompactTenantsResponse)
+	err := c.cc.Invoke(ctx, TenantHistory_CompactTenants_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// TenantHistoryServer is the server API for TenantHistory service.
+// All implementations must embed UnimplementedTenantHistoryServer
+// for forward compatibility.
+//
+// TenantHistory is served beside Tenants, under the same rules.
+type TenantHistoryServer interface {
+	// CompactTenants discards the history of tenants. It does not wait for the removal.
+	CompactTenants(context.Context, *CompactTenantsRequest) (*CompactTenantsResponse, error)
+	mustEmbedUnimplementedTenantHistoryServer()
+}
+
+// UnimplementedTenantHistoryServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedTenantHistoryServer struct{}
+
+func (UnimplementedTenantHistoryServer) CompactTenants(context.Context, *CompactTenantsRequest) (*CompactTenantsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CompactTenants not implemented")
+}
+func (UnimplementedTenantHistoryServer) mustEmbedUnimplementedTenantHistoryServer() {}
+func (UnimplementedTenantHistoryServer) testEmbeddedByValue()                       {}
+
+// UnsafeTenantHistoryServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to TenantHistoryServer will
+// result in compilation errors.
+type UnsafeTenantHistoryServer interface {
+	mustEmbedUnimplementedTenantHistoryServer()
+}
+
+func RegisterTenantHistoryServer(s grpc.ServiceRegistrar, srv TenantHistoryServer) {
+	// If the following call panics, it indicates UnimplementedTenantHistoryServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&TenantHistory_ServiceDesc, srv)
+}
+
+func _TenantHistory_CompactTenants_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CompactTenantsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TenantHistoryServer).CompactTenants(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TenantHistory_CompactTenants_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TenantHistoryServer).CompactTenants(ctx, req.(*CompactTenantsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// TenantHistory_ServiceDesc is the grpc.ServiceDesc for TenantHistory service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var TenantHistory_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "hawser.adminpb.TenantHistory",
+	HandlerType: (*TenantHistoryServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "CompactTenants",
+			Handler:    _TenantHistory_CompactTenants_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "proto/adminpb/tenant.proto",
+}

@@ -694,6 +694,7 @@ type ToSequencer struct {
 	//	*ToSequencer_FenceReport
 	//	*ToSequencer_BackupReport
 	//	*ToSequencer_Hold
+	//	*ToSequencer_Timeline
 	//	*ToSequencer_Follow
 	Body          isToSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
@@ -1062,6 +1063,15 @@ func (x *ToSequencer) GetHold() *HoldRequest {
 	return nil
 }
 
+func (x *ToSequencer) GetTimeline() *Timeline {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_Timeline); ok {
+			return x.Timeline
+		}
+	}
+	return nil
+}
+
 func (x *ToSequencer) GetFollow() *FollowRequest {
 	if x != nil {
 		if x, ok := x.Body.(*ToSequencer_Follow); ok {
@@ -1209,6 +1219,10 @@ type ToSequencer_Hold struct {
 	Hold *HoldRequest `protobuf:"bytes,51,opt,name=hold,proto3,oneof"`
 }
 
+type ToSequencer_Timeline struct {
+	Timeline *Timeline `protobuf:"bytes,60,opt,name=timeline,proto3,oneof"`
+}
+
 type ToSequencer_Follow struct {
 	Follow *FollowRequest `protobuf:"bytes,160,opt,name=follow,proto3,oneof"`
 }
@@ -1278,6 +1292,8 @@ func (*ToSequencer_FenceReport) isToSequencer_Body() {}
 func (*ToSequencer_BackupReport) isToSequencer_Body() {}
 
 func (*ToSequencer_Hold) isToSequencer_Body() {}
+
+func (*ToSequencer_Timeline) isToSequencer_Body() {}
 
 func (*ToSequencer_Follow) isToSequencer_Body() {}
 
@@ -2082,6 +2098,8 @@ type Cut struct {
 	// nodes of the cluster; with the first cut of a subscription, and when they have
 	// changed since the cut before.
 	Nodes *NodeList `protobuf:"bytes,50,opt,name=nodes,proto3" json:"nodes,omitempty"`
+	// timeline comes only with the first cut, if there is one.
+	Timeline *Timeline `protobuf:"bytes,60,opt,name=timeline,proto3" json:"timeline,omitempty"`
 	// backup comes with the first cut, if there is one, and after each change.
 	Backup *BackupState `protobuf:"bytes,150,opt,name=backup,proto3" json:"backup,omitempty"`
 	// holds come with the first cut, if there ever were any, and after each change (R17).
@@ -2220,6 +2238,13 @@ func (x *Cut) GetAlarms() *AlarmList {
 func (x *Cut) GetNodes() *NodeList {
 	if x != nil {
 		return x.Nodes
+	}
+	return nil
+}
+
+func (x *Cut) GetTimeline() *Timeline {
+	if x != nil {
+		return x.Timeline
 	}
 	return nil
 }
@@ -8313,6 +8338,7 @@ type MetaCommand struct {
 	//	*MetaCommand_Merge
 	//	*MetaCommand_PinBoundary
 	//	*MetaCommand_FastRanges
+	//	*MetaCommand_Timeline
 	//	*MetaCommand_Backup
 	//	*MetaCommand_Holds
 	//	*MetaCommand_Policy
@@ -8563,6 +8589,15 @@ func (x *MetaCommand) GetFastRanges() *FastRanges {
 	return nil
 }
 
+func (x *MetaCommand) GetTimeline() *Timeline {
+	if x != nil {
+		if x, ok := x.Command.(*MetaCommand_Timeline); ok {
+			return x.Timeline
+		}
+	}
+	return nil
+}
+
 func (x *MetaCommand) GetBackup() *BackupState {
 	if x != nil {
 		if x, ok := x.Command.(*MetaCommand_Backup); ok {
@@ -8697,6 +8732,11 @@ type MetaCommand_FastRanges struct {
 	FastRanges *FastRanges `protobuf:"bytes,120,opt,name=fast_ranges,json=fastRanges,proto3,oneof"`
 }
 
+type MetaCommand_Timeline struct {
+	// timeline needs cluster version 5.
+	Timeline *Timeline `protobuf:"bytes,60,opt,name=timeline,proto3,oneof"`
+}
+
 type MetaCommand_Backup struct {
 	// backup needs cluster version 3.
 	Backup *BackupState `protobuf:"bytes,150,opt,name=backup,proto3,oneof"`
@@ -8762,6 +8802,8 @@ func (*MetaCommand_Merge) isMetaCommand_Command() {}
 func (*MetaCommand_PinBoundary) isMetaCommand_Command() {}
 
 func (*MetaCommand_FastRanges) isMetaCommand_Command() {}
+
+func (*MetaCommand_Timeline) isMetaCommand_Command() {}
 
 func (*MetaCommand_Backup) isMetaCommand_Command() {}
 
@@ -9990,7 +10032,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xfb\x11\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1fproto/placementpb/history.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xb7\x12\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -10038,7 +10080,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\awitness\x18\x0f \x01(\v2\x19.hawser.placementpb.ProbeH\x00R\awitness\x12B\n" +
 	"\ffence_report\x18x \x01(\v2\x1d.hawser.placementpb.RangeTermH\x00R\vfenceReport\x12H\n" +
 	"\rbackup_report\x18\x96\x01 \x01(\v2 .hawser.placementpb.BackupReportH\x00R\fbackupReport\x125\n" +
-	"\x04hold\x183 \x01(\v2\x1f.hawser.placementpb.HoldRequestH\x00R\x04hold\x12<\n" +
+	"\x04hold\x183 \x01(\v2\x1f.hawser.placementpb.HoldRequestH\x00R\x04hold\x12:\n" +
+	"\btimeline\x18< \x01(\v2\x1c.hawser.placementpb.TimelineH\x00R\btimeline\x12<\n" +
 	"\x06follow\x18\xa0\x01 \x01(\v2!.hawser.placementpb.FollowRequestH\x00R\x06followB\x06\n" +
 	"\x04body\"\xff\x0e\n" +
 	"\rFromSequencer\x12\x1d\n" +
@@ -10098,7 +10141,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vmax_version\x18\x14 \x01(\rR\n" +
 	"maxVersion\x12%\n" +
 	"\x0estored_version\x18\x15 \x01(\rR\rstoredVersion\x12\x14\n" +
-	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xaa\a\n" +
+	"\x05epoch\x18\x16 \x01(\x04R\x05epoch\"\xe4\a\n" +
 	"\x03Cut\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12.\n" +
 	"\x05marks\x18\x02 \x03(\v2\x18.hawser.placementpb.MarkR\x05marks\x12A\n" +
@@ -10114,6 +10157,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\aupgrade\x18\x17 \x01(\v2\x1f.hawser.placementpb.UpgradeStepR\aupgrade\x125\n" +
 	"\x06alarms\x18( \x01(\v2\x1d.hawser.placementpb.AlarmListR\x06alarms\x122\n" +
 	"\x05nodes\x182 \x01(\v2\x1c.hawser.placementpb.NodeListR\x05nodes\x128\n" +
+	"\btimeline\x18< \x01(\v2\x1c.hawser.placementpb.TimelineR\btimeline\x128\n" +
 	"\x06backup\x18\x96\x01 \x01(\v2\x1f.hawser.placementpb.BackupStateR\x06backup\x12/\n" +
 	"\x05holds\x183 \x01(\v2\x19.hawser.placementpb.HoldsR\x05holds\x123\n" +
 	"\x06policy\x18\x82\x01 \x01(\v2\x1a.hawser.placementpb.PolicyR\x06policy\x122\n" +
@@ -10581,7 +10625,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vdrop_leases\x18\x05 \x03(\x03R\n" +
 	"dropLeases\x124\n" +
 	"\x04auth\x18\x06 \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12\x18\n" +
-	"\acompact\x18\a \x01(\x03R\acompact\"\xdb\r\n" +
+	"\acompact\x18\a \x01(\x03R\acompact\"\x97\x0e\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -10611,6 +10655,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\fpin_boundary\x18[ \x01(\v2\x1f.hawser.placementpb.PinBoundaryH\x00R\vpinBoundary\x12A\n" +
 	"\vfast_ranges\x18x \x01(\v2\x1e.hawser.placementpb.FastRangesH\x00R\n" +
 	"fastRanges\x12:\n" +
+	"\btimeline\x18< \x01(\v2\x1c.hawser.placementpb.TimelineH\x00R\btimeline\x12:\n" +
 	"\x06backup\x18\x96\x01 \x01(\v2\x1f.hawser.placementpb.BackupStateH\x00R\x06backup\x121\n" +
 	"\x05holds\x183 \x01(\v2\x19.hawser.placementpb.HoldsH\x00R\x05holds\x12;\n" +
 	"\x06policy\x18\x82\x01 \x01(\v2 .hawser.placementpb.PolicyChangeH\x00R\x06policy\x12<\n" +
@@ -10921,34 +10966,35 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(*RangeTerm)(nil),               // 125: hawser.placementpb.RangeTerm
 	(*BackupReport)(nil),            // 126: hawser.placementpb.BackupReport
 	(*HoldRequest)(nil),             // 127: hawser.placementpb.HoldRequest
-	(*Quorum)(nil),                  // 128: hawser.placementpb.Quorum
-	(*SplitOrder)(nil),              // 129: hawser.placementpb.SplitOrder
-	(*Witness)(nil),                 // 130: hawser.placementpb.Witness
-	(*Confirmed)(nil),               // 131: hawser.placementpb.Confirmed
-	(*Heartbeat)(nil),               // 132: hawser.placementpb.Heartbeat
-	(*rangepb.RangeDescriptor)(nil), // 133: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 134: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 135: hawser.placementpb.UpgradeStep
-	(*BackupState)(nil),             // 136: hawser.placementpb.BackupState
-	(*Holds)(nil),                   // 137: hawser.placementpb.Holds
-	(*Policy)(nil),                  // 138: hawser.placementpb.Policy
-	(*Floor)(nil),                   // 139: hawser.placementpb.Floor
-	(*FollowState)(nil),             // 140: hawser.placementpb.FollowState
-	(*Merge)(nil),                   // 141: hawser.placementpb.Merge
-	(*RaiseFloors)(nil),             // 142: hawser.placementpb.RaiseFloors
-	(*UpgradeBlocker)(nil),          // 143: hawser.placementpb.UpgradeBlocker
-	(*TenantChange)(nil),            // 144: hawser.placementpb.TenantChange
-	(*Tenant)(nil),                  // 145: hawser.placementpb.Tenant
-	(*Settings)(nil),                // 146: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 147: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 148: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 149: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 150: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 151: hawser.rangepb.ReplicaProgress
-	(*FollowChange)(nil),            // 152: hawser.placementpb.FollowChange
-	(*PinBoundary)(nil),             // 153: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 154: hawser.placementpb.FastRanges
-	(*PolicyChange)(nil),            // 155: hawser.placementpb.PolicyChange
+	(*Timeline)(nil),                // 128: hawser.placementpb.Timeline
+	(*Quorum)(nil),                  // 129: hawser.placementpb.Quorum
+	(*SplitOrder)(nil),              // 130: hawser.placementpb.SplitOrder
+	(*Witness)(nil),                 // 131: hawser.placementpb.Witness
+	(*Confirmed)(nil),               // 132: hawser.placementpb.Confirmed
+	(*Heartbeat)(nil),               // 133: hawser.placementpb.Heartbeat
+	(*rangepb.RangeDescriptor)(nil), // 134: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 135: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 136: hawser.placementpb.UpgradeStep
+	(*BackupState)(nil),             // 137: hawser.placementpb.BackupState
+	(*Holds)(nil),                   // 138: hawser.placementpb.Holds
+	(*Policy)(nil),                  // 139: hawser.placementpb.Policy
+	(*Floor)(nil),                   // 140: hawser.placementpb.Floor
+	(*FollowState)(nil),             // 141: hawser.placementpb.FollowState
+	(*Merge)(nil),                   // 142: hawser.placementpb.Merge
+	(*RaiseFloors)(nil),             // 143: hawser.placementpb.RaiseFloors
+	(*UpgradeBlocker)(nil),          // 144: hawser.placementpb.UpgradeBlocker
+	(*TenantChange)(nil),            // 145: hawser.placementpb.TenantChange
+	(*Tenant)(nil),                  // 146: hawser.placementpb.Tenant
+	(*Settings)(nil),                // 147: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 148: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 149: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 150: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 151: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 152: hawser.rangepb.ReplicaProgress
+	(*FollowChange)(nil),            // 153: hawser.placementpb.FollowChange
+	(*PinBoundary)(nil),             // 154: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 155: hawser.placementpb.FastRanges
+	(*PolicyChange)(nil),            // 156: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	12,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
@@ -10984,200 +11030,203 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	125, // 30: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
 	126, // 31: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
 	127, // 32: hawser.placementpb.ToSequencer.hold:type_name -> hawser.placementpb.HoldRequest
-	93,  // 33: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
-	128, // 34: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
-	13,  // 35: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	17,  // 36: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	19,  // 37: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	22,  // 38: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	28,  // 39: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	29,  // 40: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	32,  // 41: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	35,  // 42: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	36,  // 43: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	38,  // 44: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	40,  // 45: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	44,  // 46: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	42,  // 47: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	67,  // 48: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	89,  // 49: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	91,  // 50: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	92,  // 51: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	82,  // 52: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	75,  // 53: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	78,  // 54: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	73,  // 55: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	129, // 56: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	123, // 57: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	130, // 58: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
-	131, // 59: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
-	132, // 60: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
-	125, // 61: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
-	95,  // 62: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
-	14,  // 63: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	133, // 64: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	11,  // 65: hawser.placementpb.Cut.scope:type_name -> hawser.placementpb.CutScope
-	58,  // 66: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	45,  // 67: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	134, // 68: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	135, // 69: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	65,  // 70: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	70,  // 71: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	136, // 72: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
-	137, // 73: hawser.placementpb.Cut.holds:type_name -> hawser.placementpb.Holds
-	138, // 74: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
-	139, // 75: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
-	140, // 76: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
-	29,  // 77: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 78: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	20,  // 79: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 80: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	15,  // 81: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 82: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	133, // 83: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	24,  // 84: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	25,  // 85: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 86: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	25,  // 87: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	25,  // 88: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 89: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	30,  // 90: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	31,  // 91: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	141, // 92: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	25,  // 93: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 94: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	133, // 95: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	133, // 96: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	25,  // 97: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 98: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	133, // 99: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	133, // 100: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	142, // 101: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
-	0,   // 102: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 103: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	143, // 104: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	45,  // 105: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 106: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 107: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	46,  // 108: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	47,  // 109: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	48,  // 110: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	49,  // 111: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	50,  // 112: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	51,  // 113: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	52,  // 114: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	53,  // 115: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	54,  // 116: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	55,  // 117: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	56,  // 118: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	144, // 119: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
-	57,  // 120: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 121: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	57,  // 122: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	59,  // 123: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	62,  // 124: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	63,  // 125: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	60,  // 126: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	145, // 127: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
-	72,  // 128: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	61,  // 129: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	57,  // 130: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 131: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	64,  // 132: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 133: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	64,  // 134: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 135: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	65,  // 136: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	64,  // 137: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 138: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	69,  // 139: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	71,  // 140: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	146, // 141: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	146, // 142: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	138, // 143: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 144: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	143, // 145: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	147, // 146: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	148, // 147: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	148, // 148: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	149, // 149: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 150: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 151: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	70,  // 152: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	76,  // 153: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	143, // 154: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 155: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	150, // 156: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	77,  // 157: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	133, // 158: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	151, // 159: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	133, // 160: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	77,  // 161: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	69,  // 162: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 163: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	70,  // 164: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	25,  // 165: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	25,  // 166: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 167: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	90,  // 168: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 169: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	152, // 170: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	94,  // 171: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	23,  // 172: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	111, // 173: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	58,  // 174: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	0,   // 175: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	143, // 176: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	140, // 177: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	140, // 178: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	103, // 179: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	111, // 180: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	58,  // 181: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	98,  // 182: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	99,  // 183: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	100, // 184: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	101, // 185: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	102, // 186: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	103, // 187: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	104, // 188: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	105, // 189: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	106, // 190: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	45,  // 191: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	134, // 192: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	68,  // 193: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	107, // 194: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	108, // 195: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	109, // 196: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	69,  // 197: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	70,  // 198: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	80,  // 199: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	141, // 200: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	153, // 201: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	154, // 202: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	136, // 203: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	137, // 204: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	155, // 205: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	96,  // 206: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	142, // 207: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	133, // 208: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	69,  // 209: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	25,  // 210: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 211: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	133, // 212: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	133, // 213: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	111, // 214: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	112, // 215: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	110, // 216: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	133, // 217: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	77,  // 218: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	118, // 219: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	70,  // 220: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	117, // 221: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	222, // [222:222] is the sub-list for method output_type
-	222, // [222:222] is the sub-list for method input_type
-	222, // [222:222] is the sub-list for extension type_name
-	222, // [222:222] is the sub-list for extension extendee
-	0,   // [0:222] is the sub-list for field type_name
+	128, // 33: hawser.placementpb.ToSequencer.timeline:type_name -> hawser.placementpb.Timeline
+	93,  // 34: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
+	129, // 35: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
+	13,  // 36: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	17,  // 37: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	19,  // 38: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	22,  // 39: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	28,  // 40: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	29,  // 41: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	32,  // 42: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	35,  // 43: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	36,  // 44: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	38,  // 45: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	40,  // 46: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	44,  // 47: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	42,  // 48: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	67,  // 49: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	89,  // 50: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	91,  // 51: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	92,  // 52: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	82,  // 53: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	75,  // 54: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	78,  // 55: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	73,  // 56: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	130, // 57: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	123, // 58: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	131, // 59: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
+	132, // 60: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
+	133, // 61: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
+	125, // 62: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
+	95,  // 63: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
+	14,  // 64: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	134, // 65: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	11,  // 66: hawser.placementpb.Cut.scope:type_name -> hawser.placementpb.CutScope
+	58,  // 67: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	45,  // 68: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	135, // 69: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	136, // 70: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	65,  // 71: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	70,  // 72: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	128, // 73: hawser.placementpb.Cut.timeline:type_name -> hawser.placementpb.Timeline
+	137, // 74: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
+	138, // 75: hawser.placementpb.Cut.holds:type_name -> hawser.placementpb.Holds
+	139, // 76: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
+	140, // 77: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
+	141, // 78: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
+	29,  // 79: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 80: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	20,  // 81: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 82: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	15,  // 83: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 84: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	134, // 85: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	24,  // 86: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	25,  // 87: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 88: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	25,  // 89: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	25,  // 90: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 91: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	30,  // 92: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	31,  // 93: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	142, // 94: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	25,  // 95: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 96: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	134, // 97: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	134, // 98: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	25,  // 99: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 100: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	134, // 101: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	134, // 102: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	143, // 103: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
+	0,   // 104: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 105: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	144, // 106: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	45,  // 107: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 108: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 109: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	46,  // 110: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	47,  // 111: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	48,  // 112: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	49,  // 113: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	50,  // 114: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	51,  // 115: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	52,  // 116: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	53,  // 117: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	54,  // 118: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	55,  // 119: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	56,  // 120: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	145, // 121: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
+	57,  // 122: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 123: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	57,  // 124: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	59,  // 125: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	62,  // 126: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	63,  // 127: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	60,  // 128: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	146, // 129: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
+	72,  // 130: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	61,  // 131: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	57,  // 132: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 133: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	64,  // 134: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 135: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	64,  // 136: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 137: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	65,  // 138: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	64,  // 139: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 140: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	69,  // 141: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	71,  // 142: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	147, // 143: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	147, // 144: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	139, // 145: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 146: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	144, // 147: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	148, // 148: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	149, // 149: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	149, // 150: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	150, // 151: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 152: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 153: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	70,  // 154: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	76,  // 155: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	144, // 156: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 157: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	151, // 158: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	77,  // 159: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	134, // 160: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	152, // 161: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	134, // 162: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	77,  // 163: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	69,  // 164: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 165: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	70,  // 166: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	25,  // 167: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	25,  // 168: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 169: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	90,  // 170: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 171: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	153, // 172: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	94,  // 173: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	23,  // 174: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	111, // 175: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	58,  // 176: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	0,   // 177: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	144, // 178: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	141, // 179: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	141, // 180: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	103, // 181: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	111, // 182: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	58,  // 183: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	98,  // 184: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	99,  // 185: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	100, // 186: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	101, // 187: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	102, // 188: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	103, // 189: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	104, // 190: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	105, // 191: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	106, // 192: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	45,  // 193: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	135, // 194: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	68,  // 195: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	107, // 196: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	108, // 197: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	109, // 198: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	69,  // 199: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	70,  // 200: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	80,  // 201: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	142, // 202: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	154, // 203: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	155, // 204: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	128, // 205: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	137, // 206: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	138, // 207: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	156, // 208: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	96,  // 209: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	143, // 210: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	134, // 211: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	69,  // 212: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	25,  // 213: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 214: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	134, // 215: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	134, // 216: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	111, // 217: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	112, // 218: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	110, // 219: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	134, // 220: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	77,  // 221: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	118, // 222: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	70,  // 223: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	117, // 224: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	225, // [225:225] is the sub-list for method output_type
+	225, // [225:225] is the sub-list for method input_type
+	225, // [225:225] is the sub-list for extension type_name
+	225, // [225:225] is the sub-list for extension extendee
+	0,   // [0:225] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -11189,6 +11238,7 @@ func file_proto_placementpb_placement_proto_init() {
 	file_proto_placementpb_confirmation_proto_init()
 	file_proto_placementpb_follow_proto_init()
 	file_proto_placementpb_heartbeat_proto_init()
+	file_proto_placementpb_history_proto_init()
 	file_proto_placementpb_hold_proto_init()
 	file_proto_placementpb_merge_proto_init()
 	file_proto_placementpb_planning_proto_init()
@@ -11229,6 +11279,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_FenceReport)(nil),
 		(*ToSequencer_BackupReport)(nil),
 		(*ToSequencer_Hold)(nil),
+		(*ToSequencer_Timeline)(nil),
 		(*ToSequencer_Follow)(nil),
 	}
 	file_proto_placementpb_placement_proto_msgTypes[1].OneofWrappers = []any{
@@ -11302,6 +11353,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*MetaCommand_Merge)(nil),
 		(*MetaCommand_PinBoundary)(nil),
 		(*MetaCommand_FastRanges)(nil),
+		(*MetaCommand_Timeline)(nil),
 		(*MetaCommand_Backup)(nil),
 		(*MetaCommand_Holds)(nil),
 		(*MetaCommand_Policy)(nil),

@@ -79,7 +79,7 @@ func (x TenantChange_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TenantChange_Action.Descriptor instead.
 func (TenantChange_Action) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{1, 0}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{2, 0}
 }
 
 // Tenant is a prefix that its users see as a whole keyspace. It is part of the auth state, and also
@@ -98,7 +98,9 @@ type Tenant struct {
 	// removing: it has no users, and stays only until its leases and perhaps its keys are gone.
 	Removing bool `protobuf:"varint,6,opt,name=removing,proto3" json:"removing,omitempty"`
 	// limit bounds the load of all its users together. It names no user.
-	Limit         *UserLimit `protobuf:"bytes,7,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit *UserLimit `protobuf:"bytes,7,opt,name=limit,proto3" json:"limit,omitempty"`
+	// history needs cluster version 5.
+	History       *HistoryQuota `protobuf:"bytes,60,opt,name=history,proto3" json:"history,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -182,6 +184,68 @@ func (x *Tenant) GetLimit() *UserLimit {
 	return nil
 }
 
+func (x *Tenant) GetHistory() *HistoryQuota {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+// HistoryQuota bounds the history of a tenant above its floor.
+type HistoryQuota struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// bytes is 0 for no bound.
+	Bytes *int64 `protobuf:"varint,1,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
+	// refuse: above the bound its puts are rejected. Otherwise it is compacted.
+	Refuse        *bool `protobuf:"varint,2,opt,name=refuse,proto3,oneof" json:"refuse,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryQuota) Reset() {
+	*x = HistoryQuota{}
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryQuota) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryQuota) ProtoMessage() {}
+
+func (x *HistoryQuota) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryQuota.ProtoReflect.Descriptor instead.
+func (*HistoryQuota) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *HistoryQuota) GetBytes() int64 {
+	if x != nil && x.Bytes != nil {
+		return *x.Bytes
+	}
+	return 0
+}
+
+func (x *HistoryQuota) GetRefuse() bool {
+	if x != nil && x.Refuse != nil {
+		return *x.Refuse
+	}
+	return false
+}
+
 // TenantChange is a change of the auth state.
 type TenantChange struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -198,7 +262,7 @@ type TenantChange struct {
 
 func (x *TenantChange) Reset() {
 	*x = TenantChange{}
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[1]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -210,7 +274,7 @@ func (x *TenantChange) String() string {
 func (*TenantChange) ProtoMessage() {}
 
 func (x *TenantChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[1]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -223,7 +287,7 @@ func (x *TenantChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantChange.ProtoReflect.Descriptor instead.
 func (*TenantChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{1}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *TenantChange) GetAction() TenantChange_Action {
@@ -275,7 +339,7 @@ type Floor struct {
 
 func (x *Floor) Reset() {
 	*x = Floor{}
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[2]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -287,7 +351,7 @@ func (x *Floor) String() string {
 func (*Floor) ProtoMessage() {}
 
 func (x *Floor) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[2]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -300,7 +364,7 @@ func (x *Floor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Floor.ProtoReflect.Descriptor instead.
 func (*Floor) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{2}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Floor) GetTenant() uint64 {
@@ -336,7 +400,7 @@ type RaiseFloors struct {
 
 func (x *RaiseFloors) Reset() {
 	*x = RaiseFloors{}
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[3]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -348,7 +412,7 @@ func (x *RaiseFloors) String() string {
 func (*RaiseFloors) ProtoMessage() {}
 
 func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_tenant_proto_msgTypes[3]
+	mi := &file_proto_placementpb_tenant_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -361,7 +425,7 @@ func (x *RaiseFloors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseFloors.ProtoReflect.Descriptor instead.
 func (*RaiseFloors) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{3}
+	return file_proto_placementpb_tenant_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RaiseFloors) GetFloors() []*Floor {
@@ -382,7 +446,7 @@ var File_proto_placementpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\"\xdc\x01\n" +
+	"\x1eproto/placementpb/tenant.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\"\x98\x02\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -390,7 +454,13 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\acreated\x18\x04 \x01(\x03R\acreated\x12+\n" +
 	"\x11retention_seconds\x18\x05 \x01(\x03R\x10retentionSeconds\x12\x1a\n" +
 	"\bremoving\x18\x06 \x01(\bR\bremoving\x123\n" +
-	"\x05limit\x18\a \x01(\v2\x1d.hawser.placementpb.UserLimitR\x05limit\"\xe1\x02\n" +
+	"\x05limit\x18\a \x01(\v2\x1d.hawser.placementpb.UserLimitR\x05limit\x12:\n" +
+	"\ahistory\x18< \x01(\v2 .hawser.placementpb.HistoryQuotaR\ahistory\"[\n" +
+	"\fHistoryQuota\x12\x19\n" +
+	"\x05bytes\x18\x01 \x01(\x03H\x00R\x05bytes\x88\x01\x01\x12\x1b\n" +
+	"\x06refuse\x18\x02 \x01(\bH\x01R\x06refuse\x88\x01\x01B\b\n" +
+	"\x06_bytesB\t\n" +
+	"\a_refuse\"\xe1\x02\n" +
 	"\fTenantChange\x12?\n" +
 	"\x06action\x18\x01 \x01(\x0e2'.hawser.placementpb.TenantChange.ActionR\x06action\x122\n" +
 	"\x06tenant\x18\x02 \x01(\v2\x1a.hawser.placementpb.TenantR\x06tenant\x12\x14\n" +
@@ -427,26 +497,28 @@ func file_proto_placementpb_tenant_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_tenant_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_placementpb_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_proto_placementpb_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_proto_placementpb_tenant_proto_goTypes = []any{
 	(TenantChange_Action)(0), // 0: hawser.placementpb.TenantChange.Action
 	(*Tenant)(nil),           // 1: hawser.placementpb.Tenant
-	(*TenantChange)(nil),     // 2: hawser.placementpb.TenantChange
-	(*Floor)(nil),            // 3: hawser.placementpb.Floor
-	(*RaiseFloors)(nil),      // 4: hawser.placementpb.RaiseFloors
-	(*UserLimit)(nil),        // 5: hawser.placementpb.UserLimit
+	(*HistoryQuota)(nil),     // 2: hawser.placementpb.HistoryQuota
+	(*TenantChange)(nil),     // 3: hawser.placementpb.TenantChange
+	(*Floor)(nil),            // 4: hawser.placementpb.Floor
+	(*RaiseFloors)(nil),      // 5: hawser.placementpb.RaiseFloors
+	(*UserLimit)(nil),        // 6: hawser.placementpb.UserLimit
 }
 var file_proto_placementpb_tenant_proto_depIdxs = []int32{
-	5, // 0: hawser.placementpb.Tenant.limit:type_name -> hawser.placementpb.UserLimit
-	0, // 1: hawser.placementpb.TenantChange.action:type_name -> hawser.placementpb.TenantChange.Action
-	1, // 2: hawser.placementpb.TenantChange.tenant:type_name -> hawser.placementpb.Tenant
-	3, // 3: hawser.placementpb.TenantChange.floor:type_name -> hawser.placementpb.Floor
-	3, // 4: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	6, // 0: hawser.placementpb.Tenant.limit:type_name -> hawser.placementpb.UserLimit
+	2, // 1: hawser.placementpb.Tenant.history:type_name -> hawser.placementpb.HistoryQuota
+	0, // 2: hawser.placementpb.TenantChange.action:type_name -> hawser.placementpb.TenantChange.Action
+	1, // 3: hawser.placementpb.TenantChange.tenant:type_name -> hawser.placementpb.Tenant
+	4, // 4: hawser.placementpb.TenantChange.floor:type_name -> hawser.placementpb.Floor
+	4, // 5: hawser.placementpb.RaiseFloors.floors:type_name -> hawser.placementpb.Floor
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_tenant_proto_init() }
@@ -455,14 +527,15 @@ func file_proto_placementpb_tenant_proto_init() {
 		return
 	}
 	file_proto_placementpb_policy_proto_init()
-	file_proto_placementpb_tenant_proto_msgTypes[3].OneofWrappers = []any{}
+	file_proto_placementpb_tenant_proto_msgTypes[1].OneofWrappers = []any{}
+	file_proto_placementpb_tenant_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_tenant_proto_rawDesc), len(file_proto_placementpb_tenant_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
@@ -25,6 +26,7 @@ type cluster struct {
 	placement      Placement
 	clusterVersion ClusterVersion
 	leader         func() uint64
+	history        *history.Cluster
 	nodeLoads      func(context.Context) map[uint64]*placementpb.NodeLoad
 }
 

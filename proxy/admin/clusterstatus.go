@@ -54,6 +54,9 @@ func (s *statusService) ClusterStatus(ctx context.Context, _ *adminpb.ClusterSta
 	}
 	resp := v.status()
 	resp.ClusterId = s.clusterID
+	if slices.ContainsFunc(resp.Problems, isShortOfSpace) {
+		resp.Problems = append(resp.Problems, s.spaceProblems(ctx, resp.Problems)...)
+	}
 	return resp, nil
 }
 

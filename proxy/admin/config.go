@@ -6,6 +6,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -41,6 +42,7 @@ type Config struct {
 	Tenants        Tenants
 	Follower       Follower
 	Inspector      *inspect.Inspector
+	History        *history.Cluster
 	// NodeLoads returns the loads of the nodes that answer before ctx ends.
 	NodeLoads func(ctx context.Context) map[uint64]*placementpb.NodeLoad
 	// TransferLeader returns when the node leads the range.

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/inspect"
 )
@@ -16,6 +17,7 @@ type inspectService struct {
 	inspector *inspect.Inspector
 	policy    Policy
 	tenants   Tenants
+	history   *history.Cluster
 }
 
 // mayInspect returns the error for a caller who is not root, or a server without statistics.
@@ -41,6 +43,7 @@ func (s *inspectService) Usage(ctx context.Context, r *adminpb.UsageRequest) (*a
 		resp.Quotas = measured
 		if s.tenants != nil {
 			resp.Tenants = s.tenants.Describe(r.Prefix)
+			addSizes(ctx, s.history, resp.Tenants)
 		}
 	}
 	return resp, err

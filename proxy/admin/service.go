@@ -31,7 +31,7 @@ func New(cfg Config) *Service {
 	c := &cluster{
 		clusterID: cfg.ClusterID, memberID: cfg.MemberID, requestTimeout: cfg.RequestTimeout, draining: cfg.Draining,
 		access: cfg.Access, router: cfg.Router, replicas: cfg.Replicas, members: cfg.Members, placement: cfg.Placement,
-		clusterVersion: cfg.ClusterVersion, leader: cfg.Leader, nodeLoads: cfg.NodeLoads,
+		clusterVersion: cfg.ClusterVersion, leader: cfg.Leader, nodeLoads: cfg.NodeLoads, history: cfg.History,
 	}
 	return &Service{
 		rangeService:   &rangeService{c, cfg.TransferLeader},
@@ -40,7 +40,7 @@ func New(cfg Config) *Service {
 		statusService:  &statusService{c, cfg.Alarms},
 		upgradeService: &upgradeService{c},
 		checkService:   &checkService{c},
-		inspectService: &inspectService{cfg.Access, cfg.Inspector, cfg.Policy, cfg.Tenants},
+		inspectService: &inspectService{cfg.Access, cfg.Inspector, cfg.Policy, cfg.Tenants, cfg.History},
 		policyService:  &policyService{planner: &plannerService{c}, policy: cfg.Policy},
 		tenantService:  &tenantService{c: c, tenants: cfg.Tenants},
 		backupService:  &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining},

@@ -35,6 +35,7 @@ const removalStep = time.Second
 // tenantService creates, changes, lists and removes tenants.
 type tenantService struct {
 	adminpb.UnsafeTenantsServer
+	adminpb.UnsafeTenantHistoryServer
 	c       *cluster
 	tenants Tenants
 }
@@ -57,6 +58,9 @@ func (s *tenantService) changeTenant(ctx context.Context, c *placementpb.TenantC
 	if v := s.c.clusterVersion; v != nil && v.Current() != 0 && v.Current() < placementpb.Version4 {
 		return status.Error(codes.FailedPrecondition, "hawser: "+placementpb.TenantsNeedUpgrade)
 	}
+	if v := s.c.clusterVersion; c.Tenant.History != nil && v != nil && v.Current() != 0 && v.Current() < placementpb.Version5 {
+		return status.Error(codes.FailedPrecondition, "hawser: a history quota needs cluster version 5: upgrade every member, then run `hawser upgrade finish`")
+	}
 	return s.c.access.Status(s.tenants.Change(ctx, c))
 }
 
@@ -74,19 +78,20 @@ func (s *tenantService) CreateTenant(ctx context.Context, r *adminpb.CreateTenan
 		Action: placementpb.TenantChange_ACTION_CREATE, Users: r.Users,
 		Tenant: &placementpb.Tenant{
 			Name: r.Name, Prefix: r.Prefix, RetentionSeconds: cmp.Or(r.RetentionSeconds, placementpb.DefaultRetentionSeconds), Limit: tenantLimit(r.Limit),
+			History: historyQuota(r.HistoryQuota),
 		},
 	})
 }
 
-// SetTenant changes a tenant's users, retention or limits.
+// SetTenant changes a tenant's users, retention, limits or history quota.
 func (s *tenantService) SetTenant(ctx context.Context, r *adminpb.SetTenantRequest) (*adminpb.SetTenantResponse, error) {
 	return &adminpb.SetTenantResponse{}, s.changeTenant(ctx, &placementpb.TenantChange{
 		Action: placementpb.TenantChange_ACTION_SET, Users: r.Users, SetUsers: r.SetUsers,
-		Tenant: &placementpb.Tenant{Name: r.Name, RetentionSeconds: r.RetentionSeconds, Limit: tenantLimit(r.Limit)},
+		Tenant: &placementpb.Tenant{Name: r.Name, RetentionSeconds: r.RetentionSeconds, Limit: tenantLimit(r.Limit), History: historyQuota(r.HistoryQuota)},
 	})
 }
 
-// ListTenants returns the tenants. With a quorum, it shows every acknowledged change.
+// ListTenants returns the tenants with their sizes. With a quorum, it shows every acknowledged change.
 func (s *tenantService) ListTenants(ctx context.Context, r *adminpb.ListTenantsRequest) (*adminpb.ListTenantsResponse, error) {
 	if err := s.mayManageTenants(ctx); err != nil {
 		return nil, err
@@ -103,6 +108,7 @@ func (s *tenantService) ListTenants(ctx context.Context, r *adminpb.ListTenantsR
 	if r.Name != "" && len(resp.Tenants) == 0 {
 		return nil, noTenant(r.Name)
 	}
+	addSizes(ctx, s.c.history, resp.Tenants)
 	return resp, nil
 }
 

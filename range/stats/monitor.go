@@ -12,6 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
@@ -52,6 +53,8 @@ type Config struct {
 	MinOverloadWrites int64
 	// Hurry reports whether sizes must follow a compaction at full speed. May be nil.
 	Hurry func() bool
+	// Tenants returns the tenants, at whose prefixes buckets begin and end. May be nil.
+	Tenants func() *placementpb.TenantSet
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -71,6 +74,9 @@ const (
 
 // Monitor keeps the statistics of one node. All methods are safe for concurrent use.
 type Monitor struct {
+	// Buckets is what is known of the keys without reading them.
+	Buckets history.Buckets
+
 	cfg   Config
 	sizes *sizes
 
@@ -96,6 +102,7 @@ type Monitor struct {
 	// replicas are in key order.
 	replicas []*replica
 	byID     map[uint64]*replica
+	tenants  *placementpb.TenantSet
 	// urgent and compacted are the buckets that wait for a scan.
 	urgent, compacted []*bucket
 	compaction        uint64
@@ -137,6 +144,7 @@ func New(cfg Config) *Monitor {
 		cfg: cfg, sizes: newSizes(cfg.Data, cmp.Or(cfg.BucketBytes, 2<<20)),
 		rescanBudget: rescanBurst, unreadable: map[string]int{},
 	}
+	m.Buckets = m.sizes
 	m.inbox.writes, m.inbox.probes = map[uint64]*writes{}, map[uint64]*probe{}
 	return m
 }
@@ -251,13 +259,17 @@ func (m *Monitor) step() {
 	}
 }
 
-// refresh catches up with splits, merges, snapshots and compactions, and plans the scans.
+// refresh catches up with splits, merges, tenants, snapshots and compactions, and plans the scans.
 func (m *Monitor) refresh() {
 	m.descriptors = m.cfg.Node.Replicas(m.descriptors[:0])
 	changed := len(m.descriptors) != len(m.replicas) || slices.ContainsFunc(m.descriptors, func(d *rangepb.RangeDescriptor) bool {
 		r := m.byID[d.RangeId]
 		return r == nil || r.desc != d
 	})
+	if m.cfg.Tenants != nil {
+		tenants := m.cfg.Tenants()
+		changed, m.tenants = changed || tenants != m.tenants, tenants
+	}
 	if changed {
 		m.setReplicas(m.descriptors)
 	}
@@ -293,6 +305,9 @@ func (m *Monitor) setReplicas(descriptors []*rangepb.RangeDescriptor) {
 		}
 		r.desc, m.replicas[i], m.byID[d.RangeId] = d, r, r
 		boundaries = append(boundaries, d.Start, d.End) // an empty End repeats the first
+	}
+	for _, t := range m.tenants.All() {
+		boundaries = append(boundaries, t.Prefix, t.End())
 	}
 	slices.SortFunc(boundaries, bytes.Compare)
 	boundaries = slices.CompactFunc(boundaries, bytes.Equal)

@@ -30,6 +30,7 @@ func (s *sizes) scan(old *bucket, compaction uint64) (rest *bucket, cost int64, 
 	s.mu.scan = scanLog{bucket: old}
 	s.mu.Unlock()
 
+	pending := s.lastPendingDeletion(old.start, end) // before the scan, which otherwise sees its tombstones
 	found, stop, err := s.read(old.start, end)
 
 	s.mu.Lock()
@@ -47,9 +48,10 @@ func (s *sizes) scan(old *bucket, compaction uint64) (rest *bucket, cost int64, 
 	found[0].pinned = old.pinned
 	cost = scanOverhead
 	for _, b := range found {
-		if log.spanDeleted {
+		if log.spanDeleted != 0 {
 			b.garbage = b.versions
 		}
+		b.latest = max(b.latest, b.newest, pending, log.spanDeleted)
 		b.state, b.scannedCost, b.compaction = measured, b.cost(), compaction
 		old.bytes, old.versions = max(old.bytes-b.bytes, 0), max(old.versions-b.versions, 0)
 		old.saved = min(max(old.saved-b.saved, 0), old.bytes)

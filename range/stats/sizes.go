@@ -6,6 +6,7 @@ import (
 	"sort"
 	"sync"
 
+	"github.com/hawser-kv/hawser/internal/history"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -29,7 +30,11 @@ type bucket struct {
 	largest int64
 	// garbage counts the versions that a compaction could remove.
 	garbage int64
-	// pinned is set if a range begins or ends at start.
+	// latest is at least the revision of the last change.
+	latest int64
+	// memo is nil until the bucket's history is measured.
+	memo *history.Memo
+	// pinned is set if a range or a tenant begins or ends at start.
 	pinned bool
 	state  bucketState
 
@@ -58,6 +63,7 @@ type change struct {
 }
 
 func (b *bucket) add(c change) {
+	b.latest = max(b.latest, c.revision)
 	if c.revision > b.newest {
 		b.bytes, b.versions, b.garbage = b.bytes+c.bytes, b.versions+1, b.garbage+c.garbage
 		b.largest, b.saved = max(b.largest, c.bytes), b.saved+c.saved
@@ -86,9 +92,10 @@ type sizes struct {
 
 // scanLog records what happens to a bucket while it is scanned.
 type scanLog struct {
-	bucket      *bucket
-	changes     []change
-	spanDeleted bool
+	bucket  *bucket
+	changes []change
+	// spanDeleted is the revision of the last span deletion, or 0.
+	spanDeleted int64
 }
 
 func newSizes(data Data, target int64) *sizes {
@@ -120,8 +127,9 @@ func (s *sizes) apply(events []mvcc.Event) {
 		e := &events[i]
 		if e.Span {
 			for _, b := range overlapping(s.mu.buckets, e.Kv.Key, e.SpanEnd) {
-				b.garbage = b.versions
-				scan.spanDeleted = scan.spanDeleted || b == scan.bucket
+				if b.garbage, b.latest = b.versions, max(b.latest, e.Revision); b == scan.bucket {
+					scan.spanDeleted = e.Revision
+				}
 			}
 			continue
 		}
@@ -228,7 +236,7 @@ func (s *sizes) mergeLocked() {
 			continue
 		}
 		left.bytes, left.versions, left.garbage = left.bytes+b.bytes, left.versions+b.versions, left.garbage+b.garbage
-		left.saved += b.saved
+		left.saved, left.latest = left.saved+b.saved, max(left.latest, b.latest)
 		left.largest, left.newest = max(left.largest, b.largest), max(left.newest, b.newest)
 		left.scannedCost, left.compaction = left.cost(), min(left.compaction, b.compaction)
 	}

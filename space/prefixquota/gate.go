@@ -111,6 +111,9 @@ func (g *Gate) refresh(t *background.Task, a *account) {
 // measure measures accounts together. The result is nil for those that could not be measured, or
 // only estimated.
 func (g *Gate) measure(t *background.Task, accounts []*account, exact bool) []*Amount {
+	if g.cluster.Exceeded != nil {
+		return g.decide(t, accounts)
+	}
 	targets, begun := make([]target, len(accounts)), make([]measurement, len(accounts))
 	for i, a := range accounts {
 		begun[i] = a.begin(exact)

@@ -24,8 +24,13 @@ const (
 	patience = 8
 )
 
-// Cluster is how a Gate reaches the replicas. All fields are required.
+// Cluster is how a Gate reaches the replicas. It has Exceeded, or all other fields.
 type Cluster struct {
+	// Exceeded makes the quotas bound something other than live data. It decides whether each prefix is
+	// above its quota with all acknowledged writes; nil is no decision. The gate then admits one share, or
+	// one request, between two decisions.
+	Exceeded func(t *background.Task, prefixes [][]byte) []*bool
+
 	ClusterID, NodeID uint64
 	// Ranges returns the ranges that overlap a span, or none before the first cut.
 	Ranges func(rangepb.Span) []*rangepb.RangeDescriptor

@@ -32,6 +32,9 @@ func (g *Gate) Enter(req *mvcc.Request) *Ticket {
 	if len(charges) == 0 {
 		return nil
 	}
+	if g.cluster.Exceeded != nil {
+		t.clip(charges)
+	}
 	k := &Ticket{gate: g, table: t, charges: charges}
 	for !k.Admitted() && k.take(demand{charge: charges[k.taken].Amount}, nil) {
 		k.taken++

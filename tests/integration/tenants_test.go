@@ -144,7 +144,7 @@ func TestTenantAdministersNothing(t *testing.T) {
 	open := map[string]bool{"MemberList": true, "Status": true, "Snapshot": true, "Alarm": true, "Authenticate": true, "AuthStatus": true}
 	for _, service := range []grpc.ServiceDesc{
 		pb.Auth_ServiceDesc, pb.Cluster_ServiceDesc, pb.Maintenance_ServiceDesc,
-		adminpb.Admin_ServiceDesc, adminpb.Quotas_ServiceDesc, adminpb.Tenants_ServiceDesc, adminpb.Follow_ServiceDesc, adminpb.Preflight_ServiceDesc,
+		adminpb.Admin_ServiceDesc, adminpb.Quotas_ServiceDesc, adminpb.Tenants_ServiceDesc, adminpb.TenantHistory_ServiceDesc, adminpb.Follow_ServiceDesc, adminpb.Preflight_ServiceDesc,
 	} {
 		var methods []string
 		for _, m := range service.Methods {

@@ -91,7 +91,7 @@ range/transport        loglimit range/peernet/...                               
 range/snapshot         durable mvcc range/keys range/raftlog range/replica proto/rangepb  !time !net !os !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 internal/scrub         durable range/keys proto/rangepb                    !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/integrity        internal/scrub loglimit range/engine range/host range/keys range/shortage mvcc proto/...  !net !os !go.etcd.io/raft/v3
-range/stats            range/cgroup mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+range/stats            internal/history range/cgroup mvcc proto/...                                      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 range/compactor        range/shortage                                      !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/materialiser     mvcc range/shortage                                  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
@@ -108,7 +108,7 @@ placement/contact      -  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/
 placement/catchup      placement/contact placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/expiry       -  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/autocompact  mvcc                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/retention    internal/floors mvcc proto/placementpb                              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/retention    internal/history internal/floors mvcc proto/placementpb                              !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/planner      proto/rangepb proto/placementpb                     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/client       proto/placementpb                                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/retry        proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -123,6 +123,7 @@ placement              placement/... proto/rangepb proto/placementpb       !net 
 # keeping a node within its storage space
 space/alarm            placement/retry proto/placementpb                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/prefixquota      mvcc proto/adminpb proto/placementpb proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+internal/history       mvcc proto/placementpb proto/rangepb space/prefixquota  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/quota                                                                !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 space/budget                                                               !time !net !os
 space/reclaim          range/engine                                        !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -145,8 +146,8 @@ proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golan
 proxy/standby          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/gateway          proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/admin            availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy                  internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/admin            internal/history availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy                  internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # backups: etcd's files, and their conversion to and from an engine
 backup/scratch                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -172,7 +173,7 @@ follow/grpcsource      proto/placementpb follow follow/ingest follow/load follow
 # cmd knows everybody; its flags and commands know no data
 cmd/version
 cmd/config             logfile internal/durations                          !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-cmd/node               internal/hold availability internal/scrub loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
+cmd/node               internal/history internal/hold availability internal/scrub loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
 cmd/hawser             internal/exposure internal/fatal internal/durations availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # tests may import everything

@@ -141,7 +141,7 @@ func (n *simNode) config() node.CoreConfig {
 		Compactor:      compactor.Config{BatchLimit: w.compactorBatch(), DelayTicks: w.removalDelayTicks()},
 		KeepHistory:    w.keptForTheTruth,
 		Materialiser:   materialiser.Config{StepKeys: 1, Pause: 50 * time.Millisecond},
-		AutoCompaction: w.compactionPolicy(),
+		AutoCompaction: w.compactionPolicy(), AutoCompactionWindow: w.opt.AutoCompaction,
 	}
 	w.opt.thresholds.tune(&cfg)
 	if w.opt.Fills { // Its deletes have dozens of keys.

@@ -194,6 +194,8 @@ func (p *peer) Call(method string, in, out proto.Message, done func(error)) (can
 			x.refuse(core.Remote.StartTransfer(m, func(r *rangepb.TransferLeaderResponse) { x.answer(out, r, nil) }))
 		case *placementpb.MeasureSpansRequest:
 			x.answer(out, core.Policy.Meter.Measure(context.Background(), m), nil)
+		case *placementpb.MeasureHistoryRequest:
+			x.answer(out, core.Policy.History.Meter.Measure(context.Background(), m), nil)
 		case *placementpb.LoadRequest:
 			x.answer(out, core.NodeLoad(), nil)
 		case *placementpb.OutagesRequest:

@@ -207,26 +207,43 @@ func (l *landlord) read(n *simNode, t *placementpb.Tenant) {
 	})
 }
 
-// finish waits until the retention has compacted the brief tenant, and the cluster has followed the lowest floor.
+// lastChange returns the newest revision that any node stores under a prefix.
+func (l *landlord) lastChange(t *placementpb.Tenant) (last int64) {
+	for _, n := range l.w.remaining() {
+		if !n.down {
+			l.w.failedIf(n.core.MVCC.ScanFootprints(t.Prefix, t.End(), func(_ []byte, f mvcc.Footprint) bool {
+				last = max(last, f.Newest)
+				return true
+			}))
+		}
+	}
+	return last
+}
+
+// finish waits until the retention has compacted the brief tenant at its last change, and the cluster has
+// followed the lowest floor.
 func (l *landlord) finish() error {
 	if l == nil {
 		return nil
 	}
-	written := l.w.lastAnswered
+	written := l.lastChange(simTenants[1])
+	var brief *placementpb.Tenant
+	var floors placementpb.Floors
 	err := l.w.quiesce(func() bool {
 		n := l.w.sequencer()
 		if n == nil {
 			return false
 		}
-		tenants, floors := n.core.Auth.View().Tenants(), n.core.Floors.All()
+		tenants := n.core.Auth.View().Tenants()
+		brief, floors = tenants.ByName(simTenants[1].Name), n.core.Floors.All()
 		_, compacted := n.core.Frontier.Revision()
-		if brief := tenants.ByName(simTenants[1].Name); brief != nil && written > 1 && floors.Of(brief) < written {
-			return false
-		}
-		return floors.Lowest(tenants) <= compacted
+		return (brief == nil || max(floors.Of(brief), compacted, 1) >= written) && floors.Lowest(tenants) <= compacted
 	})
 	if err != nil {
 		return fmt.Errorf("the tenants' history is not compacted: %w", err)
+	}
+	if brief != nil && l.w.opt.MaxVersion == 0 && floors.Of(brief) > max(l.lastChange(brief), l.asked[brief.Id], brief.Created) {
+		return fmt.Errorf("the retention has compacted tenant %s at %d, past its last change at %d (R15)", brief.Name, floors.Of(brief), l.lastChange(brief))
 	}
 	return nil
 }

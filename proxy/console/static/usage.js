@@ -48,14 +48,19 @@ function showQuotas(quotas) {
 const maxTenants = 100;
 
 function showTenants(tenants) {
+  const bytes = (t, field) => (t.size?.incomplete ? '≥ ' : '') + size(t.size?.[field] ?? null);
+  const quota = (q) => (Number(q?.bytes) ? ` of ${size(q.bytes)}, then ${q.refuse ? 'refused' : 'compacted'}` : '');
   $('#tenants').hidden = tenants.length === 0;
-  notice('#tenants', tenants.length > maxTenants ? `The ${maxTenants} of ${plural(tenants.length, 'tenant')} with the oldest history are listed.` : '');
+  notice('#tenants', tenants.length > maxTenants ? `The ${maxTenants} of ${plural(tenants.length, 'tenant')} with the most history are listed.` : '');
   show($('#tenants .body'), tenants.length > 0 && table([
     ['Tenant', (t) => (t.removing ? `${t.name} (being removed)` : t.name)],
     ['Prefix', (t) => link(atob(t.prefix), keyText(atob(t.prefix)))],
     ['Users', (t) => count(t.users.length), 'number'],
     ['Compacted revision', (t) => t.compacted, 'number'],
-  ], [...tenants].sort((a, b) => a.compacted - b.compacted).slice(0, maxTenants)));
+    ['Live', (t) => bytes(t, 'liveBytes'), 'number'],
+    ['History', (t) => bytes(t, 'historyBytes') + quota(t.historyQuota), 'number'],
+    ['Compacted, not yet freed', (t) => bytes(t, 'unfreedBytes'), 'number'],
+  ], [...tenants].sort((a, b) => (b.size?.historyBytes ?? 0) - (a.size?.historyBytes ?? 0)).slice(0, maxTenants)));
 }
 
 export function showUsage({ root, revision, missingRanges, servers, quotas, tenants }) {

@@ -1,0 +1,94 @@
+package main
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+)
+
+func (t *tenantCommands) compactCommand() *cobra.Command {
+	var all bool
+	cmd := &cobra.Command{
+		Use:   "compact (NAME | --all)",
+		Short: "Discard the history of a tenant",
+		Long: `Compact a tenant at its last change. Reads of earlier revisions then fail, and so do the tenant's
+watchers that are behind. The space returns within about a minute, or at once with "etcdctl defrag".`,
+		Args: cobra.MaximumNArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r := &adminpb.CompactTenantsRequest{Name: strings.Join(args, ""), All: all}
+			if all == (r.Name != "") {
+				return failf(exitUsage, "give the name of a tenant, or --all")
+			}
+			return t.show(cmd.Context(), r.Name, func(srv *admin) error {
+				_, err := call(cmd.Context(), srv, srv.CompactTenants, r)
+				return err
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&all, "all", false, "compact every tenant")
+	return cmd
+}
+
+// historyAction names what happens above a history quota.
+func historyAction(refuse bool) string {
+	if refuse {
+		return "refuse"
+	}
+	return "compact"
+}
+
+// historyActionFlag is --history-action.
+type historyActionFlag struct{ refuse **bool }
+
+func (historyActionFlag) Type() string { return "compact|refuse" }
+
+func (f historyActionFlag) String() string {
+	if *f.refuse == nil {
+		return ""
+	}
+	return historyAction(**f.refuse)
+}
+
+func (f historyActionFlag) Set(text string) error {
+	refuse := text == historyAction(true)
+	if text != historyAction(refuse) {
+		return errors.New("must be compact or refuse")
+	}
+	*f.refuse = &refuse
+	return nil
+}
+
+type tenantSizeJSON struct {
+	LiveBytes    int64 `json:"live_bytes"`
+	HistoryBytes int64 `json:"history_bytes"`
+	UnfreedBytes int64 `json:"unfreed_bytes"`
+	Incomplete   bool  `json:"incomplete"`
+}
+
+func tenantSizeOf(s *adminpb.TenantSize) *tenantSizeJSON {
+	if s == nil {
+		return nil
+	}
+	return &tenantSizeJSON{s.LiveBytes, s.HistoryBytes, s.UnfreedBytes, s.Incomplete}
+}
+
+// historyCells returns the sizes and the history quota for a table. An incomplete size ends in "+".
+func (t *tenantJSON) historyCells() []string {
+	quota := sizeBoundText(t.HistoryQuotaBytes)
+	if t.HistoryQuotaBytes > 0 {
+		quota += " (" + t.HistoryAction + ")"
+	}
+	if t.Size == nil {
+		return []string{"?", "?", "?", quota}
+	}
+	text := func(bytes int64) string {
+		if t.Size.Incomplete {
+			return sizeText(uint64(bytes)) + "+"
+		}
+		return sizeText(uint64(bytes))
+	}
+	return []string{text(t.Size.LiveBytes), text(t.Size.HistoryBytes), text(t.Size.UnfreedBytes), quota}
+}

@@ -1,0 +1,88 @@
+package retention
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// timeline is revisions that existed at some times, oldest first.
+type timeline []sample
+
+// sample has a time on a clock that never jumps.
+type sample struct {
+	time     time.Duration
+	revision int64
+}
+
+// add notes a revision. It thins the samples to about a tenth of their age, so that a year takes a
+// few hundred.
+func (l *timeline) add(now time.Duration, revision int64) {
+	kept := (*l)[:0]
+	for i, s := range *l {
+		if len(kept) == 0 || i == len(*l)-1 || (*l)[i+1].time-kept[len(kept)-1].time > (now-s.time)/steps {
+			kept = append(kept, s)
+		}
+	}
+	if len(kept) == 0 || revision > kept[len(kept)-1].revision {
+		kept = append(kept, sample{now, revision})
+	}
+	*l = kept
+}
+
+// at returns the newest revision that is known to have existed at a time, or 0.
+func (l timeline) at(then time.Duration) int64 {
+	after := slices.IndexFunc(l, func(s sample) bool { return s.time > then })
+	if after < 0 {
+		after = len(l)
+	}
+	if after == 0 {
+		return 0
+	}
+	return l[after-1].revision
+}
+
+// storedTimeline is the meta group's timeline, as the sequencer's node continues it. Its clock runs
+// with the node's monotonic one. Only the time since the last report of a predecessor comes from
+// wall clocks.
+type storedTimeline struct {
+	samples timeline
+	// offset is its clock less the task's.
+	offset time.Duration
+	// outdated says that the stored wall time would mislead a successor.
+	outdated bool
+}
+
+// resume continues a timeline, which may be nil. It believes at most maxGap of what the wall clocks say.
+func resume(stored *placementpb.Timeline, now time.Duration, wall time.Time, maxGap time.Duration) storedTimeline {
+	if stored == nil {
+		return storedTimeline{offset: -now}
+	}
+	gap := wall.Sub(time.UnixMilli(stored.UnixMs))
+	believed := min(max(gap, 0), maxGap)
+	l := storedTimeline{offset: time.Duration(stored.ClockMs)*time.Millisecond + believed - now, outdated: believed != gap}
+	for _, s := range stored.Samples {
+		l.samples = append(l.samples, sample{time.Duration(s.ClockMs) * time.Millisecond, s.Revision})
+	}
+	return l
+}
+
+// add notes a new revision, unless the last sample is younger than spacing. It returns what to store, or nil.
+func (l *storedTimeline) add(now time.Duration, wall time.Time, revision int64, spacing time.Duration) *placementpb.Timeline {
+	clock, n := now+l.offset, len(l.samples)
+	if n == 0 && revision > 1 || n > 0 && revision > l.samples[n-1].revision && clock-l.samples[n-1].time >= spacing {
+		l.samples.add(clock, revision)
+	} else if !l.outdated {
+		return nil
+	}
+	l.outdated = false
+	stored := &placementpb.Timeline{ClockMs: clock.Milliseconds(), UnixMs: wall.UnixMilli()}
+	for _, s := range l.samples {
+		stored.Samples = append(stored.Samples, &placementpb.RevisionSample{ClockMs: s.time.Milliseconds(), Revision: s.revision})
+	}
+	return stored
+}
+
+// at is timeline.at for a time on the task's clock.
+func (l *storedTimeline) at(then time.Duration) int64 { return l.samples.at(then + l.offset) }

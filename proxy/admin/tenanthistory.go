@@ -1,0 +1,111 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/history"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// historyQuota returns the fields that are present, or nil if none is.
+func historyQuota(q *adminpb.HistoryQuota) *placementpb.HistoryQuota {
+	if q == nil || q.Bytes == nil && q.Refuse == nil {
+		return nil
+	}
+	return &placementpb.HistoryQuota{Bytes: q.Bytes, Refuse: q.Refuse}
+}
+
+// measureHistory estimates the sizes of tenants within half of the caller's time.
+func measureHistory(ctx context.Context, h *history.Cluster, tenants []*placementpb.Tenant) []history.Size {
+	sizes := make([]history.Size, len(tenants))
+	for i := range sizes {
+		sizes[i].Incomplete = true // unless the task runs
+	}
+	ctx, cancel := halfDeadline(ctx)
+	defer cancel()
+	background.Run(ctx, func(t *background.Task) { sizes = h.Sizes(t, tenants) })
+	return sizes
+}
+
+// addSizes gives the tenants their sizes. h may be nil.
+func addSizes(ctx context.Context, h *history.Cluster, described []*adminpb.Tenant) {
+	if h == nil {
+		return
+	}
+	var tenants []*placementpb.Tenant
+	var present []*adminpb.Tenant
+	for _, d := range described {
+		if t := h.Tenants().ByID(d.Id); t != nil {
+			tenants, present = append(tenants, t), append(present, d)
+		}
+	}
+	for i, s := range measureHistory(ctx, h, tenants) {
+		present[i].Size = &adminpb.TenantSize{LiveBytes: s.Live, HistoryBytes: s.History, UnfreedBytes: s.Unfreed, Incomplete: s.Incomplete}
+	}
+}
+
+// retryPause is the time that a server gets to learn of a split or a new sequencer.
+const retryPause = 50 * time.Millisecond
+
+// CompactTenants compacts one tenant, or all.
+func (s *tenantService) CompactTenants(ctx context.Context, r *adminpb.CompactTenantsRequest) (*adminpb.CompactTenantsResponse, error) {
+	switch err := s.mayManageTenants(ctx); {
+	case err != nil:
+		return nil, err
+	case s.c.history == nil:
+		return nil, status.Error(codes.Unimplemented, "hawser: this server cannot compact tenants")
+	case r.All == (r.Name != ""):
+		return nil, status.Error(codes.InvalidArgument, "hawser: name one tenant, or ask for all")
+	}
+	err := s.c.access.AsRoot(ctx, func(permit uint64) error {
+		newest, err := s.c.router.Confirm(ctx, permit)
+		if err != nil {
+			return err
+		}
+		tenants := s.c.history.Tenants().All()
+		if !r.All {
+			if tenants = []*placementpb.Tenant{s.c.history.Tenants().ByName(r.Name)}; tenants[0] == nil {
+				return noTenant(r.Name)
+			}
+		}
+		err = context.Canceled // unless the task runs
+		background.Run(ctx, func(t *background.Task) {
+			var floors []*placementpb.Floor
+			if floors, err = s.newestFloors(t, tenants, newest); err == nil && len(floors) > 0 {
+				err = s.c.history.Compact(t, permit, floors)
+			}
+		})
+		return err
+	})
+	return &adminpb.CompactTenantsResponse{}, s.c.access.Status(err)
+}
+
+// newestFloors returns the floors that discard all history of tenants. From cluster version 5 these are
+// their last changes, so that an idle tenant's watch still resumes. Before, space follows the lowest floor.
+func (s *tenantService) newestFloors(t *background.Task, tenants []*placementpb.Tenant, newest int64) (floors []*placementpb.Floor, err error) {
+	cutoffs, changes := make([]history.Cutoff, len(tenants)), make([]history.Change, len(tenants))
+	for i, tenant := range tenants {
+		cutoffs[i], changes[i].Revision = history.Cutoff{Tenant: tenant, Revision: newest, Enough: math.MaxInt64}, newest
+	}
+	for again := s.c.clusterVersion != nil && s.c.clusterVersion.Current() >= placementpb.Version5; again; {
+		changes, err = s.c.history.LastChanges(t, cutoffs)
+		again = errors.Is(err, history.ErrNoAnswer) && t.Sleep(retryPause)
+	}
+	if t.Stopped() {
+		return nil, t.Context().Err()
+	}
+	for i, c := range changes {
+		if c.Revision > 0 {
+			floors = append(floors, &placementpb.Floor{Tenant: tenants[i].Id, Revision: c.Revision})
+		}
+	}
+	return floors, err
+}

@@ -1,0 +1,47 @@
+package stats
+
+import (
+	"github.com/hawser-kv/hawser/internal/history"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// In implements history.Buckets.
+func (s *sizes) In(span rangepb.Span) (found []history.Bucket) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := s.mu.buckets[find(s.mu.buckets, span.Start):]
+	for i, b := range overlapping(all, span.Start, span.End) {
+		extent := rangepb.Span{Start: b.start}
+		if i+1 < len(all) {
+			extent.End = all[i+1].start
+		}
+		one := history.Bucket{Span: span.Clip(extent)}
+		if b.state == measured && span.Covers(extent) {
+			if b.memo == nil {
+				b.memo = new(history.Memo)
+			}
+			one.Memo, one.Latest = b.memo, b.latest
+			one.Bytes, one.Versions, one.Garbage, one.Largest = b.bytes, b.versions, b.garbage, b.largest
+		}
+		found = append(found, one)
+	}
+	return found
+}
+
+// pendingDeletions is Data with span deletions, which have no tombstones at first.
+type pendingDeletions interface {
+	PendingIn(start, end []byte) []mvcc.PendingSpan
+}
+
+var _ pendingDeletions = (*mvcc.Store)(nil)
+
+// lastPendingDeletion returns the highest revision of a pending deletion in [start, end), or 0.
+func (s *sizes) lastPendingDeletion(start, end []byte) (revision int64) {
+	if data, ok := s.data.(pendingDeletions); ok {
+		for _, p := range data.PendingIn(start, end) {
+			revision = max(revision, p.Revision)
+		}
+	}
+	return revision
+}

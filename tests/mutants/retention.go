@@ -1,0 +1,46 @@
+package main
+
+// retentionMutants break the rules for the age and the size of a tenant's history.
+var retentionMutants = []mutant{
+	{
+		name: "retention-passes-last-change", rule: "R15",
+		change: "Retention compacts an idle tenant at the cluster's revision.",
+		edits:  []edit{{"placement/retention/task.go", "\tif s.hasVersion5() {\n", "\tif false {\n"}},
+	},
+	{
+		name: "auto-compaction-passes-last-change", rule: "R15",
+		change: "Beside tenants, auto-compaction compacts the idle keys outside them at the cluster's revision.",
+		edits:  []edit{{"cmd/node/autocompact.go", "a.f.tenants().Len() == 0 ||", "true ||"}},
+		test:   &unitTest{"./tests/simulation", "TestRetentionStopsAtEachTenantsLastChange"},
+	},
+	{
+		name: "span-deletion-is-no-change", rule: "R15",
+		change: "Retention never reaches a tenant's last change if that deleted a span.",
+		edits:  []edit{{"range/stats/sizes.go", "b.versions, max(b.latest, e.Revision);", "b.versions, b.latest;"}},
+		test:   &unitTest{"./range/stats", "TestHistoryOfTenantsEqualsTheModel"},
+	},
+	{
+		name: "timeline-is-not-inherited", rule: "R15",
+		change: "A new sequencer's node knows only the times that it has seen itself.",
+		edits:  []edit{{"placement/sequencer/cut.go", "cut.Timeline = s.timeline.committed", ""}},
+		test:   &unitTest{"./tests/simulation", "TestRetentionSurvivesRestarts"},
+	},
+	{
+		name: "timeline-trusts-any-clock", rule: "R15",
+		change: "A node whose clock is years ahead compacts all history when it takes the sequencer.",
+		edits:  []edit{{"placement/retention/timeline.go", "min(max(gap, 0), maxGap)", "max(gap, 0)"}},
+		test:   &unitTest{"./placement/retention", "TestStoredTimelineBelievesLittleOfAClockThatJumps"},
+	},
+	{
+		name: "compacted-history-counts", rule: "R15",
+		change: "A tenant is refused for history that it has compacted, while a lost range keeps it.",
+		edits:  []edit{{"internal/history/survey.go", "max(floors.Of(subjects[p.subject].Tenant), answer.GetCompacted(), 0)", "max(min(floors.Of(nil), 0), 0)"}},
+		test:   &unitTest{"./tests/simulation", "TestHistoryQuotaHitsOnlyItsTenant"},
+	},
+	{
+		name: "history-quota-compacts-a-neighbour", rule: "R15",
+		change: "A tenant above its history quota has the next tenant compacted.",
+		edits:  []edit{{"internal/history/gate.go", "Tenant: tenant.Id, Revision", "Tenant: tenant.Id + 1, Revision"}},
+		test:   &unitTest{"./tests/simulation", "TestHistoryQuotaHitsOnlyItsTenant"},
+	},
+}
