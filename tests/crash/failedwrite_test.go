@@ -72,9 +72,6 @@ func failSyncs(t *testing.T, path string, target ...string) *exec.Cmd {
 }
 
 func TestFailedManifestSyncDuringASnapshotExits(t *testing.T) {
-	if testing.Short() {
-		t.Skip("make test-long runs it")
-	}
 	t.Parallel()
 	dir := testcluster.Dir(t)
 	c := processes.Run(t, processes.Options{Binary: compat.HawserBinary(t), Dir: dir, Members: 4, Flags: []string{"--replicas=3"}})
@@ -111,9 +108,6 @@ func TestFailedManifestSyncDuringASnapshotExits(t *testing.T) {
 }
 
 func TestFailedSyncEndsARestore(t *testing.T) {
-	if testing.Short() {
-		t.Skip("make test-long runs it")
-	}
 	t.Parallel()
 	root := testcluster.Dir(t)
 	p := start(t, filepath.Join(root, "source"))
