@@ -31,10 +31,11 @@ func TestUsersOfAnEarlierReleaseAreAssumedSafeOnlyWithoutEvidence(t *testing.T) 
 		})
 		check(t, err)
 		cluster := meta.NewBootstrap(7, nil, nil)
-		s := survivorWith(t, 1, cluster, &meta.Restored{Revision: restored, Auth: users}, cluster.Ranges[0])
+		s := survivorWith(t, 1, cluster, &meta.Restored{Revision: max(restored, c.since), Auth: users}, cluster.Ranges[0])
 		s.authMark, s.replicas[0].stages[0].resolved = c.mark, restored+1
 		e, err := gather([]*survivor{s}, t.Errorf)
 		check(t, err)
+		e.meta.state.Bound, e.pieces[0].behind = restored, restored // Only releases up to 0.5.0 restore dates above these.
 		a := newAccessAudit(&Plan{Revision: restored + 1, Proven: restored + 1, evidence: e})
 		a.beginPiece(e.pieces[0])
 		v := &mvcc.Version{Key: []byte("p/later")}
