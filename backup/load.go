@@ -43,7 +43,10 @@ func (r *Restore) Load(ctx context.Context, target *Target) (err error) {
 	if err := l.derived.Each(func(key, value []byte) error { return cmp.Or(ctx.Err(), l.tables.set(key, value)) }); err != nil {
 		return err
 	}
-	return l.tables.ingest()
+	if err := l.tables.ingest(); err != nil {
+		return err
+	}
+	return r.storeThresholds(target.DB)
 }
 
 // loader takes version rows in the engine's order: by key, newest first.
@@ -64,11 +67,12 @@ type loader struct {
 }
 
 func (l *loader) add(key, row []byte) error {
-	if keep, err := l.retention.Keeps(key, row); err != nil || !keep {
-		return err
-	}
 	v := &l.current
 	if err := v.DecodeRow(key, row); err != nil {
+		return err
+	}
+	l.retention.Compacted = l.floorOf(v.Key)
+	if keep, err := l.retention.Keeps(key, row); err != nil || !keep {
 		return err
 	}
 	var err error
@@ -91,8 +95,17 @@ func (l *loader) add(key, row []byte) error {
 	return l.tables.set(key, row)
 }
 
+// floorOf returns the revision at which a key is compacted.
+func (l *loader) floorOf(key []byte) int64 {
+	if l.floors == nil {
+		return l.Meta.Compacted
+	}
+	return l.floors.Of(l.Meta.Auth.Tenants(), key)
+}
+
+// addDerived takes a row that is derived from the version being added.
 func (l *loader) addDerived(key, value []byte) error {
-	if mvcc.IsCompactedEvent(key, l.Meta.Compacted) {
+	if mvcc.IsCompactedEvent(key, l.retention.Compacted) {
 		return nil
 	}
 	return l.derived.Add(key, value)
@@ -104,7 +117,7 @@ func (l *loader) checkFollows(older *mvcc.Version) error {
 	v, wasLive := &l.newer, older != nil && !older.Tombstone
 	var ok bool
 	switch {
-	case len(v.Key) == 0, v.Revision <= l.Meta.Compacted:
+	case len(v.Key) == 0, v.Revision <= l.floorOf(v.Key):
 		ok = true
 	case v.Tombstone:
 		ok = wasLive

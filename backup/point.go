@@ -49,7 +49,7 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, prefix []byte
 	for _, id := range slices.Sorted(maps.Keys(state.Leases)) {
 		leases = append(leases, etcdfile.Lease{ID: id, TTL: state.Leases[id]})
 	}
-	if err := r.adopt(p.Revision, min(p.File().Compacted, p.Revision), leases); err != nil {
+	if err := r.adopt(p.Revision, min(max(p.File().Compacted, p.Files[0].Compacted), p.Revision), leases); err != nil {
 		return err
 	}
 	if r.Meta.Auth, r.Meta.Configuration, err = decode(state.Auth); err != nil {
@@ -59,6 +59,7 @@ func (r *Restore) readPoint(ctx context.Context, p *archive.Point, prefix []byte
 	if r.Meta.Auth, later = r.Meta.Auth.WithoutTenantsAfter(p.Revision); len(later) > 0 {
 		r.Warnings = append(r.Warnings, fmt.Sprintf("Tenants that were created after revision %d were left out: %s", p.Revision, strings.Join(later, ", ")))
 	}
+	r.adoptFloors(p)
 	if err := r.sortPoint(ctx, p, prefix, state.Leases); err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ func usersOf(p *archive.Point) (*auth.State, error) {
 func newPointAccess(p *archive.Point, users *auth.State) (pointAccess, error) {
 	file := p.File()
 	a := pointAccess{revision: p.Revision, end: file.Revision, before: auth.New(), readableThrough: p.Revision}
-	// No file records the floors of a cluster with tenants.
+	// The files of earlier releases do not record the floors of tenants.
 	uncompacted := users.LastTenant() == 0
 	if n := len(p.Files); n > 1 && p.Revision < file.Revision {
 		previous := &archive.Point{Revision: p.Files[n-2].Revision, Files: p.Files[:n-1]}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/etcdfile"
 	"github.com/hawser-kv/hawser/backup/scratch"
+	"github.com/hawser-kv/hawser/internal/retained"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/meta"
 )
@@ -78,6 +79,8 @@ type Restore struct {
 	versions *scratch.Sorter
 	// versionBytes is the size of the rows in versions.
 	versionBytes int64
+	// floors is nil if Meta.Compacted holds for all keys.
+	floors retained.Floors
 }
 
 // NewRestore verifies and sorts a snapshot. The caller closes the result.
@@ -172,7 +175,7 @@ func (r *Restore) adopt(revision, compacted int64, leases []etcdfile.Lease) erro
 }
 
 // fingerprint covers the content and not the file, because etcdutl rewrites a snapshot differently
-// for each member. All releases must agree on it: those up to 0.5.0 drop the dates of users, but keep
+// for each member. All releases that restore the same state must agree on it: those up to 0.5.0 drop the dates of users, but keep
 // those of permissions as unknown fields.
 func (r *Restore) fingerprint(versionsSum uint32) error {
 	all := r.Meta.Auth.Snapshot()
@@ -192,6 +195,9 @@ func (r *Restore) fingerprint(versionsSum uint32) error {
 	add(r.Meta.Revision, r.Meta.Compacted, r.opts.RangeBytes, r.versionBytes, int64(versionsSum))
 	for _, l := range r.Meta.Leases {
 		add(l.ID, l.TTL, l.Remaining)
+	}
+	for _, f := range r.Meta.Floors.List() {
+		add(int64(f.Tenant), f.Revision)
 	}
 	r.Fingerprint = sha256.Sum256(state)
 	return nil

@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/mvcc"
 )
 
 // stallTimeout is how long a stream may be silent while the source is ahead. A dead connection is
@@ -110,15 +111,20 @@ func (s *session) prepare(t *background.Task) (witnessed bool, err error) {
 		return true, s.load(t, nil)
 	}
 	applied := s.writer.Revision()
-	compacted, err := s.source.Compacted(t, applied-1)
+	compacted, held, err := s.sourceCompacted(t, applied-1)
 	if err != nil {
-		return false, fmt.Errorf("read the source's compacted revision: %w", err)
-	}
-	if compacted <= applied {
-		return compacted == applied, s.checkSample(t, applied)
+		return false, err
 	}
 	if s.wasBumped(compacted, t.Now()) {
 		return false, halt("the source has jumped from revision %d to %d, further than writes can have taken it, so it was restored or replaced", applied, compacted)
+	}
+	if compacted <= applied {
+		// Only a read can tell whether a floor above the copy has removed history.
+		err := s.checkSample(t, applied)
+		if !errors.Is(err, mvcc.ErrCompacted) || held.GetHighestFloor() <= applied {
+			return compacted == applied, err
+		}
+		compacted = held.HighestFloor
 	}
 	err = fmt.Errorf("the source is compacted at revision %d and this copy is at %d, so it must load a snapshot again", compacted, applied)
 	if underWay(s.record.Promotion) {
@@ -155,6 +161,9 @@ func (s *session) load(t *background.Task, reason error) error {
 	}
 	s.progress.setError(jobChanges, reason)
 	if _, err := s.measureBacklog(t); err != nil { // The backlog after the load is estimated from this size.
+		return err
+	}
+	if _, err := s.hold(t, 0); err != nil {
 		return err
 	}
 	opts := s.Load

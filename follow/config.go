@@ -11,6 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/follow/load"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // Options are the parts in which a server and the simulation differ.
@@ -42,6 +43,8 @@ type Config struct {
 	Range func(*background.Task, *pb.RangeRequest) (*pb.RangeResponse, error)
 	// Changed reports whether this cluster has, or may have had, an event above after, up to through.
 	Changed func(t *background.Task, after, through int64) (bool, error)
+	// RaiseFloors raises those floors of this cluster that are lower, as the writer with a token.
+	RaiseFloors func(t *background.Task, writer uint64, floors []*placementpb.Floor) error
 	// HasAuth reports whether this cluster has a user or a role.
 	HasAuth func() bool
 	// Users returns this node's auth state, which is current after a call of Cluster. nil means no users.

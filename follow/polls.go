@@ -81,11 +81,15 @@ func (s *session) poll(t *background.Task, j job, step func(*background.Task) (t
 	})
 }
 
-// copyCompaction compacts as far as the source has, and returns the compacted revision.
+// copyCompaction compacts as far as the source has, each tenant by itself, and returns the last revision
+// at which it has compacted all keys.
 func (s *session) copyCompaction(t *background.Task, compacted int64) (int64, error) {
-	revision, err := s.source.Compacted(t, max(compacted, 0))
+	revision, held, err := s.sourceCompacted(t, max(compacted, 0))
 	if err != nil {
-		return compacted, fmt.Errorf("read the source's compacted revision: %w", err)
+		return compacted, err
+	}
+	if floors := held.GetFloors(); len(floors) > 0 && s.tenants().Len() > 0 {
+		return compacted, s.copyFloors(t, floors)
 	}
 	if revision = min(revision, s.writer.Revision()); revision <= max(compacted, 0) {
 		return compacted, nil

@@ -36,6 +36,10 @@ type session struct {
 	// watchedBacklog is the smallest backlog, in revisions, that the stream has had. It belongs to the
 	// first task, and then to the poll that checks the backlog.
 	watchedBacklog int64
+	// floors are the last that were copied. They belong to the poll of compactions.
+	floors placementpb.Floors
+	// overtaken is set while this cluster's hold at the source is above its revision.
+	overtaken atomic.Bool
 	// leaseChecks has the leases whose TTL is read again.
 	leaseChecks leaseChecks
 	order       userOrder

@@ -3,8 +3,11 @@ package proxy
 import (
 	"context"
 
+	"github.com/hawser-kv/hawser/internal/hold"
+	"github.com/hawser-kv/hawser/internal/retained"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/remote"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -17,6 +20,19 @@ type BackupSource struct {
 	LocalPin remote.LocalPin
 	// Auth returns a state of authentication that has every change acknowledged before the call.
 	Auth func(context.Context) (*placementpb.AuthSnapshot, error)
+	// Floors returns the tenants, and their floors in a copy at a point that the sequencer has just given.
+	// OutsideFloor returns the floor of the keys that were never a tenant's, and Holds keeps history for
+	// copiers. All three are nil on a server that knows no tenants.
+	Floors       func(router.Point) (*placementpb.TenantSet, retained.Floors)
+	OutsideFloor func() int64
+	Holds        *hold.Copy
+}
+
+func (s BackupSource) floorsAt(at router.Point) (*placementpb.TenantSet, retained.Floors) {
+	if s.Floors == nil {
+		return nil, nil
+	}
+	return s.Floors(at)
 }
 
 // BackupStorage is a Storage that serves the Backup stream.
@@ -32,7 +48,16 @@ type backups struct {
 
 func (b backups) Pin(ctx context.Context) (router.Point, mvcc.PinnedVersions, error) {
 	source := b.storage.BackupSource()
-	return source.Keyspace.Pin(ctx, source.LocalPin)
+	return source.Keyspace.pin(ctx, source.LocalPin, []byte{}, nil, func(at *router.Point, pieces []rangepb.Piece) []rangepb.Piece {
+		tenants, floors := source.floorsAt(*at)
+		return floors.Split(tenants, pieces)
+	})
+}
+
+// Floors returns floors that are at least those of an earlier Pin at the point.
+func (b backups) Floors(at router.Point) retained.Floors {
+	_, floors := b.storage.BackupSource().floorsAt(at)
+	return floors
 }
 
 func (b backups) Changes(ctx context.Context, after int64, begin func(router.Point) error, visit func(*mvcc.Event) error) error {

@@ -23,7 +23,7 @@ const (
 )
 
 // Pin pins all versions that are not compacted, at the current revision. local is not called for a
-// keyspace without replicas.
+// keyspace without replicas. It ignores floors, so it fails once one has removed history.
 func (k *Keyspace) Pin(ctx context.Context, local remote.LocalPin) (router.Point, mvcc.PinnedVersions, error) {
 	return k.PinSpan(ctx, local, []byte{}, nil, func() int64 { return -1 })
 }
@@ -31,15 +31,25 @@ func (k *Keyspace) Pin(ctx context.Context, local remote.LocalPin) (router.Point
 // PinSpan is Pin for [start, end), where a nil end is that of the keyspace. It leaves out the history
 // below the floor, which it reads once it has the revision.
 func (k *Keyspace) PinSpan(ctx context.Context, local remote.LocalPin, start, end []byte, floor func() int64) (at router.Point, pinned mvcc.PinnedVersions, _ error) {
+	return k.pin(ctx, local, start, end, func(p *router.Point, pieces []rangepb.Piece) []rangepb.Piece {
+		p.Compacted = max(p.Compacted, min(floor(), p.Revision))
+		return pieces
+	})
+}
+
+// pin pins [start, end) at the current revision. applyFloors raises the point's compacted revision, or
+// returns pieces with floors. It is called again if a compaction overtakes the pin.
+func (k *Keyspace) pin(ctx context.Context, local remote.LocalPin, start, end []byte,
+	applyFloors func(*router.Point, []rangepb.Piece) []rangepb.Piece) (at router.Point, pinned mvcc.PinnedVersions, _ error) {
 	for attempt := 1; ; attempt++ {
 		resolved := false
 		err := k.Router.OpenSpan(ctx, start, end, func(p router.Point, pieces []rangepb.Piece) (err error) {
-			p.Compacted = max(p.Compacted, min(floor(), p.Revision))
 			resolved, at = true, p
 			if err := k.checkLoaded(p); err != nil {
 				return err
 			}
-			pinned, err = k.Ranges.PinVersions(ctx, local, p.Revision, p.Compacted, pieces)
+			pieces = applyFloors(&at, pieces)
+			pinned, err = k.Ranges.PinVersions(ctx, local, at.Revision, at.Compacted, pieces)
 			return err
 		})
 		switch {

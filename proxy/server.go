@@ -195,6 +195,7 @@ func (s *Server) register() (*etcdServices, error) {
 	adminpb.RegisterTenantHistoryServer(s.grpc, s.admin)
 	adminpb.RegisterFollowServer(s.grpc, s.admin)
 	adminpb.RegisterPreflightServer(s.grpc, s.admin)
+	adminpb.RegisterHoldsServer(s.grpc, holdsServer{access: adminAccess{c.Guard}, storage: c.Storage})
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(s.grpc, s.health)
 

@@ -73,6 +73,10 @@ type Summary struct {
 	Time      time.Time `json:"time"`
 	Versions  int64     `json:"versions"`
 	Witnesses Witnesses `json:"witnesses"`
+	// Floors has the compacted revision of each tenant by id and, at 0, of all other keys, as of Time. It is
+	// empty if they share Compacted. A full backup has the history of each from its own on. A release that
+	// ignores them takes Compacted, from which on the backup has the history of all keys.
+	Floors map[uint64]int64 `json:"floors,omitempty"`
 	// Recipients identifies the keys to which the file is encrypted. It is empty if the file is not.
 	Recipients []byte `json:"recipients,omitempty"`
 	// LastChange replaces the witnesses of an encrypted file; see MatchesChange. It is empty if the
@@ -105,6 +109,12 @@ var namePattern = regexp.MustCompile(`^([0-9]{6}-[0-9a-f]{8})-([0-9]{9})\` + suf
 
 func (s *Summary) valid() bool {
 	full := s.Sequence == 0
+	// In any order: all must pass.
+	for _, floor := range s.Floors {
+		if floor < -1 || floor > s.Revision || full && floor > s.Compacted {
+			return false
+		}
+	}
 	return s.Revision >= max(s.After, s.Compacted, 1) && s.After >= 0 && s.Compacted >= -1 && s.Versions >= 0 &&
 		full == (s.After == 0) && full == (len(s.Parent) == 0) && len(s.Witnesses) <= maxWitnesses
 }

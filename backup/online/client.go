@@ -35,6 +35,16 @@ type Cluster struct {
 	Conn grpc.ClientConnInterface
 	// Timeout bounds each request except streams.
 	Timeout time.Duration
+	// Holder, unless empty, owns the hold that keeps the history of the next increment (R17).
+	Holder string
+}
+
+// hold keeps the history from a revision on, or with 0 from now on. Without the hold the next backup may
+// have to be a full one, which is no reason to fail this one.
+func (c Cluster) hold(ctx context.Context, revision int64) {
+	if c.Holder != "" {
+		_, _ = call(ctx, c, adminpb.NewHoldsClient(c.Conn).Hold, &adminpb.HoldRequest{Owner: c.Holder, Revision: revision})
+	}
 }
 
 func call[Req, Resp any](ctx context.Context, c Cluster, rpc func(context.Context, Req, ...grpc.CallOption) (Resp, error), req Req) (Resp, error) {

@@ -2,6 +2,7 @@ package online
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	"github.com/hawser-kv/hawser/backup/archive"
@@ -26,7 +27,7 @@ func (d *draft) add(v *adminpb.BackupVersion) error {
 
 func (d *draft) summary() archive.Summary {
 	h := d.header
-	return archive.Summary{ClusterID: h.ClusterId, Revision: h.Revision, Compacted: h.Compacted, Time: time.Unix(0, h.UnixNanos).UTC()}
+	return archive.Summary{ClusterID: h.ClusterId, Revision: h.Revision, Compacted: h.Compacted, Floors: h.Floors, Time: time.Unix(0, h.UnixNanos).UTC()}
 }
 
 // increment collects the changes of one or more streams.
@@ -72,10 +73,23 @@ func (in *increment) commit(ctx context.Context, c Cluster, parent *archive.Head
 		return nil, err
 	}
 	state := archive.State{Leases: leases, Auth: in.header.Auth}
-	if in.header.Revision == parent.File.Revision && state.Equal(parent.State) {
+	if in.header.Revision == parent.File.Revision && state.Equal(parent.State) && maps.Equal(in.header.Floors, parent.File.Floors) {
+		c.hold(ctx, parent.File.Revision)
 		return parent, nil
 	}
-	return in.Commit(parent, in.summary(), state)
+	return in.append(ctx, c, parent, state)
+}
+
+// append commits the file, and moves the hold to its end.
+func (in *increment) append(ctx context.Context, c Cluster, parent *archive.Head, state archive.State) (*archive.Head, error) {
+	summary := in.summary()
+	// The highest floor can fall when its tenant is removed, but the backup does not gain history.
+	summary.Compacted = max(summary.Compacted, parent.File.Compacted)
+	head, err := in.Commit(parent, summary, state)
+	if err == nil {
+		c.hold(ctx, head.File.Revision)
+	}
+	return head, err
 }
 
 // catchUp collects the changes that are made while a full backup is copied. Without it, a copy that
@@ -105,6 +119,7 @@ func startCatchUp(ctx context.Context, c Cluster, in *increment, interval time.D
 			if u.complete = in.fetch(ctx, c, func(*archive.Writer) {}) == nil; !u.complete {
 				return // The next increment finds out why.
 			}
+			c.hold(ctx, in.header.Revision)
 		}
 	}()
 	return u

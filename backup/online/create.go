@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/hold"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -87,7 +90,7 @@ func Create(ctx context.Context, path string, opts Options) error {
 	expiry := &pruner{dir: dir, retention: opts.Retention, report: opts.Pruned}
 	defer expiry.wait(storeCtx)
 	defer endCalls()
-	j := &job{Options: opts, dir: dir, cluster: cluster}
+	j := &job{Options: opts, dir: dir, cluster: cluster, holder: holderOf(path)}
 	for failures, succeeded := 0, false; ; {
 		pause := opts.Interval
 		switch err := j.update(ctx); {
@@ -118,6 +121,14 @@ func Create(ctx context.Context, path string, opts Options) error {
 	}
 }
 
+// holderOf returns the owner of the hold for a location, which is the same in every run.
+func holderOf(path string) string {
+	if absolute, err := filepath.Abs(path); err == nil && !strings.Contains(path, "://") {
+		path = absolute
+	}
+	return hold.Owner("backup to " + path)
+}
+
 // isTransient reports whether another connection may help. It renews the token too, and Dial
 // reports a user who is no longer allowed.
 func isTransient(err error) bool {
@@ -131,6 +142,8 @@ type job struct {
 	dir *archive.Dir
 	// cluster has no Conn after a failure.
 	cluster Cluster
+	// holder is the Holder of each connection that update uses.
+	holder string
 	// head is nil until it is read from the directory.
 	head *archive.Head
 }
@@ -142,6 +155,7 @@ func (j *job) update(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	j.cluster.Holder = j.holder
 	err = j.addChanges(ctx)
 	if broken := new(breakError); errors.As(err, &broken) {
 		j.Observer.StartingFull(broken.text)
@@ -224,6 +238,7 @@ func (j *job) addFull(ctx context.Context, reason Reason) error {
 	}
 	var state archive.State
 	var later *catchUp
+	j.cluster.hold(ctx, 0)
 	err = j.cluster.stream(ctx, 0, func(h *adminpb.BackupHeader) (err error) {
 		full.header, state.Auth = h, h.Auth
 		later = startCatchUp(ctx, j.cluster, newIncrement(next, h.ClusterId, h.Revision), j.Interval)
@@ -251,5 +266,6 @@ func (j *job) addFull(ctx context.Context, reason Reason) error {
 	if later.wait() {
 		return j.commit(ctx, later.increment)
 	}
+	j.cluster.hold(ctx, j.head.File.Revision)
 	return nil
 }

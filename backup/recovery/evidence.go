@@ -99,6 +99,8 @@ func (e *evidence) tile() {
 	}
 }
 
+// readFloors reads the GC thresholds. Removal keeps the newest state, so a threshold above a piece's last
+// change takes nothing that a revision from that change on needs.
 func (e *evidence) readFloors() error {
 	for _, p := range e.pieces {
 		if p.source == nil {
@@ -108,7 +110,7 @@ func (e *evidence) readFloors() error {
 		if err != nil {
 			return fmt.Errorf("%s: %w", p.source.on.Dir, err)
 		}
-		e.floor, e.newest = max(e.floor, floor), max(e.newest, floor)
+		e.floor, e.newest = max(e.floor, min(floor, p.resolved)), max(e.newest, floor)
 	}
 	return nil
 }

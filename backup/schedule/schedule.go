@@ -18,6 +18,7 @@ import (
 
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/backup/archive"
+	"github.com/hawser-kv/hawser/internal/hold"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -29,6 +30,8 @@ const (
 	minPause = time.Second
 	// maxPrunePause is the longest time between two looks for expired backups.
 	maxPrunePause = time.Hour
+	// holder owns the hold of the scheduled backups.
+	holder = "scheduled backup"
 )
 
 // Progress is a node's copy of the replicated state. The zero value is ready for concurrent use.
@@ -44,7 +47,7 @@ func (p *Progress) Cut(cut *placementpb.Cut) {
 	if cut.Backup != nil {
 		p.state.Store(cut.Backup)
 	}
-	if p.compacted.Swap(cut.Compacted) != cut.Compacted || cut.Backup != nil || cut.Nodes != nil {
+	if p.compacted.Swap(cut.Compacted) != cut.Compacted || cut.Backup != nil || cut.Nodes != nil || len(cut.AuthChanges) > 0 {
 		p.changed.Notify()
 	}
 }
@@ -62,7 +65,12 @@ type Config struct {
 	Leads func() bool
 	// Report sends a report to the sequencer. It may be lost.
 	Report func(*placementpb.BackupReport)
-	Logger *zap.Logger
+	// Holds keeps the history of the next increment from the floors of tenants (R17). If it is nil, so
+	// are HighestFloor and SpaceIsShort.
+	Holds        *hold.Copy
+	HighestFloor func() int64
+	SpaceIsShort func() bool
+	Logger       *zap.Logger
 }
 
 // scheduler decides when this node writes and prunes backups. Its task never waits for a store, so
@@ -127,6 +135,7 @@ func (s *scheduler) step(t *background.Task) time.Duration {
 		}
 	}
 	m := s.term
+	s.tendHold(policy)
 	switch {
 	case policy.URL == "":
 		return background.Forever
@@ -136,7 +145,7 @@ func (s *scheduler) step(t *background.Task) time.Duration {
 	if state := s.cfg.Progress.State(); !proto.Equal(state.After(m.report, s.cfg.NodeID), state) {
 		s.cfg.Report(m.report)
 	}
-	switch wait := m.due(policy, s.cfg.Progress.compacted.Load()).Sub(now); {
+	switch wait := s.due(policy).Sub(now); {
 	case s.attempt != nil:
 	case m.prunable && policy.Retention > 0 && now.Sub(m.pruned) >= min(policy.Retention/4, maxPrunePause):
 		s.prune(t, policy)
@@ -146,6 +155,35 @@ func (s *scheduler) step(t *background.Task) time.Duration {
 		return min(wait+time.Millisecond, poll) // A timer that fires early must not make the task spin.
 	}
 	return poll
+}
+
+// tendHold renews the hold, which a cluster that has just got its first tenant lacks, or ends it.
+func (s *scheduler) tendHold(policy placementpb.BackupPolicy) {
+	switch holds := s.cfg.Holds; {
+	case holds == nil:
+	case policy.URL == "" && s.cfg.Leads():
+		holds.Release(holder)
+	case s.term != nil && s.term.revision > 0:
+		holds.Keep(holder, s.term.revision)
+	}
+}
+
+// due returns when the next backup begins. A floor beyond the last one brings it forward only as far as
+// its hold needs, because some tenant may compact in every second.
+func (s *scheduler) due(policy placementpb.BackupPolicy) time.Time {
+	m := s.term
+	due := m.due(policy, s.cfg.Progress.compacted.Load())
+	if s.cfg.Holds == nil || m.pause > 0 || s.cfg.HighestFloor() <= m.revision {
+		return due
+	}
+	wait := max(policy.Hold/2, minPause)
+	if s.cfg.SpaceIsShort() {
+		wait = minPause
+	}
+	if early := m.began.Add(wait); early.Before(due) {
+		return early
+	}
+	return due
 }
 
 // follow begins and ends terms.

@@ -83,6 +83,7 @@ func (w *writer) backUp(ctx context.Context, t *background.Task, policy placemen
 		if err != nil {
 			return err
 		}
+		cluster.Holder = holder
 		return update{w, dir, cluster, policy, now}.run(ctx, seen, own)
 	})
 	if err == nil {

@@ -17,7 +17,7 @@ const backupSettingsHelp = `
   backup-interval=DURATION        time between two backups
   backup-full-interval=DURATION   age at which a new full backup begins
   backup-retention=DURATION|off   how far back a restore stays possible; for example 30d
-  backup-hold=DURATION|off        how long compacted history is kept while backups fail
+  backup-hold=DURATION|off        how long compacted history is kept for backups and standbys
   backup-recipients=KEY,...|none  age public keys to encrypt backups to`
 
 const dayMs = uint64(24 * time.Hour / time.Millisecond)

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/hawser-kv/hawser/internal/hold"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proxy"
@@ -11,7 +12,11 @@ import (
 type authCopy struct {
 	c *auth.Copy
 	proxy.Floors
+	legacy *hold.Legacy
 }
+
+// LegacyStandbys returns what takes holds for the standbys of earlier releases.
+func (a authCopy) LegacyStandbys() *hold.Legacy { return a.legacy }
 
 // View returns the newest state.
 func (a authCopy) View() proxy.AuthView { return authView{a.c.View()} }
@@ -79,5 +84,5 @@ func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 		c.Version.SignTokens(signed.UseSecret)
 	}
 	c.Auth.Ended = tokens.End
-	return proxy.NewGuard(authCopy{c.Auth, &c.Floors}, tokens, certNames)
+	return proxy.NewGuard(authCopy{c.Auth, &c.Floors, legacyStandbysOf(c)}, tokens, certNames)
 }

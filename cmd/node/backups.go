@@ -79,6 +79,7 @@ func startBackups(c *Core, g *background.Group) {
 	}
 	schedule.Start(g, schedule.Config{
 		NodeID: c.NodeID, Access: *c.cfg.Backups, Progress: &c.BackupProgress, Policy: c.backupPolicy, Logger: c.log,
+		Holds: c.Holds, HighestFloor: c.highestFloor, SpaceIsShort: c.reclaimer.Urgent,
 		Leads: func() bool { return c.Meta.Leader() == c.NodeID && c.Version.Current() >= placementpb.Version3 },
 		Report: func(r *placementpb.BackupReport) {
 			c.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_BackupReport{BackupReport: r}})

@@ -30,7 +30,8 @@ func newSaver(c *Core) *export.Saver {
 		Engine: c.engine, Scratch: scratchSpaceOf(c), SourceLost: remote.ErrSourceLost, ContactLost: c.Meta.contact.WhenLost,
 		ElectionTimeout: c.cfg.electionTimeout(), Logger: c.log, AllowExposedKeys: c.cfg.allowExposedKeys,
 		Pin: func(ctx context.Context) (revision, compacted int64, _ mvcc.PinnedVersions, _ error) {
-			at, pinned, err := c.Cluster.Pin(ctx, local)
+			// etcd's format has one compacted revision (R17).
+			at, pinned, err := c.Cluster.PinSpan(ctx, local, []byte{}, nil, c.highestFloor)
 			return at.Revision, at.Compacted, pinned, err
 		},
 		Auth: export.Auth{Copy: c.Auth, Change: c.Router.ChangeAuth},
@@ -73,5 +74,8 @@ func acceptsLocalSnapshot(ctx context.Context) bool {
 // BackupSource implements proxy.BackupStorage.
 func (f *Frontend) BackupSource() proxy.BackupSource {
 	state := export.BackupState{Auth: export.Auth{Copy: f.Auth, Change: f.Router.ChangeAuth}, Members: f.Members.List, Policy: f.Policy.Current}
-	return proxy.BackupSource{Keyspace: f.Keyspace, LocalPin: f.local.pin, Auth: state.Snapshot}
+	return proxy.BackupSource{
+		Keyspace: f.Keyspace, LocalPin: f.local.pin, Auth: state.Snapshot,
+		Floors: f.floorsAt, OutsideFloor: func() int64 { return f.Floors.All().Of(nil) }, Holds: f.Holds,
+	}
 }

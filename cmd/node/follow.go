@@ -27,9 +27,10 @@ const followStatusTimeout = 2 * time.Second
 func (f *Frontend) followConfig() follow.Config {
 	return follow.Config{
 		Options: f.cfg.Follow, ClusterID: f.ClusterID, NodeID: f.NodeID, Cluster: f.Follow, Logger: f.log,
-		Leads:    func() bool { return f.Meta.Leader() == f.NodeID },
-		Revision: f.Router.LocalRevision,
-		Changed:  f.changedBetween,
+		Leads:       func() bool { return f.Meta.Leader() == f.NodeID },
+		Revision:    f.Router.LocalRevision,
+		Changed:     f.changedBetween,
+		RaiseFloors: f.raiseCopiedFloors,
 		ClientURLs: func() (urls []string) {
 			for _, n := range f.Members.List().GetNodes() {
 				urls = append(urls, n.ClientUrls...)
@@ -57,7 +58,7 @@ func (f *Frontend) changedBetween(t *background.Task, after, through int64) (boo
 	found := errors.New("found an event")
 	err := background.AwaitErr(t, ingest.Timeout, func(done func(error)) func() {
 		return f.Router.StartOpenKeyspace(t.Group().Exec, func(at router.Point, pieces []rangepb.Piece) error {
-			if at.Compacted > after {
+			if max(at.Compacted, f.highestFloor()) > after {
 				return found // Only a writable cluster compacts there, and the events are gone.
 			}
 			return f.Keyspace.History.Changes(pieces, mvcc.Place{Revision: after + 1}, through, func(*mvcc.Event) error { return found })

@@ -1,8 +1,15 @@
 package node
 
 import (
+	"errors"
+
+	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/follow/ingest"
 	"github.com/hawser-kv/hawser/internal/hold"
+	"github.com/hawser-kv/hawser/internal/retained"
+	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/router"
 )
 
 func newHolds(f *Frontend) *hold.Copy {
@@ -18,3 +25,28 @@ func newHolds(f *Frontend) *hold.Copy {
 }
 
 func (f *Frontend) highestFloor() int64 { return f.Floors.Floor(f.Auth.View().Tenants(), nil, nil) }
+
+func legacyStandbysOf(f *Frontend) *hold.Legacy {
+	return hold.NewLegacy(f.Holds, func() bool { return f.Version.Current() >= placementpb.Version5 })
+}
+
+// floorsAt implements proxy.BackupSource.Floors.
+func (f *Frontend) floorsAt(at router.Point) (*placementpb.TenantSet, retained.Floors) {
+	tenants := f.Auth.View().Tenants()
+	return tenants, retained.At(tenants, f.Floors.Floor, at.Compacted, at.Revision)
+}
+
+// raiseCopiedFloors implements follow.Config.RaiseFloors.
+func (f *Frontend) raiseCopiedFloors(t *background.Task, writer uint64, floors []*placementpb.Floor) error {
+	request := &placementpb.CompactRequest{Permit: placementpb.Unchecked, Writer: writer, Retention: &placementpb.RaiseFloors{Floors: floors}}
+	res, err := background.Await(t, ingest.Timeout, func(done func(*placementpb.CompactResult, error)) func() {
+		return f.Router.StartCompactTenants(request, done)
+	})
+	if err == nil {
+		_, err = f.Router.CompactOutcome(0, res)
+	}
+	if errors.Is(err, mvcc.ErrCompacted) { // nothing has risen
+		return nil
+	}
+	return err
+}

@@ -29,6 +29,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/hold"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 )
 
@@ -37,7 +38,7 @@ const (
 	window       = 8 << 20
 	maxEndpoints = 64
 	// clientLabel sets a follower's calls apart from those of clients, in the source's metrics.
-	clientLabel = "hawser-follower"
+	clientLabel = hold.StandbyLabel
 )
 
 // Dial returns a connection that uses all endpoints in turn. It connects on first use and does not

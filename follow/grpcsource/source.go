@@ -19,6 +19,7 @@ import (
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/follow"
 	"github.com/hawser-kv/hawser/follow/load"
+	"github.com/hawser-kv/hawser/internal/hold"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proxy/standby"
@@ -110,7 +111,7 @@ func (m *member) checkHeader(h *pb.ResponseHeader) error {
 
 // asFollower marks calls that a fenced Hawser still serves.
 func asFollower(ctx context.Context) context.Context {
-	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, "1")
+	return metadata.AppendToOutgoingContext(ctx, standby.FollowerHeader, hold.CurrentHeader)
 }
 
 // call runs the calls of f within a timeout.
@@ -189,6 +190,20 @@ func (s *source) Auth(t *background.Task) (follow.AuthStatus, error) {
 			err = nil
 		}
 		return follow.AuthStatus{Revision: resp.GetAuthRevision(), Enabled: resp.GetEnabled()}, err
+	})
+}
+
+// Hold returns nil for etcd, and for a Hawser that knows no holds.
+func (s *source) Hold(t *background.Task, r *adminpb.HoldRequest) (*adminpb.HoldResponse, error) {
+	if !s.hawser {
+		return nil, nil
+	}
+	return call(t, s.member, callTimeout, func(ctx context.Context) (*adminpb.HoldResponse, error) {
+		resp, err := adminpb.NewHoldsClient(s.conn).Hold(ctx, r)
+		if status.Code(err) == codes.Unimplemented {
+			return nil, nil
+		}
+		return resp, err
 	})
 }
 

@@ -18,6 +18,9 @@ type Former []*placementpb.Floor
 
 // With adds a floor, and returns the one that it displaces, if any.
 func (f Former) With(floor *placementpb.Floor) (_ Former, dropped *placementpb.Floor) {
+	if slices.ContainsFunc(f, func(old *placementpb.Floor) bool { return old.Tenant == floor.Tenant && old.Revision == floor.Revision }) {
+		return f, nil // a follower can drop a tenant twice
+	}
 	f = append(slices.Clip(f), floor)
 	slices.SortFunc(f, func(a, b *placementpb.Floor) int {
 		return cmp.Or(cmp.Compare(a.Revision, b.Revision), cmp.Compare(a.Tenant, b.Tenant))

@@ -83,6 +83,6 @@ func (c *Client) Register(node *placementpb.Node, done func(*placementpb.NodeRes
 func (c *Client) CompactTenants(r *placementpb.CompactRequest, done func(*placementpb.CompactResult, error)) (withdraw func()) {
 	return c.call(false, func(id uint64) *placementpb.ToSequencer {
 		return &placementpb.ToSequencer{Body: &placementpb.ToSequencer_Compact{
-			Compact: &placementpb.CompactRequest{Id: id, Revision: r.Revision, Permit: r.Permit, Tenant: r.Tenant, Retention: r.Retention}}}
+			Compact: &placementpb.CompactRequest{Id: id, Revision: r.Revision, Permit: r.Permit, Tenant: r.Tenant, Writer: r.Writer, Retention: r.Retention}}}
 	}, func(m *placementpb.FromSequencer, err error) { done(m.GetCompact(), err) })
 }

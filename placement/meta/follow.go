@@ -3,6 +3,7 @@ package meta
 import (
 	"slices"
 
+	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -44,6 +45,9 @@ func (f *following) apply(e *entry, cmd *placementpb.MetaCommand) (mine bool, er
 			return true, e.invalid("ingest of authentication: %v", err)
 		}
 		f.replaceAuth(e, users)
+		for _, left := range c.FormerFloors {
+			s.floors.authChanged(e, tenantfloors.Removal(left))
+		}
 	}
 	if c.State != nil {
 		if !f.record.ReadOnly() && c.State.ReadOnly() {

@@ -16,6 +16,8 @@ type Restored struct {
 	Auth                *auth.State
 	// Configuration may be nil.
 	Configuration *placementpb.Configuration
+	// Floors are those above Compacted. They may be nil.
+	Floors placementpb.Floors
 }
 
 // RestoredLease is a lease and the ranges that hold its keys.
@@ -42,6 +44,9 @@ func StageRestored(b *pebble.Batch, bootstrap *placementpb.Bootstrap, r *Restore
 		e.setRange(one)
 	}
 	e.setAuth(r.Auth.CreatedBy(r.Revision).Snapshot())
+	for _, f := range r.Floors.List() {
+		e.set(rowKey(floorRow, f.Tenant), f)
+	}
 	e.setPolicy(r.Configuration.GetPolicy())
 	if settings := r.Configuration.GetSettings(); settings != nil {
 		e.set(rowKey(membershipRow), &placementpb.MembershipHeader{Settings: settings})

@@ -45,7 +45,7 @@ func needsVersion4(cmd *placementpb.MetaCommand) bool {
 
 // needsVersion5 reports whether a command is valid only from cluster version 5 on.
 func needsVersion5(cmd *placementpb.MetaCommand) bool {
-	return cmd.GetHolds() != nil || cmd.GetClusterVersion().Number() >= placementpb.Version5 ||
+	return cmd.GetHolds() != nil || len(cmd.GetFollow().GetFormerFloors()) > 0 || cmd.GetClusterVersion().Number() >= placementpb.Version5 ||
 		cmd.GetAuth().GetTenant().GetFloor() != nil || cmd.GetAuth().GetTenant().GetTenant().GetHistory() != nil || cmd.GetTimeline() != nil
 }
 

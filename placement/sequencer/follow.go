@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
@@ -57,8 +58,12 @@ func (f *following) rejects(m *placementpb.ToSequencer) placementpb.RefusalReaso
 		return 0
 	}
 	switch b := m.Body.(type) {
-	case *placementpb.ToSequencer_Grant, *placementpb.ToSequencer_TxnCommit, *placementpb.ToSequencer_Compact,
-		*placementpb.ToSequencer_LeaseGrant, *placementpb.ToSequencer_LeaseClose:
+	case *placementpb.ToSequencer_Grant, *placementpb.ToSequencer_TxnCommit, *placementpb.ToSequencer_LeaseGrant, *placementpb.ToSequencer_LeaseClose:
+	case *placementpb.ToSequencer_Compact:
+		// The writer copies floors (R17). A load ends with a compaction of its own.
+		if s := f.proposed; b.Compact.Writer != 0 && b.Compact.Writer == s.GetWriter() && s.Ingests() && s.IncompleteUntil == 0 {
+			return 0
+		}
 	case *placementpb.ToSequencer_Auth:
 		if b.Auth.Change == nil {
 			return 0
@@ -230,6 +235,9 @@ func (f *following) applied(p *proposal) {
 	}
 	if cmd.Auth != nil {
 		s.authentication.replace(cmd.Auth, s.changes.newest)
+		for _, left := range cmd.FormerFloors {
+			s.floors.authCommitted(tenantfloors.Removal(left), s.changes.newest)
+		}
 		s.policy.commit(meta.PolicyForUsers(s.policy.committed, s.authentication.committed), &s.changes)
 	}
 	result := &placementpb.FollowResult{Id: p.request}

@@ -34,7 +34,7 @@ func (h *holds) asked(r *placementpb.HoldRequest) {
 func (h *holds) tick() {
 	s := h.s
 	h.propose(h.table.Tick(s.cfg.TickMillis, h.boundMillis(), func() int64 {
-		return s.floors.proposed.OfSpan(s.authentication.proposed.Tenants(), nil, nil)
+		return max(s.floors.proposed.OfSpan(s.authentication.proposed.Tenants(), nil, nil), s.floors.former.Highest())
 	}))
 }
 

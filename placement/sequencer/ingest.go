@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	tenantfloors "github.com/hawser-kv/hawser/internal/floors"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/lease"
 	"github.com/hawser-kv/hawser/placement/meta"
@@ -60,6 +61,12 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 	}
 	if users != nil {
 		cmd.Auth = users.Snapshot()
+		if s.version.proposed.Number() >= placementpb.Version5 {
+			cmd.FormerFloors = tenantfloors.Vanished(s.authentication.proposed.Tenants(), users.Tenants(), f.revision)
+		}
+		for _, left := range cmd.FormerFloors {
+			delete(s.floors.proposed, left.Tenant)
+		}
 		s.authentication.proposed, s.policy.proposed = users, meta.PolicyForUsers(s.policy.proposed, users)
 	}
 	f.takeLeases(in, cmd)

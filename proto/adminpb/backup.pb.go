@@ -128,10 +128,14 @@ type BackupHeader struct {
 	// stream is newer.
 	Revision  int64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	UnixNanos int64 `protobuf:"varint,3,opt,name=unix_nanos,json=unixNanos,proto3" json:"unix_nanos,omitempty"`
-	// compacted is -1 if nothing was ever compacted.
+	// compacted is the revision from which on the backup has the history of all keys. It is -1 if
+	// nothing was ever compacted.
 	Compacted int64 `protobuf:"varint,4,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	// auth is an encoded hawser.placementpb.AuthSnapshot, without the token secret.
-	Auth          []byte `protobuf:"bytes,5,opt,name=auth,proto3" json:"auth,omitempty"`
+	Auth []byte `protobuf:"bytes,5,opt,name=auth,proto3" json:"auth,omitempty"`
+	// floors has the compacted revision of each tenant by id and, at 0, of all other keys. It is
+	// empty if they share one. A stream of all versions has the history of each from its own on.
+	Floors        map[uint64]int64 `protobuf:"bytes,50,rep,name=floors,proto3" json:"floors,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -197,6 +201,13 @@ func (x *BackupHeader) GetCompacted() int64 {
 func (x *BackupHeader) GetAuth() []byte {
 	if x != nil {
 		return x.Auth
+	}
+	return nil
+}
+
+func (x *BackupHeader) GetFloors() map[uint64]int64 {
+	if x != nil {
+		return x.Floors
 	}
 	return nil
 }
@@ -311,7 +322,7 @@ const file_proto_adminpb_backup_proto_rawDesc = "" +
 	"\x0eafter_revision\x18\x01 \x01(\x03R\rafterRevision\"\x81\x01\n" +
 	"\x0eBackupResponse\x124\n" +
 	"\x06header\x18\x01 \x01(\v2\x1c.hawser.adminpb.BackupHeaderR\x06header\x129\n" +
-	"\bversions\x18\x02 \x03(\v2\x1d.hawser.adminpb.BackupVersionR\bversions\"\x9a\x01\n" +
+	"\bversions\x18\x02 \x03(\v2\x1d.hawser.adminpb.BackupVersionR\bversions\"\x97\x02\n" +
 	"\fBackupHeader\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1a\n" +
@@ -319,7 +330,11 @@ const file_proto_adminpb_backup_proto_rawDesc = "" +
 	"\n" +
 	"unix_nanos\x18\x03 \x01(\x03R\tunixNanos\x12\x1c\n" +
 	"\tcompacted\x18\x04 \x01(\x03R\tcompacted\x12\x12\n" +
-	"\x04auth\x18\x05 \x01(\fR\x04auth\"\xed\x01\n" +
+	"\x04auth\x18\x05 \x01(\fR\x04auth\x12@\n" +
+	"\x06floors\x182 \x03(\v2(.hawser.adminpb.BackupHeader.FloorsEntryR\x06floors\x1a9\n" +
+	"\vFloorsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\xed\x01\n" +
 	"\rBackupVersion\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x1a\n" +
@@ -342,21 +357,23 @@ func file_proto_adminpb_backup_proto_rawDescGZIP() []byte {
 	return file_proto_adminpb_backup_proto_rawDescData
 }
 
-var file_proto_adminpb_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_proto_adminpb_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_proto_adminpb_backup_proto_goTypes = []any{
 	(*BackupRequest)(nil),  // 0: hawser.adminpb.BackupRequest
 	(*BackupResponse)(nil), // 1: hawser.adminpb.BackupResponse
 	(*BackupHeader)(nil),   // 2: hawser.adminpb.BackupHeader
 	(*BackupVersion)(nil),  // 3: hawser.adminpb.BackupVersion
+	nil,                    // 4: hawser.adminpb.BackupHeader.FloorsEntry
 }
 var file_proto_adminpb_backup_proto_depIdxs = []int32{
 	2, // 0: hawser.adminpb.BackupResponse.header:type_name -> hawser.adminpb.BackupHeader
 	3, // 1: hawser.adminpb.BackupResponse.versions:type_name -> hawser.adminpb.BackupVersion
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	4, // 2: hawser.adminpb.BackupHeader.floors:type_name -> hawser.adminpb.BackupHeader.FloorsEntry
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_backup_proto_init() }
@@ -370,7 +387,7 @@ func file_proto_adminpb_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_backup_proto_rawDesc), len(file_proto_adminpb_backup_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -4156,6 +4156,8 @@ type CompactRequest struct {
 	// retention, if present, replaces revision and tenant. Those of its floors that can rise do, and
 	// the cluster's compacted revision follows the lowest of all.
 	Retention *RaiseFloors `protobuf:"bytes,4,opt,name=retention,proto3" json:"retention,omitempty"`
+	// writer is the token of a follower's writer, who copies the floors of its source (R17).
+	Writer uint64 `protobuf:"varint,50,opt,name=writer,proto3" json:"writer,omitempty"`
 	// permit under which the request was checked (R9).
 	Permit        uint64 `protobuf:"varint,15,opt,name=permit,proto3" json:"permit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -4218,6 +4220,13 @@ func (x *CompactRequest) GetRetention() *RaiseFloors {
 		return x.Retention
 	}
 	return nil
+}
+
+func (x *CompactRequest) GetWriter() uint64 {
+	if x != nil {
+		return x.Writer
+	}
+	return 0
 }
 
 func (x *CompactRequest) GetPermit() uint64 {
@@ -8219,11 +8228,13 @@ type FollowCommand struct {
 	// revision becomes the bound.
 	Revision int64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	// transaction has no owner.
-	Transaction   *Transaction  `protobuf:"bytes,3,opt,name=transaction,proto3" json:"transaction,omitempty"`
-	Leases        []*MetaLease  `protobuf:"bytes,4,rep,name=leases,proto3" json:"leases,omitempty"`
-	DropLeases    []int64       `protobuf:"varint,5,rep,packed,name=drop_leases,json=dropLeases,proto3" json:"drop_leases,omitempty"`
-	Auth          *AuthSnapshot `protobuf:"bytes,6,opt,name=auth,proto3" json:"auth,omitempty"`
-	Compact       int64         `protobuf:"varint,7,opt,name=compact,proto3" json:"compact,omitempty"`
+	Transaction *Transaction  `protobuf:"bytes,3,opt,name=transaction,proto3" json:"transaction,omitempty"`
+	Leases      []*MetaLease  `protobuf:"bytes,4,rep,name=leases,proto3" json:"leases,omitempty"`
+	DropLeases  []int64       `protobuf:"varint,5,rep,packed,name=drop_leases,json=dropLeases,proto3" json:"drop_leases,omitempty"`
+	Auth        *AuthSnapshot `protobuf:"bytes,6,opt,name=auth,proto3" json:"auth,omitempty"`
+	Compact     int64         `protobuf:"varint,7,opt,name=compact,proto3" json:"compact,omitempty"`
+	// former_floors stay of the tenants that auth drops. They need cluster version 5.
+	FormerFloors  []*Floor `protobuf:"bytes,50,rep,name=former_floors,json=formerFloors,proto3" json:"former_floors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8305,6 +8316,13 @@ func (x *FollowCommand) GetCompact() int64 {
 		return x.Compact
 	}
 	return 0
+}
+
+func (x *FollowCommand) GetFormerFloors() []*Floor {
+	if x != nil {
+		return x.FormerFloors
+	}
+	return nil
 }
 
 // MetaCommand is one entry of the meta group's Raft log.
@@ -10300,12 +10318,13 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\arefused\x18\x02 \x01(\bR\arefused\x129\n" +
 	"\x06reason\x18\x03 \x01(\x0e2!.hawser.placementpb.RefusalReasonR\x06reason\x123\n" +
 	"\x04left\x18\x04 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x04left\x125\n" +
-	"\x05right\x18\x05 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x05right\"\xab\x01\n" +
+	"\x05right\x18\x05 \x01(\v2\x1f.hawser.rangepb.RangeDescriptorR\x05right\"\xc3\x01\n" +
 	"\x0eCompactRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12\x16\n" +
 	"\x06tenant\x18\x03 \x01(\x04R\x06tenant\x12=\n" +
 	"\tretention\x18\x04 \x01(\v2\x1f.hawser.placementpb.RaiseFloorsR\tretention\x12\x16\n" +
+	"\x06writer\x182 \x01(\x04R\x06writer\x12\x16\n" +
 	"\x06permit\x18\x0f \x01(\x04R\x06permit\"\x90\x01\n" +
 	"\rCompactResult\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
@@ -10616,7 +10635,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\tcompacted\x18\a \x01(\x03R\tcompacted\x12\x1b\n" +
 	"\tlease_ids\x18\b \x03(\x03R\bleaseIds\x12\x1d\n" +
 	"\n" +
-	"lease_ttls\x18\t \x03(\x03R\tleaseTtls\"\xcd\x02\n" +
+	"lease_ttls\x18\t \x03(\x03R\tleaseTtls\"\x8d\x03\n" +
 	"\rFollowCommand\x125\n" +
 	"\x05state\x18\x01 \x01(\v2\x1f.hawser.placementpb.FollowStateR\x05state\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x03R\brevision\x12A\n" +
@@ -10625,7 +10644,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vdrop_leases\x18\x05 \x03(\x03R\n" +
 	"dropLeases\x124\n" +
 	"\x04auth\x18\x06 \x01(\v2 .hawser.placementpb.AuthSnapshotR\x04auth\x12\x18\n" +
-	"\acompact\x18\a \x01(\x03R\acompact\"\x97\x0e\n" +
+	"\acompact\x18\a \x01(\x03R\acompact\x12>\n" +
+	"\rformer_floors\x182 \x03(\v2\x19.hawser.placementpb.FloorR\fformerFloors\"\x97\x0e\n" +
 	"\vMetaCommand\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12=\n" +
@@ -11181,52 +11201,53 @@ var file_proto_placementpb_placement_proto_depIdxs = []int32{
 	103, // 181: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
 	111, // 182: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
 	58,  // 183: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	98,  // 184: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	99,  // 185: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	100, // 186: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	101, // 187: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	102, // 188: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	103, // 189: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	104, // 190: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	105, // 191: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	106, // 192: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	45,  // 193: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	135, // 194: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	68,  // 195: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	107, // 196: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	108, // 197: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	109, // 198: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	69,  // 199: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	70,  // 200: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	80,  // 201: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	142, // 202: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	154, // 203: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	155, // 204: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	128, // 205: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
-	137, // 206: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	138, // 207: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	156, // 208: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	96,  // 209: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	143, // 210: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	134, // 211: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	69,  // 212: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	25,  // 213: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 214: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	134, // 215: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	134, // 216: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	111, // 217: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	112, // 218: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	110, // 219: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	134, // 220: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	77,  // 221: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	118, // 222: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	70,  // 223: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	117, // 224: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	225, // [225:225] is the sub-list for method output_type
-	225, // [225:225] is the sub-list for method input_type
-	225, // [225:225] is the sub-list for extension type_name
-	225, // [225:225] is the sub-list for extension extendee
-	0,   // [0:225] is the sub-list for field type_name
+	140, // 184: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
+	98,  // 185: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	99,  // 186: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	100, // 187: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	101, // 188: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	102, // 189: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	103, // 190: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	104, // 191: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	105, // 192: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	106, // 193: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	45,  // 194: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	135, // 195: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	68,  // 196: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	107, // 197: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	108, // 198: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	109, // 199: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	69,  // 200: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	70,  // 201: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	80,  // 202: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	142, // 203: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	154, // 204: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	155, // 205: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	128, // 206: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	137, // 207: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	138, // 208: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	156, // 209: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	96,  // 210: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	143, // 211: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	134, // 212: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	69,  // 213: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	25,  // 214: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	23,  // 215: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	134, // 216: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	134, // 217: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	111, // 218: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	112, // 219: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	110, // 220: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	134, // 221: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	77,  // 222: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	118, // 223: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	70,  // 224: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	117, // 225: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	226, // [226:226] is the sub-list for method output_type
+	226, // [226:226] is the sub-list for method input_type
+	226, // [226:226] is the sub-list for extension type_name
+	226, // [226:226] is the sub-list for extension extendee
+	0,   // [0:226] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }

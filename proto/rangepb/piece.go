@@ -10,4 +10,6 @@ type Piece struct {
 	// Resolve is the revision that the replica must have resolved: min(r, m)
 	// (R5). 0: none.
 	Resolve int64
+	// Floor, in a pin of versions, replaces the compacted revision if it is higher (R17).
+	Floor int64
 }

@@ -355,7 +355,10 @@ type PieceRef struct {
 	Epoch   uint64                 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Span    *KeySpan               `protobuf:"bytes,3,opt,name=span,proto3" json:"span,omitempty"`
 	// resolve is the revision that the replica must have resolved.
-	Resolve       int64 `protobuf:"varint,4,opt,name=resolve,proto3" json:"resolve,omitempty"`
+	Resolve int64 `protobuf:"varint,4,opt,name=resolve,proto3" json:"resolve,omitempty"`
+	// floor, in a VersionsRequest, replaces the compacted revision if it is higher. Earlier releases
+	// ignore it, and send more history.
+	Floor         int64 `protobuf:"varint,50,opt,name=floor,proto3" json:"floor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -414,6 +417,13 @@ func (x *PieceRef) GetSpan() *KeySpan {
 func (x *PieceRef) GetResolve() int64 {
 	if x != nil {
 		return x.Resolve
+	}
+	return 0
+}
+
+func (x *PieceRef) GetFloor() int64 {
+	if x != nil {
+		return x.Floor
 	}
 	return 0
 }
@@ -3004,12 +3014,13 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x16\n" +
 	"\x06number\x18\x03 \x01(\x04R\x06number\x12\x17\n" +
-	"\ano_wait\x18\x04 \x01(\bR\x06noWait\"\x82\x01\n" +
+	"\ano_wait\x18\x04 \x01(\bR\x06noWait\"\x98\x01\n" +
 	"\bPieceRef\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12+\n" +
 	"\x04span\x18\x03 \x01(\v2\x17.hawser.rangepb.KeySpanR\x04span\x12\x18\n" +
-	"\aresolve\x18\x04 \x01(\x03R\aresolve\"\xd3\x02\n" +
+	"\aresolve\x18\x04 \x01(\x03R\aresolve\x12\x14\n" +
+	"\x05floor\x182 \x01(\x03R\x05floor\"\xd3\x02\n" +
 	"\fWriteRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x19\n" +

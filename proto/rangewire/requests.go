@@ -206,7 +206,7 @@ func SpanOf(s *rangepb.KeySpan) (rangepb.Span, error) {
 
 // PieceRefOf returns a piece as it travels.
 func PieceRefOf(p *rangepb.Piece) *rangepb.PieceRef {
-	return &rangepb.PieceRef{RangeId: p.RangeID, Epoch: p.Epoch, Resolve: p.Resolve, Span: &rangepb.KeySpan{Start: p.Start, End: p.End}}
+	return &rangepb.PieceRef{RangeId: p.RangeID, Epoch: p.Epoch, Resolve: p.Resolve, Floor: p.Floor, Span: &rangepb.KeySpan{Start: p.Start, End: p.End}}
 }
 
 // PieceOf is the inverse of PieceRefOf.
@@ -218,7 +218,7 @@ func PieceOf(p *rangepb.PieceRef) (rangepb.Piece, error) {
 	if p.GetRangeId() == 0 || p.GetResolve() < 0 {
 		return rangepb.Piece{}, fmt.Errorf("%w: piece of range %d, resolve %d", ErrMalformed, p.GetRangeId(), p.GetResolve())
 	}
-	return rangepb.Piece{RangeID: p.GetRangeId(), Epoch: p.GetEpoch(), Start: span.Start, End: span.End, Resolve: p.GetResolve()}, nil
+	return rangepb.Piece{RangeID: p.GetRangeId(), Epoch: p.GetEpoch(), Start: span.Start, End: span.End, Resolve: p.GetResolve(), Floor: p.GetFloor()}, nil
 }
 
 // WindowOf returns what a walk of a hash wants.

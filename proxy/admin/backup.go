@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/hawser-kv/hawser/internal/retained"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -46,6 +47,11 @@ type Backups interface {
 	Auth(ctx context.Context) (*placementpb.AuthSnapshot, error)
 	// Pacer returns the function that one backup calls between its messages, to give way to clients.
 	Pacer() (pause func())
+}
+
+// flooredBackups are Backups whose Pin leaves out the history below the floors of tenants.
+type flooredBackups interface {
+	Floors(router.Point) retained.Floors
 }
 
 // backupService streams backups.
@@ -151,8 +157,13 @@ func grantsAfter(auth *placementpb.AuthSnapshot, revision int64) bool {
 }
 
 // sendHeader returns errUsersNewer only while restarts remain. After that, the restore judges the dates.
-func (b *backupStream) sendHeader(at router.Point) error {
+// The stream has all history from complete on, whatever the floors.
+func (b *backupStream) sendHeader(at router.Point, complete int64) error {
 	header := &adminpb.BackupHeader{ClusterId: b.clusterID, Revision: at.Revision, Compacted: at.Compacted, UnixNanos: time.Now().UnixNano()}
+	if floored, ok := b.Backups.(flooredBackups); ok {
+		floors := floored.Floors(at)
+		header.Floors, header.Compacted = floors, min(floors.Highest(at.Compacted), complete)
+	}
 	auth, err := b.Auth(b.ctx)
 	if err == nil && b.restarts < backupRestarts && grantsAfter(auth, at.Revision) {
 		return errUsersNewer
@@ -172,7 +183,7 @@ func (b *backupStream) sendAll() error {
 		return err
 	}
 	defer pinned.Close()
-	if err := b.sendHeader(at); err != nil {
+	if err := b.sendHeader(at, at.Revision); err != nil {
 		return err
 	}
 	var v mvcc.Version
@@ -185,7 +196,8 @@ func (b *backupStream) sendAll() error {
 }
 
 func (b *backupStream) sendChanges(after int64) error {
-	return b.Changes(b.ctx, after, b.sendHeader, func(e *mvcc.Event) error {
+	begin := func(at router.Point) error { return b.sendHeader(at, after) }
+	return b.Changes(b.ctx, after, begin, func(e *mvcc.Event) error {
 		return b.add(&mvcc.Version{
 			Key: e.Kv.Key, Value: e.Kv.Value, Place: mvcc.Place{Revision: e.Revision, Sub: e.Sub},
 			Tombstone: e.Delete, CreateRevision: e.Kv.CreateRevision, Number: e.Kv.Version, Lease: e.Kv.Lease,

@@ -68,6 +68,7 @@ var classes = map[string]class{
 	ConsoleOverview:                            read,
 
 	adminpb.Follow_GetFollowStatus_FullMethodName: read,
+	adminpb.Holds_Hold_FullMethodName:             read,
 	adminpb.Tenants_ListTenants_FullMethodName:    read,
 }
 

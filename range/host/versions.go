@@ -8,9 +8,16 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
-// PinVersions pins the versions of pieces in the local engine; see mvcc.Store.PinVersions.
+// PinVersions pins the versions of pieces in the local engine; see mvcc.Store.PinVersions. The
+// pieces are in key order, and may have floors of their own.
 func (h *Host) PinVersions(rev, compacted int64, pieces []rangepb.Piece) (pinned mvcc.PinnedVersions, err error) {
-	return h.pinAbove(rev, gc.Uniform(compacted), pieces)
+	var floored []gc.Span
+	for _, p := range pieces {
+		if p.Floor > max(compacted, 0) {
+			floored = append(floored, gc.Span{Start: p.Start, End: p.End, Revision: p.Floor})
+		}
+	}
+	return h.pinAbove(rev, gc.Of(floored, compacted), pieces)
 }
 
 // pinAbove is PinVersions with a floor for each key.

@@ -29,8 +29,12 @@ type withTenants struct {
 }
 
 func startWithTenants(t *testing.T) *withTenants {
-	ctx, n := t.Context(), newHawser(t, 1, 0).start().Nodes[0]
-	testcluster.Wait(t, func() string { return "cluster version 4" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version4 })
+	return addTenants(t, newHawser(t, 1, 0).start().Nodes[0])
+}
+
+func addTenants(t *testing.T, n *testcluster.Node) *withTenants {
+	ctx := t.Context()
+	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
 	c := n.Client()
 	for _, user := range []string{"root", "a", "b"} {
 		must(c.UserAdd(ctx, user, user))(t)

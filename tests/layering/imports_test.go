@@ -100,6 +100,7 @@ placement/auth         proto/placementpb                                   !time
 placement/auth/authtext placement/auth proto/placementpb                   !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 internal/exposure      placement/auth                                      !time !net !os !google.golang.org/grpc
 internal/hold          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+internal/retained      proto/placementpb proto/rangepb                     !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/lease        -                                                       !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/meta         internal/floors durable placement/auth range/keys proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 placement/control      space placement/meta placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -146,8 +147,8 @@ proxy/stall            proto/rangepb  !net !os !go.etcd.io/raft/v3 !google.golan
 proxy/standby          proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/gateway          proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/admin            internal/history availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy                  internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy/admin            internal/retained internal/history availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy                  internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # backups: etcd's files, and their conversion to and from an engine
 backup/scratch                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -159,21 +160,21 @@ backup/archive         backup/pasted durable mvcc                          !net 
 backup/s3              backup/archive backup/pasted                        !go.etcd.io/raft/v3 !google.golang.org/grpc
 backup/datadir         internal/fatal backup/... mvcc placement/membership placement/meta range/engine range/keys range/raftlog range/replica proto/...  !net !go.etcd.io/raft/v3
 backup/export          internal/exposure backup/... mvcc placement/auth range/engine range/integrity range/shortage proto/...  !net !go.etcd.io/raft/v3
-backup/schedule        backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-backup/online          internal/exposure placement/auth backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-backup                 internal/exposure backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
+backup/schedule        internal/hold backup/archive backup/online proto/placementpb      !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+backup/online          internal/hold internal/exposure placement/auth backup/... mvcc proto/adminpb proto/placementpb proxy/standby  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+backup                 internal/retained proto/rangepb internal/exposure backup/... mvcc placement/auth placement/meta proto/placementpb  !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 
 # following another cluster
 follow/ingest          mvcc proxy/router proto/placementpb proto/rangepb   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/load            backup backup/etcdfile backup/scratch follow/ingest mvcc range/shortage proto/placementpb  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow                 internal/exposure placement/auth follow/ingest follow/load mvcc proto/adminpb proto/placementpb  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 follow/preflight       follow follow/load proto/adminpb  !net !os !google.golang.org/grpc
-follow/grpcsource      proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+follow/grpcsource      internal/hold proto/placementpb follow follow/ingest follow/load follow/preflight mvcc proxy/standby proto/adminpb  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # cmd knows everybody; its flags and commands know no data
 cmd/version
 cmd/config             logfile internal/durations                          !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-cmd/node               internal/history internal/hold availability internal/scrub loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
+cmd/node               internal/retained internal/history internal/hold availability internal/scrub loglimit backup/... durable follow/... space/... cmd/config cmd/version proxy/... range/... placement/... mvcc/... proto/...
 cmd/hawser             internal/exposure internal/fatal internal/durations availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # tests may import everything

@@ -42,6 +42,9 @@ func (c *backupConn) Invoke(_ context.Context, method string, in, out any, _ ...
 	switch out := out.(type) {
 	case *adminpb.ServerInfoResponse:
 		out.ClusterId = c.core.ClusterID
+	case *adminpb.HoldResponse:
+		r := in.(*adminpb.HoldRequest)
+		out.Held = c.core.Holds.Take(c.t, r.Owner, cmp.Or(r.Revision, c.core.Router.LocalRevision()))
 	case *pb.LeaseTimeToLiveResponse:
 		out.GrantedTTL = backupLeaseTTL
 	case *pb.LeaseLeasesResponse:
@@ -118,7 +121,8 @@ func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 			if at, pieces, out.Versions = p, all, nil; after > 0 {
 				return nil
 			}
-			return c.readAll(p, all, add)
+			tenants, floors := c.core.BackupSource().Floors(p)
+			return c.readAll(p, floors.Split(tenants, all), add)
 		}, done)
 	})
 	if err == nil && after > 0 {
@@ -131,6 +135,8 @@ func (c *backupConn) read(after int64, out *adminpb.BackupResponse) error {
 		return err
 	}
 	out.Header = &adminpb.BackupHeader{ClusterId: c.core.ClusterID, Revision: at.Revision, Compacted: at.Compacted, UnixNanos: c.t.Now().UnixNano()}
+	_, floors := c.core.BackupSource().Floors(at)
+	out.Header.Floors, out.Header.Compacted = floors, min(floors.Highest(at.Compacted), cmp.Or(after, at.Revision))
 	out.Header.Auth, err = proto.MarshalOptions{Deterministic: true}.Marshal(c.core.Auth.View().Snapshot())
 	return err
 }

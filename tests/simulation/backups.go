@@ -55,6 +55,14 @@ type restoredBackup struct {
 	node     int
 	revision int64
 	kvs      map[string]*mvccpb.KeyValue
+	// changes are those in the files, and floor returns the revision from which on a restore offers a key's.
+	changes map[keyChange]bool
+	floor   func(key []byte) int64
+}
+
+type keyChange struct {
+	key      string
+	revision int64
 }
 
 func newBackups(w *world) *backups {
@@ -153,7 +161,7 @@ func (b *backups) restoreNewest(n *simNode) error {
 			newest = one
 		}
 	}
-	r, stats := restoredBackup{newest.Last().Name(), n.index, newest.Last().Revision, map[string]*mvccpb.KeyValue{}}, &b.w.stats.Backups
+	r, stats := restoredBackup{file: newest.Last().Name(), node: n.index, revision: newest.Last().Revision}, &b.w.stats.Backups
 	if len(b.restored) > 0 {
 		switch previous := b.restored[len(b.restored)-1]; {
 		case r.file == previous.file:
@@ -176,7 +184,18 @@ func (b *backups) restoreNewest(n *simNode) error {
 	}
 	defer restore.Close()
 	b.w.note("backup %s at revision %d", r.file, r.revision)
+	state := restore.Meta
+	r.kvs, r.changes, r.floor = map[string]*mvccpb.KeyValue{}, map[keyChange]bool{}, func(key []byte) int64 {
+		return max(state.Compacted, state.Floors.OfSpan(state.Auth.Tenants(), key, append(slices.Clip(key), 0)))
+	}
 	b.restored = append(b.restored, r)
+	err = newest.End().Versions(func(int) error { return nil }, func(v *mvcc.Version) error {
+		r.changes[keyChange{string(v.Key), v.Revision}] = true
+		return nil
+	})
+	if err != nil {
+		return err
+	}
 	return restore.LiveKeys(context.Background(), func(v *mvcc.Version, _ int64) error {
 		r.kvs[string(v.Key)] = proto.CloneOf(&mvccpb.KeyValue{
 			Key: v.Key, Value: v.Value, CreateRevision: v.CreateRevision, ModRevision: v.Revision, Version: v.Number, Lease: v.Lease,
@@ -214,6 +233,11 @@ func (b *backups) finish(last int64) error {
 		}
 		if !maps.EqualFunc(r.kvs, want, func(a, b *mvccpb.KeyValue) bool { return proto.Equal(a, b) }) {
 			return fmt.Errorf("backup %s restores %v at revision %d, and the history has %v", r.file, r.kvs, r.revision, want)
+		}
+		for _, e := range w.run.Truth[:len(w.run.Truth)-len(events)] {
+			if key, revision := e.Kv.Key, e.Kv.ModRevision; revision > r.floor(key) && !r.changes[keyChange{string(key), revision}] {
+				return fmt.Errorf("backup %s restores %q with the floor %d, but lacks its change at %d (R17)", r.file, key, r.floor(key), revision)
+			}
 		}
 	}
 	return nil

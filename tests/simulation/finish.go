@@ -155,6 +155,9 @@ func (w *world) awaitLastRevision() (last, compacted int64, err error) {
 	if err := w.quiesce(func() bool { return len(w.leases.attached) == 0 }); err != nil {
 		return 0, 0, fmt.Errorf("leases that nobody renews do not end: %v: %w", w.leases.attached, err)
 	}
+	if err := w.keeper.finish(); err != nil {
+		return 0, 0, err
+	}
 	if err := w.landlord.finish(); err != nil {
 		return 0, 0, err
 	}

@@ -55,6 +55,7 @@ const (
 	promotionInOutage
 	compactedTenant
 	removedTenant
+	heldHistory
 	heavyLoad
 	silentCut
 	repairBesideUnfit
@@ -88,7 +89,7 @@ var sightingNames = [sightingCount]string{
 	"member replaced by --join", "second process at one address", "return of a founder that never registered",
 	"progress response for several watchers", "transactions that retry on a healthy key and a lost one", "fence that a stalled range keeps",
 	"put refused by a prefix quota", "snapshot whose sender falls silent", "promotion beside a lost range",
-	"read below a tenant's floor", "removal of a tenant", "round in place of witnesses", "lasting cut that closes no connection",
+	"read below a tenant's floor", "removal of a tenant", "read of held history", "round in place of witnesses", "lasting cut that closes no connection",
 	"repair beside a member that takes no replica", "repair of a member whose syncs never return", "loss of a zone",
 	"meta group of the last three members", "second cluster of wiped founders",
 	"partial cut that leaves a range out", "partial cut before the confirmation of a scope",

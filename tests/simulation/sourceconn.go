@@ -144,6 +144,21 @@ func (c *sourceConn) Range(t *background.Task, r *pb.RangeRequest) (*pb.RangeRes
 	})
 }
 
+// Hold keeps nothing, but tells the floors: a tenant compacts nearly all of its history.
+func (c *sourceConn) Hold(t *background.Task, _ *adminpb.HoldRequest) (*adminpb.HoldResponse, error) {
+	if !c.w.opt.Tenants {
+		return nil, nil
+	}
+	return askSource(c, t, func() *adminpb.HoldResponse {
+		held := &adminpb.HoldResponse{Compacted: c.compacted, HighestFloor: c.compacted, Floors: map[uint64]int64{0: c.compacted}}
+		for _, tenant := range c.auth.Tenants().All() {
+			held.Floors[tenant.Id] = max(c.compacted, tenant.Created, c.revision-3)
+			held.HighestFloor = max(held.HighestFloor, held.Floors[tenant.Id])
+		}
+		return held
+	})
+}
+
 func (c *sourceConn) Compacted(t *background.Task, known int64) (int64, error) {
 	return askSource(c, t, func() int64 { return max(known, c.compacted) })
 }

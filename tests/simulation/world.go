@@ -68,6 +68,7 @@ type world struct {
 	// backups is nil unless the options ask for them.
 	backups  *backups
 	landlord *landlord
+	keeper   *keeper
 	// visitor is nil unless the options ask for partial cuts.
 	visitor *visitor
 	// filler is nil unless the options ask for fills.
@@ -173,7 +174,7 @@ func newWorld(opt Options) (*world, error) {
 		w.setPrefixQuota()
 	}
 	if opt.Tenants {
-		w.landlord = newLandlord(w)
+		w.landlord, w.keeper = newLandlord(w), newKeeper(w)
 	}
 	return w, nil
 }

@@ -1,0 +1,52 @@
+package retained
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+var testKeys = []string{"", "a", "a/", "a/x", "a0", "a0x", "a1", "b", "c/", "c/x", "d", "\xff", "\xffx"}
+
+func TestPiecesGetTheFloorOfEachKey(t *testing.T) {
+	for seed := range uint64(500) {
+		rng, floors := rand.New(rand.NewPCG(seed, 0)), placementpb.Floors{}
+		var all []*placementpb.Tenant
+		for i, prefix := range []string{"a/", "a0", "c/", "\xff"} {
+			if rng.IntN(2) == 0 {
+				all = append(all, &placementpb.Tenant{Id: uint64(i + 1), Prefix: []byte(prefix), Created: 1 + rng.Int64N(3)})
+			}
+			floors[uint64(i)] = rng.Int64N(9) - 1
+		}
+		tenants, compacted, revision := placementpb.NewTenantSet(all), rng.Int64N(4)-1, 3+rng.Int64N(6)
+		got, boundary := At(tenants, floors.OfSpan, compacted, revision), []byte(testKeys[1+rng.IntN(len(testKeys)-1)])
+		parts := got.Split(tenants, []rangepb.Piece{{RangeID: 1, End: boundary}, {RangeID: 2, Start: boundary}})
+		for _, name := range testKeys {
+			key, holders := []byte(name), 0
+			want := max(compacted, min(floors.OfSpan(tenants, key, []byte(name+"\x00")), revision))
+			if got != nil && got.Of(tenants, key) != want || got.Highest(compacted) < want {
+				t.Fatalf("seed %d: the floors %v give %q another than %d", seed, got, key, want)
+			}
+			for _, p := range parts {
+				if !p.Span().Contains(key) {
+					continue
+				}
+				if holders++; max(p.Floor, compacted, 0) != max(want, 0) || (p.RangeID == 1) != (bytes.Compare(key, boundary) < 0) {
+					t.Fatalf("seed %d: %q with the floor %d is in %+v", seed, key, want, p)
+				}
+			}
+			if holders != 1 {
+				t.Fatalf("seed %d: %q is in %d of %+v", seed, key, holders, parts)
+			}
+		}
+	}
+}
+
+func TestClusterWithoutTenantsHasNoFloors(t *testing.T) {
+	if got := At(nil, placementpb.Floors{0: 5}.OfSpan, 5, 9); got != nil {
+		t.Errorf("got the floors %v", got)
+	}
+}

@@ -1,0 +1,42 @@
+package main
+
+// copyMutants break the rules for holds and for floors in copies.
+var copyMutants = []mutant{
+	{
+		name: "holds-wait-for-a-session", rule: "R17",
+		change: "A server learns of a change of the holds only when it subscribes again.",
+		edits:  []edit{{"placement/sequencer/holds.go", "cut.First || h.changed > after", "cut.First"}},
+	},
+	{
+		name: "first-cut-lacks-holds", rule: "R17",
+		change: "A server that subscribes again removes held history.",
+		edits:  []edit{{"placement/sequencer/cut.go", "s.holds.fill(cut, 0)", ""}},
+	},
+	{
+		name: "floors-ignore-holds", rule: "R17",
+		change: "A node removes history up to the floors, whatever is held.",
+		edits:  []edit{{"internal/hold/copy.go", "return Lowest(c.state.Load())", "return Lowest(nil)"}},
+	},
+	{
+		name: "holds-never-end", rule: "R17",
+		change: "A hold outlives its owner for ever.",
+		edits:  []edit{{"internal/hold/table.go", "if e.idle >= boundMillis {", "if false {"}},
+	},
+	{
+		name: "stuck-owner-holds-again", rule: "R17",
+		change: "An owner whose hold has ended gets the same history back.",
+		edits:  []edit{{"internal/hold/table.go", "max(revision, t.surrendered)", "revision"}},
+		test:   &unitTest{"./internal/hold", "TestIdleOwnerKeepsItsHoldAndAStuckOneCannot"},
+	},
+	{
+		name: "backup-forgets-floors", rule: "R17",
+		change: "A restore offers a tenant history that the backup lacks.",
+		edits:  []edit{{"backup/floors.go", "if ok && floor <= p.Revision {", "if ok && id == 0 && floor <= p.Revision {"}},
+	},
+	{
+		name: "recovery-reads-removed-history", rule: "R17",
+		change: "A recovery restores a revision below the GC threshold of a healthy range.",
+		edits:  []edit{{"backup/recovery/evidence.go", "min(floor, p.resolved)", "0"}},
+		test:   &unitTest{"./backup/recovery", "TestHistoryRemovedBesideAStoppedRangeNeedsConsent"},
+	},
+}
