@@ -63,8 +63,8 @@ func TestEarlierReleaseCopiesATenantThatCompacts(t *testing.T) {
 		t.Helper()
 		c := as("a", endpoint)
 		await(fmt.Sprint("a copy that is compacted at ", floor), func() bool {
-			_, below := c.Get(ctx, "key", clientv3.WithRev(floor-1))
-			_, at := c.Get(ctx, "key", clientv3.WithRev(floor))
+			_, below := c.Get(ctx, "key", clientv3.WithRev(floor-1), clientv3.WithSerializable())
+			_, at := c.Get(ctx, "key", clientv3.WithRev(floor), clientv3.WithSerializable())
 			return at == nil && errors.Is(below, rpctypes.ErrCompacted)
 		})
 	}
