@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -44,14 +45,22 @@ func (c *compaction) Thresholds() gc.Thresholds { return c.reader.gaps.byKey() }
 
 func (c *compaction) Removed() gc.Thresholds { return *c.done.Load() }
 
-// again ends the pass, and has the next one for [start, end) begin at the first row of the index:
-// rows come there by other means than Apply.
+// again has the next pass for [start, end) begin at the first row of the index: rows come there by
+// other means than Apply. The current pass goes on without these keys, unless it relies on its range
+// deletion.
 func (c *compaction) again(start, end []byte) {
 	c.Lock()
 	defer c.Unlock()
-	done := gc.Min(c.Removed(), gc.Within(start, end, 0, gc.Unbounded))
+	others := gc.Within(start, end, 0, gc.Unbounded)
+	done := gc.Min(c.Removed(), others)
 	c.done.Store(&done)
-	c.pass, c.trimmed = nil, 0
+	c.trimmed = 0
+	if p := c.pass; p != nil && p.rowByRow {
+		p.to, p.trim = gc.Min(p.to, others), 0
+		p.window = slices.DeleteFunc(p.window, func(e namedVersion) bool { return others.At(e.key) == 0 })
+	} else {
+		c.pass = nil
+	}
 }
 
 // BeginPass returns ErrPending while a deletion at or below the target of its keys is not written out.

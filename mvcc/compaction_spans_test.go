@@ -128,6 +128,12 @@ func TestEachSpanKeepsItsOwnHistory(t *testing.T) {
 					if _, err := h.s.GC.StepPass(1 + h.rng.IntN(8)); err != nil {
 						t.Fatal(err)
 					}
+					if s := spans[h.rng.IntN(len(spans))]; h.rng.IntN(10) == 0 { // as if a snapshot had brought the same versions
+						r, b := h.s.Replace(s.Start, s.End, 0), h.db.NewBatch()
+						if err := errors.Join(r.Begin(b), b.Commit(pebble.Sync), b.Close(), r.Finish()); err != nil {
+							t.Fatal(err)
+						}
+					}
 					h.write()
 					check()
 				}
@@ -174,5 +180,35 @@ func TestAPassSkipsTheHistoryThatOthersKeep(t *testing.T) {
 	}
 	if garbage, err := s.Garbage(); garbage > 0 || err != nil {
 		t.Errorf("%d versions are left: %v", garbage, err)
+	}
+}
+
+// A list goes on while its keys are deleted and compacted, and a neighbour keeps its history.
+func TestAPinnedListOutlivesTheCompactionOfItsSpan(t *testing.T) {
+	h := newHistory(t)
+	key := func(i int) string { return fmt.Sprintf("t/%05d", i) }
+	const dead, live = 1500, 1500
+	for i := range dead + live {
+		h.put(key(i), "v")
+	}
+	h.delete(key(0), key(dead)) // the scan passes these, and then turns to the counts
+	v, err := h.s.View(h.rev)
+	if err == nil {
+		err = v.pin()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer v.Close()
+	h.delete(key(dead), key(dead+live))
+	h.put("t/last", "v")
+	runPass(t, h.s, gc.Within([]byte("t/"), []byte("t0"), h.rev, 0), 1000)
+	found := 0
+	err = v.Scan([]byte("t/"), []byte("t0"), ScanOptions{}, func(*mvccpb.KeyValue) (bool, error) {
+		found++
+		return true, nil
+	})
+	if err != nil || found != live {
+		t.Errorf("the list has %d keys, want %d: %v", found, live, err)
 	}
 }

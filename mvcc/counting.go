@@ -97,11 +97,12 @@ func (c *liveCounts) count(start, end []byte, rev int64) (int64, error) {
 
 // countWith is count with a choice of how to look at keys.
 func (c *liveCounts) countWith(keys counts.Scanner, start, end []byte, rev int64) (int64, error) {
-	if !emptyInterval(start, end) && c.reader.gaps.byKey().Hides(rev, start, end) {
+	hidden := func() bool { return !emptyInterval(start, end) && c.reader.gaps.Hides(rev, start, end) }
+	if hidden() {
 		return 0, ErrCompacted
 	}
 	n, err := c.index.Count(start, end, rev, keys)
-	if errors.Is(err, counts.ErrForgotten) {
+	if errors.Is(err, counts.ErrForgotten) || hidden() { // the history may have been folded meanwhile
 		return 0, ErrCompacted
 	}
 	return n, err

@@ -30,6 +30,9 @@ func (g *gaps) set(t gc.Thresholds) {
 
 func (g *gaps) byKey() gc.Thresholds { return g.current.Load().byKey }
 
+// Hides reports whether a revision is below the threshold of some key in [start, end).
+func (g *gaps) Hides(rev int64, start, end []byte) bool { return g.byKey().Hides(rev, start, end) }
+
 // hides reports whether a revision is below the threshold of some version key in [lower, upper).
 func (g *gaps) hides(rev int64, lower, upper []byte) bool {
 	return g.current.Load().byPrefix.Hides(rev, lower, upper)

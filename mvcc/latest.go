@@ -57,7 +57,7 @@ func (l *Latest) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.KeyVal
 		return nil
 	}
 	lower, upper := VersionSpan(start, end)
-	at := counts.Reading{Revision: l.rev, Resets: l.s.counts.index.Resets()}
+	at := counts.Reading{Revision: l.rev, Resets: l.s.counts.index.Resets(), Thresholds: &l.s.reader.gaps}
 	c, err := l.s.reader.openAt(l.rev, lower, upper, false)
 	if err != nil {
 		return err

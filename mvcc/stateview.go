@@ -170,7 +170,7 @@ func (n *StateView) Scan(start, end []byte, opt ScanOptions, fn func(*mvccpb.Key
 		if !settled && !n.base.latched { // the counts may be ahead of what is pinned
 			return c.scanKeyValues(n.rev, opt, fn)
 		}
-		at := counts.Reading{Revision: n.rev, Resets: n.base.resets}
+		at := counts.Reading{Revision: n.rev, Resets: n.base.resets, Thresholds: &n.s.reader.gaps}
 		s := skippingScan{c: c, store: n.s, at: at, settled: settled, opt: opt, fn: fn}
 		return s.run(end)
 	})

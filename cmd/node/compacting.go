@@ -48,10 +48,10 @@ func (s compacting) StepPass(maxEvents int) (pass gc.Pass, err error) {
 	return pass, err
 }
 
-// hurried reports whether space is short, or three quarters of the quota are used.
-func (s compacting) hurried() bool {
+// nearQuota reports whether three quarters of the quota are used.
+func (s compacting) nearQuota() bool {
 	quota := s.c.cfg.QuotaBytes
-	return s.c.reclaimer.Urgent() || quota > 0 && s.c.Quota.Used() > quota/4*3
+	return quota > 0 && s.c.Quota.Used() > quota/4*3
 }
 
 // flush removes the garbage that can be removed now. It ends with the context, and leaves errors to

@@ -179,6 +179,8 @@ type Core struct {
 	Compactor *compactor.Compactor
 	// collections counts the compactor's passes that found events.
 	collections atomic.Int64
+	// floorWaits counts the physical compactions of tenants that are waiting.
+	floorWaits atomic.Int64
 	// Materialiser writes out large deletions.
 	Materialiser *materialiser.Materialiser
 	// Integrity knows what is corrupt on this node.

@@ -35,5 +35,7 @@ func (s compacting) removable() gc.Thresholds {
 // awaitFloors waits until this node has removed the history below floors that have just risen, as far
 // as it may.
 func (s compacting) awaitFloors(ctx context.Context, floors gc.Thresholds) error {
+	s.c.floorWaits.Add(1)
+	defer s.c.floorWaits.Add(-1)
 	return s.c.Integrity.Compactions.WaitFor(ctx, gc.Min(floors, s.removable()))
 }

@@ -215,7 +215,7 @@ func (c *Core) wireCompaction() {
 	cc.Store, cc.Logger = compacting{c}, c.log
 	cc.CompleteByKey, cc.Floors = c.Integrity.Compactions.CompleteByKey, compacting{c}.removable
 	cc.Yield = c.Keyspace.Admission.Yield
-	cc.Hurry, cc.Hold = compacting{c}.hurried, c.Integrity.Compactions.Hold
+	cc.Hurry, cc.SkipDelay, cc.Hold = c.reclaimer.Urgent, compacting{c}.nearQuota, c.Integrity.Compactions.Hold
 	if c.measures != nil {
 		cc.Stepped, cc.Finished = c.measures.stepped, c.measures.compacted
 	}
@@ -229,7 +229,7 @@ func (c *Core) wireCompaction() {
 	}
 	mc.Damaged = c.Integrity.DeletionDamaged
 	mc.Awaited = func() bool {
-		return c.Compactor.Awaited() || c.Ranges.HashAwaited() >= c.MVCC.PendingFrom() || c.Watch.AwaitsHistory()
+		return c.Compactor.Awaited() || c.floorWaits.Load() > 0 || c.Ranges.HashAwaited() >= c.MVCC.PendingFrom() || c.Watch.AwaitsHistory()
 	}
 	mc.Deferrable = compacting{c}.deferrable
 	c.Materialiser = materialiser.New(mc)

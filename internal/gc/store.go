@@ -9,7 +9,7 @@ type Store interface {
 	Removed() Thresholds
 	// BeginPass durably raises the thresholds to at least to, and begins a pass up to there. The
 	// caller knows that no key will get a version at or below its revision in to, except by a
-	// snapshot, which ends the pass.
+	// snapshot, which takes its keys out of the pass.
 	BeginPass(to Thresholds) error
 	// StepPass removes the garbage of at most so many events.
 	StepPass(maxEvents int) (Pass, error)

@@ -70,6 +70,10 @@ type Reading struct {
 	Revision int64
 	// Resets is the result of Index.Resets from before the scan's view of the keys was fixed.
 	Resets int64
+	// Thresholds are the current GC thresholds, which rise before a span's history is folded. nil: none.
+	Thresholds interface {
+		Hides(revision int64, start, end []byte) bool
+	}
 }
 
 // Part is a span [Start, End) of keys. A nil End is the end of the keyspace.
@@ -91,6 +95,7 @@ func (x *Index) RunKeys() int64 { return x.runKeys }
 // describesLocked reports whether the runs describe s as the reader sees it.
 func (x *Index) describesLocked(s span, at Reading) bool {
 	return at.Revision >= x.mu.forgotten && at.Resets == x.resets.Load() &&
+		(at.Thresholds == nil || !at.Thresholds.Hides(at.Revision, s.start, s.end)) &&
 		!slices.ContainsFunc(x.mu.invalid.open, s.overlaps)
 }
 
@@ -130,6 +135,9 @@ func (x *Index) NextPart(start, end []byte, at Reading) (part Part, ok bool) {
 		if ok {
 			break
 		}
+	}
+	if !x.describesLocked(s, at) { // a page may have been folded meanwhile
+		return Part{Start: start, End: end}, true
 	}
 	return part, ok
 }

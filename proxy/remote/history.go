@@ -80,7 +80,7 @@ func (h *History) Scan(scan *watch.Scan) error {
 	if h.Feeds.r.elsewhere.Load() == 0 && !h.lost.Load() {
 		return h.here(scan.Spans, scan.After, scan.UpTo, scan.Pick, scan.Take)
 	}
-	pieces, err := h.pieces(scan.Spans, scan.UpTo)
+	pieces, err := h.pieces(scan.Spans, scan.UpTo, func(start, end []byte) bool { return scan.Floors.Hides(scan.After+1, start, end) })
 	if err != nil {
 		return later(err)
 	}
@@ -169,7 +169,7 @@ func (h *History) sourcesOf(pieces []rangepb.Piece, after int64) (sources []*sou
 func (h *History) here(spans []rangepb.Span, after, upTo int64, pick func(mvcc.EventRow) (want, more bool), fn func(mvcc.Event) error) error {
 	err := h.Here.PickEventsOf(spans, after, upTo, pick, fn)
 	if isUnresolved(err) {
-		pieces, _ := h.pieces(spans, upTo) // none before the first cut
+		pieces, _ := h.pieces(spans, upTo, func(_, _ []byte) bool { return false }) // none before the first cut
 		for _, p := range pieces {
 			h.Feeds.r.suspect(p.RangeID)
 		}
@@ -277,8 +277,8 @@ func (h *History) readAt(s *source, p page) (part mvcc.EventsPart, err error) {
 
 // pieces divides spans over the ranges, in key order. They are complete up to upTo by what
 // was taken of them, and so is every replica that has resolved that: less than upTo in a
-// range that is idle.
-func (h *History) pieces(spans []rangepb.Span, upTo int64) (out []rangepb.Piece, err error) {
+// range that is idle. Many pieces are joined, except across keys that are compacted.
+func (h *History) pieces(spans []rangepb.Span, upTo int64, compacted func(start, end []byte) bool) (out []rangepb.Piece, err error) {
 	spans = union(spans)
 	for _, s := range spans {
 		for {
@@ -289,7 +289,7 @@ func (h *History) pieces(spans []rangepb.Span, upTo int64) (out []rangepb.Piece,
 			clip := d.Span().Clip(s)
 			p := rangepb.Piece{RangeID: d.RangeId, Epoch: d.Epoch, Start: clip.Start, End: clip.End}
 			p.Resolve = min(upTo, h.Feeds.watch.Taken(p.Span()))
-			if n := len(out); n > 0 && out[n-1].RangeID == d.RangeId && len(out) >= maxHistoryPieces {
+			if n := len(out); n > 0 && out[n-1].RangeID == d.RangeId && len(out) >= maxHistoryPieces && !compacted(out[n-1].End, p.Start) {
 				last := &out[n-1]
 				last.End, last.Resolve = p.End, max(last.Resolve, p.Resolve)
 			} else {

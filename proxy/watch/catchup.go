@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -43,6 +44,7 @@ type Task struct {
 	After, UpTo int64
 	riders      []*watcher
 	limits      Limits
+	floors      gc.Thresholds
 	// retry: the history of its riders has failed more than once.
 	retry bool
 }
@@ -160,7 +162,7 @@ func (t *Task) Run(history History) TaskResult {
 	case ScanHistory:
 		res.err = history.Scan(&Scan{
 			Spans: t.spans(), After: t.After, UpTo: t.UpTo, Needs: t.needs, Pick: pick, Take: take,
-			Revisions: t.limits.CatchUpRevisions, Previous: previous, Stop: stop,
+			Revisions: t.limits.CatchUpRevisions, Previous: previous, Stop: stop, Floors: t.floors,
 		})
 	case SpanHistory:
 		res.err = history.PickEventsOf(t.spans(), t.After, t.UpTo, t.needs, pick, take)
@@ -277,16 +279,16 @@ func (h *Hub) NextTask() (*Task, bool) {
 		return nil, false // all wait for the frontier
 	}
 	h.reads++
-	t := &Task{After: first.pos, limits: h.limits, retry: first.failures > 1}
+	t := &Task{After: first.pos, limits: h.limits, floors: h.floors(), retry: first.failures > 1}
 	h.retries.running = h.retries.running || t.retry
-	cohort, floors := h.cohortOf(first), h.floors()
+	cohort := h.cohortOf(first)
 	h.sift(func(w *watcher) bool {
 		// The task would not reach watchers that are far ahead, and they could ride in
 		// another.
 		if w.pos < t.After || w.pos-t.After > int64(h.limits.ReadRows) || w.pos >= w.ride.upTo || h.cohortOf(w) != cohort {
 			return true
 		}
-		if w.pos > t.After && floors.Hides(t.After+1, w.start, w.end) {
+		if w.pos > t.After && t.floors.Hides(t.After+1, w.start, w.end) {
 			return true // its keys may lack the beginning, which would fail the task
 		}
 		t.riders = append(t.riders, w)

@@ -1,6 +1,7 @@
 package watch
 
 import (
+	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -20,6 +21,8 @@ type Scan struct {
 	Pick        func(mvcc.EventRow) (want, more bool)
 	Take        func(mvcc.Event) error
 
+	// Floors has the keys that may lack events above After. The read must not include more of them than Spans do.
+	Floors gc.Thresholds
 	// Revisions is how many revisions with events the read usually takes, or 0.
 	Revisions int
 	// Previous reports whether the next page should carry previous versions. nil: none should.

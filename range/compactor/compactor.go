@@ -74,6 +74,8 @@ type Config struct {
 	GraceTicks int
 	// DelayTicks is how long a threshold stays behind a compaction, so that reads in flight finish.
 	DelayTicks int
+	// SkipDelay says that room may soon be short, which ends the delay. May be nil.
+	SkipDelay func() bool
 	// GatherTicks separates the starts of passes that read mostly other spans' events, so that each
 	// serves many spans.
 	GatherTicks int
@@ -281,5 +283,7 @@ func (c *Compactor) fail(err error) error {
 
 func (c *Compactor) hurried() bool { return c.cfg.Hurry != nil && c.cfg.Hurry() }
 
-// urgent says whether somebody waits for the removal, or room is short.
-func (c *Compactor) urgent() bool { return c.Awaited() || c.hurried() }
+// urgent says whether somebody waits for the removal of all keys' garbage, or room is short.
+func (c *Compactor) urgent() bool {
+	return c.hasWaiter(func(w *waiter) bool { return !w.partial() }) || c.hurried()
+}

@@ -33,6 +33,8 @@ type schedule struct {
 	// gatherEnd when the next may.
 	taken              bool
 	beganAt, gatherEnd int64
+	// partialFrom is when a wait for some keys may next begin a pass.
+	partialFrom int64
 }
 
 // age moves what has waited for the delay on, and lets newer compactions begin to wait.
@@ -54,8 +56,13 @@ func (s *schedule) began() {
 	}
 }
 
+// ended has the next passes gather more spans, if this one read mostly other spans' events.
 func (s *schedule) ended(pass gc.Pass, gatherTicks int) {
-	if s.taken && pass.Skipped > max(pass.Collected, minGatherSkipped) {
+	if pass.Skipped <= max(pass.Collected, minGatherSkipped) {
+		return
+	}
+	s.partialFrom = s.now + int64(min(gatherTicks, slowTicks))
+	if s.taken {
 		s.gatherEnd = s.beganAt + int64(gatherTicks)
 	}
 }
@@ -71,7 +78,7 @@ func (c *Compactor) BeginGrace() {
 
 // Tick passes one tick, and has a compaction that waits look whether it can go on.
 func (c *Compactor) Tick() {
-	delay, urgent := c.delay(), c.urgent()
+	delay, urgent := c.delay(), c.urgent() || c.hasWaiter((*waiter).partial)
 	c.mu.Lock()
 	s := &c.mu.schedule
 	s.now++
@@ -87,10 +94,10 @@ func (c *Compactor) Tick() {
 	}
 }
 
-// delay is at most one tick while room is short. That lets writes in flight arrive, so that one pass
+// delay is at most one tick while room is short, or nearly. That lets writes in flight arrive, so that one pass
 // serves all ranges.
 func (c *Compactor) delay() int64 {
-	if c.hurried() {
+	if c.hurried() || c.cfg.SkipDelay != nil && c.cfg.SkipDelay() {
 		return min(int64(c.cfg.DelayTicks), 1)
 	}
 	return int64(c.cfg.DelayTicks)
@@ -116,7 +123,7 @@ func (c *Compactor) due() gc.Thresholds {
 	c.mu.Lock()
 	s := &c.mu.schedule
 	s.taken = false
-	waiters := slices.Clone(c.mu.waiters)
+	waiters := slices.DeleteFunc(slices.Clone(c.mu.waiters), func(w *waiter) bool { return w.partial() && s.now < s.partialFrom })
 	scheduled := (hurried || s.now >= s.gatherEnd) && s.aged.Exceeds(removed)
 	c.mu.Unlock()
 	if !scheduled && len(waiters) == 0 {

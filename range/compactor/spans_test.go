@@ -99,11 +99,14 @@ func TestAWaiterHurriesOnlyItsOwnKeys(t *testing.T) {
 	s.floors = twoSpans(10, 20)
 	told := false
 	s.Await(twoSpans(10, 0), func(error) { told = true })
+	if s.urgent() || s.Awaited() {
+		t.Error("a wait for some keys makes all removal urgent")
+	}
 	if s.expect(0, 10, 0); !told {
 		t.Error("the waiter is not told")
 	}
 	s.Await(twoSpans(50, 0), func(error) { t.Error("told of a revision that is not compacted") })()
-	if s.Awaited() {
+	if s.hasWaiter((*waiter).partial) {
 		t.Error("a cancelled waiter stays")
 	}
 	s.expect(testDelay, 10, 20)

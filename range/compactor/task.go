@@ -26,6 +26,9 @@ func (c *Compactor) pause(took, left time.Duration) time.Duration {
 	if c.cfg.Yield != nil {
 		pause = max(pause, c.cfg.Yield(took))
 	}
+	if c.hasWaiter((*waiter).partial) {
+		return pause
+	}
 	steps := c.cfg.Store.Backlog()/int64(c.cfg.BatchLimit) + 1
 	return max(pause, min(left/time.Duration(steps)-took, maxPause))
 }

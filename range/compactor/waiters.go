@@ -45,11 +45,19 @@ func (c *Compactor) add(w *waiter) (cancel func()) {
 	}
 }
 
-// Awaited says whether somebody waits for what a compaction removes.
+// partial reports whether the wait is for some keys only, such as a tenant's. It must not slow the
+// requests for other keys.
+func (w *waiter) partial() bool { return !w.flush && w.want.Lowest(nil, nil) <= 0 }
+
+// Awaited says whether somebody waits for what a compaction of all keys removes (WhenRemoved).
 func (c *Compactor) Awaited() bool {
+	return c.hasWaiter(func(w *waiter) bool { return !w.flush && !w.partial() })
+}
+
+func (c *Compactor) hasWaiter(is func(*waiter) bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.mu.waiters) > 0
+	return slices.ContainsFunc(c.mu.waiters, is)
 }
 
 // flushing returns the waiters of Flush.

@@ -19,6 +19,11 @@ var historyMutants = []mutant{
 		edits:  []edit{{"mvcc/stateview.go", "if b.thresholds.byKey.Hides(n.rev, start, end) {", "if false {"}},
 	},
 	{
+		name: "scan-trusts-folded-counts", rule: "R9", test: &unitTest{"./mvcc", "TestAPinnedListOutlivesTheCompactionOfItsSpan"},
+		change: "A list skips runs by counts that a later compaction of its span has folded.",
+		edits:  []edit{{"mvcc/counts/parts.go", "at.Thresholds == nil || ", "true || "}},
+	},
+	{
 		name: "pass-starts-at-the-highest", rule: "R9",
 		change: "A pass reads the index only from where the most advanced of some adjacent spans has stopped.",
 		edits:  []edit{{"mvcc/compaction_pass.go", "done.Lowest(s.Start, s.End), s.Revision}", "min(done.Highest(nil, nil), s.Revision), s.Revision}"}},
