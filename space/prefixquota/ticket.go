@@ -33,7 +33,7 @@ func (g *Gate) Enter(req *mvcc.Request) *Ticket {
 		return nil
 	}
 	if g.cluster.Exceeded != nil {
-		t.clip(charges)
+		t.clip(charges, req)
 	}
 	k := &Ticket{gate: g, table: t, charges: charges}
 	for !k.Admitted() && k.take(demand{charge: charges[k.taken].Amount}, nil) {
