@@ -32,6 +32,14 @@ watchers that are behind. The space returns within about a minute, or at once wi
 	return cmd
 }
 
+// checkHistoryQuota fails if a server has ignored a history quota, as those up to release 0.5.0 do.
+func checkHistoryQuota(asked *adminpb.HistoryQuota, changed []*adminpb.Tenant) error {
+	if asked.Bytes == nil && asked.Refuse == nil || len(changed) == 0 || changed[0].HistoryQuota != nil {
+		return nil
+	}
+	return failf(exitPrecondition, "the server has applied everything but the history quota, which needs cluster version 5: upgrade every member, then run `hawser upgrade finish`")
+}
+
 // historyAction names what happens above a history quota.
 func historyAction(refuse bool) string {
 	if refuse {
