@@ -55,7 +55,7 @@ func addSizes(ctx context.Context, h *history.Cluster, described []*adminpb.Tena
 // retryPause is the time that a server gets to learn of a split or a new sequencer.
 const retryPause = 50 * time.Millisecond
 
-// CompactTenants compacts one tenant, or all.
+// CompactTenants compacts one tenant, or all. If a range does not answer, it compacts what it can and fails.
 func (s *tenantService) CompactTenants(ctx context.Context, r *adminpb.CompactTenantsRequest) (*adminpb.CompactTenantsResponse, error) {
 	switch err := s.mayManageTenants(ctx); {
 	case err != nil:
@@ -65,6 +65,7 @@ func (s *tenantService) CompactTenants(ctx context.Context, r *adminpb.CompactTe
 	case r.All == (r.Name != ""):
 		return nil, status.Error(codes.InvalidArgument, "hawser: name one tenant, or ask for all")
 	}
+	var incomplete []string
 	err := s.c.access.AsRoot(ctx, func(permit uint64) error {
 		newest, err := s.c.router.Confirm(ctx, permit)
 		if err != nil {
@@ -79,18 +80,23 @@ func (s *tenantService) CompactTenants(ctx context.Context, r *adminpb.CompactTe
 		err = context.Canceled // unless the task runs
 		background.Run(ctx, func(t *background.Task) {
 			var floors []*placementpb.Floor
-			if floors, err = s.newestFloors(t, tenants, newest); err == nil && len(floors) > 0 {
+			if floors, incomplete, err = s.newestFloors(t, tenants, newest); err == nil && len(floors) > 0 {
 				err = s.c.history.Compact(t, permit, floors)
 			}
 		})
 		return err
 	})
+	if err == nil && len(incomplete) > 0 {
+		return nil, status.Errorf(codes.Unavailable, "hawser: %d of the tenants, such as %q, may keep some history because a range did not answer; see `hawser cluster status`",
+			len(incomplete), incomplete[0])
+	}
 	return &adminpb.CompactTenantsResponse{}, s.c.access.Status(err)
 }
 
 // newestFloors returns the floors that discard all history of tenants. From cluster version 5 these are
 // their last changes, so that an idle tenant's watch still resumes. Before, space follows the lowest floor.
-func (s *tenantService) newestFloors(t *background.Task, tenants []*placementpb.Tenant, newest int64) (floors []*placementpb.Floor, err error) {
+// incomplete names the tenants whose last change may be later.
+func (s *tenantService) newestFloors(t *background.Task, tenants []*placementpb.Tenant, newest int64) (floors []*placementpb.Floor, incomplete []string, err error) {
 	cutoffs, changes := make([]history.Cutoff, len(tenants)), make([]history.Change, len(tenants))
 	for i, tenant := range tenants {
 		cutoffs[i], changes[i].Revision = history.Cutoff{Tenant: tenant, Revision: newest, Enough: math.MaxInt64}, newest
@@ -100,12 +106,15 @@ func (s *tenantService) newestFloors(t *background.Task, tenants []*placementpb.
 		again = errors.Is(err, history.ErrNoAnswer) && t.Sleep(retryPause)
 	}
 	if t.Stopped() {
-		return nil, t.Context().Err()
+		return nil, nil, t.Context().Err()
 	}
 	for i, c := range changes {
+		if c.Incomplete {
+			incomplete = append(incomplete, tenants[i].Name)
+		}
 		if c.Revision > 0 {
 			floors = append(floors, &placementpb.Floor{Tenant: tenants[i].Id, Revision: c.Revision})
 		}
 	}
-	return floors, err
+	return floors, incomplete, err
 }
