@@ -27,6 +27,7 @@ type leasing struct {
 	alarms    *alarms
 	bound     *bound
 	owners    leaseOwners
+	proxies   proxyCloses
 	// down reports whether a member is known to be down. Its session may still be open.
 	down func(nodeID uint64) bool
 
@@ -60,7 +61,8 @@ func (g *leasing) init(s *Sequencer) {
 		table: lease.NewTable(s.cfg.Leases), speech: &s.speech, proposals: &s.proposals, directory: &s.directory, sessions: &s.sessions, alarms: &s.alarms, bound: &s.bound,
 		closed: map[int64]closing{}, renewals: map[int64][]*leaseAsker{}, gone: map[int64]uint64{},
 		former: map[uint64]formerRange{}, down: func(nodeID uint64) bool { return s.control.Down(nodeID) },
-		owners: leaseOwners{policy: &s.policy, users: &s.authentication, owner: map[int64]uint64{}, count: map[uint64]int64{}, inBlock: map[uint64]int64{}},
+		proxies: proxyCloses{version: &s.version, silenceMillis: int64(s.cfg.ElectionTicks) * s.cfg.TickMillis},
+		owners:  leaseOwners{policy: &s.policy, users: &s.authentication, owner: map[int64]uint64{}, count: map[uint64]int64{}, inBlock: map[uint64]int64{}},
 	}
 }
 
@@ -357,7 +359,7 @@ func (g *leasing) sessionOver(n *node) {
 	}
 	slices.Sort(over)
 	for _, id := range over {
-		g.reopen(id)
+		g.revokeFailed(id)
 	}
 }
 

@@ -1,13 +1,14 @@
 package sequencer
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/hawser-kv/hawser/placement/lease"
 )
 
-// closeMillis is how long a lease stays closed for the first attempt to revoke it. The session of
-// a proxy that never returns does not end, so only this limit lets another node revoke the lease.
+// closeMillis is how long a lease stays closed for the first attempt to revoke it, however well its
+// node answers.
 const closeMillis = 10_000
 
 // closing records which owner closed a lease, and when on the lease clock.
@@ -20,20 +21,15 @@ func (id ownerID) attempt() lease.Attempt {
 	return lease.Attempt{Node: id.node, Session: id.session, Number: id.number}
 }
 
-// reopenOverdue opens the leases whose revoke has run out of time, or whose revoking member is down.
-// A late commit is rejected, and its node tries again.
+// reopenOverdue opens the leases whose revoke has run out of time, or whose revoking member is down
+// or proxy silent. A late commit is rejected, and its node tries again.
 func (g *leasing) reopenOverdue() {
-	var overdue []int64
-	// In any order: sorted below.
-	for id, c := range g.closed {
+	for _, id := range slices.Sorted(maps.Keys(g.closed)) {
+		c := g.closed[id]
 		age := g.table.Now() - c.since
-		if age >= renewalMillis && g.down(c.by.node) || age >= closeMillis && !g.table.Spare(g.table.Get(id), c.by.attempt()) {
-			overdue = append(overdue, id)
+		if g.abandoned(c) || age >= renewalMillis && g.down(c.by.node) || age >= closeMillis && !g.table.Spare(g.table.Get(id), c.by.attempt()) {
+			g.revokeFailed(id)
 		}
-	}
-	slices.Sort(overdue)
-	for _, id := range overdue {
-		g.reopen(id)
 	}
 }
 

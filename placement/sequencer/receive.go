@@ -27,6 +27,7 @@ func (s *Sequencer) Receive(m *placementpb.ToSequencer) {
 		return
 	}
 	if m.GetHeartbeatAck() != nil {
+		n.answeredAt = s.leasing.table.Now()
 		s.heard(n)
 		return
 	}

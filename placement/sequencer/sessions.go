@@ -50,6 +50,9 @@ type node struct {
 	cut   uint64
 	pace  cutPace
 	scope cutScope
+	// askedAt is when a proxy was last sent a heartbeat, and answeredAt when it last answered one,
+	// on the lease clock.
+	askedAt, answeredAt int64
 	// aborted owners of the session, and of later ones.
 	aborted map[ownerID]struct{}
 }

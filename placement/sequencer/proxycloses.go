@@ -1,0 +1,71 @@
+package sequencer
+
+import (
+	"slices"
+
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proto/rangepb"
+)
+
+// heartbeatsPerSilence is how many heartbeats a proxy gets before it counts as silent.
+const heartbeatsPerSilence = 4
+
+// proxyCloses finds the closes (R8) of standalone proxies that have died without ending their
+// streams. Proxies otherwise get no heartbeats, and a revoke normally ends before the first is due.
+type proxyCloses struct {
+	version *clusterVersion
+	// silenceMillis is the election timeout.
+	silenceMillis int64
+}
+
+// watches reports whether the closes of a node end with its silence.
+func (p proxyCloses) watches(n *node) bool {
+	return n != nil && !n.revokes && p.version.committed.Number() >= placementpb.Version5
+}
+
+// abandoned reports whether the proxy that closed a lease has been silent since, for an election
+// timeout. It sends the heartbeats that are due.
+func (g *leasing) abandoned(c closing) bool {
+	n := g.sessions.get(c.by.node)
+	if !g.proxies.watches(n) {
+		return false
+	}
+	now, heard := g.table.Now(), max(c.since, n.answeredAt)
+	pause := g.proxies.silenceMillis / heartbeatsPerSilence
+	if n.began && now-max(heard, n.askedAt) >= pause {
+		n.askedAt = now
+		m := g.speech.to(n)
+		m.Body = &placementpb.FromSequencer_Heartbeat{Heartbeat: &placementpb.Heartbeat{}}
+		g.speech.emit(n, m)
+	}
+	return now-heard > pause+g.proxies.silenceMillis
+}
+
+// revokeFailed opens a lease whose revoke can no longer commit. If that was a proxy's, it also
+// releases its latches: range leaders cannot tell whether a proxy lives.
+func (g *leasing) revokeFailed(id int64) {
+	by := g.closed[id].by
+	if l := g.table.Get(id); l != nil && g.proxies.watches(g.sessions.get(by.node)) {
+		owner := &placementpb.TxnID{NodeId: by.node, Session: by.session, Number: by.number}
+		for _, x := range g.rangesOf(g.spans(l.Pairs())) {
+			if x.open {
+				g.speech.unlatch(x, g.sessions.get(x.reg.node), owner)
+			}
+		}
+	}
+	g.reopen(id)
+}
+
+// rangesOf returns the ranges that overlap spans, which ascend.
+func (g *leasing) rangesOf(spans []*placementpb.LeaseSpan) (ranges []*ledger) {
+	for _, s := range spans {
+		g.directory.from(g.directory.lookup(s.Start), func(x *ledger) bool {
+			overlaps := x.desc.Span().Overlaps(rangepb.Span{Start: s.Start, End: s.End})
+			if overlaps {
+				ranges = append(ranges, x)
+			}
+			return overlaps
+		})
+	}
+	return slices.Compact(ranges)
+}
