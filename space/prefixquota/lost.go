@@ -1,13 +1,6 @@
 package prefixquota
 
-import (
-	"sync"
-	"time"
-)
-
-// lostAfter is how long no replica of a range must have been measurable before its part is
-// estimated. It outlasts a failover, during which puts wait and the bound on the overshoot holds.
-const lostAfter = 3 * time.Second
+import "sync"
 
 // rangeHistory remembers the measurements of one prefix by range, so that a lost range does not
 // block the puts to the rest of the prefix. It is safe for concurrent use.
@@ -18,8 +11,8 @@ type rangeHistory struct {
 
 type rangeRecord struct {
 	last Amount
-	// failing is when the first measurement since has failed, or zero.
-	failing time.Time
+	// lost: the range has been estimated since.
+	lost bool
 }
 
 func (h *rangeHistory) get(rangeID uint64) rangeRecord {
@@ -39,19 +32,12 @@ func (h *rangeHistory) set(rangeID uint64, r rangeRecord) {
 
 func (h *rangeHistory) measured(rangeID uint64, used Amount) { h.set(rangeID, rangeRecord{last: used}) }
 
-func (h *rangeHistory) failed(rangeID uint64, now time.Time) {
-	if r := h.get(rangeID); r.failing.IsZero() {
-		h.set(rangeID, rangeRecord{r.last, now})
-	}
-}
-
-func (h *rangeHistory) isLost(rangeID uint64, now time.Time) bool {
-	since := h.get(rangeID).failing
-	return !since.IsZero() && now.Sub(since) >= lostAfter
-}
-
-// estimate returns the larger of the last measurement and what a replica that is behind has.
+// estimate marks a range as lost. It returns the larger of its last measurement and what its
+// replicas have, which are behind.
 func (h *rangeHistory) estimate(rangeID uint64, stale Amount) Amount {
 	last := h.get(rangeID).last
-	return Amount{max(last.Bytes, stale.Bytes), max(last.Keys, stale.Keys)}
+	h.set(rangeID, rangeRecord{last: last, lost: true})
+	return larger(last, stale)
 }
+
+func larger(a, b Amount) Amount { return Amount{max(a.Bytes, b.Bytes), max(a.Keys, b.Keys)} }

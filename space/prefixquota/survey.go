@@ -62,31 +62,34 @@ type part struct {
 	// voters are the nodes left to ask, and refusals counts those of the first.
 	voters   []uint64
 	refusals int
-	// lost: the range has been unmeasurable for lostAfter. again are its voters, which are then asked
-	// for whatever they have, and stale says that they are.
-	lost, stale bool
-	again       []uint64
+	// lost: the last survey had to estimate the range, so no voter is waited for.
+	lost bool
+	// again are all voters. If none is current, each is asked for whatever it has: stale is then
+	// set, and most is the largest answer.
+	again []uint64
+	stale bool
+	most  Amount
 }
 
 // survey returns, for each target, at least what it holds with all writes that were acknowledged
 // before the call, or nil. It asks the sequencer once, and each member once per round. The part of
-// a lost range is estimated.
+// a range without a current replica is estimated.
 func (c *Cluster) survey(t *background.Task, targets []target) []*Amount {
 	results := make([]*Amount, len(targets))
 	todo := c.plan(t, targets)
 	for _, p := range todo {
 		results[p.target] = &Amount{}
-		p.lost, p.again = targets[p.target].ranges.isLost(p.span.RangeId, t.Now()), p.voters
+		p.lost, p.again = targets[p.target].ranges.get(p.span.RangeId).lost, p.voters
 	}
 	for round := 0; len(todo) > 0; round++ {
 		var again []*part
 		c.ask(t, todo, func(p *part, answer *placementpb.SpanUsage) {
 			of := &targets[p.target]
-			used, state := p.take(answer, of.ranges, t.Now())
+			used, done := p.take(answer, of.ranges)
 			switch sum := results[p.target]; {
-			case state == failed || t.Stopped():
+			case t.Stopped():
 				results[p.target] = nil
-			case state == asking:
+			case !done:
 				again = append(again, p)
 			case sum != nil:
 				*sum, of.estimated = sum.plus(used), of.estimated || p.stale
@@ -99,24 +102,15 @@ func (c *Cluster) survey(t *background.Task, targets []target) []*Amount {
 	return results
 }
 
-type partState uint8
-
-const (
-	asking partState = iota
-	measured
-	failed
-)
-
 // take takes the answer of the first voter, which is nil if that has failed.
-func (p *part) take(answer *placementpb.SpanUsage, h *rangeHistory, now time.Time) (Amount, partState) {
+func (p *part) take(answer *placementpb.SpanUsage, h *rangeHistory) (used Amount, done bool) {
 	id := p.span.RangeId
 	if answer != nil && !answer.Refused {
-		used := Amount{answer.Bytes, answer.Keys}
-		if p.stale {
-			return h.estimate(id, used), measured
+		if used = (Amount{answer.Bytes, answer.Keys}); !p.stale {
+			h.measured(id, used)
+			return used, true
 		}
-		h.measured(id, used)
-		return used, measured
+		p.most = larger(p.most, used)
 	}
 	if p.refusals++; answer == nil || p.refusals == patience || p.lost {
 		p.voters, p.refusals = p.voters[1:], 0
@@ -124,16 +118,13 @@ func (p *part) take(answer *placementpb.SpanUsage, h *rangeHistory, now time.Tim
 	switch {
 	case len(p.voters) > 0:
 	case p.stale:
-		return h.estimate(id, Amount{}), measured
-	case p.lost:
-		p.voters, p.stale = p.again, true
+		return h.estimate(id, p.most), true
+	default:
+		p.voters, p.lost, p.stale = p.again, true, true
 		p.span = proto.CloneOf(p.span) // the request may still be in use
 		p.span.Resolve = 0
-	default:
-		h.failed(id, now)
-		return Amount{}, failed
 	}
-	return Amount{}, asking
+	return Amount{}, false
 }
 
 // plan divides the targets among their ranges. It returns nothing if the sequencer does not answer.

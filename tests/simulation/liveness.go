@@ -36,8 +36,6 @@ type liveness struct {
 	// slowLeader: the slow node has led a group. Transactions that conflict then each wait for the slow
 	// commits of all before them, so requests have no deadline.
 	slowLeader bool
-	// sawUnavailable: some range has been unavailable.
-	sawUnavailable bool
 }
 
 // watchGoal is a revision that a watcher must reach on its connection.
@@ -70,7 +68,7 @@ func (l *liveness) check() {
 	directory := l.o.directory()
 	for _, d := range directory {
 		if !l.available(d) {
-			l.excused[[2]string{string(d.Start), string(d.End)}], l.sawUnavailable = w.time.now, true
+			l.excused[[2]string{string(d.Start), string(d.End)}] = w.time.now
 		}
 	}
 	for _, c := range w.clients {
@@ -170,15 +168,6 @@ func (l *liveness) deadline(began time.Duration, spans ...rangepb.Span) time.Dur
 	return began + promisedWithin
 }
 
-// quotaWait is how much longer a request may take because a prefix's quota waits for an unavailable range.
-// op may be nil.
-func (l *liveness) quotaWait(op *history.Op) time.Duration {
-	if l.o.w.opt.PrefixKeys == 0 || !l.sawUnavailable || op == nil || op.Put == nil && op.Txn == nil {
-		return 0
-	}
-	return 3 * time.Second
-}
-
 // waitsRightly reports whether one of the spans is unavailable now.
 func (l *liveness) waitsRightly(spans ...rangepb.Span) bool {
 	return l.deadline(0, spans...) > max(l.since, l.o.w.time.now-4*livenessPace)+promisedWithin
@@ -211,7 +200,7 @@ func (l *liveness) covers(c *simClient) bool {
 func (l *liveness) checkRequest(c *simClient) error {
 	w := l.o.w
 	if c.op == nil || l.slowLeader || w.time.now < c.began+promisedWithin || !l.covers(c) ||
-		w.time.now <= l.deadline(max(c.began, l.wide.lastRestart(c.op)), spansOf(c.op)...)+l.quotaWait(c.op) {
+		w.time.now <= l.deadline(max(c.began, l.wide.lastRestart(c.op)), spansOf(c.op)...) {
 		return nil
 	}
 	return l.overdue(c.node, fmt.Sprint("answer to ", c.op))

@@ -13,8 +13,8 @@ import (
 	"github.com/hawser-kv/hawser/space/prefixquota"
 )
 
-// TestPrefixQuotaOutlivesALostRange: the healthy part of a prefix takes puts up to the quota, and the
-// keys of its lost part still count.
+// TestPrefixQuotaOutlivesALostRange: the healthy part of a prefix takes puts up to the quota without
+// a pause, and the keys of its lost part still count.
 func TestPrefixQuotaOutlivesALostRange(t *testing.T) {
 	y := newTenancy(t, 1)
 	e, n, split := y.tenants[2], y.proxies[0], false
@@ -37,7 +37,10 @@ func TestPrefixQuotaOutlivesALostRange(t *testing.T) {
 	y.await(t, n, "a full prefix", func(task *background.Task) {
 		accepted, err := int64(-1), error(nil)
 		for ; err == nil; accepted++ {
-			err = put(task, int(accepted+1))
+			began := y.time.now
+			if err = put(task, int(accepted+1)); y.time.now-began > electionTimeout {
+				t.Errorf("put %d took %v", accepted+1, y.time.now-began)
+			}
 		}
 		if !errors.Is(err, prefixquota.ErrFull) || accepted != e.quota.Keys-inLostRange {
 			t.Errorf("%d puts were accepted, then: %v", accepted, err)

@@ -1,7 +1,6 @@
 package simulation
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -51,7 +50,7 @@ func (p *prober) step(mayBegin bool) (idle bool) {
 		}
 	case w.time.now > p.since+promisedWithin && live.waitsRightly(p.spans...):
 		p.done = nil
-	case w.time.now > p.since+promisedWithin && w.time.now > live.deadline(p.since, p.spans...)+live.quotaWait(cmp.Or(p.client.op, p.op)) && !live.slowLeader:
+	case w.time.now > p.since+promisedWithin && w.time.now > live.deadline(p.since, p.spans...) && !live.slowLeader:
 		w.failed(live.overdue(p.client.server, fmt.Sprintf("%s of a probe on %v", p.what, p.spans)))
 	default:
 		if p.done = nil; !done() {
