@@ -592,7 +592,7 @@ func (x MemberRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberRequest_Action.Descriptor instead.
 func (MemberRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66, 0}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67, 0}
 }
 
 type Job_Kind int32
@@ -645,7 +645,7 @@ func (x Job_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Job_Kind.Descriptor instead.
 func (Job_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68, 0}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69, 0}
 }
 
 // ToSequencer is one message of a node to S.
@@ -696,6 +696,7 @@ type ToSequencer struct {
 	//	*ToSequencer_Hold
 	//	*ToSequencer_Timeline
 	//	*ToSequencer_Follow
+	//	*ToSequencer_Deferral
 	Body          isToSequencer_Body `protobuf_oneof:"body"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1081,6 +1082,15 @@ func (x *ToSequencer) GetFollow() *FollowRequest {
 	return nil
 }
 
+func (x *ToSequencer) GetDeferral() *Deferral {
+	if x != nil {
+		if x, ok := x.Body.(*ToSequencer_Deferral); ok {
+			return x.Deferral
+		}
+	}
+	return nil
+}
+
 type isToSequencer_Body interface {
 	isToSequencer_Body()
 }
@@ -1227,6 +1237,10 @@ type ToSequencer_Follow struct {
 	Follow *FollowRequest `protobuf:"bytes,160,opt,name=follow,proto3,oneof"`
 }
 
+type ToSequencer_Deferral struct {
+	Deferral *Deferral `protobuf:"bytes,72,opt,name=deferral,proto3,oneof"`
+}
+
 func (*ToSequencer_Subscribe) isToSequencer_Body() {}
 
 func (*ToSequencer_Register) isToSequencer_Body() {}
@@ -1297,6 +1311,81 @@ func (*ToSequencer_Timeline) isToSequencer_Body() {}
 
 func (*ToSequencer_Follow) isToSequencer_Body() {}
 
+func (*ToSequencer_Deferral) isToSequencer_Body() {}
+
+// Deferral asks the sequencer to begin no split or merge in a span, because one has made a write
+// start over (R11). It has no answer.
+type Deferral struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// id names the write among those of its node.
+	Id    uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Start []byte `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
+	// end is empty for the end of the keyspace.
+	End []byte `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`
+	// over ends the deferral.
+	Over          bool `protobuf:"varint,4,opt,name=over,proto3" json:"over,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Deferral) Reset() {
+	*x = Deferral{}
+	mi := &file_proto_placementpb_placement_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Deferral) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Deferral) ProtoMessage() {}
+
+func (x *Deferral) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_placement_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Deferral.ProtoReflect.Descriptor instead.
+func (*Deferral) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Deferral) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Deferral) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *Deferral) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *Deferral) GetOver() bool {
+	if x != nil {
+		return x.Over
+	}
+	return false
+}
+
 // FromSequencer is one message of S to a node. Without a body it says that S of
 // this epoch does not know the node's session: the node subscribes with a new
 // one.
@@ -1356,7 +1445,7 @@ type FromSequencer struct {
 
 func (x *FromSequencer) Reset() {
 	*x = FromSequencer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[1]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1368,7 +1457,7 @@ func (x *FromSequencer) String() string {
 func (*FromSequencer) ProtoMessage() {}
 
 func (x *FromSequencer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[1]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1381,7 +1470,7 @@ func (x *FromSequencer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FromSequencer.ProtoReflect.Descriptor instead.
 func (*FromSequencer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{1}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *FromSequencer) GetClusterId() uint64 {
@@ -1878,7 +1967,7 @@ type CutPace struct {
 
 func (x *CutPace) Reset() {
 	*x = CutPace{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[2]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1890,7 +1979,7 @@ func (x *CutPace) String() string {
 func (*CutPace) ProtoMessage() {}
 
 func (x *CutPace) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[2]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1903,7 +1992,7 @@ func (x *CutPace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPace.ProtoReflect.Descriptor instead.
 func (*CutPace) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{2}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *CutPace) GetRelaxed() bool {
@@ -1926,7 +2015,7 @@ type CutScope struct {
 
 func (x *CutScope) Reset() {
 	*x = CutScope{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1938,7 +2027,7 @@ func (x *CutScope) String() string {
 func (*CutScope) ProtoMessage() {}
 
 func (x *CutScope) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[3]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1951,7 +2040,7 @@ func (x *CutScope) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutScope.ProtoReflect.Descriptor instead.
 func (*CutScope) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{3}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CutScope) GetPartial() bool {
@@ -1992,7 +2081,7 @@ type Subscribe struct {
 
 func (x *Subscribe) Reset() {
 	*x = Subscribe{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2004,7 +2093,7 @@ func (x *Subscribe) String() string {
 func (*Subscribe) ProtoMessage() {}
 
 func (x *Subscribe) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[4]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2017,7 +2106,7 @@ func (x *Subscribe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Subscribe.ProtoReflect.Descriptor instead.
 func (*Subscribe) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{4}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Subscribe) GetRevokesLeases() bool {
@@ -2116,7 +2205,7 @@ type Cut struct {
 
 func (x *Cut) Reset() {
 	*x = Cut{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2128,7 +2217,7 @@ func (x *Cut) String() string {
 func (*Cut) ProtoMessage() {}
 
 func (x *Cut) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[5]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2141,7 +2230,7 @@ func (x *Cut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cut.ProtoReflect.Descriptor instead.
 func (*Cut) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{5}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Cut) GetRevision() int64 {
@@ -2295,7 +2384,7 @@ type Mark struct {
 
 func (x *Mark) Reset() {
 	*x = Mark{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2307,7 +2396,7 @@ func (x *Mark) String() string {
 func (*Mark) ProtoMessage() {}
 
 func (x *Mark) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[6]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2320,7 +2409,7 @@ func (x *Mark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mark.ProtoReflect.Descriptor instead.
 func (*Mark) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{6}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Mark) GetRangeId() uint64 {
@@ -2348,7 +2437,7 @@ type RangeEpoch struct {
 
 func (x *RangeEpoch) Reset() {
 	*x = RangeEpoch{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2360,7 +2449,7 @@ func (x *RangeEpoch) String() string {
 func (*RangeEpoch) ProtoMessage() {}
 
 func (x *RangeEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[7]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2373,7 +2462,7 @@ func (x *RangeEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeEpoch.ProtoReflect.Descriptor instead.
 func (*RangeEpoch) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{7}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RangeEpoch) GetRangeId() uint64 {
@@ -2404,7 +2493,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2416,7 +2505,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[8]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2429,7 +2518,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{8}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Register) GetRangeId() uint64 {
@@ -2485,7 +2574,7 @@ type Registered struct {
 
 func (x *Registered) Reset() {
 	*x = Registered{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2497,7 +2586,7 @@ func (x *Registered) String() string {
 func (*Registered) ProtoMessage() {}
 
 func (x *Registered) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[9]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2510,7 +2599,7 @@ func (x *Registered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Registered.ProtoReflect.Descriptor instead.
 func (*Registered) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{9}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Registered) GetRangeId() uint64 {
@@ -2598,7 +2687,7 @@ type GrantRequest struct {
 
 func (x *GrantRequest) Reset() {
 	*x = GrantRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2610,7 +2699,7 @@ func (x *GrantRequest) String() string {
 func (*GrantRequest) ProtoMessage() {}
 
 func (x *GrantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[10]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2623,7 +2712,7 @@ func (x *GrantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantRequest.ProtoReflect.Descriptor instead.
 func (*GrantRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{10}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GrantRequest) GetRangeId() uint64 {
@@ -2717,7 +2806,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2729,7 +2818,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[11]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2742,7 +2831,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{11}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Grant) GetRangeId() uint64 {
@@ -2814,7 +2903,7 @@ type WriteRefusal struct {
 
 func (x *WriteRefusal) Reset() {
 	*x = WriteRefusal{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2826,7 +2915,7 @@ func (x *WriteRefusal) String() string {
 func (*WriteRefusal) ProtoMessage() {}
 
 func (x *WriteRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[12]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2839,7 +2928,7 @@ func (x *WriteRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteRefusal.ProtoReflect.Descriptor instead.
 func (*WriteRefusal) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{12}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *WriteRefusal) GetWrite() uint32 {
@@ -2871,7 +2960,7 @@ type Query struct {
 
 func (x *Query) Reset() {
 	*x = Query{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2883,7 +2972,7 @@ func (x *Query) String() string {
 func (*Query) ProtoMessage() {}
 
 func (x *Query) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[13]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2896,7 +2985,7 @@ func (x *Query) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Query.ProtoReflect.Descriptor instead.
 func (*Query) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{13}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Query) GetId() uint64 {
@@ -2947,7 +3036,7 @@ type QueryAnswer struct {
 
 func (x *QueryAnswer) Reset() {
 	*x = QueryAnswer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2959,7 +3048,7 @@ func (x *QueryAnswer) String() string {
 func (*QueryAnswer) ProtoMessage() {}
 
 func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[14]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2972,7 +3061,7 @@ func (x *QueryAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryAnswer.ProtoReflect.Descriptor instead.
 func (*QueryAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{14}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *QueryAnswer) GetId() uint64 {
@@ -3052,7 +3141,7 @@ type Participant struct {
 
 func (x *Participant) Reset() {
 	*x = Participant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3064,7 +3153,7 @@ func (x *Participant) String() string {
 func (*Participant) ProtoMessage() {}
 
 func (x *Participant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[15]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3077,7 +3166,7 @@ func (x *Participant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Participant.ProtoReflect.Descriptor instead.
 func (*Participant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{15}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Participant) GetRangeId() uint64 {
@@ -3141,7 +3230,7 @@ type Step struct {
 
 func (x *Step) Reset() {
 	*x = Step{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3153,7 +3242,7 @@ func (x *Step) String() string {
 func (*Step) ProtoMessage() {}
 
 func (x *Step) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[16]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3166,7 +3255,7 @@ func (x *Step) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Step.ProtoReflect.Descriptor instead.
 func (*Step) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{16}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Step) GetRevision() int64 {
@@ -3191,14 +3280,20 @@ type TxnID struct {
 	Number  uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
 	// no_wait is set only in latch requests, and is not part of the owner's identity. The owner
 	// latches out of key order, so a conflict must reject its request (R7).
-	NoWait        bool `protobuf:"varint,4,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
+	NoWait bool `protobuf:"varint,4,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
+	// system, likewise, marks a request that no client made. It may use the reserve of a full queue.
+	System bool `protobuf:"varint,70,opt,name=system,proto3" json:"system,omitempty"`
+	// age, likewise, is set by an owner that may wait for latches out of key order. The lower is the older.
+	Age int64 `protobuf:"varint,71,opt,name=age,proto3" json:"age,omitempty"`
+	// holds, likewise, says that the owner has other latches. It must not wait behind an older one (R7).
+	Holds         bool `protobuf:"varint,72,opt,name=holds,proto3" json:"holds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TxnID) Reset() {
 	*x = TxnID{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3210,7 +3305,7 @@ func (x *TxnID) String() string {
 func (*TxnID) ProtoMessage() {}
 
 func (x *TxnID) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[17]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3223,7 +3318,7 @@ func (x *TxnID) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnID.ProtoReflect.Descriptor instead.
 func (*TxnID) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{17}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TxnID) GetNodeId() uint64 {
@@ -3254,6 +3349,27 @@ func (x *TxnID) GetNoWait() bool {
 	return false
 }
 
+func (x *TxnID) GetSystem() bool {
+	if x != nil {
+		return x.System
+	}
+	return false
+}
+
+func (x *TxnID) GetAge() int64 {
+	if x != nil {
+		return x.Age
+	}
+	return 0
+}
+
+func (x *TxnID) GetHolds() bool {
+	if x != nil {
+		return x.Holds
+	}
+	return false
+}
+
 // TxnCommit asks S to assign a revision and decide the transaction.
 type TxnCommit struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -3274,7 +3390,7 @@ type TxnCommit struct {
 
 func (x *TxnCommit) Reset() {
 	*x = TxnCommit{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3286,7 +3402,7 @@ func (x *TxnCommit) String() string {
 func (*TxnCommit) ProtoMessage() {}
 
 func (x *TxnCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[18]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3299,7 +3415,7 @@ func (x *TxnCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnCommit.ProtoReflect.Descriptor instead.
 func (*TxnCommit) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{18}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TxnCommit) GetOwner() *TxnID {
@@ -3350,7 +3466,7 @@ type TxnAbort struct {
 
 func (x *TxnAbort) Reset() {
 	*x = TxnAbort{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3362,7 +3478,7 @@ func (x *TxnAbort) String() string {
 func (*TxnAbort) ProtoMessage() {}
 
 func (x *TxnAbort) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[19]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3375,7 +3491,7 @@ func (x *TxnAbort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnAbort.ProtoReflect.Descriptor instead.
 func (*TxnAbort) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{19}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TxnAbort) GetOwner() *TxnID {
@@ -3407,7 +3523,7 @@ type TxnResult struct {
 
 func (x *TxnResult) Reset() {
 	*x = TxnResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3419,7 +3535,7 @@ func (x *TxnResult) String() string {
 func (*TxnResult) ProtoMessage() {}
 
 func (x *TxnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[20]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3432,7 +3548,7 @@ func (x *TxnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResult.ProtoReflect.Descriptor instead.
 func (*TxnResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{20}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TxnResult) GetOwner() *TxnID {
@@ -3483,7 +3599,7 @@ type Decided struct {
 
 func (x *Decided) Reset() {
 	*x = Decided{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3495,7 +3611,7 @@ func (x *Decided) String() string {
 func (*Decided) ProtoMessage() {}
 
 func (x *Decided) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[21]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3508,7 +3624,7 @@ func (x *Decided) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decided.ProtoReflect.Descriptor instead.
 func (*Decided) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{21}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Decided) GetRangeId() uint64 {
@@ -3603,7 +3719,7 @@ type DecidedTxn struct {
 
 func (x *DecidedTxn) Reset() {
 	*x = DecidedTxn{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3615,7 +3731,7 @@ func (x *DecidedTxn) String() string {
 func (*DecidedTxn) ProtoMessage() {}
 
 func (x *DecidedTxn) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[22]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3628,7 +3744,7 @@ func (x *DecidedTxn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecidedTxn.ProtoReflect.Descriptor instead.
 func (*DecidedTxn) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{22}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DecidedTxn) GetOwner() *TxnID {
@@ -3664,7 +3780,7 @@ type DecidedSplit struct {
 
 func (x *DecidedSplit) Reset() {
 	*x = DecidedSplit{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3676,7 +3792,7 @@ func (x *DecidedSplit) String() string {
 func (*DecidedSplit) ProtoMessage() {}
 
 func (x *DecidedSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[23]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3689,7 +3805,7 @@ func (x *DecidedSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecidedSplit.ProtoReflect.Descriptor instead.
 func (*DecidedSplit) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{23}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DecidedSplit) GetKey() []byte {
@@ -3725,7 +3841,7 @@ type Unlatch struct {
 
 func (x *Unlatch) Reset() {
 	*x = Unlatch{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3737,7 +3853,7 @@ func (x *Unlatch) String() string {
 func (*Unlatch) ProtoMessage() {}
 
 func (x *Unlatch) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[24]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3750,7 +3866,7 @@ func (x *Unlatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unlatch.ProtoReflect.Descriptor instead.
 func (*Unlatch) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{24}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Unlatch) GetRangeId() uint64 {
@@ -3781,7 +3897,7 @@ type Report struct {
 
 func (x *Report) Reset() {
 	*x = Report{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3793,7 +3909,7 @@ func (x *Report) String() string {
 func (*Report) ProtoMessage() {}
 
 func (x *Report) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[25]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3806,7 +3922,7 @@ func (x *Report) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Report.ProtoReflect.Descriptor instead.
 func (*Report) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{25}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Report) GetRangeId() uint64 {
@@ -3842,7 +3958,7 @@ type Deactivate struct {
 
 func (x *Deactivate) Reset() {
 	*x = Deactivate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3854,7 +3970,7 @@ func (x *Deactivate) String() string {
 func (*Deactivate) ProtoMessage() {}
 
 func (x *Deactivate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[26]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3867,7 +3983,7 @@ func (x *Deactivate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deactivate.ProtoReflect.Descriptor instead.
 func (*Deactivate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{26}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Deactivate) GetRangeId() uint64 {
@@ -3903,7 +4019,7 @@ type Deactivated struct {
 
 func (x *Deactivated) Reset() {
 	*x = Deactivated{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3915,7 +4031,7 @@ func (x *Deactivated) String() string {
 func (*Deactivated) ProtoMessage() {}
 
 func (x *Deactivated) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[27]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3928,7 +4044,7 @@ func (x *Deactivated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deactivated.ProtoReflect.Descriptor instead.
 func (*Deactivated) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{27}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Deactivated) GetRangeId() uint64 {
@@ -3962,7 +4078,7 @@ type Wake struct {
 
 func (x *Wake) Reset() {
 	*x = Wake{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3974,7 +4090,7 @@ func (x *Wake) String() string {
 func (*Wake) ProtoMessage() {}
 
 func (x *Wake) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[28]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3987,7 +4103,7 @@ func (x *Wake) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Wake.ProtoReflect.Descriptor instead.
 func (*Wake) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{28}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Wake) GetRangeId() uint64 {
@@ -4013,7 +4129,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4025,7 +4141,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[29]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4038,7 +4154,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{29}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SplitRequest) GetId() uint64 {
@@ -4083,7 +4199,7 @@ type SplitResult struct {
 
 func (x *SplitResult) Reset() {
 	*x = SplitResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4095,7 +4211,7 @@ func (x *SplitResult) String() string {
 func (*SplitResult) ProtoMessage() {}
 
 func (x *SplitResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[30]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4108,7 +4224,7 @@ func (x *SplitResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitResult.ProtoReflect.Descriptor instead.
 func (*SplitResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{30}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SplitResult) GetId() uint64 {
@@ -4166,7 +4282,7 @@ type CompactRequest struct {
 
 func (x *CompactRequest) Reset() {
 	*x = CompactRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4178,7 +4294,7 @@ func (x *CompactRequest) String() string {
 func (*CompactRequest) ProtoMessage() {}
 
 func (x *CompactRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[31]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4191,7 +4307,7 @@ func (x *CompactRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactRequest.ProtoReflect.Descriptor instead.
 func (*CompactRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{31}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CompactRequest) GetId() uint64 {
@@ -4250,7 +4366,7 @@ type CompactResult struct {
 
 func (x *CompactResult) Reset() {
 	*x = CompactResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4262,7 +4378,7 @@ func (x *CompactResult) String() string {
 func (*CompactResult) ProtoMessage() {}
 
 func (x *CompactResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[32]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4275,7 +4391,7 @@ func (x *CompactResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CompactResult.ProtoReflect.Descriptor instead.
 func (*CompactResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{32}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CompactResult) GetId() uint64 {
@@ -4318,7 +4434,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4330,7 +4446,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[33]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4343,7 +4459,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{33}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *UpgradeRequest) GetId() uint64 {
@@ -4374,7 +4490,7 @@ type UpgradeResult struct {
 
 func (x *UpgradeResult) Reset() {
 	*x = UpgradeResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4386,7 +4502,7 @@ func (x *UpgradeResult) String() string {
 func (*UpgradeResult) ProtoMessage() {}
 
 func (x *UpgradeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[34]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4399,7 +4515,7 @@ func (x *UpgradeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResult.ProtoReflect.Descriptor instead.
 func (*UpgradeResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{34}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *UpgradeResult) GetId() uint64 {
@@ -4445,7 +4561,7 @@ type AuthRequest struct {
 
 func (x *AuthRequest) Reset() {
 	*x = AuthRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4457,7 +4573,7 @@ func (x *AuthRequest) String() string {
 func (*AuthRequest) ProtoMessage() {}
 
 func (x *AuthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[35]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4470,7 +4586,7 @@ func (x *AuthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRequest.ProtoReflect.Descriptor instead.
 func (*AuthRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{35}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *AuthRequest) GetId() uint64 {
@@ -4517,7 +4633,7 @@ type AuthResult struct {
 
 func (x *AuthResult) Reset() {
 	*x = AuthResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4529,7 +4645,7 @@ func (x *AuthResult) String() string {
 func (*AuthResult) ProtoMessage() {}
 
 func (x *AuthResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[36]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4542,7 +4658,7 @@ func (x *AuthResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthResult.ProtoReflect.Descriptor instead.
 func (*AuthResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{36}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AuthResult) GetId() uint64 {
@@ -4628,7 +4744,7 @@ type AuthChange struct {
 
 func (x *AuthChange) Reset() {
 	*x = AuthChange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4640,7 +4756,7 @@ func (x *AuthChange) String() string {
 func (*AuthChange) ProtoMessage() {}
 
 func (x *AuthChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[37]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4653,7 +4769,7 @@ func (x *AuthChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthChange.ProtoReflect.Descriptor instead.
 func (*AuthChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{37}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AuthChange) GetChange() isAuthChange_Change {
@@ -4863,7 +4979,7 @@ type AuthEnable struct {
 
 func (x *AuthEnable) Reset() {
 	*x = AuthEnable{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4875,7 +4991,7 @@ func (x *AuthEnable) String() string {
 func (*AuthEnable) ProtoMessage() {}
 
 func (x *AuthEnable) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[38]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4888,7 +5004,7 @@ func (x *AuthEnable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthEnable.ProtoReflect.Descriptor instead.
 func (*AuthEnable) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{38}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{39}
 }
 
 type AuthDisable struct {
@@ -4899,7 +5015,7 @@ type AuthDisable struct {
 
 func (x *AuthDisable) Reset() {
 	*x = AuthDisable{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4911,7 +5027,7 @@ func (x *AuthDisable) String() string {
 func (*AuthDisable) ProtoMessage() {}
 
 func (x *AuthDisable) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[39]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4924,7 +5040,7 @@ func (x *AuthDisable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDisable.ProtoReflect.Descriptor instead.
 func (*AuthDisable) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{39}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{40}
 }
 
 type AuthAddUser struct {
@@ -4940,7 +5056,7 @@ type AuthAddUser struct {
 
 func (x *AuthAddUser) Reset() {
 	*x = AuthAddUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4952,7 +5068,7 @@ func (x *AuthAddUser) String() string {
 func (*AuthAddUser) ProtoMessage() {}
 
 func (x *AuthAddUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[40]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4965,7 +5081,7 @@ func (x *AuthAddUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthAddUser.ProtoReflect.Descriptor instead.
 func (*AuthAddUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{40}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AuthAddUser) GetName() string {
@@ -4998,7 +5114,7 @@ type AuthDeleteUser struct {
 
 func (x *AuthDeleteUser) Reset() {
 	*x = AuthDeleteUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5010,7 +5126,7 @@ func (x *AuthDeleteUser) String() string {
 func (*AuthDeleteUser) ProtoMessage() {}
 
 func (x *AuthDeleteUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[41]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5023,7 +5139,7 @@ func (x *AuthDeleteUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDeleteUser.ProtoReflect.Descriptor instead.
 func (*AuthDeleteUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{41}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AuthDeleteUser) GetName() string {
@@ -5044,7 +5160,7 @@ type AuthSetPassword struct {
 
 func (x *AuthSetPassword) Reset() {
 	*x = AuthSetPassword{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5056,7 +5172,7 @@ func (x *AuthSetPassword) String() string {
 func (*AuthSetPassword) ProtoMessage() {}
 
 func (x *AuthSetPassword) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[42]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5069,7 +5185,7 @@ func (x *AuthSetPassword) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthSetPassword.ProtoReflect.Descriptor instead.
 func (*AuthSetPassword) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{42}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AuthSetPassword) GetName() string {
@@ -5096,7 +5212,7 @@ type AuthGrantRole struct {
 
 func (x *AuthGrantRole) Reset() {
 	*x = AuthGrantRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5108,7 +5224,7 @@ func (x *AuthGrantRole) String() string {
 func (*AuthGrantRole) ProtoMessage() {}
 
 func (x *AuthGrantRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[43]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5121,7 +5237,7 @@ func (x *AuthGrantRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthGrantRole.ProtoReflect.Descriptor instead.
 func (*AuthGrantRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{43}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AuthGrantRole) GetUser() string {
@@ -5148,7 +5264,7 @@ type AuthRevokeRole struct {
 
 func (x *AuthRevokeRole) Reset() {
 	*x = AuthRevokeRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5160,7 +5276,7 @@ func (x *AuthRevokeRole) String() string {
 func (*AuthRevokeRole) ProtoMessage() {}
 
 func (x *AuthRevokeRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[44]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5173,7 +5289,7 @@ func (x *AuthRevokeRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRevokeRole.ProtoReflect.Descriptor instead.
 func (*AuthRevokeRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{44}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AuthRevokeRole) GetUser() string {
@@ -5199,7 +5315,7 @@ type AuthAddRole struct {
 
 func (x *AuthAddRole) Reset() {
 	*x = AuthAddRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5211,7 +5327,7 @@ func (x *AuthAddRole) String() string {
 func (*AuthAddRole) ProtoMessage() {}
 
 func (x *AuthAddRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[45]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5224,7 +5340,7 @@ func (x *AuthAddRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthAddRole.ProtoReflect.Descriptor instead.
 func (*AuthAddRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{45}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AuthAddRole) GetName() string {
@@ -5243,7 +5359,7 @@ type AuthDeleteRole struct {
 
 func (x *AuthDeleteRole) Reset() {
 	*x = AuthDeleteRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5255,7 +5371,7 @@ func (x *AuthDeleteRole) String() string {
 func (*AuthDeleteRole) ProtoMessage() {}
 
 func (x *AuthDeleteRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[46]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5268,7 +5384,7 @@ func (x *AuthDeleteRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthDeleteRole.ProtoReflect.Descriptor instead.
 func (*AuthDeleteRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{46}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AuthDeleteRole) GetName() string {
@@ -5289,7 +5405,7 @@ type AuthGrantPermission struct {
 
 func (x *AuthGrantPermission) Reset() {
 	*x = AuthGrantPermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5301,7 +5417,7 @@ func (x *AuthGrantPermission) String() string {
 func (*AuthGrantPermission) ProtoMessage() {}
 
 func (x *AuthGrantPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[47]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5314,7 +5430,7 @@ func (x *AuthGrantPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthGrantPermission.ProtoReflect.Descriptor instead.
 func (*AuthGrantPermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{47}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AuthGrantPermission) GetRole() string {
@@ -5348,7 +5464,7 @@ type AuthRevokePermission struct {
 
 func (x *AuthRevokePermission) Reset() {
 	*x = AuthRevokePermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5360,7 +5476,7 @@ func (x *AuthRevokePermission) String() string {
 func (*AuthRevokePermission) ProtoMessage() {}
 
 func (x *AuthRevokePermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[48]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5373,7 +5489,7 @@ func (x *AuthRevokePermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRevokePermission.ProtoReflect.Descriptor instead.
 func (*AuthRevokePermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{48}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AuthRevokePermission) GetRole() string {
@@ -5402,7 +5518,7 @@ type AuthInterval struct {
 
 func (x *AuthInterval) Reset() {
 	*x = AuthInterval{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5414,7 +5530,7 @@ func (x *AuthInterval) String() string {
 func (*AuthInterval) ProtoMessage() {}
 
 func (x *AuthInterval) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[49]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5427,7 +5543,7 @@ func (x *AuthInterval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthInterval.ProtoReflect.Descriptor instead.
 func (*AuthInterval) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{49}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AuthInterval) GetKey() []byte {
@@ -5460,7 +5576,7 @@ type AuthSnapshot struct {
 
 func (x *AuthSnapshot) Reset() {
 	*x = AuthSnapshot{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5472,7 +5588,7 @@ func (x *AuthSnapshot) String() string {
 func (*AuthSnapshot) ProtoMessage() {}
 
 func (x *AuthSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[50]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5485,7 +5601,7 @@ func (x *AuthSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthSnapshot.ProtoReflect.Descriptor instead.
 func (*AuthSnapshot) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{50}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AuthSnapshot) GetHeader() *AuthHeader {
@@ -5546,7 +5662,7 @@ type AuthHeader struct {
 
 func (x *AuthHeader) Reset() {
 	*x = AuthHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5558,7 +5674,7 @@ func (x *AuthHeader) String() string {
 func (*AuthHeader) ProtoMessage() {}
 
 func (x *AuthHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[51]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5571,7 +5687,7 @@ func (x *AuthHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthHeader.ProtoReflect.Descriptor instead.
 func (*AuthHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{51}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AuthHeader) GetEnabled() bool {
@@ -5623,7 +5739,7 @@ type AuthUser struct {
 
 func (x *AuthUser) Reset() {
 	*x = AuthUser{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5635,7 +5751,7 @@ func (x *AuthUser) String() string {
 func (*AuthUser) ProtoMessage() {}
 
 func (x *AuthUser) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[52]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5648,7 +5764,7 @@ func (x *AuthUser) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthUser.ProtoReflect.Descriptor instead.
 func (*AuthUser) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{52}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AuthUser) GetId() uint64 {
@@ -5710,7 +5826,7 @@ type AuthHeldRole struct {
 
 func (x *AuthHeldRole) Reset() {
 	*x = AuthHeldRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5722,7 +5838,7 @@ func (x *AuthHeldRole) String() string {
 func (*AuthHeldRole) ProtoMessage() {}
 
 func (x *AuthHeldRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[53]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5735,7 +5851,7 @@ func (x *AuthHeldRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthHeldRole.ProtoReflect.Descriptor instead.
 func (*AuthHeldRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{53}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AuthHeldRole) GetName() string {
@@ -5764,7 +5880,7 @@ type AuthRole struct {
 
 func (x *AuthRole) Reset() {
 	*x = AuthRole{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5776,7 +5892,7 @@ func (x *AuthRole) String() string {
 func (*AuthRole) ProtoMessage() {}
 
 func (x *AuthRole) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[54]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5789,7 +5905,7 @@ func (x *AuthRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthRole.ProtoReflect.Descriptor instead.
 func (*AuthRole) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{54}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AuthRole) GetId() uint64 {
@@ -5822,7 +5938,7 @@ type AuthPermission struct {
 
 func (x *AuthPermission) Reset() {
 	*x = AuthPermission{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5834,7 +5950,7 @@ func (x *AuthPermission) String() string {
 func (*AuthPermission) ProtoMessage() {}
 
 func (x *AuthPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[55]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5847,7 +5963,7 @@ func (x *AuthPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthPermission.ProtoReflect.Descriptor instead.
 func (*AuthPermission) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{55}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AuthPermission) GetRoleId() uint64 {
@@ -5898,7 +6014,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5910,7 +6026,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[56]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5923,7 +6039,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{56}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Alarm) GetKind() int32 {
@@ -5950,7 +6066,7 @@ type AlarmList struct {
 
 func (x *AlarmList) Reset() {
 	*x = AlarmList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5962,7 +6078,7 @@ func (x *AlarmList) String() string {
 func (*AlarmList) ProtoMessage() {}
 
 func (x *AlarmList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[57]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5975,7 +6091,7 @@ func (x *AlarmList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmList.ProtoReflect.Descriptor instead.
 func (*AlarmList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{57}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AlarmList) GetAlarms() []*Alarm {
@@ -5997,7 +6113,7 @@ type AlarmRequest struct {
 
 func (x *AlarmRequest) Reset() {
 	*x = AlarmRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6009,7 +6125,7 @@ func (x *AlarmRequest) String() string {
 func (*AlarmRequest) ProtoMessage() {}
 
 func (x *AlarmRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[58]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6022,7 +6138,7 @@ func (x *AlarmRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmRequest.ProtoReflect.Descriptor instead.
 func (*AlarmRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{58}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *AlarmRequest) GetId() uint64 {
@@ -6062,7 +6178,7 @@ type AlarmResult struct {
 
 func (x *AlarmResult) Reset() {
 	*x = AlarmResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6074,7 +6190,7 @@ func (x *AlarmResult) String() string {
 func (*AlarmResult) ProtoMessage() {}
 
 func (x *AlarmResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[59]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6087,7 +6203,7 @@ func (x *AlarmResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmResult.ProtoReflect.Descriptor instead.
 func (*AlarmResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{59}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *AlarmResult) GetId() uint64 {
@@ -6136,7 +6252,7 @@ type AlarmChange struct {
 
 func (x *AlarmChange) Reset() {
 	*x = AlarmChange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6148,7 +6264,7 @@ func (x *AlarmChange) String() string {
 func (*AlarmChange) ProtoMessage() {}
 
 func (x *AlarmChange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[60]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6161,7 +6277,7 @@ func (x *AlarmChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AlarmChange.ProtoReflect.Descriptor instead.
 func (*AlarmChange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{60}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *AlarmChange) GetAlarm() *Alarm {
@@ -6212,7 +6328,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6224,7 +6340,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[61]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6237,7 +6353,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{61}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Node) GetNodeId() uint64 {
@@ -6336,7 +6452,7 @@ type NodeList struct {
 
 func (x *NodeList) Reset() {
 	*x = NodeList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6348,7 +6464,7 @@ func (x *NodeList) String() string {
 func (*NodeList) ProtoMessage() {}
 
 func (x *NodeList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[62]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6361,7 +6477,7 @@ func (x *NodeList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeList.ProtoReflect.Descriptor instead.
 func (*NodeList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{62}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *NodeList) GetNodes() []*Node {
@@ -6396,7 +6512,7 @@ type MembershipHeader struct {
 
 func (x *MembershipHeader) Reset() {
 	*x = MembershipHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6408,7 +6524,7 @@ func (x *MembershipHeader) String() string {
 func (*MembershipHeader) ProtoMessage() {}
 
 func (x *MembershipHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[63]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6421,7 +6537,7 @@ func (x *MembershipHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembershipHeader.ProtoReflect.Descriptor instead.
 func (*MembershipHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{63}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *MembershipHeader) GetGeneration() uint64 {
@@ -6470,7 +6586,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6482,7 +6598,7 @@ func (x *Configuration) String() string {
 func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[64]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6495,7 +6611,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{64}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Configuration) GetSettings() *Settings {
@@ -6536,7 +6652,7 @@ type PlacementResult struct {
 
 func (x *PlacementResult) Reset() {
 	*x = PlacementResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6548,7 +6664,7 @@ func (x *PlacementResult) String() string {
 func (*PlacementResult) ProtoMessage() {}
 
 func (x *PlacementResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[65]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6561,7 +6677,7 @@ func (x *PlacementResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementResult.ProtoReflect.Descriptor instead.
 func (*PlacementResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{65}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *PlacementResult) GetId() uint64 {
@@ -6649,7 +6765,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6661,7 +6777,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[66]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6674,7 +6790,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{66}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *MemberRequest) GetId() uint64 {
@@ -6753,7 +6869,7 @@ type MemberResult struct {
 
 func (x *MemberResult) Reset() {
 	*x = MemberResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6765,7 +6881,7 @@ func (x *MemberResult) String() string {
 func (*MemberResult) ProtoMessage() {}
 
 func (x *MemberResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[67]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6778,7 +6894,7 @@ func (x *MemberResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberResult.ProtoReflect.Descriptor instead.
 func (*MemberResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{67}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *MemberResult) GetId() uint64 {
@@ -6854,7 +6970,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6866,7 +6982,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[68]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6879,7 +6995,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{68}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *Job) GetKind() Job_Kind {
@@ -6939,7 +7055,7 @@ type ReplicaIntent struct {
 
 func (x *ReplicaIntent) Reset() {
 	*x = ReplicaIntent{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6951,7 +7067,7 @@ func (x *ReplicaIntent) String() string {
 func (*ReplicaIntent) ProtoMessage() {}
 
 func (x *ReplicaIntent) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[69]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6964,7 +7080,7 @@ func (x *ReplicaIntent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaIntent.ProtoReflect.Descriptor instead.
 func (*ReplicaIntent) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{69}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReplicaIntent) GetRangeId() uint64 {
@@ -7002,7 +7118,7 @@ type ReplicaPoll struct {
 
 func (x *ReplicaPoll) Reset() {
 	*x = ReplicaPoll{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7014,7 +7130,7 @@ func (x *ReplicaPoll) String() string {
 func (*ReplicaPoll) ProtoMessage() {}
 
 func (x *ReplicaPoll) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[70]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7027,7 +7143,7 @@ func (x *ReplicaPoll) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaPoll.ProtoReflect.Descriptor instead.
 func (*ReplicaPoll) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{70}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ReplicaPoll) GetRangeId() uint64 {
@@ -7062,7 +7178,7 @@ type ReplicaReport struct {
 
 func (x *ReplicaReport) Reset() {
 	*x = ReplicaReport{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7074,7 +7190,7 @@ func (x *ReplicaReport) String() string {
 func (*ReplicaReport) ProtoMessage() {}
 
 func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[71]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7087,7 +7203,7 @@ func (x *ReplicaReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReport.ProtoReflect.Descriptor instead.
 func (*ReplicaReport) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{71}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReplicaReport) GetDesc() *rangepb.RangeDescriptor {
@@ -7116,7 +7232,7 @@ type ChangeReplicas struct {
 
 func (x *ChangeReplicas) Reset() {
 	*x = ChangeReplicas{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7128,7 +7244,7 @@ func (x *ChangeReplicas) String() string {
 func (*ChangeReplicas) ProtoMessage() {}
 
 func (x *ChangeReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[72]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7141,7 +7257,7 @@ func (x *ChangeReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicas.ProtoReflect.Descriptor instead.
 func (*ChangeReplicas) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{72}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ChangeReplicas) GetEnded() []*rangepb.RangeDescriptor {
@@ -7170,7 +7286,7 @@ type NodeRegister struct {
 
 func (x *NodeRegister) Reset() {
 	*x = NodeRegister{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7182,7 +7298,7 @@ func (x *NodeRegister) String() string {
 func (*NodeRegister) ProtoMessage() {}
 
 func (x *NodeRegister) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[73]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7195,7 +7311,7 @@ func (x *NodeRegister) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRegister.ProtoReflect.Descriptor instead.
 func (*NodeRegister) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{73}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *NodeRegister) GetId() uint64 {
@@ -7227,7 +7343,7 @@ type NodeResult struct {
 
 func (x *NodeResult) Reset() {
 	*x = NodeResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7239,7 +7355,7 @@ func (x *NodeResult) String() string {
 func (*NodeResult) ProtoMessage() {}
 
 func (x *NodeResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[74]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7252,7 +7368,7 @@ func (x *NodeResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeResult.ProtoReflect.Descriptor instead.
 func (*NodeResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{74}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *NodeResult) GetId() uint64 {
@@ -7298,7 +7414,7 @@ type LeaseGrant struct {
 
 func (x *LeaseGrant) Reset() {
 	*x = LeaseGrant{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7310,7 +7426,7 @@ func (x *LeaseGrant) String() string {
 func (*LeaseGrant) ProtoMessage() {}
 
 func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[75]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7323,7 +7439,7 @@ func (x *LeaseGrant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseGrant.ProtoReflect.Descriptor instead.
 func (*LeaseGrant) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{75}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LeaseGrant) GetId() uint64 {
@@ -7365,7 +7481,7 @@ type LeaseKeepAlive struct {
 
 func (x *LeaseKeepAlive) Reset() {
 	*x = LeaseKeepAlive{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7377,7 +7493,7 @@ func (x *LeaseKeepAlive) String() string {
 func (*LeaseKeepAlive) ProtoMessage() {}
 
 func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[76]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7390,7 +7506,7 @@ func (x *LeaseKeepAlive) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseKeepAlive.ProtoReflect.Descriptor instead.
 func (*LeaseKeepAlive) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{76}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *LeaseKeepAlive) GetId() uint64 {
@@ -7418,7 +7534,7 @@ type LeaseQuery struct {
 
 func (x *LeaseQuery) Reset() {
 	*x = LeaseQuery{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7430,7 +7546,7 @@ func (x *LeaseQuery) String() string {
 func (*LeaseQuery) ProtoMessage() {}
 
 func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[77]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7443,7 +7559,7 @@ func (x *LeaseQuery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseQuery.ProtoReflect.Descriptor instead.
 func (*LeaseQuery) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{77}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LeaseQuery) GetId() uint64 {
@@ -7470,7 +7586,7 @@ type LeaseList struct {
 
 func (x *LeaseList) Reset() {
 	*x = LeaseList{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7482,7 +7598,7 @@ func (x *LeaseList) String() string {
 func (*LeaseList) ProtoMessage() {}
 
 func (x *LeaseList) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[78]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7495,7 +7611,7 @@ func (x *LeaseList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseList.ProtoReflect.Descriptor instead.
 func (*LeaseList) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{78}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *LeaseList) GetId() uint64 {
@@ -7522,7 +7638,7 @@ type LeaseClose struct {
 
 func (x *LeaseClose) Reset() {
 	*x = LeaseClose{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7534,7 +7650,7 @@ func (x *LeaseClose) String() string {
 func (*LeaseClose) ProtoMessage() {}
 
 func (x *LeaseClose) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[79]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7547,7 +7663,7 @@ func (x *LeaseClose) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseClose.ProtoReflect.Descriptor instead.
 func (*LeaseClose) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{79}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LeaseClose) GetId() uint64 {
@@ -7589,7 +7705,7 @@ type LeaseOpen struct {
 
 func (x *LeaseOpen) Reset() {
 	*x = LeaseOpen{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7601,7 +7717,7 @@ func (x *LeaseOpen) String() string {
 func (*LeaseOpen) ProtoMessage() {}
 
 func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[80]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7614,7 +7730,7 @@ func (x *LeaseOpen) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseOpen.ProtoReflect.Descriptor instead.
 func (*LeaseOpen) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{80}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *LeaseOpen) GetLeases() []int64 {
@@ -7654,7 +7770,7 @@ type LeaseAnswer struct {
 
 func (x *LeaseAnswer) Reset() {
 	*x = LeaseAnswer{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7666,7 +7782,7 @@ func (x *LeaseAnswer) String() string {
 func (*LeaseAnswer) ProtoMessage() {}
 
 func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[81]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7679,7 +7795,7 @@ func (x *LeaseAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseAnswer.ProtoReflect.Descriptor instead.
 func (*LeaseAnswer) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{81}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *LeaseAnswer) GetId() uint64 {
@@ -7749,7 +7865,7 @@ type LeaseSpan struct {
 
 func (x *LeaseSpan) Reset() {
 	*x = LeaseSpan{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7761,7 +7877,7 @@ func (x *LeaseSpan) String() string {
 func (*LeaseSpan) ProtoMessage() {}
 
 func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[82]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7774,7 +7890,7 @@ func (x *LeaseSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseSpan.ProtoReflect.Descriptor instead.
 func (*LeaseSpan) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{82}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *LeaseSpan) GetStart() []byte {
@@ -7804,7 +7920,7 @@ type LeaseListed struct {
 
 func (x *LeaseListed) Reset() {
 	*x = LeaseListed{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7816,7 +7932,7 @@ func (x *LeaseListed) String() string {
 func (*LeaseListed) ProtoMessage() {}
 
 func (x *LeaseListed) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[83]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7829,7 +7945,7 @@ func (x *LeaseListed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseListed.ProtoReflect.Descriptor instead.
 func (*LeaseListed) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{83}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *LeaseListed) GetId() uint64 {
@@ -7870,7 +7986,7 @@ type LeaseExpired struct {
 
 func (x *LeaseExpired) Reset() {
 	*x = LeaseExpired{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7882,7 +7998,7 @@ func (x *LeaseExpired) String() string {
 func (*LeaseExpired) ProtoMessage() {}
 
 func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[84]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7895,7 +8011,7 @@ func (x *LeaseExpired) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseExpired.ProtoReflect.Descriptor instead.
 func (*LeaseExpired) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{84}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *LeaseExpired) GetLeases() []int64 {
@@ -7920,7 +8036,7 @@ type FollowRequest struct {
 
 func (x *FollowRequest) Reset() {
 	*x = FollowRequest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7932,7 +8048,7 @@ func (x *FollowRequest) String() string {
 func (*FollowRequest) ProtoMessage() {}
 
 func (x *FollowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[85]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7945,7 +8061,7 @@ func (x *FollowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
 func (*FollowRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{85}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *FollowRequest) GetId() uint64 {
@@ -8003,7 +8119,7 @@ type Ingest struct {
 
 func (x *Ingest) Reset() {
 	*x = Ingest{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8015,7 +8131,7 @@ func (x *Ingest) String() string {
 func (*Ingest) ProtoMessage() {}
 
 func (x *Ingest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[86]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8028,7 +8144,7 @@ func (x *Ingest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ingest.ProtoReflect.Descriptor instead.
 func (*Ingest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{86}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Ingest) GetWriter() uint64 {
@@ -8129,7 +8245,7 @@ type FollowResult struct {
 
 func (x *FollowResult) Reset() {
 	*x = FollowResult{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8141,7 +8257,7 @@ func (x *FollowResult) String() string {
 func (*FollowResult) ProtoMessage() {}
 
 func (x *FollowResult) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[87]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8154,7 +8270,7 @@ func (x *FollowResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowResult.ProtoReflect.Descriptor instead.
 func (*FollowResult) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{87}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *FollowResult) GetId() uint64 {
@@ -8241,7 +8357,7 @@ type FollowCommand struct {
 
 func (x *FollowCommand) Reset() {
 	*x = FollowCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8253,7 +8369,7 @@ func (x *FollowCommand) String() string {
 func (*FollowCommand) ProtoMessage() {}
 
 func (x *FollowCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[88]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8266,7 +8382,7 @@ func (x *FollowCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowCommand.ProtoReflect.Descriptor instead.
 func (*FollowCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{88}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *FollowCommand) GetState() *FollowState {
@@ -8369,7 +8485,7 @@ type MetaCommand struct {
 
 func (x *MetaCommand) Reset() {
 	*x = MetaCommand{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8381,7 +8497,7 @@ func (x *MetaCommand) String() string {
 func (*MetaCommand) ProtoMessage() {}
 
 func (x *MetaCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[89]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8394,7 +8510,7 @@ func (x *MetaCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaCommand.ProtoReflect.Descriptor instead.
 func (*MetaCommand) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{89}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *MetaCommand) GetFormat() uint32 {
@@ -8846,7 +8962,7 @@ type Bootstrap struct {
 
 func (x *Bootstrap) Reset() {
 	*x = Bootstrap{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8858,7 +8974,7 @@ func (x *Bootstrap) String() string {
 func (*Bootstrap) ProtoMessage() {}
 
 func (x *Bootstrap) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[90]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8871,7 +8987,7 @@ func (x *Bootstrap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bootstrap.ProtoReflect.Descriptor instead.
 func (*Bootstrap) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{90}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Bootstrap) GetClusterId() uint64 {
@@ -8905,7 +9021,7 @@ type RaiseBound struct {
 
 func (x *RaiseBound) Reset() {
 	*x = RaiseBound{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8917,7 +9033,7 @@ func (x *RaiseBound) String() string {
 func (*RaiseBound) ProtoMessage() {}
 
 func (x *RaiseBound) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[91]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8930,7 +9046,7 @@ func (x *RaiseBound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseBound.ProtoReflect.Descriptor instead.
 func (*RaiseBound) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{91}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RaiseBound) GetBound() int64 {
@@ -8950,7 +9066,7 @@ type HandOver struct {
 
 func (x *HandOver) Reset() {
 	*x = HandOver{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8962,7 +9078,7 @@ func (x *HandOver) String() string {
 func (*HandOver) ProtoMessage() {}
 
 func (x *HandOver) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[92]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8975,7 +9091,7 @@ func (x *HandOver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandOver.ProtoReflect.Descriptor instead.
 func (*HandOver) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{92}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *HandOver) GetLast() int64 {
@@ -8995,7 +9111,7 @@ type Activate struct {
 
 func (x *Activate) Reset() {
 	*x = Activate{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9007,7 +9123,7 @@ func (x *Activate) String() string {
 func (*Activate) ProtoMessage() {}
 
 func (x *Activate) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[93]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9020,7 +9136,7 @@ func (x *Activate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Activate.ProtoReflect.Descriptor instead.
 func (*Activate) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{93}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Activate) GetRangeIds() []uint64 {
@@ -9041,7 +9157,7 @@ type DeactivateRange struct {
 
 func (x *DeactivateRange) Reset() {
 	*x = DeactivateRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9053,7 +9169,7 @@ func (x *DeactivateRange) String() string {
 func (*DeactivateRange) ProtoMessage() {}
 
 func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[94]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9066,7 +9182,7 @@ func (x *DeactivateRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeactivateRange.ProtoReflect.Descriptor instead.
 func (*DeactivateRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{94}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *DeactivateRange) GetRangeId() uint64 {
@@ -9100,7 +9216,7 @@ type Transaction struct {
 
 func (x *Transaction) Reset() {
 	*x = Transaction{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9112,7 +9228,7 @@ func (x *Transaction) String() string {
 func (*Transaction) ProtoMessage() {}
 
 func (x *Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[95]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9125,7 +9241,7 @@ func (x *Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Transaction.ProtoReflect.Descriptor instead.
 func (*Transaction) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{95}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Transaction) GetOwner() *TxnID {
@@ -9169,7 +9285,7 @@ type Split struct {
 
 func (x *Split) Reset() {
 	*x = Split{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9181,7 +9297,7 @@ func (x *Split) String() string {
 func (*Split) ProtoMessage() {}
 
 func (x *Split) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[96]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9194,7 +9310,7 @@ func (x *Split) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Split.ProtoReflect.Descriptor instead.
 func (*Split) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{96}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Split) GetLeft() *rangepb.RangeDescriptor {
@@ -9229,7 +9345,7 @@ type Reported struct {
 
 func (x *Reported) Reset() {
 	*x = Reported{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9241,7 +9357,7 @@ func (x *Reported) String() string {
 func (*Reported) ProtoMessage() {}
 
 func (x *Reported) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[97]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9254,7 +9370,7 @@ func (x *Reported) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reported.ProtoReflect.Descriptor instead.
 func (*Reported) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{97}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *Reported) GetRangeId() uint64 {
@@ -9281,7 +9397,7 @@ type Compact struct {
 
 func (x *Compact) Reset() {
 	*x = Compact{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9293,7 +9409,7 @@ func (x *Compact) String() string {
 func (*Compact) ProtoMessage() {}
 
 func (x *Compact) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[98]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9306,7 +9422,7 @@ func (x *Compact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compact.ProtoReflect.Descriptor instead.
 func (*Compact) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{98}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Compact) GetRevision() int64 {
@@ -9326,7 +9442,7 @@ type GrantLeases struct {
 
 func (x *GrantLeases) Reset() {
 	*x = GrantLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9338,7 +9454,7 @@ func (x *GrantLeases) String() string {
 func (*GrantLeases) ProtoMessage() {}
 
 func (x *GrantLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[99]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9351,7 +9467,7 @@ func (x *GrantLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeases.ProtoReflect.Descriptor instead.
 func (*GrantLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{99}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GrantLeases) GetLeases() []*MetaLease {
@@ -9371,7 +9487,7 @@ type RecordLeases struct {
 
 func (x *RecordLeases) Reset() {
 	*x = RecordLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9383,7 +9499,7 @@ func (x *RecordLeases) String() string {
 func (*RecordLeases) ProtoMessage() {}
 
 func (x *RecordLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[100]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9396,7 +9512,7 @@ func (x *RecordLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordLeases.ProtoReflect.Descriptor instead.
 func (*RecordLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{100}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RecordLeases) GetPairs() []*MetaLeasePair {
@@ -9416,7 +9532,7 @@ type CheckpointLeases struct {
 
 func (x *CheckpointLeases) Reset() {
 	*x = CheckpointLeases{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9428,7 +9544,7 @@ func (x *CheckpointLeases) String() string {
 func (*CheckpointLeases) ProtoMessage() {}
 
 func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[101]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9441,7 +9557,7 @@ func (x *CheckpointLeases) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckpointLeases.ProtoReflect.Descriptor instead.
 func (*CheckpointLeases) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{101}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *CheckpointLeases) GetLeases() []*LeaseCheckpoint {
@@ -9462,7 +9578,7 @@ type LeaseCheckpoint struct {
 
 func (x *LeaseCheckpoint) Reset() {
 	*x = LeaseCheckpoint{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9474,7 +9590,7 @@ func (x *LeaseCheckpoint) String() string {
 func (*LeaseCheckpoint) ProtoMessage() {}
 
 func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[102]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9487,7 +9603,7 @@ func (x *LeaseCheckpoint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseCheckpoint.ProtoReflect.Descriptor instead.
 func (*LeaseCheckpoint) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{102}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *LeaseCheckpoint) GetLease() int64 {
@@ -9519,7 +9635,7 @@ type MetaLease struct {
 
 func (x *MetaLease) Reset() {
 	*x = MetaLease{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9531,7 +9647,7 @@ func (x *MetaLease) String() string {
 func (*MetaLease) ProtoMessage() {}
 
 func (x *MetaLease) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[103]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9544,7 +9660,7 @@ func (x *MetaLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLease.ProtoReflect.Descriptor instead.
 func (*MetaLease) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{103}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *MetaLease) GetLease() int64 {
@@ -9588,7 +9704,7 @@ type MetaLeasePair struct {
 
 func (x *MetaLeasePair) Reset() {
 	*x = MetaLeasePair{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9600,7 +9716,7 @@ func (x *MetaLeasePair) String() string {
 func (*MetaLeasePair) ProtoMessage() {}
 
 func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[104]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9613,7 +9729,7 @@ func (x *MetaLeasePair) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaLeasePair.ProtoReflect.Descriptor instead.
 func (*MetaLeasePair) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{104}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *MetaLeasePair) GetLease() int64 {
@@ -9650,7 +9766,7 @@ type MetaFormerEnd struct {
 
 func (x *MetaFormerEnd) Reset() {
 	*x = MetaFormerEnd{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9662,7 +9778,7 @@ func (x *MetaFormerEnd) String() string {
 func (*MetaFormerEnd) ProtoMessage() {}
 
 func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[105]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9675,7 +9791,7 @@ func (x *MetaFormerEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaFormerEnd.ProtoReflect.Descriptor instead.
 func (*MetaFormerEnd) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{105}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *MetaFormerEnd) GetRangeId() uint64 {
@@ -9715,7 +9831,7 @@ type MetaRange struct {
 
 func (x *MetaRange) Reset() {
 	*x = MetaRange{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9727,7 +9843,7 @@ func (x *MetaRange) String() string {
 func (*MetaRange) ProtoMessage() {}
 
 func (x *MetaRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[106]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9740,7 +9856,7 @@ func (x *MetaRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaRange.ProtoReflect.Descriptor instead.
 func (*MetaRange) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{106}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *MetaRange) GetDesc() *rangepb.RangeDescriptor {
@@ -9792,7 +9908,7 @@ type MetaHeader struct {
 
 func (x *MetaHeader) Reset() {
 	*x = MetaHeader{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9804,7 +9920,7 @@ func (x *MetaHeader) String() string {
 func (*MetaHeader) ProtoMessage() {}
 
 func (x *MetaHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[107]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9817,7 +9933,7 @@ func (x *MetaHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MetaHeader.ProtoReflect.Descriptor instead.
 func (*MetaHeader) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{107}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *MetaHeader) GetFormat() uint32 {
@@ -9874,7 +9990,7 @@ type Founding struct {
 
 func (x *Founding) Reset() {
 	*x = Founding{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9886,7 +10002,7 @@ func (x *Founding) String() string {
 func (*Founding) ProtoMessage() {}
 
 func (x *Founding) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[108]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9899,7 +10015,7 @@ func (x *Founding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founding.ProtoReflect.Descriptor instead.
 func (*Founding) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{108}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *Founding) GetMembers() []*FoundingMember {
@@ -9943,7 +10059,7 @@ type FoundingAgreement struct {
 
 func (x *FoundingAgreement) Reset() {
 	*x = FoundingAgreement{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9955,7 +10071,7 @@ func (x *FoundingAgreement) String() string {
 func (*FoundingAgreement) ProtoMessage() {}
 
 func (x *FoundingAgreement) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[109]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9968,7 +10084,7 @@ func (x *FoundingAgreement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingAgreement.ProtoReflect.Descriptor instead.
 func (*FoundingAgreement) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{109}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *FoundingAgreement) GetClusterId() uint64 {
@@ -9997,7 +10113,7 @@ type FoundingMember struct {
 
 func (x *FoundingMember) Reset() {
 	*x = FoundingMember{}
-	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10009,7 +10125,7 @@ func (x *FoundingMember) String() string {
 func (*FoundingMember) ProtoMessage() {}
 
 func (x *FoundingMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_placement_proto_msgTypes[110]
+	mi := &file_proto_placementpb_placement_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10022,7 +10138,7 @@ func (x *FoundingMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FoundingMember.ProtoReflect.Descriptor instead.
 func (*FoundingMember) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{110}
+	return file_proto_placementpb_placement_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *FoundingMember) GetNodeId() uint64 {
@@ -10050,7 +10166,7 @@ var File_proto_placementpb_placement_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\n" +
-	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1fproto/placementpb/history.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xb7\x12\n" +
+	"!proto/placementpb/placement.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/backup.proto\x1a$proto/placementpb/confirmation.proto\x1a\x1eproto/placementpb/follow.proto\x1a!proto/placementpb/heartbeat.proto\x1a\x1fproto/placementpb/history.proto\x1a\x1cproto/placementpb/hold.proto\x1a\x1dproto/placementpb/merge.proto\x1a proto/placementpb/planning.proto\x1a\x1eproto/placementpb/policy.proto\x1a\x1eproto/placementpb/tenant.proto\x1a\x1fproto/placementpb/version.proto\x1a\x19proto/rangepb/range.proto\"\xf3\x12\n" +
 	"\vToSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x17\n" +
@@ -10100,8 +10216,14 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\rbackup_report\x18\x96\x01 \x01(\v2 .hawser.placementpb.BackupReportH\x00R\fbackupReport\x125\n" +
 	"\x04hold\x183 \x01(\v2\x1f.hawser.placementpb.HoldRequestH\x00R\x04hold\x12:\n" +
 	"\btimeline\x18< \x01(\v2\x1c.hawser.placementpb.TimelineH\x00R\btimeline\x12<\n" +
-	"\x06follow\x18\xa0\x01 \x01(\v2!.hawser.placementpb.FollowRequestH\x00R\x06followB\x06\n" +
-	"\x04body\"\xff\x0e\n" +
+	"\x06follow\x18\xa0\x01 \x01(\v2!.hawser.placementpb.FollowRequestH\x00R\x06follow\x12:\n" +
+	"\bdeferral\x18H \x01(\v2\x1c.hawser.placementpb.DeferralH\x00R\bdeferralB\x06\n" +
+	"\x04body\"V\n" +
+	"\bDeferral\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\fR\x03end\x12\x12\n" +
+	"\x04over\x18\x04 \x01(\bR\x04over\"\xff\x0e\n" +
 	"\rFromSequencer\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x14\n" +
@@ -10251,12 +10373,15 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05steps\x18\a \x03(\v2\x18.hawser.placementpb.StepR\x05steps\"<\n" +
 	"\x04Step\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\x12\x18\n" +
-	"\aeffects\x18\x02 \x01(\fR\aeffects\"k\n" +
+	"\aeffects\x18\x02 \x01(\fR\aeffects\"\xab\x01\n" +
 	"\x05TxnID\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x16\n" +
 	"\x06number\x18\x03 \x01(\x04R\x06number\x12\x17\n" +
-	"\ano_wait\x18\x04 \x01(\bR\x06noWait\"\xd3\x01\n" +
+	"\ano_wait\x18\x04 \x01(\bR\x06noWait\x12\x16\n" +
+	"\x06system\x18F \x01(\bR\x06system\x12\x10\n" +
+	"\x03age\x18G \x01(\x03R\x03age\x12\x14\n" +
+	"\x05holds\x18H \x01(\bR\x05holds\"\xd3\x01\n" +
 	"\tTxnCommit\x12/\n" +
 	"\x05owner\x18\x01 \x01(\v2\x19.hawser.placementpb.TxnIDR\x05owner\x12C\n" +
 	"\fparticipants\x18\x02 \x03(\v2\x1f.hawser.placementpb.ParticipantR\fparticipants\x12\x1c\n" +
@@ -10856,7 +10981,7 @@ func file_proto_placementpb_placement_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_placement_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
+var file_proto_placementpb_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
 var file_proto_placementpb_placement_proto_goTypes = []any{
 	(RefusalReason)(0),              // 0: hawser.placementpb.RefusalReason
 	(AuthRefusal)(0),                // 1: hawser.placementpb.AuthRefusal
@@ -10867,387 +10992,389 @@ var file_proto_placementpb_placement_proto_goTypes = []any{
 	(MemberRequest_Action)(0),       // 6: hawser.placementpb.MemberRequest.Action
 	(Job_Kind)(0),                   // 7: hawser.placementpb.Job.Kind
 	(*ToSequencer)(nil),             // 8: hawser.placementpb.ToSequencer
-	(*FromSequencer)(nil),           // 9: hawser.placementpb.FromSequencer
-	(*CutPace)(nil),                 // 10: hawser.placementpb.CutPace
-	(*CutScope)(nil),                // 11: hawser.placementpb.CutScope
-	(*Subscribe)(nil),               // 12: hawser.placementpb.Subscribe
-	(*Cut)(nil),                     // 13: hawser.placementpb.Cut
-	(*Mark)(nil),                    // 14: hawser.placementpb.Mark
-	(*RangeEpoch)(nil),              // 15: hawser.placementpb.RangeEpoch
-	(*Register)(nil),                // 16: hawser.placementpb.Register
-	(*Registered)(nil),              // 17: hawser.placementpb.Registered
-	(*GrantRequest)(nil),            // 18: hawser.placementpb.GrantRequest
-	(*Grant)(nil),                   // 19: hawser.placementpb.Grant
-	(*WriteRefusal)(nil),            // 20: hawser.placementpb.WriteRefusal
-	(*Query)(nil),                   // 21: hawser.placementpb.Query
-	(*QueryAnswer)(nil),             // 22: hawser.placementpb.QueryAnswer
-	(*Participant)(nil),             // 23: hawser.placementpb.Participant
-	(*Step)(nil),                    // 24: hawser.placementpb.Step
-	(*TxnID)(nil),                   // 25: hawser.placementpb.TxnID
-	(*TxnCommit)(nil),               // 26: hawser.placementpb.TxnCommit
-	(*TxnAbort)(nil),                // 27: hawser.placementpb.TxnAbort
-	(*TxnResult)(nil),               // 28: hawser.placementpb.TxnResult
-	(*Decided)(nil),                 // 29: hawser.placementpb.Decided
-	(*DecidedTxn)(nil),              // 30: hawser.placementpb.DecidedTxn
-	(*DecidedSplit)(nil),            // 31: hawser.placementpb.DecidedSplit
-	(*Unlatch)(nil),                 // 32: hawser.placementpb.Unlatch
-	(*Report)(nil),                  // 33: hawser.placementpb.Report
-	(*Deactivate)(nil),              // 34: hawser.placementpb.Deactivate
-	(*Deactivated)(nil),             // 35: hawser.placementpb.Deactivated
-	(*Wake)(nil),                    // 36: hawser.placementpb.Wake
-	(*SplitRequest)(nil),            // 37: hawser.placementpb.SplitRequest
-	(*SplitResult)(nil),             // 38: hawser.placementpb.SplitResult
-	(*CompactRequest)(nil),          // 39: hawser.placementpb.CompactRequest
-	(*CompactResult)(nil),           // 40: hawser.placementpb.CompactResult
-	(*UpgradeRequest)(nil),          // 41: hawser.placementpb.UpgradeRequest
-	(*UpgradeResult)(nil),           // 42: hawser.placementpb.UpgradeResult
-	(*AuthRequest)(nil),             // 43: hawser.placementpb.AuthRequest
-	(*AuthResult)(nil),              // 44: hawser.placementpb.AuthResult
-	(*AuthChange)(nil),              // 45: hawser.placementpb.AuthChange
-	(*AuthEnable)(nil),              // 46: hawser.placementpb.AuthEnable
-	(*AuthDisable)(nil),             // 47: hawser.placementpb.AuthDisable
-	(*AuthAddUser)(nil),             // 48: hawser.placementpb.AuthAddUser
-	(*AuthDeleteUser)(nil),          // 49: hawser.placementpb.AuthDeleteUser
-	(*AuthSetPassword)(nil),         // 50: hawser.placementpb.AuthSetPassword
-	(*AuthGrantRole)(nil),           // 51: hawser.placementpb.AuthGrantRole
-	(*AuthRevokeRole)(nil),          // 52: hawser.placementpb.AuthRevokeRole
-	(*AuthAddRole)(nil),             // 53: hawser.placementpb.AuthAddRole
-	(*AuthDeleteRole)(nil),          // 54: hawser.placementpb.AuthDeleteRole
-	(*AuthGrantPermission)(nil),     // 55: hawser.placementpb.AuthGrantPermission
-	(*AuthRevokePermission)(nil),    // 56: hawser.placementpb.AuthRevokePermission
-	(*AuthInterval)(nil),            // 57: hawser.placementpb.AuthInterval
-	(*AuthSnapshot)(nil),            // 58: hawser.placementpb.AuthSnapshot
-	(*AuthHeader)(nil),              // 59: hawser.placementpb.AuthHeader
-	(*AuthUser)(nil),                // 60: hawser.placementpb.AuthUser
-	(*AuthHeldRole)(nil),            // 61: hawser.placementpb.AuthHeldRole
-	(*AuthRole)(nil),                // 62: hawser.placementpb.AuthRole
-	(*AuthPermission)(nil),          // 63: hawser.placementpb.AuthPermission
-	(*Alarm)(nil),                   // 64: hawser.placementpb.Alarm
-	(*AlarmList)(nil),               // 65: hawser.placementpb.AlarmList
-	(*AlarmRequest)(nil),            // 66: hawser.placementpb.AlarmRequest
-	(*AlarmResult)(nil),             // 67: hawser.placementpb.AlarmResult
-	(*AlarmChange)(nil),             // 68: hawser.placementpb.AlarmChange
-	(*Node)(nil),                    // 69: hawser.placementpb.Node
-	(*NodeList)(nil),                // 70: hawser.placementpb.NodeList
-	(*MembershipHeader)(nil),        // 71: hawser.placementpb.MembershipHeader
-	(*Configuration)(nil),           // 72: hawser.placementpb.Configuration
-	(*PlacementResult)(nil),         // 73: hawser.placementpb.PlacementResult
-	(*MemberRequest)(nil),           // 74: hawser.placementpb.MemberRequest
-	(*MemberResult)(nil),            // 75: hawser.placementpb.MemberResult
-	(*Job)(nil),                     // 76: hawser.placementpb.Job
-	(*ReplicaIntent)(nil),           // 77: hawser.placementpb.ReplicaIntent
-	(*ReplicaPoll)(nil),             // 78: hawser.placementpb.ReplicaPoll
-	(*ReplicaReport)(nil),           // 79: hawser.placementpb.ReplicaReport
-	(*ChangeReplicas)(nil),          // 80: hawser.placementpb.ChangeReplicas
-	(*NodeRegister)(nil),            // 81: hawser.placementpb.NodeRegister
-	(*NodeResult)(nil),              // 82: hawser.placementpb.NodeResult
-	(*LeaseGrant)(nil),              // 83: hawser.placementpb.LeaseGrant
-	(*LeaseKeepAlive)(nil),          // 84: hawser.placementpb.LeaseKeepAlive
-	(*LeaseQuery)(nil),              // 85: hawser.placementpb.LeaseQuery
-	(*LeaseList)(nil),               // 86: hawser.placementpb.LeaseList
-	(*LeaseClose)(nil),              // 87: hawser.placementpb.LeaseClose
-	(*LeaseOpen)(nil),               // 88: hawser.placementpb.LeaseOpen
-	(*LeaseAnswer)(nil),             // 89: hawser.placementpb.LeaseAnswer
-	(*LeaseSpan)(nil),               // 90: hawser.placementpb.LeaseSpan
-	(*LeaseListed)(nil),             // 91: hawser.placementpb.LeaseListed
-	(*LeaseExpired)(nil),            // 92: hawser.placementpb.LeaseExpired
-	(*FollowRequest)(nil),           // 93: hawser.placementpb.FollowRequest
-	(*Ingest)(nil),                  // 94: hawser.placementpb.Ingest
-	(*FollowResult)(nil),            // 95: hawser.placementpb.FollowResult
-	(*FollowCommand)(nil),           // 96: hawser.placementpb.FollowCommand
-	(*MetaCommand)(nil),             // 97: hawser.placementpb.MetaCommand
-	(*Bootstrap)(nil),               // 98: hawser.placementpb.Bootstrap
-	(*RaiseBound)(nil),              // 99: hawser.placementpb.RaiseBound
-	(*HandOver)(nil),                // 100: hawser.placementpb.HandOver
-	(*Activate)(nil),                // 101: hawser.placementpb.Activate
-	(*DeactivateRange)(nil),         // 102: hawser.placementpb.DeactivateRange
-	(*Transaction)(nil),             // 103: hawser.placementpb.Transaction
-	(*Split)(nil),                   // 104: hawser.placementpb.Split
-	(*Reported)(nil),                // 105: hawser.placementpb.Reported
-	(*Compact)(nil),                 // 106: hawser.placementpb.Compact
-	(*GrantLeases)(nil),             // 107: hawser.placementpb.GrantLeases
-	(*RecordLeases)(nil),            // 108: hawser.placementpb.RecordLeases
-	(*CheckpointLeases)(nil),        // 109: hawser.placementpb.CheckpointLeases
-	(*LeaseCheckpoint)(nil),         // 110: hawser.placementpb.LeaseCheckpoint
-	(*MetaLease)(nil),               // 111: hawser.placementpb.MetaLease
-	(*MetaLeasePair)(nil),           // 112: hawser.placementpb.MetaLeasePair
-	(*MetaFormerEnd)(nil),           // 113: hawser.placementpb.MetaFormerEnd
-	(*MetaRange)(nil),               // 114: hawser.placementpb.MetaRange
-	(*MetaHeader)(nil),              // 115: hawser.placementpb.MetaHeader
-	(*Founding)(nil),                // 116: hawser.placementpb.Founding
-	(*FoundingAgreement)(nil),       // 117: hawser.placementpb.FoundingAgreement
-	(*FoundingMember)(nil),          // 118: hawser.placementpb.FoundingMember
-	(*VersionReport)(nil),           // 119: hawser.placementpb.VersionReport
-	(*PlacementRequest)(nil),        // 120: hawser.placementpb.PlacementRequest
-	(*StoreReport)(nil),             // 121: hawser.placementpb.StoreReport
-	(*HeartbeatAck)(nil),            // 122: hawser.placementpb.HeartbeatAck
-	(*ReplicaPosition)(nil),         // 123: hawser.placementpb.ReplicaPosition
-	(*Probe)(nil),                   // 124: hawser.placementpb.Probe
-	(*RangeTerm)(nil),               // 125: hawser.placementpb.RangeTerm
-	(*BackupReport)(nil),            // 126: hawser.placementpb.BackupReport
-	(*HoldRequest)(nil),             // 127: hawser.placementpb.HoldRequest
-	(*Timeline)(nil),                // 128: hawser.placementpb.Timeline
-	(*Quorum)(nil),                  // 129: hawser.placementpb.Quorum
-	(*SplitOrder)(nil),              // 130: hawser.placementpb.SplitOrder
-	(*Witness)(nil),                 // 131: hawser.placementpb.Witness
-	(*Confirmed)(nil),               // 132: hawser.placementpb.Confirmed
-	(*Heartbeat)(nil),               // 133: hawser.placementpb.Heartbeat
-	(*rangepb.RangeDescriptor)(nil), // 134: hawser.rangepb.RangeDescriptor
-	(*ClusterVersion)(nil),          // 135: hawser.placementpb.ClusterVersion
-	(*UpgradeStep)(nil),             // 136: hawser.placementpb.UpgradeStep
-	(*BackupState)(nil),             // 137: hawser.placementpb.BackupState
-	(*Holds)(nil),                   // 138: hawser.placementpb.Holds
-	(*Policy)(nil),                  // 139: hawser.placementpb.Policy
-	(*Floor)(nil),                   // 140: hawser.placementpb.Floor
-	(*FollowState)(nil),             // 141: hawser.placementpb.FollowState
-	(*Merge)(nil),                   // 142: hawser.placementpb.Merge
-	(*RaiseFloors)(nil),             // 143: hawser.placementpb.RaiseFloors
-	(*UpgradeBlocker)(nil),          // 144: hawser.placementpb.UpgradeBlocker
-	(*TenantChange)(nil),            // 145: hawser.placementpb.TenantChange
-	(*Tenant)(nil),                  // 146: hawser.placementpb.Tenant
-	(*Settings)(nil),                // 147: hawser.placementpb.Settings
-	(PlacementOutcome)(0),           // 148: hawser.placementpb.PlacementOutcome
-	(*PlacementJob)(nil),            // 149: hawser.placementpb.PlacementJob
-	(*PlacementStatus)(nil),         // 150: hawser.placementpb.PlacementStatus
-	(*rangepb.ReplicaChange)(nil),   // 151: hawser.rangepb.ReplicaChange
-	(*rangepb.ReplicaProgress)(nil), // 152: hawser.rangepb.ReplicaProgress
-	(*FollowChange)(nil),            // 153: hawser.placementpb.FollowChange
-	(*PinBoundary)(nil),             // 154: hawser.placementpb.PinBoundary
-	(*FastRanges)(nil),              // 155: hawser.placementpb.FastRanges
-	(*PolicyChange)(nil),            // 156: hawser.placementpb.PolicyChange
+	(*Deferral)(nil),                // 9: hawser.placementpb.Deferral
+	(*FromSequencer)(nil),           // 10: hawser.placementpb.FromSequencer
+	(*CutPace)(nil),                 // 11: hawser.placementpb.CutPace
+	(*CutScope)(nil),                // 12: hawser.placementpb.CutScope
+	(*Subscribe)(nil),               // 13: hawser.placementpb.Subscribe
+	(*Cut)(nil),                     // 14: hawser.placementpb.Cut
+	(*Mark)(nil),                    // 15: hawser.placementpb.Mark
+	(*RangeEpoch)(nil),              // 16: hawser.placementpb.RangeEpoch
+	(*Register)(nil),                // 17: hawser.placementpb.Register
+	(*Registered)(nil),              // 18: hawser.placementpb.Registered
+	(*GrantRequest)(nil),            // 19: hawser.placementpb.GrantRequest
+	(*Grant)(nil),                   // 20: hawser.placementpb.Grant
+	(*WriteRefusal)(nil),            // 21: hawser.placementpb.WriteRefusal
+	(*Query)(nil),                   // 22: hawser.placementpb.Query
+	(*QueryAnswer)(nil),             // 23: hawser.placementpb.QueryAnswer
+	(*Participant)(nil),             // 24: hawser.placementpb.Participant
+	(*Step)(nil),                    // 25: hawser.placementpb.Step
+	(*TxnID)(nil),                   // 26: hawser.placementpb.TxnID
+	(*TxnCommit)(nil),               // 27: hawser.placementpb.TxnCommit
+	(*TxnAbort)(nil),                // 28: hawser.placementpb.TxnAbort
+	(*TxnResult)(nil),               // 29: hawser.placementpb.TxnResult
+	(*Decided)(nil),                 // 30: hawser.placementpb.Decided
+	(*DecidedTxn)(nil),              // 31: hawser.placementpb.DecidedTxn
+	(*DecidedSplit)(nil),            // 32: hawser.placementpb.DecidedSplit
+	(*Unlatch)(nil),                 // 33: hawser.placementpb.Unlatch
+	(*Report)(nil),                  // 34: hawser.placementpb.Report
+	(*Deactivate)(nil),              // 35: hawser.placementpb.Deactivate
+	(*Deactivated)(nil),             // 36: hawser.placementpb.Deactivated
+	(*Wake)(nil),                    // 37: hawser.placementpb.Wake
+	(*SplitRequest)(nil),            // 38: hawser.placementpb.SplitRequest
+	(*SplitResult)(nil),             // 39: hawser.placementpb.SplitResult
+	(*CompactRequest)(nil),          // 40: hawser.placementpb.CompactRequest
+	(*CompactResult)(nil),           // 41: hawser.placementpb.CompactResult
+	(*UpgradeRequest)(nil),          // 42: hawser.placementpb.UpgradeRequest
+	(*UpgradeResult)(nil),           // 43: hawser.placementpb.UpgradeResult
+	(*AuthRequest)(nil),             // 44: hawser.placementpb.AuthRequest
+	(*AuthResult)(nil),              // 45: hawser.placementpb.AuthResult
+	(*AuthChange)(nil),              // 46: hawser.placementpb.AuthChange
+	(*AuthEnable)(nil),              // 47: hawser.placementpb.AuthEnable
+	(*AuthDisable)(nil),             // 48: hawser.placementpb.AuthDisable
+	(*AuthAddUser)(nil),             // 49: hawser.placementpb.AuthAddUser
+	(*AuthDeleteUser)(nil),          // 50: hawser.placementpb.AuthDeleteUser
+	(*AuthSetPassword)(nil),         // 51: hawser.placementpb.AuthSetPassword
+	(*AuthGrantRole)(nil),           // 52: hawser.placementpb.AuthGrantRole
+	(*AuthRevokeRole)(nil),          // 53: hawser.placementpb.AuthRevokeRole
+	(*AuthAddRole)(nil),             // 54: hawser.placementpb.AuthAddRole
+	(*AuthDeleteRole)(nil),          // 55: hawser.placementpb.AuthDeleteRole
+	(*AuthGrantPermission)(nil),     // 56: hawser.placementpb.AuthGrantPermission
+	(*AuthRevokePermission)(nil),    // 57: hawser.placementpb.AuthRevokePermission
+	(*AuthInterval)(nil),            // 58: hawser.placementpb.AuthInterval
+	(*AuthSnapshot)(nil),            // 59: hawser.placementpb.AuthSnapshot
+	(*AuthHeader)(nil),              // 60: hawser.placementpb.AuthHeader
+	(*AuthUser)(nil),                // 61: hawser.placementpb.AuthUser
+	(*AuthHeldRole)(nil),            // 62: hawser.placementpb.AuthHeldRole
+	(*AuthRole)(nil),                // 63: hawser.placementpb.AuthRole
+	(*AuthPermission)(nil),          // 64: hawser.placementpb.AuthPermission
+	(*Alarm)(nil),                   // 65: hawser.placementpb.Alarm
+	(*AlarmList)(nil),               // 66: hawser.placementpb.AlarmList
+	(*AlarmRequest)(nil),            // 67: hawser.placementpb.AlarmRequest
+	(*AlarmResult)(nil),             // 68: hawser.placementpb.AlarmResult
+	(*AlarmChange)(nil),             // 69: hawser.placementpb.AlarmChange
+	(*Node)(nil),                    // 70: hawser.placementpb.Node
+	(*NodeList)(nil),                // 71: hawser.placementpb.NodeList
+	(*MembershipHeader)(nil),        // 72: hawser.placementpb.MembershipHeader
+	(*Configuration)(nil),           // 73: hawser.placementpb.Configuration
+	(*PlacementResult)(nil),         // 74: hawser.placementpb.PlacementResult
+	(*MemberRequest)(nil),           // 75: hawser.placementpb.MemberRequest
+	(*MemberResult)(nil),            // 76: hawser.placementpb.MemberResult
+	(*Job)(nil),                     // 77: hawser.placementpb.Job
+	(*ReplicaIntent)(nil),           // 78: hawser.placementpb.ReplicaIntent
+	(*ReplicaPoll)(nil),             // 79: hawser.placementpb.ReplicaPoll
+	(*ReplicaReport)(nil),           // 80: hawser.placementpb.ReplicaReport
+	(*ChangeReplicas)(nil),          // 81: hawser.placementpb.ChangeReplicas
+	(*NodeRegister)(nil),            // 82: hawser.placementpb.NodeRegister
+	(*NodeResult)(nil),              // 83: hawser.placementpb.NodeResult
+	(*LeaseGrant)(nil),              // 84: hawser.placementpb.LeaseGrant
+	(*LeaseKeepAlive)(nil),          // 85: hawser.placementpb.LeaseKeepAlive
+	(*LeaseQuery)(nil),              // 86: hawser.placementpb.LeaseQuery
+	(*LeaseList)(nil),               // 87: hawser.placementpb.LeaseList
+	(*LeaseClose)(nil),              // 88: hawser.placementpb.LeaseClose
+	(*LeaseOpen)(nil),               // 89: hawser.placementpb.LeaseOpen
+	(*LeaseAnswer)(nil),             // 90: hawser.placementpb.LeaseAnswer
+	(*LeaseSpan)(nil),               // 91: hawser.placementpb.LeaseSpan
+	(*LeaseListed)(nil),             // 92: hawser.placementpb.LeaseListed
+	(*LeaseExpired)(nil),            // 93: hawser.placementpb.LeaseExpired
+	(*FollowRequest)(nil),           // 94: hawser.placementpb.FollowRequest
+	(*Ingest)(nil),                  // 95: hawser.placementpb.Ingest
+	(*FollowResult)(nil),            // 96: hawser.placementpb.FollowResult
+	(*FollowCommand)(nil),           // 97: hawser.placementpb.FollowCommand
+	(*MetaCommand)(nil),             // 98: hawser.placementpb.MetaCommand
+	(*Bootstrap)(nil),               // 99: hawser.placementpb.Bootstrap
+	(*RaiseBound)(nil),              // 100: hawser.placementpb.RaiseBound
+	(*HandOver)(nil),                // 101: hawser.placementpb.HandOver
+	(*Activate)(nil),                // 102: hawser.placementpb.Activate
+	(*DeactivateRange)(nil),         // 103: hawser.placementpb.DeactivateRange
+	(*Transaction)(nil),             // 104: hawser.placementpb.Transaction
+	(*Split)(nil),                   // 105: hawser.placementpb.Split
+	(*Reported)(nil),                // 106: hawser.placementpb.Reported
+	(*Compact)(nil),                 // 107: hawser.placementpb.Compact
+	(*GrantLeases)(nil),             // 108: hawser.placementpb.GrantLeases
+	(*RecordLeases)(nil),            // 109: hawser.placementpb.RecordLeases
+	(*CheckpointLeases)(nil),        // 110: hawser.placementpb.CheckpointLeases
+	(*LeaseCheckpoint)(nil),         // 111: hawser.placementpb.LeaseCheckpoint
+	(*MetaLease)(nil),               // 112: hawser.placementpb.MetaLease
+	(*MetaLeasePair)(nil),           // 113: hawser.placementpb.MetaLeasePair
+	(*MetaFormerEnd)(nil),           // 114: hawser.placementpb.MetaFormerEnd
+	(*MetaRange)(nil),               // 115: hawser.placementpb.MetaRange
+	(*MetaHeader)(nil),              // 116: hawser.placementpb.MetaHeader
+	(*Founding)(nil),                // 117: hawser.placementpb.Founding
+	(*FoundingAgreement)(nil),       // 118: hawser.placementpb.FoundingAgreement
+	(*FoundingMember)(nil),          // 119: hawser.placementpb.FoundingMember
+	(*VersionReport)(nil),           // 120: hawser.placementpb.VersionReport
+	(*PlacementRequest)(nil),        // 121: hawser.placementpb.PlacementRequest
+	(*StoreReport)(nil),             // 122: hawser.placementpb.StoreReport
+	(*HeartbeatAck)(nil),            // 123: hawser.placementpb.HeartbeatAck
+	(*ReplicaPosition)(nil),         // 124: hawser.placementpb.ReplicaPosition
+	(*Probe)(nil),                   // 125: hawser.placementpb.Probe
+	(*RangeTerm)(nil),               // 126: hawser.placementpb.RangeTerm
+	(*BackupReport)(nil),            // 127: hawser.placementpb.BackupReport
+	(*HoldRequest)(nil),             // 128: hawser.placementpb.HoldRequest
+	(*Timeline)(nil),                // 129: hawser.placementpb.Timeline
+	(*Quorum)(nil),                  // 130: hawser.placementpb.Quorum
+	(*SplitOrder)(nil),              // 131: hawser.placementpb.SplitOrder
+	(*Witness)(nil),                 // 132: hawser.placementpb.Witness
+	(*Confirmed)(nil),               // 133: hawser.placementpb.Confirmed
+	(*Heartbeat)(nil),               // 134: hawser.placementpb.Heartbeat
+	(*rangepb.RangeDescriptor)(nil), // 135: hawser.rangepb.RangeDescriptor
+	(*ClusterVersion)(nil),          // 136: hawser.placementpb.ClusterVersion
+	(*UpgradeStep)(nil),             // 137: hawser.placementpb.UpgradeStep
+	(*BackupState)(nil),             // 138: hawser.placementpb.BackupState
+	(*Holds)(nil),                   // 139: hawser.placementpb.Holds
+	(*Policy)(nil),                  // 140: hawser.placementpb.Policy
+	(*Floor)(nil),                   // 141: hawser.placementpb.Floor
+	(*FollowState)(nil),             // 142: hawser.placementpb.FollowState
+	(*Merge)(nil),                   // 143: hawser.placementpb.Merge
+	(*RaiseFloors)(nil),             // 144: hawser.placementpb.RaiseFloors
+	(*UpgradeBlocker)(nil),          // 145: hawser.placementpb.UpgradeBlocker
+	(*TenantChange)(nil),            // 146: hawser.placementpb.TenantChange
+	(*Tenant)(nil),                  // 147: hawser.placementpb.Tenant
+	(*Settings)(nil),                // 148: hawser.placementpb.Settings
+	(PlacementOutcome)(0),           // 149: hawser.placementpb.PlacementOutcome
+	(*PlacementJob)(nil),            // 150: hawser.placementpb.PlacementJob
+	(*PlacementStatus)(nil),         // 151: hawser.placementpb.PlacementStatus
+	(*rangepb.ReplicaChange)(nil),   // 152: hawser.rangepb.ReplicaChange
+	(*rangepb.ReplicaProgress)(nil), // 153: hawser.rangepb.ReplicaProgress
+	(*FollowChange)(nil),            // 154: hawser.placementpb.FollowChange
+	(*PinBoundary)(nil),             // 155: hawser.placementpb.PinBoundary
+	(*FastRanges)(nil),              // 156: hawser.placementpb.FastRanges
+	(*PolicyChange)(nil),            // 157: hawser.placementpb.PolicyChange
 }
 var file_proto_placementpb_placement_proto_depIdxs = []int32{
-	12,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
-	16,  // 1: hawser.placementpb.ToSequencer.register:type_name -> hawser.placementpb.Register
-	18,  // 2: hawser.placementpb.ToSequencer.grant:type_name -> hawser.placementpb.GrantRequest
-	21,  // 3: hawser.placementpb.ToSequencer.query:type_name -> hawser.placementpb.Query
-	26,  // 4: hawser.placementpb.ToSequencer.txn_commit:type_name -> hawser.placementpb.TxnCommit
-	27,  // 5: hawser.placementpb.ToSequencer.txn_abort:type_name -> hawser.placementpb.TxnAbort
-	33,  // 6: hawser.placementpb.ToSequencer.report:type_name -> hawser.placementpb.Report
-	34,  // 7: hawser.placementpb.ToSequencer.deactivate:type_name -> hawser.placementpb.Deactivate
-	37,  // 8: hawser.placementpb.ToSequencer.split:type_name -> hawser.placementpb.SplitRequest
-	39,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
-	43,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
-	41,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
-	119, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
-	66,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
-	83,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
-	84,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
-	85,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
-	86,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
-	87,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
-	88,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
-	81,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
-	74,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
-	79,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
-	120, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
-	121, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
-	10,  // 25: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
-	122, // 26: hawser.placementpb.ToSequencer.heartbeat_ack:type_name -> hawser.placementpb.HeartbeatAck
-	11,  // 27: hawser.placementpb.ToSequencer.cut_scope:type_name -> hawser.placementpb.CutScope
-	123, // 28: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
-	124, // 29: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
-	125, // 30: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
-	126, // 31: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
-	127, // 32: hawser.placementpb.ToSequencer.hold:type_name -> hawser.placementpb.HoldRequest
-	128, // 33: hawser.placementpb.ToSequencer.timeline:type_name -> hawser.placementpb.Timeline
-	93,  // 34: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
-	129, // 35: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
-	13,  // 36: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
-	17,  // 37: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
-	19,  // 38: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
-	22,  // 39: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
-	28,  // 40: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
-	29,  // 41: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
-	32,  // 42: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
-	35,  // 43: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
-	36,  // 44: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
-	38,  // 45: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
-	40,  // 46: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
-	44,  // 47: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
-	42,  // 48: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
-	67,  // 49: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
-	89,  // 50: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
-	91,  // 51: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
-	92,  // 52: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
-	82,  // 53: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
-	75,  // 54: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
-	78,  // 55: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
-	73,  // 56: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
-	130, // 57: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
-	123, // 58: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
-	131, // 59: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
-	132, // 60: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
-	133, // 61: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
-	125, // 62: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
-	95,  // 63: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
-	14,  // 64: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
-	134, // 65: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	11,  // 66: hawser.placementpb.Cut.scope:type_name -> hawser.placementpb.CutScope
-	58,  // 67: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
-	45,  // 68: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
-	135, // 69: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	136, // 70: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
-	65,  // 71: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
-	70,  // 72: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
-	128, // 73: hawser.placementpb.Cut.timeline:type_name -> hawser.placementpb.Timeline
-	137, // 74: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
-	138, // 75: hawser.placementpb.Cut.holds:type_name -> hawser.placementpb.Holds
-	139, // 76: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
-	140, // 77: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
-	141, // 78: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
-	29,  // 79: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
-	0,   // 80: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
-	20,  // 81: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
-	0,   // 82: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
-	15,  // 83: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
-	0,   // 84: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	134, // 85: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
-	24,  // 86: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
-	25,  // 87: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 88: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
-	25,  // 89: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
-	25,  // 90: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 91: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
-	30,  // 92: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
-	31,  // 93: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
-	142, // 94: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
-	25,  // 95: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
-	24,  // 96: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
-	134, // 97: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
-	134, // 98: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
-	25,  // 99: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 100: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
-	134, // 101: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
-	134, // 102: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
-	143, // 103: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
-	0,   // 104: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
-	0,   // 105: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	144, // 106: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	45,  // 107: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
-	0,   // 108: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
-	1,   // 109: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
-	46,  // 110: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
-	47,  // 111: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
-	48,  // 112: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
-	49,  // 113: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
-	50,  // 114: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
-	51,  // 115: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
-	52,  // 116: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
-	53,  // 117: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
-	54,  // 118: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
-	55,  // 119: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
-	56,  // 120: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
-	145, // 121: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
-	57,  // 122: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 123: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
-	57,  // 124: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
-	59,  // 125: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
-	62,  // 126: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
-	63,  // 127: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
-	60,  // 128: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
-	146, // 129: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
-	72,  // 130: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
-	61,  // 131: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
-	57,  // 132: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
-	2,   // 133: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
-	64,  // 134: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
-	4,   // 135: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
-	64,  // 136: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
-	0,   // 137: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
-	65,  // 138: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
-	64,  // 139: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
-	5,   // 140: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
-	69,  // 141: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
-	71,  // 142: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
-	147, // 143: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
-	147, // 144: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
-	139, // 145: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
-	0,   // 146: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
-	144, // 147: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	148, // 148: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
-	149, // 149: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
-	149, // 150: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
-	150, // 151: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
-	6,   // 152: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
-	0,   // 153: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
-	70,  // 154: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
-	76,  // 155: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
-	144, // 156: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	7,   // 157: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
-	151, // 158: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
-	77,  // 159: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
-	134, // 160: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
-	152, // 161: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
-	134, // 162: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
-	77,  // 163: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
-	69,  // 164: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
-	0,   // 165: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
-	70,  // 166: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
-	25,  // 167: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
-	25,  // 168: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
-	0,   // 169: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
-	90,  // 170: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
-	0,   // 171: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
-	153, // 172: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
-	94,  // 173: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
-	23,  // 174: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
-	111, // 175: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
-	58,  // 176: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
-	0,   // 177: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
-	144, // 178: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
-	141, // 179: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
-	141, // 180: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
-	103, // 181: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
-	111, // 182: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
-	58,  // 183: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
-	140, // 184: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
-	98,  // 185: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
-	99,  // 186: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
-	100, // 187: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
-	101, // 188: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
-	102, // 189: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
-	103, // 190: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
-	104, // 191: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
-	105, // 192: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
-	106, // 193: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
-	45,  // 194: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
-	135, // 195: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
-	68,  // 196: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
-	107, // 197: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
-	108, // 198: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
-	109, // 199: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
-	69,  // 200: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
-	70,  // 201: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
-	80,  // 202: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
-	142, // 203: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
-	154, // 204: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
-	155, // 205: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
-	128, // 206: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
-	137, // 207: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
-	138, // 208: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
-	156, // 209: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
-	96,  // 210: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
-	143, // 211: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
-	134, // 212: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
-	69,  // 213: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
-	25,  // 214: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
-	23,  // 215: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
-	134, // 216: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
-	134, // 217: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
-	111, // 218: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
-	112, // 219: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
-	110, // 220: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
-	134, // 221: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
-	77,  // 222: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
-	118, // 223: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
-	70,  // 224: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
-	117, // 225: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
-	226, // [226:226] is the sub-list for method output_type
-	226, // [226:226] is the sub-list for method input_type
-	226, // [226:226] is the sub-list for extension type_name
-	226, // [226:226] is the sub-list for extension extendee
-	0,   // [0:226] is the sub-list for field type_name
+	13,  // 0: hawser.placementpb.ToSequencer.subscribe:type_name -> hawser.placementpb.Subscribe
+	17,  // 1: hawser.placementpb.ToSequencer.register:type_name -> hawser.placementpb.Register
+	19,  // 2: hawser.placementpb.ToSequencer.grant:type_name -> hawser.placementpb.GrantRequest
+	22,  // 3: hawser.placementpb.ToSequencer.query:type_name -> hawser.placementpb.Query
+	27,  // 4: hawser.placementpb.ToSequencer.txn_commit:type_name -> hawser.placementpb.TxnCommit
+	28,  // 5: hawser.placementpb.ToSequencer.txn_abort:type_name -> hawser.placementpb.TxnAbort
+	34,  // 6: hawser.placementpb.ToSequencer.report:type_name -> hawser.placementpb.Report
+	35,  // 7: hawser.placementpb.ToSequencer.deactivate:type_name -> hawser.placementpb.Deactivate
+	38,  // 8: hawser.placementpb.ToSequencer.split:type_name -> hawser.placementpb.SplitRequest
+	40,  // 9: hawser.placementpb.ToSequencer.compact:type_name -> hawser.placementpb.CompactRequest
+	44,  // 10: hawser.placementpb.ToSequencer.auth:type_name -> hawser.placementpb.AuthRequest
+	42,  // 11: hawser.placementpb.ToSequencer.upgrade:type_name -> hawser.placementpb.UpgradeRequest
+	120, // 12: hawser.placementpb.ToSequencer.version_report:type_name -> hawser.placementpb.VersionReport
+	67,  // 13: hawser.placementpb.ToSequencer.alarm:type_name -> hawser.placementpb.AlarmRequest
+	84,  // 14: hawser.placementpb.ToSequencer.lease_grant:type_name -> hawser.placementpb.LeaseGrant
+	85,  // 15: hawser.placementpb.ToSequencer.lease_keep_alive:type_name -> hawser.placementpb.LeaseKeepAlive
+	86,  // 16: hawser.placementpb.ToSequencer.lease_query:type_name -> hawser.placementpb.LeaseQuery
+	87,  // 17: hawser.placementpb.ToSequencer.lease_list:type_name -> hawser.placementpb.LeaseList
+	88,  // 18: hawser.placementpb.ToSequencer.lease_close:type_name -> hawser.placementpb.LeaseClose
+	89,  // 19: hawser.placementpb.ToSequencer.lease_open:type_name -> hawser.placementpb.LeaseOpen
+	82,  // 20: hawser.placementpb.ToSequencer.node:type_name -> hawser.placementpb.NodeRegister
+	75,  // 21: hawser.placementpb.ToSequencer.member:type_name -> hawser.placementpb.MemberRequest
+	80,  // 22: hawser.placementpb.ToSequencer.replica_report:type_name -> hawser.placementpb.ReplicaReport
+	121, // 23: hawser.placementpb.ToSequencer.placement:type_name -> hawser.placementpb.PlacementRequest
+	122, // 24: hawser.placementpb.ToSequencer.store_report:type_name -> hawser.placementpb.StoreReport
+	11,  // 25: hawser.placementpb.ToSequencer.cut_pace:type_name -> hawser.placementpb.CutPace
+	123, // 26: hawser.placementpb.ToSequencer.heartbeat_ack:type_name -> hawser.placementpb.HeartbeatAck
+	12,  // 27: hawser.placementpb.ToSequencer.cut_scope:type_name -> hawser.placementpb.CutScope
+	124, // 28: hawser.placementpb.ToSequencer.merge_report:type_name -> hawser.placementpb.ReplicaPosition
+	125, // 29: hawser.placementpb.ToSequencer.witness:type_name -> hawser.placementpb.Probe
+	126, // 30: hawser.placementpb.ToSequencer.fence_report:type_name -> hawser.placementpb.RangeTerm
+	127, // 31: hawser.placementpb.ToSequencer.backup_report:type_name -> hawser.placementpb.BackupReport
+	128, // 32: hawser.placementpb.ToSequencer.hold:type_name -> hawser.placementpb.HoldRequest
+	129, // 33: hawser.placementpb.ToSequencer.timeline:type_name -> hawser.placementpb.Timeline
+	94,  // 34: hawser.placementpb.ToSequencer.follow:type_name -> hawser.placementpb.FollowRequest
+	9,   // 35: hawser.placementpb.ToSequencer.deferral:type_name -> hawser.placementpb.Deferral
+	130, // 36: hawser.placementpb.FromSequencer.quorum:type_name -> hawser.placementpb.Quorum
+	14,  // 37: hawser.placementpb.FromSequencer.cut:type_name -> hawser.placementpb.Cut
+	18,  // 38: hawser.placementpb.FromSequencer.registered:type_name -> hawser.placementpb.Registered
+	20,  // 39: hawser.placementpb.FromSequencer.grant:type_name -> hawser.placementpb.Grant
+	23,  // 40: hawser.placementpb.FromSequencer.query:type_name -> hawser.placementpb.QueryAnswer
+	29,  // 41: hawser.placementpb.FromSequencer.txn:type_name -> hawser.placementpb.TxnResult
+	30,  // 42: hawser.placementpb.FromSequencer.decided:type_name -> hawser.placementpb.Decided
+	33,  // 43: hawser.placementpb.FromSequencer.unlatch:type_name -> hawser.placementpb.Unlatch
+	36,  // 44: hawser.placementpb.FromSequencer.deactivated:type_name -> hawser.placementpb.Deactivated
+	37,  // 45: hawser.placementpb.FromSequencer.wake:type_name -> hawser.placementpb.Wake
+	39,  // 46: hawser.placementpb.FromSequencer.split:type_name -> hawser.placementpb.SplitResult
+	41,  // 47: hawser.placementpb.FromSequencer.compact:type_name -> hawser.placementpb.CompactResult
+	45,  // 48: hawser.placementpb.FromSequencer.auth:type_name -> hawser.placementpb.AuthResult
+	43,  // 49: hawser.placementpb.FromSequencer.upgrade:type_name -> hawser.placementpb.UpgradeResult
+	68,  // 50: hawser.placementpb.FromSequencer.alarm:type_name -> hawser.placementpb.AlarmResult
+	90,  // 51: hawser.placementpb.FromSequencer.lease:type_name -> hawser.placementpb.LeaseAnswer
+	92,  // 52: hawser.placementpb.FromSequencer.leases:type_name -> hawser.placementpb.LeaseListed
+	93,  // 53: hawser.placementpb.FromSequencer.lease_expired:type_name -> hawser.placementpb.LeaseExpired
+	83,  // 54: hawser.placementpb.FromSequencer.node:type_name -> hawser.placementpb.NodeResult
+	76,  // 55: hawser.placementpb.FromSequencer.member:type_name -> hawser.placementpb.MemberResult
+	79,  // 56: hawser.placementpb.FromSequencer.replica_poll:type_name -> hawser.placementpb.ReplicaPoll
+	74,  // 57: hawser.placementpb.FromSequencer.placement:type_name -> hawser.placementpb.PlacementResult
+	131, // 58: hawser.placementpb.FromSequencer.split_order:type_name -> hawser.placementpb.SplitOrder
+	124, // 59: hawser.placementpb.FromSequencer.merge_poll:type_name -> hawser.placementpb.ReplicaPosition
+	132, // 60: hawser.placementpb.FromSequencer.witness:type_name -> hawser.placementpb.Witness
+	133, // 61: hawser.placementpb.FromSequencer.confirmed:type_name -> hawser.placementpb.Confirmed
+	134, // 62: hawser.placementpb.FromSequencer.heartbeat:type_name -> hawser.placementpb.Heartbeat
+	126, // 63: hawser.placementpb.FromSequencer.fence_poll:type_name -> hawser.placementpb.RangeTerm
+	96,  // 64: hawser.placementpb.FromSequencer.follow:type_name -> hawser.placementpb.FollowResult
+	15,  // 65: hawser.placementpb.Cut.marks:type_name -> hawser.placementpb.Mark
+	135, // 66: hawser.placementpb.Cut.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	12,  // 67: hawser.placementpb.Cut.scope:type_name -> hawser.placementpb.CutScope
+	59,  // 68: hawser.placementpb.Cut.auth:type_name -> hawser.placementpb.AuthSnapshot
+	46,  // 69: hawser.placementpb.Cut.auth_changes:type_name -> hawser.placementpb.AuthChange
+	136, // 70: hawser.placementpb.Cut.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	137, // 71: hawser.placementpb.Cut.upgrade:type_name -> hawser.placementpb.UpgradeStep
+	66,  // 72: hawser.placementpb.Cut.alarms:type_name -> hawser.placementpb.AlarmList
+	71,  // 73: hawser.placementpb.Cut.nodes:type_name -> hawser.placementpb.NodeList
+	129, // 74: hawser.placementpb.Cut.timeline:type_name -> hawser.placementpb.Timeline
+	138, // 75: hawser.placementpb.Cut.backup:type_name -> hawser.placementpb.BackupState
+	139, // 76: hawser.placementpb.Cut.holds:type_name -> hawser.placementpb.Holds
+	140, // 77: hawser.placementpb.Cut.policy:type_name -> hawser.placementpb.Policy
+	141, // 78: hawser.placementpb.Cut.floors:type_name -> hawser.placementpb.Floor
+	142, // 79: hawser.placementpb.Cut.follow:type_name -> hawser.placementpb.FollowState
+	30,  // 80: hawser.placementpb.Registered.decided:type_name -> hawser.placementpb.Decided
+	0,   // 81: hawser.placementpb.Grant.reason:type_name -> hawser.placementpb.RefusalReason
+	21,  // 82: hawser.placementpb.Grant.refusals:type_name -> hawser.placementpb.WriteRefusal
+	0,   // 83: hawser.placementpb.WriteRefusal.reason:type_name -> hawser.placementpb.RefusalReason
+	16,  // 84: hawser.placementpb.Query.ranges:type_name -> hawser.placementpb.RangeEpoch
+	0,   // 85: hawser.placementpb.QueryAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	135, // 86: hawser.placementpb.QueryAnswer.descriptors:type_name -> hawser.rangepb.RangeDescriptor
+	25,  // 87: hawser.placementpb.Participant.steps:type_name -> hawser.placementpb.Step
+	26,  // 88: hawser.placementpb.TxnCommit.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 89: hawser.placementpb.TxnCommit.participants:type_name -> hawser.placementpb.Participant
+	26,  // 90: hawser.placementpb.TxnAbort.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 91: hawser.placementpb.TxnResult.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 92: hawser.placementpb.TxnResult.reason:type_name -> hawser.placementpb.RefusalReason
+	31,  // 93: hawser.placementpb.Decided.txn:type_name -> hawser.placementpb.DecidedTxn
+	32,  // 94: hawser.placementpb.Decided.split:type_name -> hawser.placementpb.DecidedSplit
+	143, // 95: hawser.placementpb.Decided.merge:type_name -> hawser.placementpb.Merge
+	26,  // 96: hawser.placementpb.DecidedTxn.owner:type_name -> hawser.placementpb.TxnID
+	25,  // 97: hawser.placementpb.DecidedTxn.steps:type_name -> hawser.placementpb.Step
+	135, // 98: hawser.placementpb.DecidedSplit.left:type_name -> hawser.rangepb.RangeDescriptor
+	135, // 99: hawser.placementpb.DecidedSplit.right:type_name -> hawser.rangepb.RangeDescriptor
+	26,  // 100: hawser.placementpb.Unlatch.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 101: hawser.placementpb.SplitResult.reason:type_name -> hawser.placementpb.RefusalReason
+	135, // 102: hawser.placementpb.SplitResult.left:type_name -> hawser.rangepb.RangeDescriptor
+	135, // 103: hawser.placementpb.SplitResult.right:type_name -> hawser.rangepb.RangeDescriptor
+	144, // 104: hawser.placementpb.CompactRequest.retention:type_name -> hawser.placementpb.RaiseFloors
+	0,   // 105: hawser.placementpb.CompactResult.reason:type_name -> hawser.placementpb.RefusalReason
+	0,   // 106: hawser.placementpb.UpgradeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	145, // 107: hawser.placementpb.UpgradeResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	46,  // 108: hawser.placementpb.AuthRequest.change:type_name -> hawser.placementpb.AuthChange
+	0,   // 109: hawser.placementpb.AuthResult.reason:type_name -> hawser.placementpb.RefusalReason
+	1,   // 110: hawser.placementpb.AuthResult.refusal:type_name -> hawser.placementpb.AuthRefusal
+	47,  // 111: hawser.placementpb.AuthChange.enable:type_name -> hawser.placementpb.AuthEnable
+	48,  // 112: hawser.placementpb.AuthChange.disable:type_name -> hawser.placementpb.AuthDisable
+	49,  // 113: hawser.placementpb.AuthChange.add_user:type_name -> hawser.placementpb.AuthAddUser
+	50,  // 114: hawser.placementpb.AuthChange.delete_user:type_name -> hawser.placementpb.AuthDeleteUser
+	51,  // 115: hawser.placementpb.AuthChange.set_password:type_name -> hawser.placementpb.AuthSetPassword
+	52,  // 116: hawser.placementpb.AuthChange.grant_role:type_name -> hawser.placementpb.AuthGrantRole
+	53,  // 117: hawser.placementpb.AuthChange.revoke_role:type_name -> hawser.placementpb.AuthRevokeRole
+	54,  // 118: hawser.placementpb.AuthChange.add_role:type_name -> hawser.placementpb.AuthAddRole
+	55,  // 119: hawser.placementpb.AuthChange.delete_role:type_name -> hawser.placementpb.AuthDeleteRole
+	56,  // 120: hawser.placementpb.AuthChange.grant_permission:type_name -> hawser.placementpb.AuthGrantPermission
+	57,  // 121: hawser.placementpb.AuthChange.revoke_permission:type_name -> hawser.placementpb.AuthRevokePermission
+	146, // 122: hawser.placementpb.AuthChange.tenant:type_name -> hawser.placementpb.TenantChange
+	58,  // 123: hawser.placementpb.AuthGrantPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 124: hawser.placementpb.AuthGrantPermission.access:type_name -> hawser.placementpb.AuthAccess
+	58,  // 125: hawser.placementpb.AuthRevokePermission.interval:type_name -> hawser.placementpb.AuthInterval
+	60,  // 126: hawser.placementpb.AuthSnapshot.header:type_name -> hawser.placementpb.AuthHeader
+	63,  // 127: hawser.placementpb.AuthSnapshot.roles:type_name -> hawser.placementpb.AuthRole
+	64,  // 128: hawser.placementpb.AuthSnapshot.permissions:type_name -> hawser.placementpb.AuthPermission
+	61,  // 129: hawser.placementpb.AuthSnapshot.users:type_name -> hawser.placementpb.AuthUser
+	147, // 130: hawser.placementpb.AuthSnapshot.tenants:type_name -> hawser.placementpb.Tenant
+	73,  // 131: hawser.placementpb.AuthSnapshot.configuration:type_name -> hawser.placementpb.Configuration
+	62,  // 132: hawser.placementpb.AuthUser.roles:type_name -> hawser.placementpb.AuthHeldRole
+	58,  // 133: hawser.placementpb.AuthPermission.interval:type_name -> hawser.placementpb.AuthInterval
+	2,   // 134: hawser.placementpb.AuthPermission.access:type_name -> hawser.placementpb.AuthAccess
+	65,  // 135: hawser.placementpb.AlarmList.alarms:type_name -> hawser.placementpb.Alarm
+	4,   // 136: hawser.placementpb.AlarmRequest.action:type_name -> hawser.placementpb.AlarmAction
+	65,  // 137: hawser.placementpb.AlarmRequest.alarm:type_name -> hawser.placementpb.Alarm
+	0,   // 138: hawser.placementpb.AlarmResult.reason:type_name -> hawser.placementpb.RefusalReason
+	66,  // 139: hawser.placementpb.AlarmResult.alarms:type_name -> hawser.placementpb.AlarmList
+	65,  // 140: hawser.placementpb.AlarmChange.alarm:type_name -> hawser.placementpb.Alarm
+	5,   // 141: hawser.placementpb.Node.role:type_name -> hawser.placementpb.MemberRole
+	70,  // 142: hawser.placementpb.NodeList.nodes:type_name -> hawser.placementpb.Node
+	72,  // 143: hawser.placementpb.NodeList.header:type_name -> hawser.placementpb.MembershipHeader
+	148, // 144: hawser.placementpb.MembershipHeader.settings:type_name -> hawser.placementpb.Settings
+	148, // 145: hawser.placementpb.Configuration.settings:type_name -> hawser.placementpb.Settings
+	140, // 146: hawser.placementpb.Configuration.policy:type_name -> hawser.placementpb.Policy
+	0,   // 147: hawser.placementpb.PlacementResult.reason:type_name -> hawser.placementpb.RefusalReason
+	145, // 148: hawser.placementpb.PlacementResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	149, // 149: hawser.placementpb.PlacementResult.outcome:type_name -> hawser.placementpb.PlacementOutcome
+	150, // 150: hawser.placementpb.PlacementResult.job:type_name -> hawser.placementpb.PlacementJob
+	150, // 151: hawser.placementpb.PlacementResult.plan:type_name -> hawser.placementpb.PlacementJob
+	151, // 152: hawser.placementpb.PlacementResult.status:type_name -> hawser.placementpb.PlacementStatus
+	6,   // 153: hawser.placementpb.MemberRequest.action:type_name -> hawser.placementpb.MemberRequest.Action
+	0,   // 154: hawser.placementpb.MemberResult.reason:type_name -> hawser.placementpb.RefusalReason
+	71,  // 155: hawser.placementpb.MemberResult.nodes:type_name -> hawser.placementpb.NodeList
+	77,  // 156: hawser.placementpb.MemberResult.jobs:type_name -> hawser.placementpb.Job
+	145, // 157: hawser.placementpb.MemberResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	7,   // 158: hawser.placementpb.Job.kind:type_name -> hawser.placementpb.Job.Kind
+	152, // 159: hawser.placementpb.ReplicaIntent.change:type_name -> hawser.rangepb.ReplicaChange
+	78,  // 160: hawser.placementpb.ReplicaPoll.intent:type_name -> hawser.placementpb.ReplicaIntent
+	135, // 161: hawser.placementpb.ReplicaReport.desc:type_name -> hawser.rangepb.RangeDescriptor
+	153, // 162: hawser.placementpb.ReplicaReport.progress:type_name -> hawser.rangepb.ReplicaProgress
+	135, // 163: hawser.placementpb.ChangeReplicas.ended:type_name -> hawser.rangepb.RangeDescriptor
+	78,  // 164: hawser.placementpb.ChangeReplicas.begun:type_name -> hawser.placementpb.ReplicaIntent
+	70,  // 165: hawser.placementpb.NodeRegister.node:type_name -> hawser.placementpb.Node
+	0,   // 166: hawser.placementpb.NodeResult.reason:type_name -> hawser.placementpb.RefusalReason
+	71,  // 167: hawser.placementpb.NodeResult.nodes:type_name -> hawser.placementpb.NodeList
+	26,  // 168: hawser.placementpb.LeaseClose.owner:type_name -> hawser.placementpb.TxnID
+	26,  // 169: hawser.placementpb.LeaseOpen.owner:type_name -> hawser.placementpb.TxnID
+	0,   // 170: hawser.placementpb.LeaseAnswer.reason:type_name -> hawser.placementpb.RefusalReason
+	91,  // 171: hawser.placementpb.LeaseAnswer.spans:type_name -> hawser.placementpb.LeaseSpan
+	0,   // 172: hawser.placementpb.LeaseListed.reason:type_name -> hawser.placementpb.RefusalReason
+	154, // 173: hawser.placementpb.FollowRequest.change:type_name -> hawser.placementpb.FollowChange
+	95,  // 174: hawser.placementpb.FollowRequest.ingest:type_name -> hawser.placementpb.Ingest
+	24,  // 175: hawser.placementpb.Ingest.participants:type_name -> hawser.placementpb.Participant
+	112, // 176: hawser.placementpb.Ingest.leases:type_name -> hawser.placementpb.MetaLease
+	59,  // 177: hawser.placementpb.Ingest.auth:type_name -> hawser.placementpb.AuthSnapshot
+	0,   // 178: hawser.placementpb.FollowResult.reason:type_name -> hawser.placementpb.RefusalReason
+	145, // 179: hawser.placementpb.FollowResult.blockers:type_name -> hawser.placementpb.UpgradeBlocker
+	142, // 180: hawser.placementpb.FollowResult.state:type_name -> hawser.placementpb.FollowState
+	142, // 181: hawser.placementpb.FollowCommand.state:type_name -> hawser.placementpb.FollowState
+	104, // 182: hawser.placementpb.FollowCommand.transaction:type_name -> hawser.placementpb.Transaction
+	112, // 183: hawser.placementpb.FollowCommand.leases:type_name -> hawser.placementpb.MetaLease
+	59,  // 184: hawser.placementpb.FollowCommand.auth:type_name -> hawser.placementpb.AuthSnapshot
+	141, // 185: hawser.placementpb.FollowCommand.former_floors:type_name -> hawser.placementpb.Floor
+	99,  // 186: hawser.placementpb.MetaCommand.bootstrap:type_name -> hawser.placementpb.Bootstrap
+	100, // 187: hawser.placementpb.MetaCommand.raise_bound:type_name -> hawser.placementpb.RaiseBound
+	101, // 188: hawser.placementpb.MetaCommand.hand_over:type_name -> hawser.placementpb.HandOver
+	102, // 189: hawser.placementpb.MetaCommand.activate:type_name -> hawser.placementpb.Activate
+	103, // 190: hawser.placementpb.MetaCommand.deactivate:type_name -> hawser.placementpb.DeactivateRange
+	104, // 191: hawser.placementpb.MetaCommand.transaction:type_name -> hawser.placementpb.Transaction
+	105, // 192: hawser.placementpb.MetaCommand.split:type_name -> hawser.placementpb.Split
+	106, // 193: hawser.placementpb.MetaCommand.reported:type_name -> hawser.placementpb.Reported
+	107, // 194: hawser.placementpb.MetaCommand.compact:type_name -> hawser.placementpb.Compact
+	46,  // 195: hawser.placementpb.MetaCommand.auth:type_name -> hawser.placementpb.AuthChange
+	136, // 196: hawser.placementpb.MetaCommand.cluster_version:type_name -> hawser.placementpb.ClusterVersion
+	69,  // 197: hawser.placementpb.MetaCommand.alarm:type_name -> hawser.placementpb.AlarmChange
+	108, // 198: hawser.placementpb.MetaCommand.grant_leases:type_name -> hawser.placementpb.GrantLeases
+	109, // 199: hawser.placementpb.MetaCommand.record_leases:type_name -> hawser.placementpb.RecordLeases
+	110, // 200: hawser.placementpb.MetaCommand.checkpoint_leases:type_name -> hawser.placementpb.CheckpointLeases
+	70,  // 201: hawser.placementpb.MetaCommand.register_node:type_name -> hawser.placementpb.Node
+	71,  // 202: hawser.placementpb.MetaCommand.change_members:type_name -> hawser.placementpb.NodeList
+	81,  // 203: hawser.placementpb.MetaCommand.change_replicas:type_name -> hawser.placementpb.ChangeReplicas
+	143, // 204: hawser.placementpb.MetaCommand.merge:type_name -> hawser.placementpb.Merge
+	155, // 205: hawser.placementpb.MetaCommand.pin_boundary:type_name -> hawser.placementpb.PinBoundary
+	156, // 206: hawser.placementpb.MetaCommand.fast_ranges:type_name -> hawser.placementpb.FastRanges
+	129, // 207: hawser.placementpb.MetaCommand.timeline:type_name -> hawser.placementpb.Timeline
+	138, // 208: hawser.placementpb.MetaCommand.backup:type_name -> hawser.placementpb.BackupState
+	139, // 209: hawser.placementpb.MetaCommand.holds:type_name -> hawser.placementpb.Holds
+	157, // 210: hawser.placementpb.MetaCommand.policy:type_name -> hawser.placementpb.PolicyChange
+	97,  // 211: hawser.placementpb.MetaCommand.follow:type_name -> hawser.placementpb.FollowCommand
+	144, // 212: hawser.placementpb.MetaCommand.raise_floors:type_name -> hawser.placementpb.RaiseFloors
+	135, // 213: hawser.placementpb.Bootstrap.ranges:type_name -> hawser.rangepb.RangeDescriptor
+	70,  // 214: hawser.placementpb.Bootstrap.nodes:type_name -> hawser.placementpb.Node
+	26,  // 215: hawser.placementpb.Transaction.owner:type_name -> hawser.placementpb.TxnID
+	24,  // 216: hawser.placementpb.Transaction.participants:type_name -> hawser.placementpb.Participant
+	135, // 217: hawser.placementpb.Split.left:type_name -> hawser.rangepb.RangeDescriptor
+	135, // 218: hawser.placementpb.Split.right:type_name -> hawser.rangepb.RangeDescriptor
+	112, // 219: hawser.placementpb.GrantLeases.leases:type_name -> hawser.placementpb.MetaLease
+	113, // 220: hawser.placementpb.RecordLeases.pairs:type_name -> hawser.placementpb.MetaLeasePair
+	111, // 221: hawser.placementpb.CheckpointLeases.leases:type_name -> hawser.placementpb.LeaseCheckpoint
+	135, // 222: hawser.placementpb.MetaRange.desc:type_name -> hawser.rangepb.RangeDescriptor
+	78,  // 223: hawser.placementpb.MetaRange.intent:type_name -> hawser.placementpb.ReplicaIntent
+	119, // 224: hawser.placementpb.Founding.members:type_name -> hawser.placementpb.FoundingMember
+	71,  // 225: hawser.placementpb.Founding.joined:type_name -> hawser.placementpb.NodeList
+	118, // 226: hawser.placementpb.Founding.agreement:type_name -> hawser.placementpb.FoundingAgreement
+	227, // [227:227] is the sub-list for method output_type
+	227, // [227:227] is the sub-list for method input_type
+	227, // [227:227] is the sub-list for extension type_name
+	227, // [227:227] is the sub-list for extension extendee
+	0,   // [0:227] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_placement_proto_init() }
@@ -11302,8 +11429,9 @@ func file_proto_placementpb_placement_proto_init() {
 		(*ToSequencer_Hold)(nil),
 		(*ToSequencer_Timeline)(nil),
 		(*ToSequencer_Follow)(nil),
+		(*ToSequencer_Deferral)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[1].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[2].OneofWrappers = []any{
 		(*FromSequencer_Cut)(nil),
 		(*FromSequencer_Registered)(nil),
 		(*FromSequencer_Grant)(nil),
@@ -11333,12 +11461,12 @@ func file_proto_placementpb_placement_proto_init() {
 		(*FromSequencer_FencePoll)(nil),
 		(*FromSequencer_Follow)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[21].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[22].OneofWrappers = []any{
 		(*Decided_Txn)(nil),
 		(*Decided_Split)(nil),
 		(*Decided_Merge)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[37].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[38].OneofWrappers = []any{
 		(*AuthChange_Enable)(nil),
 		(*AuthChange_Disable)(nil),
 		(*AuthChange_AddUser)(nil),
@@ -11352,7 +11480,7 @@ func file_proto_placementpb_placement_proto_init() {
 		(*AuthChange_RevokePermission)(nil),
 		(*AuthChange_Tenant)(nil),
 	}
-	file_proto_placementpb_placement_proto_msgTypes[89].OneofWrappers = []any{
+	file_proto_placementpb_placement_proto_msgTypes[90].OneofWrappers = []any{
 		(*MetaCommand_Bootstrap)(nil),
 		(*MetaCommand_RaiseBound)(nil),
 		(*MetaCommand_HandOver)(nil),
@@ -11387,7 +11515,7 @@ func file_proto_placementpb_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_placement_proto_rawDesc), len(file_proto_placementpb_placement_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   111,
+			NumMessages:   112,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -286,6 +286,9 @@ type Owner struct {
 	Session       uint64                 `protobuf:"varint,2,opt,name=session,proto3" json:"session,omitempty"`
 	Number        uint64                 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
 	NoWait        bool                   `protobuf:"varint,4,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
+	System        bool                   `protobuf:"varint,70,opt,name=system,proto3" json:"system,omitempty"`
+	Age           int64                  `protobuf:"varint,71,opt,name=age,proto3" json:"age,omitempty"`
+	Holds         bool                   `protobuf:"varint,72,opt,name=holds,proto3" json:"holds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -344,6 +347,27 @@ func (x *Owner) GetNumber() uint64 {
 func (x *Owner) GetNoWait() bool {
 	if x != nil {
 		return x.NoWait
+	}
+	return false
+}
+
+func (x *Owner) GetSystem() bool {
+	if x != nil {
+		return x.System
+	}
+	return false
+}
+
+func (x *Owner) GetAge() int64 {
+	if x != nil {
+		return x.Age
+	}
+	return 0
+}
+
+func (x *Owner) GetHolds() bool {
+	if x != nil {
+		return x.Holds
 	}
 	return false
 }
@@ -3009,12 +3033,15 @@ const file_proto_rangepb_ranges_proto_rawDesc = "" +
 	"\x05cause\x18\x05 \x01(\tR\x05cause\"n\n" +
 	"\aFailure\x120\n" +
 	"\x05error\x18\x01 \x01(\v2\x1a.hawser.rangepb.RangeErrorR\x05error\x121\n" +
-	"\arefusal\x18\x02 \x01(\x0e2\x17.hawser.rangepb.RefusalR\arefusal\"k\n" +
+	"\arefusal\x18\x02 \x01(\x0e2\x17.hawser.rangepb.RefusalR\arefusal\"\xab\x01\n" +
 	"\x05Owner\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\asession\x18\x02 \x01(\x04R\asession\x12\x16\n" +
 	"\x06number\x18\x03 \x01(\x04R\x06number\x12\x17\n" +
-	"\ano_wait\x18\x04 \x01(\bR\x06noWait\"\x98\x01\n" +
+	"\ano_wait\x18\x04 \x01(\bR\x06noWait\x12\x16\n" +
+	"\x06system\x18F \x01(\bR\x06system\x12\x10\n" +
+	"\x03age\x18G \x01(\x03R\x03age\x12\x14\n" +
+	"\x05holds\x18H \x01(\bR\x05holds\"\x98\x01\n" +
 	"\bPieceRef\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12+\n" +

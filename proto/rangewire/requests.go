@@ -155,12 +155,18 @@ func AnswerOf(m *rangepb.WriteResponse, r *mvcc.Request) (*mvcc.Result, rangepb.
 
 // OwnerOf and TxnIDOf turn the owner of a latch into what travels and back.
 func OwnerOf(t *placementpb.TxnID) *rangepb.Owner {
-	return &rangepb.Owner{NodeId: t.GetNodeId(), Session: t.GetSession(), Number: t.GetNumber(), NoWait: t.GetNoWait()}
+	return &rangepb.Owner{
+		NodeId: t.GetNodeId(), Session: t.GetSession(), Number: t.GetNumber(),
+		NoWait: t.GetNoWait(), System: t.GetSystem(), Age: t.GetAge(), Holds: t.GetHolds(),
+	}
 }
 
 // TxnIDOf is the inverse of OwnerOf.
 func TxnIDOf(o *rangepb.Owner) *placementpb.TxnID {
-	return &placementpb.TxnID{NodeId: o.GetNodeId(), Session: o.GetSession(), Number: o.GetNumber(), NoWait: o.GetNoWait()}
+	return &placementpb.TxnID{
+		NodeId: o.GetNodeId(), Session: o.GetSession(), Number: o.GetNumber(),
+		NoWait: o.GetNoWait(), System: o.GetSystem(), Age: o.GetAge(), Holds: o.GetHolds(),
+	}
 }
 
 // LatchSpansOf returns what a latch protects as it travels.
