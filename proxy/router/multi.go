@@ -106,7 +106,7 @@ func (m *multi) perform(a txn.Action) {
 			return
 		}
 		m.setLatching(p.RangeID, true)
-		m.latch(p, m.coord.Owner(), func(l rangepb.LatchAnswer) {
+		m.latch(p, m.requester(), func(l rangepb.LatchAnswer) {
 			m.setLatching(p.RangeID, false)
 			m.o.letGo()
 			m.latched(a.Index, l)
@@ -144,6 +144,12 @@ func (m *multi) perform(a txn.Action) {
 		m.withdrawLatches()
 		m.ended(a.Outcome)
 	}
+}
+
+// requester returns the owner for a latch request, with the fields that only such requests have.
+func (m *multi) requester() *placementpb.TxnID {
+	id := m.coord.Owner()
+	return &placementpb.TxnID{NodeId: id.GetNodeId(), Session: id.GetSession(), Number: id.GetNumber(), System: m.o.isExpiry()}
 }
 
 // latch requests the latch of a participant. If its range is or turns out to be unavailable, the
@@ -314,7 +320,7 @@ func (m *multi) evaluateLatched() (steps [][]mvcc.Effect, err error) {
 	if m.result != nil {
 		m.result.Effects = steps[0]
 	}
-	if m.spans, err = m.o.r.takeSpans(steps); err != nil {
+	if m.spans, err = m.o.r.takeSpans(steps, m.o.maxPendingSpans()); err != nil {
 		return nil, err
 	}
 	return steps, nil

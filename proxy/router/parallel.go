@@ -4,8 +4,6 @@ import (
 	"maps"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/txn"
 )
@@ -26,7 +24,7 @@ func (m *multi) latchAll() {
 	if len(acts) == 0 {
 		o.letGo()
 	}
-	owner := proto.CloneOf(m.coord.Owner())
+	owner := m.requester()
 	owner.NoWait = true
 	for _, a := range acts {
 		p := a.Participant

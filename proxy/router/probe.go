@@ -33,6 +33,7 @@ func (p *probe) send() {
 		r.cfg.Ranges.Await(d.RangeId, d.Epoch, p.revision, p.answered)
 	default:
 		owner := r.cfg.Sequencer.NewOwner()
+		owner.System = true // a full queue is no outage, and must not hold expiries back
 		r.cfg.Ranges.Latch(d.RangeId, d.Epoch, owner, r.probeSpans(d), func(l rangepb.LatchAnswer) {
 			if l.Err == nil {
 				r.cfg.Ranges.Unlatch(d.RangeId, owner)

@@ -84,7 +84,7 @@ type Config struct {
 	// spans waits, for half of RequestTimeout at most; then the answer is
 	// ErrTooManyRequests. Every read of a version looks through them all, and a
 	// watcher of the last waits for all before. One request may bring as many as there
-	// are ranges. 0: 128.
+	// are ranges. Lease expiries wait only at twice as many. 0: 128.
 	MaxPendingSpans int
 	// Logger may be nil.
 	Logger *zap.Logger

@@ -18,8 +18,8 @@ var errManySpans = errors.New("router: too many large deletions are still being 
 const spansPause = 10 * time.Millisecond
 
 // takeSpans counts the deletions of spans among the effects of steps as under way, and
-// returns their number for giveSpans. errManySpans if there are too many before them.
-func (r *Router) takeSpans(steps [][]mvcc.Effect) (n int64, err error) {
+// returns their number for giveSpans. errManySpans if there are most or more before them.
+func (r *Router) takeSpans(steps [][]mvcc.Effect, most int) (n int64, err error) {
 	for _, effs := range steps {
 		for i := range effs {
 			if effs[i].IsSpan() {
@@ -33,7 +33,7 @@ func (r *Router) takeSpans(steps [][]mvcc.Effect) (n int64, err error) {
 	if n == 0 {
 		return 0, nil
 	}
-	if before := r.spansUnderWay.Add(n) - n; !r.roomForSpans(before) {
+	if before := r.spansUnderWay.Add(n) - n; !r.roomForSpans(before, most) {
 		r.giveSpans(n)
 		return 0, errManySpans
 	}
@@ -42,8 +42,17 @@ func (r *Router) takeSpans(steps [][]mvcc.Effect) (n int64, err error) {
 
 func (r *Router) giveSpans(n int64) { r.spansUnderWay.Add(-n) }
 
-func (r *Router) roomForSpans(underWay int64) bool {
-	return underWay+int64(r.cfg.PendingSpans()) < int64(r.cfg.MaxPendingSpans)
+func (r *Router) roomForSpans(underWay int64, most int) bool {
+	return underWay+int64(r.cfg.PendingSpans()) < int64(most)
+}
+
+// maxPendingSpans returns how many pending deletions make the write wait. An expiry has a higher
+// limit than clients, so it gets its turn first.
+func (o *write) maxPendingSpans() int {
+	if o.isExpiry() {
+		return 2 * o.r.cfg.MaxPendingSpans
+	}
+	return o.r.cfg.MaxPendingSpans
 }
 
 // waitForSpans starts over, without latches meanwhile, when fewer deletions of spans are
@@ -60,7 +69,7 @@ func (o *write) waitForSpans() {
 		o.req.Stages.Enter(stages.Queue)
 		o.waited += spansPause
 		o.r.cfg.After(spansPause, func() {
-			if o.r.roomForSpans(o.r.spansUnderWay.Load()) {
+			if o.r.roomForSpans(o.r.spansUnderWay.Load(), o.maxPendingSpans()) {
 				o.begin()
 				return
 			}

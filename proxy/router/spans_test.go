@@ -98,3 +98,16 @@ func TestPendingSpansAreBounded(t *testing.T) {
 		t.Errorf("%d deletions count as under way after a client has left", n)
 	}
 }
+
+func TestExpiryHasDeletionsThatClientsCannotTake(t *testing.T) {
+	w, _ := leasedWorld(t, 2, []string{"a1500"}, []string{"a"}, 3000, 7)
+	cfg := &w.router.cfg
+	cfg.PendingSpans, cfg.MaxPendingSpans = func() int { return 3 }, 3
+	o := w.start(&mvcc.Request{DeleteRange: &pb.DeleteRangeRequest{Key: []byte("a"), RangeEnd: []byte("b")}})
+	if w.run(o); !errors.Is(o.err, ErrTooManyRequests) {
+		t.Fatalf("a client's deletion: %v, %v", o.res, o.err)
+	}
+	if err := w.expire(7); err != nil || w.store.PendingSpans() == 0 {
+		t.Errorf("the expiry: %v, with %d deletions of spans", err, w.store.PendingSpans())
+	}
+}

@@ -112,7 +112,7 @@ type Round interface {
 type Limits struct {
 	// MaxQueued is how many writes and latches may wait or be on their way at
 	// once; more are refused with ErrTooManyRequests. Default 5000, as etcd
-	// (etcd/X9).
+	// (etcd/X9). The system's own latches have a reserve beyond it.
 	MaxQueued int
 	// MaxQueuedBytes bounds the same in bytes of requests. Default 64 MiB.
 	MaxQueuedBytes int

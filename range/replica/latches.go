@@ -10,10 +10,18 @@ import (
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
+// systemReserve is how many latches of lease expiries and probes a queue takes that clients have
+// filled. It exceeds the expiries that the sequencer has under way.
+const systemReserve = 256
+
 // handleLatch takes a latch in (R7). Its spans count as touched from its
 // arrival on: writes that come later stay behind it.
 func (l *leader) handleLatch(latch *Latch) {
-	if err := l.admit(latch.Epoch); err != nil {
+	reserve := 0
+	if latch.Owner.GetSystem() {
+		reserve = systemReserve
+	}
+	if err := l.admit(latch.Epoch, reserve); err != nil {
 		latch.Refuse(err)
 		return
 	}

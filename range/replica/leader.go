@@ -231,7 +231,7 @@ func (l *leader) lose() {
 
 // handleWrite takes a write in.
 func (l *leader) handleWrite(w *Write) {
-	if err := l.admit(w.Epoch); err != nil {
+	if err := l.admit(w.Epoch, 0); err != nil {
 		w.Refuse(err)
 		return
 	}
@@ -247,9 +247,9 @@ func (l *leader) handleWrite(w *Write) {
 	l.enter(q)
 }
 
-// admit says why a request cannot be taken in.
-func (l *leader) admit(epoch uint64) error {
-	if l.requests.live.count >= l.limits.MaxQueued {
+// admit says why a request cannot be taken in. It may exceed the queue's limit by reserve.
+func (l *leader) admit(epoch uint64, reserve int) error {
+	if l.requests.live.count >= l.limits.MaxQueued+reserve {
 		return ErrTooManyRequests
 	}
 	if desc := l.logDescriptor(); epoch < desc.Epoch {

@@ -14,4 +14,16 @@ var waitMutants = []mutant{
 		edits:  []edit{{"space/prefixquota/survey.go", "p.refusals == patience ||", "p.refusals == 4*patience ||"}},
 		test:   &unitTest{"./tests/simulation", "TestPrefixQuotaOutlivesALostRange"},
 	},
+	{
+		name: "expiry-shares-queue", rule: "promise 1",
+		change: "A queue that clients have filled rejects the latches of lease expiries.",
+		edits:  []edit{{"proxy/router/multi.go", "System: m.o.isExpiry()", "System: false"}},
+		test:   &unitTest{"./tests/simulation", "TestLeaseExpiresInAFullQueue"},
+	},
+	{
+		name: "expiry-shares-deletions", rule: "promise 1",
+		change: "The expiry of a large lease waits while clients keep the most large deletes pending.",
+		edits:  []edit{{"proxy/router/spans.go", "return 2 * o.r.cfg.MaxPendingSpans", "return o.r.cfg.MaxPendingSpans"}},
+		test:   &unitTest{"./proxy/router", "TestExpiryHasDeletionsThatClientsCannotTake"},
+	},
 }
