@@ -54,6 +54,27 @@ func TestRoundTripsOfReads(t *testing.T) {
 				n, err := v.Count([]byte{}, nil)
 				return int(n), err
 			}, len(keys), 1},
+			{"wide delete", func(_ *Ranges, v *view) (n int, err error) {
+				var cuts [][]byte
+				for _, p := range pieces {
+					cuts = append(cuts, p.Start)
+				}
+				all, err := v.Count(keys[1], nil)
+				must(t, err)
+				parts, err := mvcc.CutSpans(v, []mvcc.Effect{{Key: keys[1], End: []byte("l"), Tombstone: true, Count: all}}, cuts)
+				for _, part := range parts[1:] {
+					if part.Count == keysPerRange {
+						n++
+					}
+				}
+				return n, err
+			}, ranges - 1, 2},
+			{"count of other keys than before", func(_ *Ranges, v *view) (int, error) {
+				_, err := v.Count([]byte{}, nil)
+				must(t, err)
+				n, err := v.Count(keys[3], keys[25])
+				return int(n), err
+			}, 22, 2},
 			{"keys that overflow an answer", func(r *Ranges, v *view) (n int, err error) {
 				r.cfg.ChunkBytes = 500
 				var spans []mvcc.Access

@@ -84,6 +84,14 @@ type view struct {
 	cancel context.CancelFunc
 	// points are keys that were asked for beforehand: nil for one that does not live.
 	points map[string]*mvccpb.KeyValue
+	// counted has the last count of each range elsewhere. A wide delete counts its whole span and then
+	// each range again, which must not cost a round trip for each.
+	counted map[uint64]spanCount
+}
+
+type spanCount struct {
+	span rangepb.Span
+	keys int64
 }
 
 type part struct {
@@ -213,6 +221,10 @@ func (v *view) Count(start, end []byte) (int64, error) {
 			return nil
 		}
 		clip := p.piece.Span().Clip(span)
+		if c, ok := v.counted[p.piece.RangeID]; ok && c.span.Covers(clip) && clip.Covers(c.span) {
+			counts[i] = c.keys
+			return nil
+		}
 		out, err := v.r.read(v.ctx, &p.piece, v.rev, []*rangepb.ReadOp{{Span: &rangepb.KeySpan{Start: clip.Start, End: clip.End}, Count: true}})
 		if err != nil {
 			return err
@@ -224,10 +236,21 @@ func (v *view) Count(start, end []byte) (int64, error) {
 		return 0, err
 	}
 	var n int64
-	for _, c := range counts {
-		n += c
+	for i, c := range counts {
+		if n += c; len(parts) > 1 && !parts[i].local {
+			v.remember(&parts[i].piece, span, c)
+		}
 	}
 	return n, nil
+}
+
+// remember keeps the count of a piece's part of a span.
+func (v *view) remember(p *rangepb.Piece, span rangepb.Span, keys int64) {
+	if v.counted == nil {
+		v.counted = map[uint64]spanCount{}
+	}
+	clip := p.Span().Clip(span)
+	v.counted[p.RangeID] = spanCount{rangepb.Span{Start: bytes.Clone(clip.Start), End: bytes.Clone(clip.End)}, keys}
 }
 
 // rowsOf returns the rows of a result: they ascend and lie in the span, or it is malformed.

@@ -50,6 +50,9 @@ func (o *write) coordinate() {
 	o.mu.multi, o.mu.read = m, nil
 	o.mu.Unlock()
 	o.r.counters.transactions.Add(1)
+	if o.coordinated++; o.coordinated == 1 {
+		o.age = o.r.answered.Load() + 1
+	}
 	if peers := o.r.peers(); peers != nil && !o.ordered && len(parts) > 1 {
 		// On this node key order costs no round trip, and a conflict no second attempt.
 		if _, here := peers.CommonLeader(rangeIDs(pieces)); !here {
@@ -57,6 +60,10 @@ func (o *write) coordinate() {
 			m.latchAll()
 			return
 		}
+	}
+	if o.usesAge(len(parts)) {
+		m.latchByAge()
+		return
 	}
 	o.r.wakeAll(parts)
 	m.step(m.coord.Start)
@@ -106,7 +113,7 @@ func (m *multi) perform(a txn.Action) {
 			return
 		}
 		m.setLatching(p.RangeID, true)
-		m.latch(p, m.requester(), func(l rangepb.LatchAnswer) {
+		m.latch(p, m.requester(a.Index > 0), func(l rangepb.LatchAnswer) {
 			m.setLatching(p.RangeID, false)
 			m.o.letGo()
 			m.latched(a.Index, l)
@@ -147,9 +154,10 @@ func (m *multi) perform(a txn.Action) {
 }
 
 // requester returns the owner for a latch request, with the fields that only such requests have.
-func (m *multi) requester() *placementpb.TxnID {
+// holds says that the attempt has other latches.
+func (m *multi) requester(holds bool) *placementpb.TxnID {
 	id := m.coord.Owner()
-	return &placementpb.TxnID{NodeId: id.GetNodeId(), Session: id.GetSession(), Number: id.GetNumber(), System: m.o.isExpiry()}
+	return &placementpb.TxnID{NodeId: id.GetNodeId(), Session: id.GetSession(), Number: id.GetNumber(), System: m.o.isExpiry(), Holds: holds}
 }
 
 // latch requests the latch of a participant. If its range is or turns out to be unavailable, the

@@ -4,28 +4,69 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/proxy/txn"
 )
 
-// latchAll requests the latches of all participants at once (R7).
+// orderedAttempts is how often a narrow write begins again before it uses its age, so that wide ones
+// cannot starve it. Each write with an age may make others begin again, so few must get that far.
+const orderedAttempts = 8
+
+// usesAge reports whether an attempt over so many ranges waits for its latches in parallel (R7).
+func (o *write) usesAge(ranges int) bool {
+	cfg := &o.r.cfg
+	return ranges > 1 && (ranges > cfg.WideRanges || o.coordinated > orderedAttempts) && cfg.Version != nil && cfg.Version() >= placementpb.Version5
+}
+
+// latchAll requests the latches of all participants at once, without waiting for any (R7).
 func (m *multi) latchAll() {
+	owner := m.requester(false)
+	owner.NoWait = true
+	m.latchTogether(m.startAll(), owner, m.o.letGo)
+}
+
+// latchByAge waits for the first latch, and then for all others at once (R7). Transactions over the
+// same keys thus queue at the first, where nobody has to yield.
+func (m *multi) latchByAge() {
+	acts := m.startAll()
+	if len(acts) == 0 {
+		return
+	}
+	first, others := m.requester(false), m.requester(true)
+	first.Age, others.Age = m.o.age, m.o.age
+	m.latchTogether(acts[:1], first, func() { m.latchTogether(acts[1:], others, m.o.letGo) })
+}
+
+// startAll starts an attempt that latches in parallel. Unless it returns no requests, the write is held.
+func (m *multi) startAll() []txn.Action {
 	o := m.o
 	if !o.hold(false) {
 		m.ended(txn.Outcome{Verdict: txn.Refused, Err: &rangepb.Error{Kind: rangepb.Busy, Err: errHeld}})
-		return
+		return nil
 	}
 	o.mu.Lock()
 	acts := m.coord.StartAll()
-	for _, a := range acts {
-		m.latching[a.Participant.RangeID] = struct{}{}
-	}
 	o.mu.Unlock()
 	if len(acts) == 0 {
 		o.letGo()
 	}
-	owner := m.requester()
-	owner.NoWait = true
+	return acts
+}
+
+// latchTogether sends latch requests, unless the attempt is over, and calls then when none is
+// unanswered. Without requests it does nothing.
+func (m *multi) latchTogether(acts []txn.Action, owner *placementpb.TxnID, then func()) {
+	m.o.mu.Lock()
+	over := m.over
+	for i := 0; i < len(acts) && !over; i++ {
+		m.latching[acts[i].Participant.RangeID] = struct{}{}
+	}
+	m.o.mu.Unlock()
+	if over && len(acts) > 0 {
+		then()
+		return
+	}
 	for _, a := range acts {
 		p := a.Participant
 		m.latch(p, owner, func(l rangepb.LatchAnswer) {
@@ -36,7 +77,7 @@ func (m *multi) latchAll() {
 				return m.coord.LatchedAt(a.Index, latch)
 			})
 			if last {
-				o.letGo()
+				then()
 			}
 		})
 	}

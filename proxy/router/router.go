@@ -86,6 +86,9 @@ type Config struct {
 	// watcher of the last waits for all before. One request may bring as many as there
 	// are ranges. Lease expiries wait only at twice as many. 0: 128.
 	MaxPendingSpans int
+	// WideRanges is how many ranges a write may latch one by one, from cluster version 5 on. Key order
+	// costs a round trip for each, but no conflict makes it begin again. 0: 16.
+	WideRanges int
 	// Logger may be nil.
 	Logger *zap.Logger
 }
@@ -135,6 +138,9 @@ func (c *Config) EnsureDefaults() {
 	}
 	if c.MaxPendingSpans == 0 {
 		c.MaxPendingSpans = 128
+	}
+	if c.WideRanges == 0 {
+		c.WideRanges = 16
 	}
 	if c.MaxHeldBytes == 0 {
 		c.MaxHeldBytes = 512 << 20

@@ -57,8 +57,12 @@ type write struct {
 	kept, delegated bool
 	// gated: it ends with an *outage instead of waiting for an unavailable range. See Router.Gated.
 	gated bool
-	// ordered: it has tried to latch all ranges at once, and latches in key order from now on.
+	// ordered: it has tried to latch all ranges without waiting, and waits for them from now on.
 	ordered bool
+	// coordinated counts its attempts as a transaction, and age is the newest revision that this
+	// node had answered at the first, plus one.
+	coordinated int
+	age         int64
 	// call is the write to one range, the commit or the closing of leases that is under way.
 	call sequencerCall
 

@@ -12,7 +12,7 @@
 //
 //   - Ranges are latched one after the other in key order, all spans of a range
 //     at once, so two transactions never wait for each other. Or they are latched
-//     all at once, without waiting (StartAll).
+//     all at once, and leaders reject the waits that could deadlock (StartAll).
 //   - A range that was split before it was latched is replaced, with all that
 //     come after it, by the ranges of a newer directory that cover the same
 //     keys, and latching goes on from there: the latches that are held stay, as

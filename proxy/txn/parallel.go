@@ -3,8 +3,8 @@ package txn
 import "slices"
 
 // StartAll begins the attempt by requesting all latches at once, unless the caller has left. The
-// driver must make these requests without waiting: a leader rejects them on a conflict, so that
-// they cannot deadlock. Each is answered with LatchedAt.
+// driver must mark these requests as not waiting, or give them an age, so that leaders reject those
+// that could deadlock (R7). Each is answered with LatchedAt.
 //
 // The first rejection ends the attempt. Its owner cannot latch again, because an unlatch that is
 // still in flight could release the new latch.

@@ -31,7 +31,7 @@ func (l *leader) handleLatch(latch *Latch) {
 		return
 	}
 	l.enter(q)
-	if latch.Owner.GetNoWait() && q.blocker != nil {
+	if q.blocker != nil && !l.requests.ages.mayWait(latch.Owner) {
 		l.requests.refuse(q, fmt.Errorf("%w: range %d: the latch would have to wait", ErrDropped, l.rangeID))
 	}
 }

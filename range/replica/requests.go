@@ -22,6 +22,7 @@ type requests struct {
 	early []*request
 	// latches are those in live, given or not.
 	latches map[ownerID]*request
+	ages    ages
 }
 
 func newRequests(rangeID uint64) *requests {
@@ -36,6 +37,7 @@ func (r *requests) enter(q *request, tick uint64) {
 	r.live.push(q)
 	if q.latch != nil {
 		r.latches[q.owner] = q
+		r.ages.add(q)
 	}
 	if r.conflicts.enter(&q.ticket) || q.pipelines() {
 		r.free.push(q)
@@ -76,6 +78,7 @@ func (r *requests) leave(q *request) {
 	r.live.remove(q)
 	if q.latch != nil {
 		delete(r.latches, q.owner)
+		r.ages.remove(q)
 	}
 	r.conflicts.leave(&q.ticket)
 }

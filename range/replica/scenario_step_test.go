@@ -82,7 +82,7 @@ func (c *step) asClient() bool {
 		name := c.arg("name", "l")
 		a, _ := c.Arg("spans")
 		owner := c.owner()
-		owner.NoWait = c.HasArg("no-wait")
+		owner.NoWait, owner.Holds, owner.Age = c.HasArg("no-wait"), c.HasArg("holds"), int64(c.num("age", 0))
 		c.post(&replica.Latch{Epoch: c.num("epoch", 1), Owner: owner, Spans: spans(a.Vals), Done: func(r rangepb.LatchAnswer) {
 			if r.Err != nil {
 				c.say("%s: %v", name, r.Err)

@@ -26,4 +26,22 @@ var waitMutants = []mutant{
 		edits:  []edit{{"proxy/router/spans.go", "return 2 * o.r.cfg.MaxPendingSpans", "return o.r.cfg.MaxPendingSpans"}},
 		test:   &unitTest{"./proxy/router", "TestExpiryHasDeletionsThatClientsCannotTake"},
 	},
+	{
+		name: "wide-write-latches-in-order", rule: "promise 1",
+		change: "After a conflict, a write over a thousand ranges latches them one by one.",
+		edits:  []edit{{"proxy/router/multi.go", "if o.usesAge(len(parts)) {", "if false {"}},
+		test:   &unitTest{"./tests/simulation", "TestWideWritesCommitBesideWriters"},
+	},
+	{
+		name: "younger-latch-waits", rule: "R7",
+		change: "An owner that holds latches waits behind an older one, so two can deadlock.",
+		edits:  []edit{{"range/replica/ages.go", "return isOlder(q.latch.Owner, owner)", "return false"}},
+		test:   &unitTest{"./tests/simulation", "TestWideAndNarrowWritesNeverDeadlock"},
+	},
+	{
+		name: "remembered-count-ignores-span", rule: shortcutRule,
+		change: "A view answers a count of a remote range with its last one, whatever keys that was of.",
+		edits:  []edit{{"proxy/remote/view.go", " && clip.Covers(c.span)", ""}},
+		test:   &unitTest{"./proxy/remote", "TestRoundTripsOfReads"},
+	},
 }

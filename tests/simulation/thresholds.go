@@ -15,6 +15,8 @@ type thresholds struct {
 	// spanKeys is the most that a delete ends one by one.
 	spanKeys                        int
 	evaluationRows, evaluationBytes int
+	// wideRanges is the most that a write latches in key order.
+	wideRanges int
 	// chunkBytes bounds an answer to a remote read.
 	chunkBytes uint32
 	watch      watch.Limits
@@ -31,6 +33,7 @@ func drawThresholds(c Case) *thresholds {
 		spanKeys:         oneOf(c, "span keys", 1, 1, 1, 2, 8),
 		evaluationRows:   oneOf(c, "evaluation rows", 16, 64, 0),
 		evaluationBytes:  oneOf(c, "evaluation bytes", 256, 0, 0),
+		wideRanges:       oneOf(c, "wide ranges", 1, 1, 2, 4, 0),
 		chunkBytes:       oneOf[uint32](c, "chunk bytes", 50, 200, 4<<10),
 		watch: watch.Limits{
 			BufferBytes: oneOf(c, "watch buffer", 4<<10, 16<<10, 0), StreamBytes: oneOf(c, "watch stream", 4<<10, 64<<10),
@@ -49,7 +52,7 @@ func (t *thresholds) tune(c *node.CoreConfig) {
 	c.MVCC.Counts, c.MVCC.CompactionWindow = t.counts, t.compactionWindow
 	c.Router.SpanKeys, c.Limits.MaxDeletedKeys = int64(t.spanKeys), t.spanKeys
 	c.Limits.MaxEvaluationRows, c.Limits.MaxEvaluationBytes = t.evaluationRows, t.evaluationBytes
-	c.Watch.Limits = t.watch
+	c.Watch.Limits, c.Router.WideRanges = t.watch, t.wideRanges
 }
 
 func (t *thresholds) remoteChunkBytes() uint32 {

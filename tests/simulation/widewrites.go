@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/tests/history"
 )
@@ -59,7 +60,7 @@ func (ws wideWrites) lastRestart(op *history.Op) (last time.Duration) {
 
 // timeOutIfTooWide ends a write that may never get all its latches in time, as the request timeout would.
 func (c *simClient) timeOutIfTooWide() {
-	if c.op == nil || !mayWrite(c.op) || c.w.time.now < c.began+restWithin/2 {
+	if c.op == nil || !mayWrite(c.op) || c.w.time.now < c.began+restWithin/2 || c.node.front().Version.Current() >= placementpb.Version5 {
 		return
 	}
 	if dir := c.node.front().Router.Directory(); dir != nil && len(rangesOf(c.op, dir.All())) >= tooWideRanges {
