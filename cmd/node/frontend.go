@@ -146,6 +146,9 @@ func (f *Frontend) openKeyspace(kc proxy.KeyspaceConfig) error {
 	kc.CanScopeCuts, kc.ScopeCuts = f.canScopeCuts, f.scopeCuts
 	kc.Ranges.Slack = f.cfg.Router.Slack
 	kc.Router.Floors, kc.Watch.Floors = floorsOf(f), floorsOf(f)
+	kc.Router.Defer = func(d *placementpb.Deferral) {
+		f.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Deferral{Deferral: d}})
+	}
 	kc.Router.Fenced = f.Standby.fenced
 	kc.Follow = func() *placementpb.FollowState { return f.Follow.State() }
 	if f.peers != nil && f.peers.TuneKeyspace != nil {

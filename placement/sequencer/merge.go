@@ -63,7 +63,7 @@ func (s *Sequencer) startMerge(x *ledger) bool {
 		return false
 	}
 	y := s.directory.lookup(x.desc.End)
-	if !y.mergeable() || !sameNodes(x.desc, y.desc) {
+	if !y.mergeable() || !sameNodes(x.desc, y.desc) || s.deferrals.cover(x) || s.deferrals.cover(y) {
 		return false
 	}
 	if !x.active {

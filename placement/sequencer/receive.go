@@ -39,6 +39,10 @@ func (s *Sequencer) Receive(m *placementpb.ToSequencer) {
 		s.paceCuts(n, pace.Relaxed)
 		return
 	}
+	if deferral := m.GetDeferral(); deferral != nil {
+		s.deferrals.receive(n, deferral)
+		return
+	}
 	if report := m.GetFenceReport(); report != nil {
 		s.fence.reported(report)
 		s.maybeServe()

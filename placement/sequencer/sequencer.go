@@ -62,6 +62,7 @@ type Sequencer struct {
 	held      []*placementpb.ToSequencer
 	wakes     wakes
 	splitting splitting
+	deferrals deferrals
 	// merges are those that still collect reports.
 	merges []*merge
 	// opening are ranges with a registration, or a split, that waits for an entry to be
@@ -112,6 +113,7 @@ func (s *Sequencer) reset() {
 		wakeTaskRunner: s.wakeTaskRunner,
 		wakes:          newWakes(s.cfg.WakeTicks),
 		splitting:      splitting{after: s.cfg.SplitTicks},
+		deferrals:      newDeferrals(s.cfg.ElectionTicks),
 	}
 	s.directory.init()
 	s.changes.init()
@@ -312,6 +314,7 @@ func (s *Sequencer) Tick() {
 	s.control.Tick()
 	s.tickMerges()
 	s.holds.tick()
+	s.deferrals.tick()
 	if !s.cfg.SeparateLeaseTicks {
 		s.TickLeases()
 	}

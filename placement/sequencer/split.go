@@ -45,7 +45,7 @@ func (s *Sequencer) split(x *ledger, r *splitRequest) {
 		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, s.directory.barrier)
 		return
 	}
-	if x.splitPending() || x.intent != nil || x.merging() {
+	if x.splitPending() || x.intent != nil || x.merging() || s.deferrals.cover(x) {
 		s.speech.refuseSplit(r, placementpb.RefusalReason_REFUSAL_REASON_BUSY, s.directory.barrier)
 		return
 	}

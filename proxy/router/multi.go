@@ -62,6 +62,7 @@ func (o *write) coordinate() {
 		}
 	}
 	if o.usesAge(len(parts)) {
+		o.deferReshaping(parts)
 		m.latchByAge()
 		return
 	}

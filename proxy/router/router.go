@@ -41,6 +41,8 @@ type Config struct {
 	// on. Version returns that version. With either nil, every request runs here.
 	Peers   Peers
 	Version func() placementpb.Version
+	// Defer sends the sequencer a deferral of splits and merges. It may be nil, and may lose the message.
+	Defer func(*placementpb.Deferral)
 	// Fenced reports whether the cluster is fenced or follows another. Other nodes then read for
 	// themselves, which tells them so. May be nil.
 	Fenced func() bool
@@ -195,6 +197,8 @@ type Router struct {
 	// answered is the highest revision given to a client of this node: what a
 	// serializable read does not go below.
 	answered atomic.Int64
+	// deferrals numbers the writes that have deferred splits and merges.
+	deferrals atomic.Uint64
 
 	pending, pendingWrites atomic.Int64
 	// held counts what MaxHeldBytes bounds.

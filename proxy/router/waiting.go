@@ -132,10 +132,10 @@ func (s *Share) empty() {
 // and gives up its turn and its leases.
 func (o *write) unavailable(e *outage) {
 	o.mu.Lock()
-	turn := o.mu.turn
-	o.mu.turn = nil
+	turn, deferral := o.mu.turn, o.mu.deferral
+	o.mu.turn, o.mu.deferral = nil, 0
 	o.mu.Unlock()
-	o.r.turns.end(turn)
+	o.endTurn(turn, deferral)
 	o.openLeases()
 	if o.delegated || o.gated {
 		o.finish(nil, e)

@@ -75,6 +75,9 @@ type write struct {
 		read  *read
 		// turn is taken when a split has sent the write back.
 		turn *turn
+		// reshaped: a split or merge has made it start over. deferral is the id of its deferral, or 0.
+		reshaped bool
+		deferral uint64
 	}
 	dir *Directory
 }
@@ -131,10 +134,11 @@ func (o *write) leave() (underWay bool) {
 	o.mu.Lock()
 	underWay = !o.mu.ended
 	o.mu.ended = true
-	m, rd, turn := o.mu.multi, o.mu.read, o.mu.turn
+	m, rd, turn, deferral := o.mu.multi, o.mu.read, o.mu.turn, o.mu.deferral
+	o.mu.deferral = 0
 	o.mu.Unlock()
 	o.openLeases() // S ignores it if the commit came before
-	o.r.turns.end(turn)
+	o.endTurn(turn, deferral)
 	if rd != nil {
 		rd.cancel()
 	}
@@ -152,9 +156,10 @@ func (o *write) finish(res *mvcc.Result, err error) {
 		return
 	}
 	o.mu.ended = true
-	turn := o.mu.turn
+	turn, deferral := o.mu.turn, o.mu.deferral
+	o.mu.deferral = 0
 	o.mu.Unlock()
-	o.r.turns.end(turn)
+	o.endTurn(turn, deferral)
 	o.done(res, err)
 }
 
@@ -246,6 +251,7 @@ func (o *write) again(err error) {
 	}
 	o.mu.Lock()
 	attempt := o.mu.attempt
+	o.mu.reshaped = o.mu.reshaped || isReshaped(err)
 	o.mu.Unlock()
 	o.r.retryLater(o.dir, attempt, o.begin)
 }

@@ -44,4 +44,16 @@ var waitMutants = []mutant{
 		edits:  []edit{{"proxy/remote/view.go", " && clip.Covers(c.span)", ""}},
 		test:   &unitTest{"./proxy/remote", "TestRoundTripsOfReads"},
 	},
+	{
+		name: "splits-ignore-deferrals", rule: "promise 1",
+		change: "Splits go on under a wide write that they have made start over.",
+		edits:  []edit{{"placement/sequencer/split.go", " || s.deferrals.cover(x)", ""}},
+		test:   &unitTest{"./tests/simulation", "TestWideWritesCommitBesideSplitsAndMerges"},
+	},
+	{
+		name: "merges-ignore-deferrals", rule: "promise 1",
+		change: "Merges go on under a wide write that they have made start over.",
+		edits:  []edit{{"placement/sequencer/merge.go", " || s.deferrals.cover(x) || s.deferrals.cover(y)", ""}},
+		test:   &unitTest{"./tests/simulation", "TestDeferralHoldsBackSplitsAndMergesForAWhile"},
+	},
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
 	"github.com/hawser-kv/hawser/tests/history"
@@ -72,7 +73,7 @@ func (l *liveness) check() {
 		}
 	}
 	for _, c := range w.clients {
-		if l.covers(c) {
+		if l.covers(c) && c.node.front().Version.Current() < placementpb.Version5 {
 			l.wide.observe(c.op, directory, w.time.now)
 		}
 		w.failedIf(l.checkRequest(c))

@@ -30,9 +30,9 @@ var faultFinders = map[string]Case{
 	"readiness beside an unreported voter":     {Seed: 95871150302},
 	"first latch late in an outage":            {Seed: 157538124372}, // a fault of the checker
 	"unknown delete between two leases":        {Seed: 890338691203}, // a fault of the checker
-	"wide write among splits and merges":       {Seed: 213894142693}, // an exception of the promise
-	"write behind restarted wide writes":       {Seed: 240600681691}, // the same
-	"write too wide to latch in order":         {Seed: 226818526066}, // another exception
+	"wide write among splits and merges":       {Seed: 213894142693},
+	"write behind restarted wide writes":       {Seed: 240600681691},
+	"write too wide to latch in order":         {Seed: 226818526066},
 }
 
 func TestSeedsThatFoundFaults(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/hawser-kv/hawser/tests/history"
 )
 
-// These quantify two exceptions of docs/reference/availability.md.
+// These quantify what docs/reference/availability.md excepts below cluster version 5.
 const (
 	// wideWriteRanges is "dozens of ranges".
 	wideWriteRanges = 24

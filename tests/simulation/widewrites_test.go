@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
 // wideWorld has many ranges on three nodes that are a round trip of 10 ms apart.
@@ -120,4 +121,82 @@ func TestWideAndNarrowWritesNeverDeadlock(t *testing.T) {
 	if least := min(*answers[0], *answers[1], *answers[2]); w.slowest > electionTimeout || least < 4 {
 		t.Errorf("a request took %v, and a node committed %d wide writes", w.slowest, least)
 	}
+}
+
+// reshape keeps splitting the even ranges and merging the odd ones, several at a time, and counts both.
+func (w *wideWorld) reshape() (splits, merges *int) {
+	splits, merges = new(int), new(int)
+	n, next := w.nodes[0], 0
+	var step func()
+	step = func() {
+		if w.stopped {
+			return
+		}
+		next++
+		n.core.Router.StartSplit(placementpb.Unchecked, []byte(wideKey(w.rng.IntN(w.ranges/2), fmt.Sprint("/", next))), func(res *placementpb.SplitResult, err error) {
+			if err == nil && !res.Refused {
+				*splits++
+			}
+		})
+		if right := w.ranges - 2*next + 1; next%4 == 0 && right > w.ranges/2+1 {
+			w.merge(wideKey(right-1, ""), wideKey(right, ""), merges)
+		}
+		w.time.after(roundTrip/2, step)
+	}
+	step()
+	return splits, merges
+}
+
+// merge requests the merge of the ranges of two keys, and counts it once the first node knows of it.
+func (w *wideWorld) merge(left, right string, merges *int) {
+	router := w.nodes[0].core.Router
+	id := func(key string) uint64 { return router.Directory().Lookup([]byte(key)).RangeId }
+	w.nodes[0].askMerge(id(left), id(right))
+	var look func()
+	look = func() {
+		if id(left) == id(right) {
+			*merges++
+		} else if !w.stopped {
+			w.time.after(roundTrip, look)
+		}
+	}
+	look()
+}
+
+func TestWideWritesCommitBesideSplitsAndMerges(t *testing.T) {
+	t.Parallel()
+	ranges := 1000
+	if testing.Short() {
+		ranges = 100
+	}
+	w := newWideWorld(t, ranges)
+	w.startWriters()
+	splits, merges := w.reshape()
+	goOn := func(what string) {
+		split, merged := *splits, *merges
+		w.until(t, 2*electionTimeout, what, func() bool { return *splits > split && *merges > merged })
+	}
+	goOn("the first splits and merges")
+	w.commitWideWrites()
+	goOn("splits and merges after the wide writes")
+	t.Logf("%d splits and %d merges", *splits, *merges)
+}
+
+// The deferral of a write whose node has died ends by itself, and touches no other span.
+func TestDeferralHoldsBackSplitsAndMergesForAWhile(t *testing.T) {
+	t.Parallel()
+	w := newWideWorld(t, 8)
+	w.nodes[1].core.Client.Send(&placementpb.ToSequencer{Body: &placementpb.ToSequencer_Deferral{Deferral: &placementpb.Deferral{
+		Id: 1, Start: []byte(wideKey(2, "")), End: []byte(wideKey(5, "")),
+	}}})
+	w.pass(t, roundTrip)
+	var merges int
+	var split bool
+	w.merge(wideKey(1, ""), wideKey(2, ""), &merges)
+	w.nodes[2].core.Router.StartSplit(placementpb.Unchecked, []byte(wideKey(4, "/")), func(*placementpb.SplitResult, error) { split = true })
+	w.split(t, wideKey(5, "/"))
+	if w.pass(t, 2*electionTimeout); split || merges > 0 {
+		t.Fatalf("during the deferral: split %t, %d merges", split, merges)
+	}
+	w.until(t, 4*electionTimeout, "the split and the merge", func() bool { return split && merges > 0 })
 }

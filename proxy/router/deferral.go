@@ -1,0 +1,38 @@
+package router
+
+import (
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/txn"
+)
+
+// A turn (turns.go) holds back the splits of one router, for a second. A write over many ranges also
+// has the sequencer defer the splits and merges of all nodes (R11). It does so only after one has made
+// it start over, so a stream of such writes cannot starve them.
+
+// isReshaped reports whether err says that a split or merge came before an attempt's latch or commit.
+func isReshaped(err error) bool {
+	reason, _ := txn.IsRefusal(err)
+	return isSentBack(err) || reason == placementpb.RefusalReason_REFUSAL_REASON_UNKNOWN_RANGE || reason == placementpb.RefusalReason_REFUSAL_REASON_BUSY
+}
+
+// deferReshaping begins or renews the write's deferral over its participants, if it needs one.
+func (o *write) deferReshaping(parts []txn.Participant) {
+	o.mu.Lock()
+	needed := o.mu.reshaped && !o.mu.ended && o.r.cfg.Defer != nil
+	if needed && o.mu.deferral == 0 {
+		o.mu.deferral = o.r.deferrals.Add(1)
+	}
+	id := o.mu.deferral
+	o.mu.Unlock()
+	if needed {
+		o.r.cfg.Defer(&placementpb.Deferral{Id: id, Start: parts[0].Start, End: parts[len(parts)-1].End})
+	}
+}
+
+// endTurn lets splits and merges go on that wait for the write.
+func (o *write) endTurn(t *turn, deferral uint64) {
+	o.r.turns.end(t)
+	if deferral != 0 {
+		o.r.cfg.Defer(&placementpb.Deferral{Id: deferral, Over: true})
+	}
+}
