@@ -55,7 +55,9 @@ func (p *Proxy) start(ctx context.Context, seeds []url.URL) error {
 	if err := p.listenForClients(); err != nil {
 		return err
 	}
-	p.conns = transport.NewDirect(p.peerNetwork())
+	network := p.peerNetwork()
+	network.Logger = p.log
+	p.conns = transport.NewDirect(network)
 	peernet.DNS.Prefetch(ctx, urlStrings(seeds))
 	err := runTask(ctx, func(t *background.Task) (err error) {
 		p.cluster, err = discovery.Find(t, p.discoveryConfig(seeds))

@@ -26,6 +26,9 @@ const (
 	purposeTunnel                    // a relay brings a stream, which begins with a hello of its own
 	purposeDirect                    // a standalone proxy of an older release sends plain HTTP/2 next
 	purposeRecall                    // the receiver shall move a session that it has dialled
+	// purposeProxyProbe is purposeProbe from a standalone proxy. A node that looks for its cluster
+	// must not take that for a member's.
+	purposeProxyProbe
 )
 
 // hello is the first message on a connection, in big-endian order.

@@ -125,7 +125,7 @@ func (l *listener) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
 	case via != 0:
 		return nil, reply(conn, refusedPurpose)
 	}
-	from, err := n.peer(h.From)
+	from, err := n.caller(h)
 	if err != nil || h.Cluster != n.cfg.ClusterID || h.Purpose != purposeRelay && h.To != n.cfg.NodeID {
 		if h.Purpose == purposeProbe && h.Cluster != 0 && n.cfg.ProbedByStranger != nil {
 			n.cfg.ProbedByStranger()
@@ -133,7 +133,7 @@ func (l *listener) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
 		return nil, reply(conn, refusedStranger)
 	}
 	switch h.Purpose {
-	case purposeProbe:
+	case purposeProbe, purposeProxyProbe:
 		return nil, n.answerProbes(from, conn)
 	case purposeRelay:
 		return nil, errors.Join(n.relay(from, conn, h), io.EOF)
@@ -151,6 +151,15 @@ func (l *listener) dispatch(conn net.Conn, via uint64) (net.Conn, error) {
 		return l.dispatch(conn, from.id)
 	}
 	return nil, reply(conn, refusedPurpose)
+}
+
+// caller returns the member that has sent a hello. A standalone proxy has no ID, and may only probe
+// and be relayed.
+func (n *Network) caller(h hello) (*peer, error) {
+	if h.From == 0 && (h.Purpose == purposeProxyProbe || h.Purpose == purposeRelay) && n.cfg.RelaysProxies != nil && n.cfg.RelaysProxies() {
+		return &peer{ctx: n.ctx}, nil
+	}
+	return n.peer(h.From)
 }
 
 // readHello returns the connection's hello. If it begins with anything else, it is returned as plain.

@@ -27,6 +27,7 @@ import (
 
 // Config configures a Network.
 type Config struct {
+	// NodeID is 0 for a standalone proxy.
 	ClusterID, NodeID uint64
 	// ElectionTimeout scales all timeouts. Default 1 s.
 	ElectionTimeout time.Duration
@@ -36,6 +37,10 @@ type Config struct {
 	// Quiet reports whether all members answer what a probe asks about. Until then, every peer is
 	// probed on each tick. It must not block. Default: never.
 	Quiet func() bool
+	// RelaysProxies reports whether this node answers the probes of standalone proxies, and relays
+	// them. All members must be able to, or a proxy would take those that cannot for cut off. It must
+	// not block. Default: never.
+	RelaysProxies func() bool
 	// ClientTLS returns the TLS settings for https peers. It is called at most once. Default:
 	// the system's roots and no client certificate.
 	ClientTLS func() (*tls.Config, error)

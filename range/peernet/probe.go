@@ -117,7 +117,11 @@ func (n *Network) dialProbes(ctx context.Context, p *peer) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := n.greet(ctx, conn, hello{Purpose: purposeProbe, To: p.id}); err != nil {
+	h := hello{Purpose: purposeProbe, To: p.id}
+	if n.cfg.NodeID == 0 {
+		h.Purpose = purposeProxyProbe
+	}
+	if err := n.greet(ctx, conn, h); err != nil {
 		// A server without this protocol may be an older release, or no member at all.
 		n.prefer(p, e, 1)
 		return nil, err

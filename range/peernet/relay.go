@@ -29,7 +29,7 @@ func (n *Network) dialRelayed(ctx context.Context, p *peer, via uint64) (net.Con
 	return conn, nil
 }
 
-// relay connects a member's stream to another member, over the direct link and at an address from
+// relay connects a member's or a proxy's stream to a member, over the direct link and at an address from
 // this node's own member list. It returns when either side ends.
 func (n *Network) relay(from *peer, conn net.Conn, h hello) error {
 	to, err := n.peer(h.To)

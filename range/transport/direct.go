@@ -18,15 +18,17 @@ import (
 )
 
 // Direct holds a standalone proxy's connections to the members. They carry no Raft messages, and
-// the members keep nothing about them once they close. It is safe for concurrent use.
+// the members keep nothing about them once they close. Despite the name, they move to a relay when a link fails.
+// It is safe for concurrent use.
 type Direct struct {
 	cfg     Config
 	network *peernet.Network
 
-	mu      sync.RWMutex
-	cluster uint64
-	urls    map[uint64][]string
-	conns   map[uint64]*memberConn
+	mu sync.RWMutex
+	// routes probes the members and finds relays to them. It is nil until their cluster is known.
+	routes *peernet.Network
+	urls   map[uint64][]string
+	conns  map[uint64]*memberConn
 }
 
 // NewDirect returns a Direct without members. The caller must call Stop.
@@ -41,17 +43,20 @@ func (d *Direct) Dial(urls func() []string) (*grpc.ClientConn, error) {
 	return d.newClient(grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return d.network.DialDirect(ctx, urls()) }))
 }
 
-// dialMember returns a connection to a member. Each attempt begins at the next of its URLs, so
-// that one which leads to the wrong process cannot hide the others.
+// dialMember returns a connection to a member, which follows the route to it. Without routes, each
+// attempt begins at the next of its URLs, so that one which leads to the wrong process cannot hide the others.
 func (d *Direct) dialMember(node uint64) (_ *memberConn, err error) {
 	c := new(memberConn)
 	var attempts atomic.Uint64
 	c.ClientConn, err = d.newClient(c.dialWith(func(ctx context.Context) (net.Conn, error) {
 		d.mu.RLock()
-		member, urls := peernet.Identity{Cluster: d.cluster, Node: node}, d.urls[node]
+		routes, urls := d.routes, d.urls[node]
 		d.mu.RUnlock()
+		if routes != nil {
+			return routes.Dial(ctx, node)
+		}
 		first := (attempts.Add(1) - 1) % uint64(max(len(urls), 1))
-		return d.network.DialMember(ctx, member, slices.Concat(urls[first:], urls[:first]))
+		return d.network.DialMember(ctx, peernet.Identity{Node: node}, slices.Concat(urls[first:], urls[:first]))
 	}))
 	return c, err
 }
@@ -68,12 +73,16 @@ func (d *Direct) newClient(dialer grpc.DialOption) (*grpc.ClientConn, error) {
 		grpc.WithInitialWindowSize(streamWindow), grpc.WithInitialConnWindowSize(connWindow))
 }
 
-// SetCluster names the members' cluster. Call it before SetMembers: until then, any node may
-// answer for a member.
+// SetCluster names the members' cluster. Call it once, before SetMembers: until then, any node may
+// answer for a member, and none is reached through a relay.
 func (d *Direct) SetCluster(id uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.cluster = id
+	if d.routes == nil && d.conns != nil {
+		cfg := d.cfg.Network
+		cfg.ClusterID, cfg.Quiet = id, func() bool { return true }
+		d.routes = peernet.New(cfg)
+	}
 }
 
 // SetMembers replaces the members, given as peer URLs by node ID. A member whose URLs change
@@ -83,6 +92,11 @@ func (d *Direct) SetMembers(urls map[uint64][]string) error {
 	defer d.mu.Unlock()
 	if d.conns == nil {
 		return nil // stopped
+	}
+	if d.routes != nil {
+		if err := d.routes.SetPeers(urls); err != nil {
+			return fmt.Errorf("transport: %w", err)
+		}
 	}
 	d.urls = urls
 	for node, conn := range d.conns {
@@ -134,11 +148,14 @@ func (d *Direct) Verify(node uint64, check func() error) error {
 // Stop closes all connections.
 func (d *Direct) Stop() {
 	d.mu.Lock()
-	conns := d.conns
+	conns, routes := d.conns, d.routes
 	d.conns = nil
 	d.mu.Unlock()
 	for _, conn := range conns {
 		_ = conn.Close() // fails only if it is closed already
 	}
 	d.network.Stop()
+	if routes != nil {
+		routes.Stop()
+	}
 }

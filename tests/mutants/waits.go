@@ -56,4 +56,10 @@ var waitMutants = []mutant{
 		edits:  []edit{{"placement/sequencer/merge.go", " || s.deferrals.cover(x) || s.deferrals.cover(y)", ""}},
 		test:   &unitTest{"./tests/simulation", "TestDeferralHoldsBackSplitsAndMergesForAWhile"},
 	},
+	{
+		name: "proxy-never-relayed", rule: "promise 1",
+		change: "A standalone proxy uses only its direct link to a member.",
+		edits:  []edit{{"range/transport/direct.go", "return routes.Dial(ctx, node)", ""}},
+		test:   &unitTest{"./range/transport", "TestProxyCallsAMemberThroughAnother"},
+	},
 }

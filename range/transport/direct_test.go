@@ -1,0 +1,44 @@
+package transport
+
+import (
+	"context"
+	"net"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/hawser-kv/hawser/range/peernet"
+)
+
+func TestProxyCallsAMemberThroughAnother(t *testing.T) {
+	relaying := func(c *Config) { c.Network.RelaysProxies = func() bool { return true } }
+	a, b := newHost(t, testCluster, 1, relaying), newHost(t, testCluster, 2, relaying)
+	urls := map[uint64][]string{1: {"http://" + a.addr}, 2: {"http://" + b.addr}}
+	setPeers(t, a, urls)
+	setPeers(t, b, urls)
+	proxy := NewDirect(peernet.Config{Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+		if address == b.addr { // the link drops all packets
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		return new(net.Dialer).DialContext(ctx, network, address)
+	}})
+	defer proxy.Stop()
+	proxy.SetCluster(testCluster)
+	if err := proxy.SetMembers(urls); err != nil {
+		t.Fatal(err)
+	}
+	conn, err := proxy.Conn(2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	if err := conn.Invoke(ctx, "/no.Such/Method", &emptypb.Empty{}, &emptypb.Empty{}, grpc.WaitForReady(true)); status.Code(err) != codes.Unimplemented {
+		t.Errorf("the member did not answer: %v", err)
+	}
+}
