@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/hawser-kv/hawser/background"
+	"github.com/hawser-kv/hawser/internal/fairshare"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proxy/admission"
 	"github.com/hawser-kv/hawser/proxy/router"
@@ -50,6 +51,20 @@ func clientOf(ctx context.Context, user string) admission.Client {
 		client.Principal = clientAddress(ctx)
 	}
 	return client
+}
+
+// client returns whose share of the server's budgets a call uses. A stream keeps its client when its token expires.
+func (g *Guard) client(ctx context.Context) fairshare.Client {
+	if client, ok := ctx.Value(streamTokenKey{}).(fairshare.Client); ok {
+		return client
+	}
+	c, _ := g.who(ctx) // the handler reports a bad token
+	return c.client(ctx)
+}
+
+func (c *caller) client(ctx context.Context) fairshare.Client {
+	client := clientOf(ctx, c.principal())
+	return fairshare.Client{Principal: client.Principal, Connection: client.Connection, Tenant: c.space.ID() != 0}
 }
 
 // enter waits until a request may start. The caller ends the ticket.

@@ -171,7 +171,9 @@ func (s *authServer) authenticate(ctx context.Context, user, password string) (s
 		if none {
 			return "", authRefusal(placementpb.AuthRefusal_AUTH_REFUSAL_NO_PASSWORD)
 		}
-		right, err := s.passwords.Compare(ctx, user, ok, hash, password)
+		// The users of a tenant have one turn between them.
+		turn := (&caller{Identity: auth.Identity{User: user}, space: spaceOf(v, user)}).principal()
+		right, err := s.passwords.Compare(ctx, turn, ok, hash, password)
 		if err != nil {
 			return "", err
 		}

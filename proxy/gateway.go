@@ -2,10 +2,13 @@ package proxy
 
 import (
 	"context"
+	"net"
 	"net/http"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 
 	epb "github.com/hawser-kv/hawser/proto/electionpb"
 	lpb "github.com/hawser-kv/hawser/proto/lockpb"
@@ -58,8 +61,16 @@ func (s *Server) serveGateway(w http.ResponseWriter, r *http.Request) {
 	s.gateway.ServeHTTP(w, r)
 }
 
-// holdAnswer waits for the memory of a large answer, as long as a read does.
+// uncountedAnswerBytes is at most the size from which router.Responses counts a response.
+const uncountedAnswerBytes = 32 << 10
+
+// holdAnswer waits for the memory of a large answer, as long as a read does. ctx is that of the gateway's
+// call, which is turned into the handler's, so that the answer counts for the same client.
 func holdAnswer(ctx context.Context, cfg *Config, bytes int64) (release func(), err error) {
+	if bytes > uncountedAnswerBytes {
+		sent, _ := metadata.FromOutgoingContext(ctx)
+		ctx = peer.NewContext(metadata.NewIncomingContext(ctx, sent), &peer.Peer{Addr: &net.UnixAddr{Net: inProcessNetwork}})
+	}
 	responses := cfg.Router.Responses()
 	share := responses.NewShare()
 	if err := responses.WaitAtMost(ctx, cfg.RequestTimeout/2, share, bytes); err != nil {

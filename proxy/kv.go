@@ -434,17 +434,24 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (resp *
 }
 
 // compact compacts the caller's tenant or, for root, the keys outside all tenants. A physical
-// compaction waits for the removal of those keys' history only (R15).
+// compaction waits for the removal of those keys' history only (R15). A tenant's is admitted like a
+// write, until that wait.
 func (s *kvServer) compact(ctx context.Context, r *pb.CompactionRequest) (resp *pb.CompactionResponse, err error) {
+	leave := func(*error) {}
+	if s.guard.client(ctx).Tenant {
+		if leave, err = s.gate.enterLease(ctx, s.guard, admission.Write); err != nil {
+			return nil, err
+		}
+	}
 	var c caller
 	var rev int64
 	for again := true; again; again = s.guard.again(ctx, &c, err) {
 		if c, err = s.guard.adminOrTenant(ctx); err != nil {
-			return nil, toGRPC(err)
+			break
 		}
 		rev, err = s.router.CompactTenant(ctx, c.view.Permit(), c.space.ID(), r.Revision)
 	}
-	if err != nil {
+	if leave(&err); err != nil {
 		if isFailedProposal(err) {
 			s.metrics.proposalsFailed.Inc()
 		}

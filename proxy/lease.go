@@ -26,16 +26,17 @@ var errLeaseTTLTooLarge = errors.New("proxy: too large lease TTL")
 // leaseServer is etcd's Lease service.
 type leaseServer struct {
 	pb.UnsafeLeaseServer
-	leases   router.Leasing
-	renewals renewals
-	gate     gate
-	guard    *Guard
-	limiter  *userlimit.Limiter
-	fallback Fallback
-	forward  forwarder
-	hdr      *header
-	warnings *warnings
-	metrics  *Metrics
+	leases    router.Leasing
+	renewals  renewals
+	listTurns tenantTurns
+	gate      gate
+	guard     *Guard
+	limiter   *userlimit.Limiter
+	fallback  Fallback
+	forward   forwarder
+	hdr       *header
+	warnings  *warnings
+	metrics   *Metrics
 	// stopping ends the streams.
 	stopping <-chan struct{}
 }
@@ -189,8 +190,16 @@ func (s *leaseServer) listFor(ctx context.Context, stored []int64) ([]int64, err
 	return ids, nil
 }
 
-// LeaseLeases lists all leases (etcd/L7).
+// LeaseLeases lists all leases (etcd/L7). The sequencer sorts all of the cluster's for that, so a tenant
+// asks for one list at a time.
 func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
+	if c, _ := s.guard.who(ctx); c.space.ID() != 0 { // listFor reports a bad token
+		end, err := s.listTurns.take(ctx, c.space.ID())
+		if err != nil {
+			return nil, toGRPC(err)
+		}
+		defer end()
+	}
 	var ids []int64
 	err := s.runLease(ctx, admission.Read, func(ctx context.Context) (err error) {
 		ids, err = askOrLocal(ctx, s.fallback, s.leases.List, func(ctx context.Context) ([]int64, error) {
@@ -236,7 +245,7 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 }
 
 func (s *leaseServer) keepAlive(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer) error {
-	return s.renewals.serve(ctx, stream, func(id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
+	return s.renewals.of(s.guard.client(ctx).Principal).serve(ctx, stream, func(id int64) (resp *pb.LeaseKeepAliveResponse, err error) {
 		err = s.forward.standby.Renew(ctx, func(ctx context.Context, source *standby.Source) (err error) {
 			if source == nil {
 				resp, err = s.renew(ctx, id)

@@ -8,13 +8,15 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/internal/fairshare"
 )
 
 const (
 	// streamRenewals bounds the renewals in flight on one keep-alive stream. A client sends all of
 	// its leases on one stream, and would otherwise renew one per round trip.
 	streamRenewals = 256
-	// overlappingRenewals bounds them over all streams, beyond one for each.
+	// overlappingRenewals bounds them over all streams, beyond one for each. A principal gets at most half.
 	overlappingRenewals = 4096
 	// renewalPatience is how long a renewal keeps later responses of its stream waiting. That of an
 	// expired lease waits for the revoke, and so for ever if a range is unavailable.
@@ -36,12 +38,20 @@ type renewFunc func(lease int64) (*pb.LeaseKeepAliveResponse, error)
 // unless one takes longer than patience. The renewals of one lease never overlap, so a lease is
 // never reported alive after it was reported gone.
 type renewals struct {
-	slots    chan struct{}
+	slots    *fairshare.Slots
 	patience time.Duration
+	// principal is set in the copy that serves one stream.
+	principal string
 }
 
 func newRenewals() renewals {
-	return renewals{make(chan struct{}, overlappingRenewals), renewalPatience}
+	return renewals{slots: fairshare.NewSlots(overlappingRenewals), patience: renewalPatience}
+}
+
+// of returns the renewals for a stream of a principal.
+func (r renewals) of(principal string) renewals {
+	r.principal = principal
+	return r
 }
 
 // renewal is one request, or the end of a stream's requests if it has an error from the start.
@@ -160,13 +170,11 @@ func (s *renewingStream) takeSlot(x *renewal) bool {
 		s.unslotted = x
 		return true
 	}
-	select {
-	case s.slots <- struct{}{}:
-		x.release = sync.OnceFunc(func() { <-s.slots })
-		return true
-	default:
+	if !s.slots.Take(s.principal) {
 		return false
 	}
+	x.release = sync.OnceFunc(func() { s.slots.Give(s.principal) })
+	return true
 }
 
 func (s *renewingStream) run(ctx context.Context, x *renewal) {

@@ -4,11 +4,14 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
+	"github.com/hawser-kv/hawser/internal/fairshare"
 )
 
 type scriptedKeepAlives struct{ requests, responses []int64 }
@@ -45,7 +48,7 @@ func TestRenewalsOverlapAndStayInOrder(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			stream, began := &scriptedKeepAlives{requests: tc.requests}, time.Now()
-			err := renewals{make(chan struct{}, tc.slots), time.Hour}.serve(t.Context(), stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
+			err := renewals{slots: fairshare.NewSlots(tc.slots), patience: time.Hour}.serve(t.Context(), stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
 				<-time.After(time.Duration(id) * time.Second)
 				if id == 4 {
 					return nil, errRenewal
@@ -63,12 +66,12 @@ func TestRenewalsOverlapAndStayInOrder(t *testing.T) {
 func TestStuckRenewalHoldsUpNoOtherLease(t *testing.T) {
 	for _, slots := range []int{0, 1} {
 		synctest.Test(t, func(t *testing.T) {
-			r, began := renewals{make(chan struct{}, slots), renewalPatience}, time.Now()
+			r, began := renewals{slots: fairshare.NewSlots(slots), patience: renewalPatience}, time.Now()
 			stream, revoked := &scriptedKeepAlives{requests: []int64{1, 9, 2, 9, 1, 9, 2}}, began.Add(time.Minute)
 			err := r.serve(t.Context(), stream, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
 				if id == 9 {
 					<-time.After(time.Until(revoked) - time.Second)
-					if len(r.slots) > 0 {
+					if r.slots.Taken() > 0 {
 						t.Error("a stuck renewal holds a slot")
 					}
 					<-time.After(time.Until(revoked))
@@ -82,4 +85,29 @@ func TestStuckRenewalHoldsUpNoOtherLease(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRenewalsOverlapBesideAFlood(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := renewals{slots: fairshare.NewSlots(8), patience: time.Hour}
+		serve := func(principal string, took time.Duration, leases ...int64) {
+			err := r.of(principal).serve(t.Context(), &scriptedKeepAlives{requests: leases}, func(id int64) (*pb.LeaseKeepAliveResponse, error) {
+				<-time.After(took)
+				return &pb.LeaseKeepAliveResponse{ID: id}, nil
+			})
+			if err != nil {
+				t.Error(err)
+			}
+		}
+		var flood sync.WaitGroup
+		for range 4 {
+			flood.Go(func() { serve("flood", time.Minute, 1, 2, 3, 4, 5, 6) })
+		}
+		synctest.Wait()
+		began := time.Now()
+		if serve("quiet", time.Second, 1, 2, 3); time.Since(began) != time.Second {
+			t.Errorf("three renewals took %v", time.Since(began))
+		}
+		flood.Wait()
+	})
 }

@@ -177,6 +177,7 @@ func (s *Server) register() (*etcdServices, error) {
 	c := &s.cfg
 	hdr := &header{clusterID: c.ClusterID, memberID: c.MemberID, meta: c.Meta, revision: c.Router.LocalRevision}
 	admit := gate{c.Admission, new(atomic.Int32)}
+	c.Router.Responses().Identify = c.Guard.client
 	c.Router.Responses().OnSending(stalledReaders{c.Router.Responses(), c.RequestTimeout, s.httpLog}.watch)
 	forward := forwarder{standby: c.Standby, guard: c.Guard, router: c.Router, hdr: hdr, tokens: &certificateTokens{}, timeout: c.RequestTimeout}
 	kv := &kvServer{

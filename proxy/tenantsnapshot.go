@@ -38,14 +38,17 @@ func (s tenantSnapshots) SaveSnapshot(ctx context.Context, pause func()) (Snapsh
 }
 
 // snapshotTurns lets each tenant have one snapshot at a time on a server. A file takes disk space until
-// it is read, and each one that waits to be built delays everybody's. The zero value is ready for use.
-type snapshotTurns struct {
+// it is read, and each one that waits to be built delays everybody's.
+type snapshotTurns = tenantTurns
+
+// tenantTurns lets each tenant make one call of a kind at a time. The zero value is ready for use.
+type tenantTurns struct {
 	// held maps a tenant's id to a channel that is closed at the end of the turn.
 	held sync.Map
 }
 
 // take waits for a tenant's turn.
-func (t *snapshotTurns) take(ctx context.Context, tenant uint64) (end func(), _ error) {
+func (t *tenantTurns) take(ctx context.Context, tenant uint64) (end func(), _ error) {
 	mine := make(chan struct{})
 	for {
 		other, taken := t.held.LoadOrStore(tenant, mine)

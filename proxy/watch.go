@@ -172,7 +172,7 @@ func (s *watchServer) handle(ctx context.Context, stream *boundStream, client *w
 			create := watch.CreateRequest{
 				Start: r.Key, End: r.RangeEnd, StartRevision: r.StartRevision, WatchID: r.WatchId,
 				PrevKV: r.PrevKv, Fragment: r.Fragment, Progress: r.ProgressNotify,
-				Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(ctx, s.cfg.Limiter, c, s.refusals),
+				Principal: s.cfg.Guard.client(ctx).Principal, Current: revision, Compacted: compacted, Denied: denied, Admit: watcherLimit(ctx, s.cfg.Limiter, c, s.refusals),
 			}
 			if denied == "" {
 				if err := checkWatchStart(s.cfg.Standby, &c, revision); err != nil {

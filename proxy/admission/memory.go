@@ -4,11 +4,17 @@ package admission
 // quarters of the limit.
 const freeWeight = 8
 
+// keptPart divides the limit into the bytes that one principal cannot take, except for a quarter in a lane
+// where it has no more. One that holds nothing, or less than half of them, needs only free bytes.
+const keptPart = 16
+
 // memory divides the bytes of waiting and running requests by dynamic thresholds: the more a lane,
 // a principal and a connection hold, the more must be free for their next request. So some room
-// always remains for whoever holds less.
+// always remains for whoever holds less. A principal that fills several lanes could still take all, so
+// the last part is kept for those that hold little.
 type memory struct {
 	limit, held int64
+	principals  map[string]int64
 	lanes       [laneCount]account
 }
 
@@ -18,10 +24,19 @@ type account struct {
 	connections map[Client]int64
 }
 
+// admits reports whether there is room for a request.
 func (m *memory) admits(r *Request) bool {
 	a := &m.lanes[r.lane]
-	room := freeWeight*(m.limit-m.held-r.bytes) - a.held
-	return m.held == 0 || room >= a.principals[r.Client.Principal]/2+a.connections[r.Client]
+	own, free := m.principals[r.Client.Principal]+r.bytes, m.limit-m.held-r.bytes
+	switch kept := m.limit / keptPart; {
+	case m.held == 0:
+		return true
+	case own > m.limit-kept && a.principals[r.Client.Principal]+r.bytes > kept/4:
+		return false
+	case own <= kept/2 || own == r.bytes:
+		return free >= 0
+	}
+	return freeWeight*free-a.held >= a.principals[r.Client.Principal]/2+a.connections[r.Client]
 }
 
 // add counts a request's bytes, which are negative when it ends.
@@ -30,6 +45,10 @@ func (m *memory) add(r *Request, bytes int64) {
 	if a.principals == nil {
 		a.principals, a.connections = map[string]int64{}, map[Client]int64{}
 	}
+	if m.principals == nil {
+		m.principals = map[string]int64{}
+	}
+	addTo(m.principals, r.Client.Principal, bytes)
 	m.held, a.held = m.held+bytes, a.held+bytes
 	addTo(a.principals, r.Client.Principal, bytes)
 	addTo(a.connections, r.Client, bytes)

@@ -49,23 +49,25 @@ func (r *Responses) SetHeadroom(has func(bytes int64) bool) { r.headroom = has }
 // ErrHeadroomWithheld accompanies the ResponseTooLargeError of a list that may fit once an overload has ended.
 var ErrHeadroomWithheld = errors.New("router: an overloaded node lets no list exceed the limit")
 
-// exceed gives a share that has outgrown the limit more room. It first takes all of the limit, so no
-// other share can do the same. An overloaded node gives none: its garbage collector needs the free
-// memory, and would otherwise run continuously and stall every client.
+// exceed gives a share that has outgrown its ceiling more room. It first takes all of that, so no other
+// share can do the same, or only one of another tenant. The rest of the limit stays available. An overloaded
+// node gives none: its garbage collector needs the free memory, and would otherwise run continuously
+// and stall every client.
 func (s *Share) exceed() error {
+	ceiling := s.ceiling()
 	if s.overflow != useHeadroom || s.of.headroom == nil {
-		return &ResponseTooLargeError{Bytes: s.used, Max: s.of.limit}
+		return &ResponseTooLargeError{Bytes: s.used, Max: ceiling}
 	}
 	if s.overloaded() {
-		return errors.Join(ErrHeadroomWithheld, &ResponseTooLargeError{Bytes: s.used, Max: s.of.limit})
+		return errors.Join(ErrHeadroomWithheld, &ResponseTooLargeError{Bytes: s.used, Max: ceiling})
 	}
-	if s.room < s.of.limit {
-		if err := s.grow(s.of.limit); err != nil {
+	if s.room < ceiling {
+		if err := s.grow(ceiling); err != nil {
 			return err
 		}
 	}
 	room := s.used + s.used/32
-	if !s.of.headroom(room - s.room + s.encoding) {
+	if !s.of.headroom(room - s.room + s.encoding + s.of.limit - ceiling) {
 		return &ResponseTooLargeError{Bytes: s.used, Max: s.room}
 	}
 	s.of.mu.Lock()

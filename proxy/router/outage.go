@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/hawser-kv/hawser/internal/fairshare"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -36,8 +37,9 @@ type outages struct {
 	mu      sync.Mutex
 	states  map[serviceID]*serviceState
 	ticking bool
-	// waitingBytes is the memory of the requests that wait for outages to end.
+	// waitingBytes is the memory of the requests that wait for outages to end, and waitingOf the same by principal.
 	waitingBytes int64
+	waitingOf    fairshare.Ledger[string]
 }
 
 // serviceID names the writes and latches of a range, or its reads. They fail separately: a range

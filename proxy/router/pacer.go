@@ -33,14 +33,6 @@ func pause(p mvcc.Pacer) {
 	}
 }
 
-// principal returns whose response it is. Those that are not of a list share the empty name.
-func (s *Share) principal() string {
-	if p, ok := s.pacer.(interface{ Principal() string }); ok {
-		return p.Principal()
-	}
-	return ""
-}
-
 // overloaded reports whether the admission that paces the response is rejecting requests.
 func (s *Share) overloaded() bool {
 	p, ok := s.pacer.(interface{ Overloaded() bool })

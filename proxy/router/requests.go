@@ -80,6 +80,7 @@ func (r *Router) startQuery(req *mvcc.Request, share *Share, gated bool, exec Ex
 // an error it is nil.
 func (r *Router) DoShared(ctx context.Context, req *mvcc.Request) (*mvcc.Result, *Share, error) {
 	share := r.cfg.Responses.NewShare()
+	share.belongsTo(ctx)
 	if req.Put == nil {
 		share.pacer, share.list, share.overflow = pacerFrom(ctx), req.Range != nil, overflowOf(ctx, req)
 	}

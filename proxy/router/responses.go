@@ -11,6 +11,7 @@ import (
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
+	"github.com/hawser-kv/hawser/internal/fairshare"
 	"github.com/hawser-kv/hawser/mvcc"
 )
 
@@ -54,9 +55,13 @@ var errWaitedForRoom = fmt.Errorf("%w (%w)", ErrTooManyRequests, errNoRoom)
 // A response that finds no room gives up what it holds and waits for its turn, so no
 // two of them wait for each other; what it needs then is reserved for it in one
 // piece, twice as much at each try, up to the limit. Turns come in the order of the
-// roomQueue, which nobody overtakes unless the reserve
-// serves it. Safe for concurrent use; it never blocks.
+// roomQueue, which nobody overtakes unless the reserve serves it. Each client has a
+// bounded part (clientshare.go). Safe for concurrent use; it never blocks.
 type Responses struct {
+	// Identify returns the client of a call. Set it before the first call. Without it, all
+	// responses are the server's own.
+	Identify func(context.Context) fairshare.Client
+
 	limit int64
 	// reserve comes on top of the limit, for responses of at most half its size.
 	reserve int64
@@ -72,8 +77,10 @@ type Responses struct {
 	mu      struct {
 		sync.Mutex
 		held int64
-		// reserved is the part of held that comes from the reserve.
-		reserved int64
+		// pooled is the part of held that comes from the limit, and reserved that from the reserve,
+		// by principal. The rest is headroom. reservedBy is reserved by connection.
+		pooled, reserved fairshare.Ledger[string]
+		reservedBy       fairshare.Ledger[fairshare.Client]
 		// released counts the bytes that were ever given back.
 		released int64
 		queue    roomQueue
@@ -112,36 +119,39 @@ func (r *Responses) WaitAtMost(ctx context.Context, patience time.Duration, s *S
 // Limit returns the bound in bytes.
 func (r *Responses) Limit() int64 { return r.limit }
 
-// take gives a share n more bytes unless others have or wait for them.
+// take gives a share n more bytes unless others have or wait for them, or its client has its part.
 func (r *Responses) take(s *Share, n int64) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch {
+	switch all := s.reserved + n; {
 	case s.released:
 		return false
-	case r.mu.held-r.mu.reserved+s.reserved+n <= r.limit && r.mu.queue.passes(s, n):
-		r.mu.reserved, s.reserved = r.mu.reserved-s.reserved, 0
-	case s.held+n <= r.reserve/2 && r.mu.reserved+n <= r.reserve:
-		r.mu.reserved, s.reserved = r.mu.reserved+n, s.reserved+n
+	case r.mu.pooled.Total()+all <= r.limit && r.withinPartLocked(s, all) && r.mu.queue.passes(s, n, r.withinPartLocked):
+		r.countLocked(s, all, -s.reserved)
+	case r.fitsReserveLocked(s, n):
+		r.countLocked(s, 0, n)
 	default:
 		return false
 	}
-	r.mu.held += n
-	s.held += n
 	return true
 }
 
 // giveUp takes back what a share holds, for good or until it is given some again,
-// and lets those have their turn that have room now.
-func (r *Responses) giveUp(s *Share, forGood bool) {
+// and lets those have their turn that have room now. w, unless nil, joins them in the same step.
+func (r *Responses) giveUp(s *Share, forGood bool, w *roomWait) {
 	r.mu.Lock()
-	r.mu.held -= s.held
-	r.mu.released += s.held
-	r.mu.reserved, s.reserved = r.mu.reserved-s.reserved, 0
-	s.held, s.released = 0, s.released || forGood
+	if s.held > 0 {
+		r.mu.released += s.held
+		r.countLocked(s, -s.pooled, -s.reserved)
+		r.mu.held, s.held = r.mu.held-s.held, 0 // the headroom
+	}
+	s.released = s.released || forGood
 	stop := s.stop
 	if forGood {
 		s.stop = nil // it would keep the stream, with all that waits there to be sent
+	}
+	if w != nil {
+		r.mu.queue.push(w)
 	}
 	turns := r.turnsLocked()
 	r.mu.Unlock()
@@ -153,17 +163,19 @@ func (r *Responses) giveUp(s *Share, forGood bool) {
 	}
 }
 
+// turnsLocked gives room to those whose turn it is, and returns them.
 func (r *Responses) turnsLocked() (turns []*roomWait) {
 	for !r.mu.queue.empty() {
-		w := r.mu.queue.head()
-		if w.share.released {
+		w := r.mu.queue.head(r.withinPartLocked)
+		switch {
+		case w == nil:
+			return turns
+		case w.share.released:
 			r.mu.queue.remove(w)
-		} else {
-			if r.mu.held-r.mu.reserved+w.need > r.limit {
-				break
-			}
-			r.mu.held += w.need
-			w.share.held = w.need
+		case r.mu.pooled.Total()+w.need > r.limit:
+			return turns
+		default:
+			r.countLocked(w.share, w.need, 0)
 			w.share.room = w.need
 			r.mu.queue.serve(w)
 		}
@@ -179,10 +191,7 @@ func (r *Responses) whenRoom(s *Share, f func()) (cancel func()) {
 	s.again()
 	s.room = 0
 	r.waits.Add(1)
-	r.mu.Lock()
-	r.mu.queue.push(w)
-	r.mu.Unlock()
-	r.giveUp(s, false)
+	r.giveUp(s, false, w)
 	return func() {
 		r.mu.Lock()
 		r.mu.queue.remove(w)
@@ -204,6 +213,7 @@ func (r *Responses) Wait(ctx context.Context, s *Share, n int64) error {
 // returns that error of s and keeps nothing of what it has made; it is called again,
 // from the beginning, when s was given room. Try waits for that until ctx ends.
 func (r *Responses) Try(ctx context.Context, s *Share, fn func() error) error {
+	s.belongsTo(ctx)
 	for {
 		err := fn()
 		if !errors.Is(err, errNoRoom) {
@@ -255,10 +265,14 @@ type Share struct {
 	// Of the evaluation: used bytes are what the response counts, wire of them, at
 	// least, are sent, and room is what it may use. need is what another try needs.
 	used, wire, room, need int64
-	// Under Responses.mu: what the share was given; and whether it is given nothing
-	// any more.
-	held, reserved int64
-	released       bool
+	// Under Responses.mu: what the share was given, in all, from the limit and from the
+	// reserve; and whether it is given nothing any more.
+	held, pooled, reserved int64
+	released               bool
+	// client is valid once identified is set. Until then, call tells who it is.
+	identified bool
+	client     fairshare.Client
+	call       context.Context
 	// arrival is its place in the roomQueue, also for later tries.
 	arrival uint64
 	// pacer may be nil.
@@ -312,11 +326,12 @@ func (s *Share) holdBytes(n, memory int64) error {
 		return &ResponseTooLargeError{Bytes: s.wire, Max: maxMessageBytes}
 	case s.used <= s.room:
 		return nil
-	case s.used > s.of.limit:
+	}
+	if s.identify(); s.used > s.ceiling() {
 		return s.exceed()
 	}
 	// Some more, so that not every row asks, but no more than there is.
-	return s.grow(min(s.used+s.used/8+smallResponseBytes, s.of.limit))
+	return s.grow(min(s.used+s.used/8+smallResponseBytes, s.ceiling()))
 }
 
 // grow takes what the share lacks of room. Its error has the request wait for that.
@@ -326,7 +341,7 @@ func (s *Share) grow(room int64) error {
 		more = room // what was small counts now, too
 	}
 	if !s.of.take(s, more) {
-		s.need = min(2*s.used, s.of.limit)
+		s.need = min(2*s.used, s.ceiling())
 		pause(s.pacer)
 		return errNoRoom
 	}
@@ -361,7 +376,7 @@ func (s *Share) ReleaseAfter(ctx context.Context) {
 }
 
 // Release gives back what the share holds, for good. It may be called again.
-func (s *Share) Release() { s.of.giveUp(s, true) }
+func (s *Share) Release() { s.of.giveUp(s, true, nil) }
 
 // whenRoom calls f when a share that found no room was given some for another try,
 // or with ErrTooManyRequests if that takes half the time of a request. A page then

@@ -38,19 +38,23 @@ func (f *roomFlow) finish() int64    { return f.start + f.front().need }
 
 func (q *roomQueue) empty() bool { return len(q.flows) == 0 }
 
-// head returns whose turn is next. The queue must not be empty.
-func (q *roomQueue) head() *roomWait {
-	next := q.flows[0]
-	for _, f := range q.flows[1:] {
-		if f.finish() < next.finish() {
+// head returns whose turn is next, or nil. It leaves out the principals that may not have what they
+// need: they wait for their own responses to be read.
+func (q *roomQueue) head(may func(*Share, int64) bool) *roomWait {
+	var next *roomFlow
+	for _, f := range q.flows {
+		if w := f.front(); (next == nil || f.finish() < next.finish()) && (w.share.released || may(w.share, w.need)) {
 			next = f
 		}
+	}
+	if next == nil {
+		return nil
 	}
 	return next.front()
 }
 
 func (q *roomQueue) push(w *roomWait) {
-	principal := w.share.principal()
+	principal := w.share.client.Principal
 	at := slices.IndexFunc(q.flows, func(f *roomFlow) bool { return f.principal == principal })
 	if at < 0 {
 		at, q.flows = len(q.flows), append(q.flows, &roomFlow{principal: principal, start: q.now})
@@ -90,12 +94,12 @@ func (q *roomQueue) serve(w *roomWait) {
 }
 
 // passes reports whether a share may have n more bytes before all who wait, and charges for them if so.
-func (q *roomQueue) passes(s *Share, n int64) bool {
+func (q *roomQueue) passes(s *Share, n int64, may func(*Share, int64) bool) bool {
 	if q.empty() {
 		return true
 	}
 	w := &roomWait{share: s, need: n}
-	if q.push(w); q.head() != w {
+	if q.push(w); q.head(may) != w {
 		q.remove(w)
 		return false
 	}

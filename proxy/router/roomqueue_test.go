@@ -2,18 +2,11 @@ package router
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
-	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/internal/fairshare"
 )
-
-type namedPacer struct {
-	mvcc.Pacer
-	name string
-}
-
-func (p namedPacer) Principal() string { return p.name }
-func (namedPacer) Pause()              {}
 
 // listers builds responses as the router does, and keeps them until the test sends them.
 type listers struct {
@@ -24,7 +17,7 @@ type listers struct {
 
 func (l *listers) begin(principal string, mibs int) *Share {
 	s := l.NewShare()
-	s.pacer = namedPacer{name: principal}
+	s.client, s.identified = fairshare.Client{Principal: principal, Tenant: strings.HasPrefix(principal, "tenant")}, true
 	var try func()
 	try = func() {
 		if fill(s, mibs) == nil {
@@ -82,5 +75,29 @@ func TestLargeListIsNotStarvedBySmallerOnes(t *testing.T) {
 		if l.begin("many", 2); sent > 50 {
 			t.Fatal("the large list is still waiting")
 		}
+	}
+}
+
+func TestPrincipalsThatDoNotReadLeaveMemory(t *testing.T) {
+	l := &listers{Responses: NewResponses(256 * mib)}
+	var all []*Share
+	for _, step := range []struct {
+		principal string
+		mibs      int
+		most      int64
+	}{{"tenant a", 4, 128}, {"tenant b", 4, 192}, {"user", 1, 240}} {
+		for range 100 {
+			all = append(all, l.begin(step.principal, step.mibs))
+		}
+		l.wantHeld(t, (step.most-16)*mib, step.most*mib)
+	}
+	if all = append(all, l.begin("tenant c", 8)); !slices.Contains(l.complete, all[len(all)-1]) {
+		t.Error("a quiet tenant waits")
+	}
+	for range all {
+		l.sendNext(t)
+	}
+	if l.wantHeld(t, 0, 0); l.mu.pooled.Total() != 0 {
+		t.Errorf("still counted: %v", l.mu.pooled)
 	}
 }

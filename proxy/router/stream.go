@@ -57,6 +57,7 @@ func (r *Router) RangeStream(ctx context.Context, permit uint64, req *pb.RangeRe
 	newShare := func() *Share {
 		share := r.cfg.Responses.NewShare()
 		share.pacer = s.pacer
+		share.belongsTo(ctx)
 		return share
 	}
 	share := newShare()

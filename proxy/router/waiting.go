@@ -50,22 +50,27 @@ func outageOf(err error) *outage {
 
 // waitingRequest waits for the end of an outage. It is guarded by outages.mu.
 type waitingRequest struct {
-	state *serviceState
-	bytes int64
-	done  func(error)
+	state     *serviceState
+	principal string
+	bytes     int64
+	done      func(error)
 	// place is nil once it has left the list.
 	place *list.Element
 }
 
 // wait calls done with nil when an outage is over, or at once with ErrTooManyRequests if too many
-// requests wait for it.
-func (t *outages) wait(e *outage, done func(error)) (cancel func()) {
+// requests wait for it. A principal's own requests count again, so it leaves room for others of the range.
+func (t *outages) wait(e *outage, principal string, done func(error)) (cancel func()) {
 	s := e.state
-	w := &waitingRequest{state: s, bytes: waitingOverhead + e.bytes, done: done}
+	w := &waitingRequest{state: s, principal: principal, bytes: waitingOverhead + e.bytes, done: done}
 	t.r.counters.outageWaits.Add(1)
 	t.mu.Lock()
 	free := t.r.cfg.MaxHeldBytes/2 - t.waitingBytes - w.bytes
-	over, full := !s.out, t.waitingBytes > 0 && s.waitingBytes > waitingWeight*free
+	weighed := s.waitingBytes
+	if principal != "" {
+		weighed += t.waitingOf.Of(principal)
+	}
+	over, full := !s.out, t.waitingBytes > 0 && weighed > waitingWeight*free
 	if over || full {
 		t.mu.Unlock()
 		if over {
@@ -77,6 +82,7 @@ func (t *outages) wait(e *outage, done func(error)) (cancel func()) {
 	}
 	w.place = s.waiting.PushBack(w)
 	s.waitingBytes, t.waitingBytes = s.waitingBytes+w.bytes, t.waitingBytes+w.bytes
+	t.waitingOf.Add(principal, w.bytes)
 	t.armLocked()
 	var p *probe
 	if !s.probing {
@@ -96,6 +102,7 @@ func (t *outages) wait(e *outage, done func(error)) (cancel func()) {
 func (t *outages) removeLocked(w *waitingRequest) {
 	if s := w.state; w.place != nil {
 		s.waiting.Remove(w.place)
+		t.waitingOf.Add(w.principal, -w.bytes)
 		w.place, s.waitingBytes, t.waitingBytes = nil, s.waitingBytes-w.bytes, t.waitingBytes-w.bytes
 	}
 }
@@ -111,7 +118,7 @@ func resume(all []*waitingRequest) {
 func (r *Router) suspend(e *outage, share *Share, call *sequencerCall, again func(), fail func(error)) {
 	share.empty()
 	try := call.begin()
-	call.made(try, r.outages.wait(e, func(err error) {
+	call.made(try, r.outages.wait(e, "", func(err error) {
 		if err != nil {
 			fail(err)
 		} else {
@@ -124,7 +131,7 @@ func (r *Router) suspend(e *outage, share *Share, call *sequencerCall, again fun
 func (s *Share) empty() {
 	if s != nil {
 		s.room = smallResponseBytes
-		s.of.giveUp(s, false)
+		s.of.giveUp(s, false, nil)
 	}
 }
 
@@ -203,7 +210,7 @@ func (r *Router) awaitRecovery(ctx context.Context, isWrite bool, e *outage, beg
 	bounded, cancel := context.WithTimeout(ctx, left)
 	defer cancel()
 	_, err := wait(bounded, r, isWrite, func(_ Exec, done func(struct{}, error)) func() {
-		return r.outages.wait(e, func(err error) { done(struct{}{}, err) })
+		return r.outages.wait(e, r.cfg.Responses.clientOf(ctx).Principal, func(err error) { done(struct{}{}, err) })
 	})
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		return ErrTimeout

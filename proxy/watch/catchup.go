@@ -231,7 +231,8 @@ func (h *Hub) wantTask(w *watcher) {
 //
 // By turns it begins with the watcher that is farthest behind, so that it comes
 // to where others are and they go on as one, and with the one that has waited
-// longest, so that none waits for long whatever others come behind it.
+// longest of the principal whose turn it is, so that none waits for long whatever
+// others come behind it.
 func (h *Hub) NextTask() (*Task, bool) {
 	if len(h.tasks) == 0 {
 		return nil, false
@@ -270,7 +271,7 @@ func (h *Hub) NextTask() (*Task, bool) {
 		switch {
 		case w.failures > 1 && h.retries.running:
 		case first == nil || farthest && w.pos < first.pos && w.failures == first.failures,
-			farthest && w.failures < first.failures, !farthest && w.since < first.since:
+			farthest && w.failures < first.failures, !farthest && w.waitedLonger(first):
 			first = w
 		}
 		return true
@@ -278,7 +279,9 @@ func (h *Hub) NextTask() (*Task, bool) {
 	if first == nil {
 		return nil, false // all wait for the frontier
 	}
-	h.reads++
+	if h.reads++; !farthest {
+		first.stream.principal.served = h.reads
+	}
 	t := &Task{After: first.pos, limits: h.limits, floors: h.floors(), retry: first.failures > 1}
 	h.retries.running = h.retries.running || t.retry
 	cohort := h.cohortOf(first)

@@ -67,8 +67,10 @@ type Hub struct {
 	slow      int
 	// heldBack counts the watchers that wait for the events of a deletion of a span.
 	heldBack int
-	// queued is the sum of the streams' bytes.
-	queued int
+	// queued is the sum of the streams' bytes, and excesses the part of it that principals have beyond theirs.
+	queued, excesses int
+	// principals are those with streams, by name.
+	principals map[string]*principal
 	// eventsComplete is Config.EventsComplete.
 	eventsComplete func(start, end []byte, after int64) int64
 	// floors is Config.Floors.
@@ -87,8 +89,8 @@ type Limits struct {
 	// stream's watchers fall back to history until it is drained. Default
 	// 8 MiB.
 	StreamBytes int
-	// QueuedBytes bounds the same over all streams; beyond it a stream is full
-	// with a sixteenth of StreamBytes. Default 256 MiB.
+	// QueuedBytes bounds the same over all streams; beyond it, or beyond its principal's
+	// part, a stream is full with a sixteenth of StreamBytes. Default 256 MiB.
 	QueuedBytes int
 	// CatchUpRevisions bounds the distinct revisions of one catch-up
 	// response. Default 1000, as etcd's (etcd/W10).
@@ -138,6 +140,7 @@ func NewHub(f *Frontier, limits Limits) *Hub {
 	limits.ensureDefaults()
 	return &Hub{
 		frontier: f, limits: limits, view: newView(), match: newMatcher[*group](), streams: make(map[int64]*Stream),
+		principals:     make(map[string]*principal),
 		eventsComplete: func(_, _ []byte, _ int64) int64 { return math.MaxInt64 },
 		floors:         func() gc.Thresholds { return gc.Thresholds{} },
 	}

@@ -29,9 +29,10 @@ const InvalidWatchID = -1
 // Stream is one client's Watch call: its watchers and the queue of what is to
 // be sent. All methods are called under the driver's lock.
 type Stream struct {
-	hub      *Hub
-	number   int64 // in hub.streams
-	watchers map[int64]*watcher
+	hub       *Hub
+	number    int64 // in hub.streams
+	principal *principal
+	watchers  map[int64]*watcher
 	// compacted are the ids of watchers that were cancelled because of a
 	// compaction: taken until the client cancels them, as in etcd.
 	compacted map[int64]bool
@@ -66,6 +67,7 @@ func (h *Hub) NewStream(wake func()) *Stream {
 	h.opened++
 	s := &Stream{hub: h, number: h.opened, watchers: make(map[int64]*watcher), compacted: make(map[int64]bool), wake: wake}
 	h.streams[s.number] = s
+	s.belongTo("")
 	return s
 }
 
@@ -80,12 +82,15 @@ func (s *Stream) Close() {
 		s.hub.drop(s.watchers[id])
 	}
 	s.out = nil
-	s.setBytes(0)
+	s.leavePrincipal()
 }
 
 // setBytes says how much of out there is.
 func (s *Stream) setBytes(n int) {
-	s.hub.queued += n - s.bytes
+	h, p := s.hub, s.principal
+	h.excesses -= h.excess(p)
+	h.queued, p.queued = h.queued+n-s.bytes, p.queued+n-s.bytes
+	h.excesses += h.excess(p)
 	s.bytes = n
 }
 
@@ -112,6 +117,8 @@ type CreateRequest struct {
 	// Current is a linearizable current revision, Compacted the compacted one
 	// seen with it.
 	Current, Compacted int64
+	// Principal is the client, for whose share the stream counts from now on.
+	Principal string
 	// Denied is why the client may not watch this, "" if it may.
 	Denied string
 	// Admit, unless nil, may reject a valid watcher. Otherwise release is called when it ends.
@@ -125,6 +132,7 @@ func (s *Stream) Create(r CreateRequest) {
 	if s.closed {
 		return
 	}
+	s.belongTo(r.Principal)
 	if r.StartRevision < 0 {
 		s.refuse(r.Current, reasonNegative)
 		return
@@ -270,7 +278,7 @@ func (s *Stream) push(r *Response, force bool) bool {
 
 func (s *Stream) full() bool {
 	most := s.hub.limits.StreamBytes
-	if s.hub.queued > s.hub.limits.QueuedBytes {
+	if s.hub.crowded(s.principal) {
 		most /= 16
 	}
 	if s.bytes > most {
