@@ -18,6 +18,7 @@ import (
 	"github.com/hawser-kv/hawser/proxy/router"
 	"github.com/hawser-kv/hawser/proxy/standby"
 	"github.com/hawser-kv/hawser/proxy/traffic"
+	"github.com/hawser-kv/hawser/proxy/userlimit"
 )
 
 // kvServer is etcd's KV service.
@@ -34,6 +35,7 @@ type kvServer struct {
 	metrics  *Metrics
 	tenants  *tenantMetrics
 	refusals *refusalLog
+	limiter  *userlimit.Limiter
 	// sampler may be nil.
 	sampler *traffic.Sampler
 	// readiness may be nil.
@@ -158,6 +160,8 @@ func (s *kvServer) streamAdmitted(ctx context.Context, c *caller, r *pb.RangeReq
 		defer pass.leave(ctx, nil)
 		if pass.scanner != nil {
 			pass.scanner.KeepsLittle = true
+			// Its bytes are charged as they are sent.
+			defer func() { ratesOf(s.limiter, c).spend(work{rows: pass.scanner.Rows}) }()
 		}
 		if _, err := s.aboveFloors(ctx, c, &mvcc.Request{Range: r}); err != nil {
 			return err
@@ -364,7 +368,10 @@ func (s *kvServer) attempt(ctx context.Context, c caller, asked *mvcc.Request, s
 		if ctx, pass, err = s.gate.enterKeys(ctx, c.principal(), req); err != nil {
 			return nil, nil, err
 		}
-		defer func() { pass.leave(ctx, res) }()
+		defer func() {
+			pass.leave(ctx, res)
+			s.chargeWork(ctx, &c, req, pass.scanner, res)
+		}()
 	}
 	if bytes, charged := QuotaCharge(req); charged {
 		if s.warnings.rejects(ctx, bytes) {

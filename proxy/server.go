@@ -184,7 +184,7 @@ func (s *Server) register() (*etcdServices, error) {
 		router: c.Router, gate: admit, guard: c.Guard, hdr: hdr, storage: c.Storage, warnings: c.warnings(), metrics: s.metrics,
 		awaitFloors: c.AwaitFloors,
 		limits:      mvcc.Limits{MaxTxnOps: c.MaxTxnOps}, maxRequestBytes: c.MaxRequestBytes,
-		logID: c.MemberID<<48 | 1, sampler: c.sampler(), readiness: c.Readiness, policy: c.Policy, forward: forward, refusals: s.refusals,
+		logID: c.MemberID<<48 | 1, sampler: c.sampler(), readiness: c.Readiness, policy: c.Policy, forward: forward, refusals: s.refusals, limiter: c.Limiter,
 	}
 	kv.tenants = &tenantMetrics{guard: c.Guard, leads: func() bool { return c.Meta.Leader() == c.MemberID }}
 	s.metrics.registry.MustRegister(kv.tenants)

@@ -23,6 +23,8 @@ type boundStream struct {
 	guard *Guard
 	// owner is nil until the first watcher. It has no user if authentication was off then.
 	owner atomic.Pointer[caller]
+	// rates are charged for the events. They belong to the goroutine that sends.
+	rates rates
 }
 
 // bind takes the caller of a watcher that is about to be created. An owner from before authentication
@@ -66,6 +68,9 @@ func (s *boundStream) Send(r *pb.WatchResponse) error {
 			return err
 		}
 	}
+	if len(s.rates) > 0 && len(r.Events) > 0 {
+		s.rates.charge(r)
+	}
 	return s.Watch_WatchServer.Send(r)
 }
 
@@ -93,6 +98,9 @@ func (s *boundStream) SendMsg(m any) (err error) {
 				return err
 			}
 		}
+	}
+	for _, events := range m.(*packedResponse).events {
+		s.rates.spend(work{bytes: int64(len(events))})
 	}
 	return s.Watch_WatchServer.SendMsg(m)
 }

@@ -38,6 +38,13 @@ func rateLimited(method string) bool {
 	return false
 }
 
+// limitedForTenants has the other calls of a tenant's users that count. Their keep-alives do not, nor do logins,
+// in which anybody can name the user.
+var limitedForTenants = map[string]bool{
+	pb.KV_Compact_FullMethodName: true, pb.Cluster_MemberList_FullMethodName: true, pb.Auth_AuthStatus_FullMethodName: true,
+	pb.Maintenance_Status_FullMethodName: true, pb.Maintenance_Snapshot_FullMethodName: true, pb.Maintenance_Alarm_FullMethodName: true,
+}
+
 // rates are the rate limits of a user and of its tenant, as far as they have any.
 type rates []*userlimit.Rate
 
@@ -50,24 +57,28 @@ func (c *caller) limited() []string {
 	return []string{c.User}
 }
 
-func ratesOf(l *userlimit.Limiter, c *caller) (all rates) {
-	for _, name := range c.limited() {
-		if r := l.Rate(name); r != nil {
-			all = append(all, r)
+func ratesOf(l *userlimit.Limiter, c *caller) rates { return rates(nil).with(l, c) }
+
+// with appends a caller's rate limits.
+func (rs rates) with(l *userlimit.Limiter, c *caller) rates {
+	if r := l.Rate(c.User); r != nil {
+		rs = append(rs, r)
+	}
+	if t := c.space.Tenant(); t != nil {
+		if r := l.Rate(userlimit.OfTenant(t)); r != nil {
+			rs = append(rs, r)
 		}
 	}
-	return all
+	return rs
 }
 
 // of returns the caller's rate limits, or nil. The handler rejects a token that is invalid.
-// A compaction is administration, unless a tenant asks for it.
 func (u userRates) of(ctx context.Context, method string) rates {
-	compacts := method == pb.KV_Compact_FullMethodName
-	if !u.limiter.LimitsRates() || !rateLimited(method) && !compacts {
+	if !u.limiter.LimitsRates() || !rateLimited(method) && !limitedForTenants[method] {
 		return nil
 	}
 	c, _ := u.guard.who(ctx)
-	if compacts && c.space.ID() == 0 {
+	if limitedForTenants[method] && c.space.ID() == 0 {
 		return nil
 	}
 	return ratesOf(u.limiter, &c)
@@ -86,21 +97,57 @@ func (rs rates) admit(request any) bool {
 	return !slices.ContainsFunc(rs, func(r *userlimit.Rate) bool { return !r.Admit(now, size) })
 }
 
+// admitProbe reports whether a request is a health check that passes without a charge.
+func (rs rates) admitProbe(request any) bool {
+	get, isRange := request.(*pb.RangeRequest)
+	_, isAlarm := request.(*pb.AlarmRequest) // `etcdctl endpoint health` lists them
+	return (isAlarm || isRange && isHealthProbe(get)) && !slices.ContainsFunc(rs, func(r *userlimit.Rate) bool { return !r.TakeProbe(time.Now()) })
+}
+
+// charge counts a response, and the work that it shows.
 func (rs rates) charge(response any) {
-	now, size := time.Now(), rs.size(response)
+	w := workOfResponse(response)
+	w.bytes = int64(rs.size(response))
+	rs.spend(w)
+}
+
+func (rs rates) spend(w work) {
+	now := time.Now()
 	for _, r := range rs {
-		r.Charge(now, size)
+		r.Spend(now, w.furtherRequests(), w.bytes)
 	}
 }
 
+// pace waits until a stream of the caller may send again, and returns the caller's rate limits in place of rs.
+// It looks them up after each pause, so a limit that is lifted ends the wait.
+func (rs rates) pace(ctx context.Context, l *userlimit.Limiter, c *caller) (rates, error) {
+	for {
+		if rs = rs[:0]; l == nil || c == nil || !l.LimitsRates() {
+			return rs, nil
+		}
+		var pause time.Duration
+		rs = rs.with(l, c)
+		for _, r := range rs {
+			pause = max(pause, r.Pause(time.Now()))
+		}
+		if pause == 0 {
+			return rs, nil
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return rs, ctx.Err()
+		}
+	}
+}
+
+// unary limits a call. The response of a health check is charged too, because its key may hold anything.
 func (u userRates) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	rate := u.of(ctx, info.FullMethod)
 	if rate == nil {
 		return handler(ctx, req)
 	}
-	// A health check is a get. Its response is charged, because its key may hold anything.
-	r, isRange := req.(*pb.RangeRequest)
-	if probe := isRange && isHealthProbe(r); !probe && !rate.admit(req) {
+	if !rate.admitProbe(req) && !rate.admit(req) {
 		return nil, toGRPC(errUserRate)
 	}
 	resp, err := handler(ctx, req)
@@ -110,6 +157,7 @@ func (u userRates) unary(ctx context.Context, req any, info *grpc.UnaryServerInf
 	return resp, err
 }
 
+// stream limits a streaming call. A snapshot is paced, because its debt would lock the tenant out for long.
 func (u userRates) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
 	rate := u.of(ss.Context(), info.FullMethod)
 	if rate == nil {
@@ -118,16 +166,29 @@ func (u userRates) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServer
 	if !rate.admit(nil) {
 		return toGRPC(errUserRate)
 	}
-	return handler(srv, chargedStream{ss, rate})
+	charged := &chargedStream{ServerStream: ss, rate: rate, limiter: u.limiter}
+	if info.FullMethod == pb.Maintenance_Snapshot_FullMethodName {
+		c, _ := u.guard.who(ss.Context())
+		charged.paced = &c
+	}
+	return handler(srv, charged)
 }
 
 // chargedStream charges a user for the responses of a stream.
 type chargedStream struct {
 	grpc.ServerStream
-	rate rates
+	rate    rates
+	limiter *userlimit.Limiter
+	// paced, unless nil, is the caller for whose limits each response waits.
+	paced *caller
 }
 
-func (s chargedStream) SendMsg(m any) error {
+func (s *chargedStream) SendMsg(m any) (err error) {
+	if s.paced != nil {
+		if s.rate, err = s.rate.pace(s.Context(), s.limiter, s.paced); err != nil {
+			return err
+		}
+	}
 	s.rate.charge(m)
 	return s.ServerStream.SendMsg(m)
 }

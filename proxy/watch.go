@@ -239,8 +239,8 @@ func known(req *pb.WatchRequest) bool {
 	return false
 }
 
-// send sends what the service queues for the stream, until served ends.
-func (s *watchServer) send(ctx, served context.Context, stream grpc.BidiStreamingServer[pb.WatchRequest, pb.WatchResponse], client *watch.Client) error {
+// send sends what the service queues for the stream, until served ends. Events wait for their user's byte limit.
+func (s *watchServer) send(ctx, served context.Context, stream *boundStream, client *watch.Client) error {
 	ahead := watch.ReadAhead{One: s.cfg.Previous, Many: s.cfg.PreviousVersions}
 	for {
 		ahead.Release()
@@ -253,6 +253,11 @@ func (s *watchServer) send(ctx, served context.Context, stream grpc.BidiStreamin
 		}
 		for i, r := range responses {
 			responses[i] = nil // what is sent is not held
+			if r.NumEvents() > 0 {
+				if stream.rates, err = stream.rates.pace(ctx, s.cfg.Limiter, stream.owner.Load()); err != nil {
+					return err
+				}
+			}
 			if r.Packed() {
 				if err := s.sendPacked(ctx, r, ahead.For(r, responses[i+1:]), stream); err != nil {
 					return err

@@ -27,6 +27,8 @@ type Scanner struct {
 	// KeepsLittle says that the read streams or filters its rows. Finishing it first frees no memory,
 	// so it always takes turns.
 	KeepsLittle bool
+	// Rows and Bytes count what the read has scanned, whether or not it returns that.
+	Rows, Bytes int64
 
 	ctx   context.Context
 	first *Ticket
@@ -45,6 +47,7 @@ func (t *Ticket) Scanner(ctx context.Context) *Scanner {
 
 // Scanned counts a row, and waits if the turn is over. The error is ErrOverloaded or the context's.
 func (s *Scanner) Scanned(kv *mvccpb.KeyValue) error {
+	s.Rows, s.Bytes = s.Rows+1, s.Bytes+int64(len(kv.Key)+len(kv.Value))
 	if s.read += int64(rowCost + len(kv.Key) + len(kv.Value)); s.read < s.allowed {
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/ratelimit"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
@@ -44,11 +45,11 @@ func (l *Limiter) Set(p *placementpb.Policy) {
 	l.policy.Store(p)
 	rates := map[string]*Rate{}
 	for _, limit := range p.GetLimits() {
-		requests, bytes := float64(limit.GetRequestsPerSecond()), float64(limit.GetBytesPerSecond())
-		if old := l.Rate(limit.User); old != nil && old.requests.perSecond == requests && old.bytes.perSecond == bytes {
+		requests, bytes := limit.GetRequestsPerSecond(), limit.GetBytesPerSecond()
+		if old := l.Rate(limit.User); old.has(requests, bytes) {
 			rates[limit.User] = old
 		} else if requests > 0 || bytes > 0 {
-			rates[limit.User] = &Rate{limiter: l, requests: bucket{perSecond: requests}, bytes: bucket{perSecond: bytes}}
+			rates[limit.User] = &Rate{ratelimit.New(requests, bytes), l}
 		}
 	}
 	if len(rates) == 0 {
@@ -115,49 +116,36 @@ func (l *Limiter) AddWatcher(user string) (remove func(), ok bool) {
 
 // Rate is the token buckets of one user. Each holds one second's worth.
 type Rate struct {
+	*ratelimit.Buckets
 	limiter *Limiter
-
-	mu              sync.Mutex
-	at              time.Time
-	requests, bytes bucket
 }
 
-// bucket has no limit if perSecond is 0.
-type bucket struct{ perSecond, spent float64 }
-
-func (r *Rate) advance(now time.Time) {
-	if elapsed := now.Sub(r.at).Seconds(); elapsed > 0 {
-		r.at = now
-		r.requests.spent = max(r.requests.spent-elapsed*r.requests.perSecond, 0)
-		r.bytes.spent = max(r.bytes.spent-elapsed*r.bytes.perSecond, 0)
+// has reports whether a rate, which may be nil, has these limits.
+func (r *Rate) has(requests, bytes int64) bool {
+	if r == nil {
+		return false
 	}
+	ownRequests, ownBytes := r.PerSecond()
+	return ownRequests == requests && ownBytes == bytes
 }
 
 // Admit charges a request of so many bytes, unless the user is over a limit. Its size does not
 // decide, so a request above the limit passes too, and later ones wait until it is paid off.
 func (r *Rate) Admit(now time.Time, bytes int) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	switch r.advance(now); {
-	case r.requests.perSecond > 0 && r.requests.spent+1 > r.requests.perSecond:
+	overRequests, overBytes := r.Take(now, int64(bytes))
+	if overRequests {
 		r.limiter.CountRejection(Requests)
-		return false
-	case r.bytes.perSecond > 0 && r.bytes.spent >= r.bytes.perSecond:
+	} else if overBytes {
 		r.limiter.CountRejection(Bytes)
-		return false
 	}
-	r.requests.spent++
-	r.bytes.spent += float64(bytes)
-	return true
+	return !overRequests && !overBytes
 }
 
 // CountsBytes reports whether sizes matter.
-func (r *Rate) CountsBytes() bool { return r.bytes.perSecond > 0 }
+func (r *Rate) CountsBytes() bool {
+	_, bytes := r.PerSecond()
+	return bytes > 0
+}
 
 // Charge counts the bytes of a response.
-func (r *Rate) Charge(now time.Time, bytes int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.advance(now)
-	r.bytes.spent += float64(bytes)
-}
+func (r *Rate) Charge(now time.Time, bytes int) { r.Spend(now, 0, int64(bytes)) }

@@ -43,6 +43,9 @@ internal/invariants                                                        !time
 # the shares of clients in a server's budgets
 internal/fairshare                                                         !time !net !os
 
+# the token buckets of a rate limit
+internal/ratelimit                                                         !net !os
+
 # the syntax of durations in flags and settings
 internal/durations                                                         !net !os
 
@@ -138,7 +141,7 @@ proxy/txn              mvcc proto/rangepb proto/placementpb                !time
 proxy/remote           proxy/watch mvcc proto/rangepb proto/rangewire proto/placementpb  !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/router           internal/fairshare proxy/txn mvcc proto/rangepb proto/placementpb      !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/tenant           mvcc proto/placementpb                              !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-proxy/userlimit        proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+proxy/userlimit        internal/ratelimit proto/placementpb                                   !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/traffic          proto/adminpb                                       !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/inspect          proxy/router proxy/traffic mvcc proto/...           !net !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/auth             internal/durations                                  !net !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
