@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
@@ -161,7 +162,9 @@ func (s *authServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest
 	return resp, nil
 }
 
+// authenticate returns a token. A change that leaves the user's password alone does not repeat the comparison.
 func (s *authServer) authenticate(ctx context.Context, user, password string) (string, error) {
+	var matched []byte
 	for {
 		v := s.guard.auth.View()
 		if !v.Enabled() {
@@ -171,15 +174,18 @@ func (s *authServer) authenticate(ctx context.Context, user, password string) (s
 		if none {
 			return "", authRefusal(placementpb.AuthRefusal_AUTH_REFUSAL_NO_PASSWORD)
 		}
-		// The users of a tenant have one turn between them.
-		turn := (&caller{Identity: auth.Identity{User: user}, space: spaceOf(v, user)}).principal()
-		right, err := s.passwords.Compare(ctx, turn, ok, hash, password)
-		if err != nil {
-			return "", err
-		}
-		if !right {
-			s.logger.Warn("invalid authentication was requested", zap.String("user", user))
-			return "", authRefusal(placementpb.AuthRefusal_AUTH_REFUSAL_FAILED)
+		if matched == nil || !bytes.Equal(hash, matched) {
+			// The users of a tenant have one turn between them.
+			turn := (&caller{Identity: auth.Identity{User: user}, space: spaceOf(v, user)}).principal()
+			right, err := s.passwords.Compare(ctx, turn, ok, hash, password)
+			if err != nil {
+				return "", err
+			}
+			if !right {
+				s.logger.Warn("invalid authentication was requested", zap.String("user", user))
+				return "", authRefusal(placementpb.AuthRefusal_AUTH_REFUSAL_FAILED)
+			}
+			matched = hash
 		}
 		token, err := s.guard.tokens.Assign(user, v.Revision())
 		if err != nil {

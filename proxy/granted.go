@@ -48,7 +48,7 @@ func (s *kvServer) oldestReadable(ctx context.Context, c *caller, req *mvcc.Requ
 // checkStreamStart counts the keys of a RangeStream to learn their revision, which the stream tells
 // only with its last chunk.
 func (s *kvServer) checkStreamStart(ctx context.Context, c *caller, r *pb.RangeRequest) error {
-	probe := &mvcc.Request{Range: &pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd, Serializable: r.Serializable, CountOnly: true}, Permit: c.view.Permit()}
+	probe := &mvcc.Request{Range: &pb.RangeRequest{Key: r.Key, RangeEnd: r.RangeEnd, Serializable: r.Serializable, CountOnly: true}, Permit: s.guard.permit(c, false)}
 	oldest := s.oldestReadable(ctx, c, probe)
 	if oldest == 0 {
 		return nil

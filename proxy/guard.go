@@ -155,7 +155,7 @@ func commonName(ctx context.Context) (name string, ok bool) {
 // not asked about is checked again then: what it found may have come after a change.
 func (g *Guard) outdated(c *caller) bool {
 	v := g.auth.View()
-	return v != c.view && (v.Enabled() || c.view.Enabled())
+	return !sameAccess(v, c.view, c.User) && (v.Enabled() || c.view.Enabled())
 }
 
 // again says whether a request of the caller, which ended with err, is to be checked
@@ -232,8 +232,9 @@ func (g *Guard) allow(c *caller, req *mvcc.Request, reads bool) error {
 	case req.Txn != nil:
 		err = c.mayRun(req.Txn)
 	}
-	if err == nil && reads && c.Revision != 0 && c.Revision != c.view.Revision() {
-		err = errOldRevision // a token of the future is not good for reads, in etcd either
+	// A token of the future is not good for reads, in etcd either. An empty transaction has checked nothing yet.
+	if err == nil && reads && (c.Revision > c.view.Revision() || c.Revision < c.view.Revision() && c.tokenEnded()) {
+		err = errOldRevision
 	}
 	return g.count(err)
 }
@@ -263,7 +264,7 @@ func (g *Guard) mayLease(ctx context.Context, leases router.Leasing, c *caller, 
 		if owner, err := c.leaseOwner(id); owner != nil || err != nil {
 			return g.count(err)
 		}
-		l, err := leases.Get(ctx, c.view.Permit(), id, true)
+		l, err := leases.Get(ctx, g.permit(c, true), id, true)
 		switch {
 		case errors.Is(err, mvcc.ErrLeaseNotFound):
 			return nil
@@ -276,6 +277,11 @@ func (g *Guard) mayLease(ctx context.Context, leases router.Leasing, c *caller, 
 			return err
 		}
 	}
+}
+
+// tokenEnded reports whether a later change has ended the caller's token.
+func (c *caller) tokenEnded() bool {
+	return c.Revision != 0 && errors.Is(c.mayRead(nil, nil), errOldRevision)
 }
 
 func (c *caller) mayRead(key, rangeEnd []byte) error {

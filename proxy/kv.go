@@ -169,7 +169,7 @@ func (s *kvServer) streamAdmitted(ctx context.Context, c *caller, r *pb.RangeReq
 		if err := s.checkStreamStart(ctx, c, r); err != nil {
 			return err
 		}
-		return s.router.RangeStream(ctx, c.view.Permit(), r, s.maxRequestBytes, send)
+		return s.router.RangeStream(ctx, s.guard.permit(c, r.Revision > 0), r, s.maxRequestBytes, send)
 	})
 }
 
@@ -197,8 +197,10 @@ func (s *kvServer) run(ctx context.Context, c caller, tenant uint64, req *mvcc.R
 			}
 			continue
 		}
+		var leases []int64
 		if view := c.view; view.Enabled() {
-			for _, id := range router.NamedLeases(req) {
+			leases = router.NamedLeases(req)
+			for _, id := range leases {
 				if err := s.guard.mayLease(ctx, s.router.Leasing(), &c, id, true); err != nil && c.space.ID() == tenant {
 					return nil, nil, err
 				}
@@ -207,7 +209,7 @@ func (s *kvServer) run(ctx context.Context, c caller, tenant uint64, req *mvcc.R
 				continue
 			}
 		}
-		req.Permit = c.view.Permit()
+		req.Permit = s.guard.permitFor(&c, req, leases)
 		var res *mvcc.Result
 		var share *router.Share
 		oldest := s.oldestReadable(ctx, &c, req)
@@ -456,7 +458,7 @@ func (s *kvServer) compact(ctx context.Context, r *pb.CompactionRequest) (resp *
 		if c, err = s.guard.adminOrTenant(ctx); err != nil {
 			break
 		}
-		rev, err = s.router.CompactTenant(ctx, c.view.Permit(), c.space.ID(), r.Revision)
+		rev, err = s.router.CompactTenant(ctx, s.guard.permit(&c, true), c.space.ID(), r.Revision)
 	}
 	if leave(&err); err != nil {
 		if isFailedProposal(err) {

@@ -123,7 +123,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 			if owner == nil && c.view.Enabled() && c.view.Admin(c.User) != nil {
 				check = func(keys [][]byte) error { return s.guard.count(c.mayAll(keys, true)) }
 			}
-			if revision, err = s.leases.RevokeAt(ctx, c.view.Permit(), id, check); !s.guard.again(ctx, &c, err) {
+			if revision, err = s.leases.RevokeAt(ctx, s.guard.permit(&c, true), id, check); !s.guard.again(ctx, &c, err) {
 				return err
 			}
 		}
@@ -150,7 +150,7 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 			if _, err := c.leaseOwner(id); err != nil {
 				return s.guard.count(err)
 			}
-			if l, err = s.leases.Get(ctx, c.view.Permit(), id, r.Keys); err == nil {
+			if l, err = s.leases.Get(ctx, s.guard.permit(&c, true), id, r.Keys); err == nil {
 				err = s.guard.count(c.mayAll(l.Keys, false))
 			}
 			if s.guard.again(ctx, &c, err) || s.guard.moved(&c) {

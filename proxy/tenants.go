@@ -165,7 +165,7 @@ func (s *kvServer) aboveFloors(ctx context.Context, c *caller, req *mvcc.Request
 		return req, nil
 	}
 	if !req.IsSerializable() {
-		if _, err := s.router.Confirm(ctx, c.view.Permit()); err != nil {
+		if _, err := s.router.Confirm(ctx, s.guard.permit(c, true)); err != nil {
 			return nil, err
 		}
 	}

@@ -215,11 +215,11 @@ func (s *watchServer) admit(ctx context.Context, query *batchQuery, create *pb.W
 		if refused == nil {
 			refused = g.count(c.mayRead(c.space.WatchInterval(create.Key, create.RangeEnd)))
 		}
-		denied = ""
-		if refused != nil {
-			denied = toGRPC(refused).Error()
+		permit := g.permit(&c, true)
+		if denied = ""; refused != nil {
+			denied, permit = toGRPC(refused).Error(), c.view.Permit()
 		}
-		revision, compacted, err = query.current(ctx, c.view.Permit())
+		revision, compacted, err = query.current(ctx, permit)
 		if !g.again(ctx, &c, err) {
 			return revision, compacted, c, denied, err
 		}

@@ -1,6 +1,8 @@
 package node
 
 import (
+	"slices"
+
 	"github.com/hawser-kv/hawser/internal/hold"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -12,11 +14,15 @@ import (
 type authCopy struct {
 	c *auth.Copy
 	proxy.Floors
-	legacy *hold.Legacy
+	legacy  *hold.Legacy
+	version func() placementpb.Version
 }
 
 // LegacyStandbys returns what takes holds for the standbys of earlier releases.
 func (a authCopy) LegacyStandbys() *hold.Legacy { return a.legacy }
+
+// PersonalPermits reports whether every sequencer and range leader knows them (R9).
+func (a authCopy) PersonalPermits() bool { return a.version() >= placementpb.Version5 }
 
 // View returns the newest state.
 func (a authCopy) View() proxy.AuthView { return authView{a.c.View()} }
@@ -28,6 +34,16 @@ func (a authCopy) Changed(v proxy.AuthView) <-chan struct{} { return a.c.Changed
 type authView struct{ *auth.View }
 
 var _ proxy.TenantView = authView{}
+
+// SameAccess reports whether a user and its roles are as in an earlier state. Both are immutable, so
+// a change has replaced them.
+func (v authView) SameAccess(earlier proxy.AuthView, user string) bool {
+	old, u := earlier.(authView), v.User(user)
+	if u == nil || u != old.User(user) || !v.Enabled() || !old.Enabled() || v.IsRoot(u) != old.IsRoot(u) {
+		return false
+	}
+	return !slices.ContainsFunc(old.State.RolesOf(u), func(role string) bool { return v.Role(role) != old.Role(role) })
+}
 
 // Password returns the hash of a user's password.
 func (v authView) Password(user string) (hash []byte, none, ok bool) {
@@ -84,5 +100,5 @@ func (c *Frontend) guard(tokens proxyauth.Tokens, certNames bool) *proxy.Guard {
 		c.Version.SignTokens(signed.UseSecret)
 	}
 	c.Auth.Ended = tokens.End
-	return proxy.NewGuard(authCopy{c.Auth, &c.Floors, legacyStandbysOf(c)}, tokens, certNames)
+	return proxy.NewGuard(authCopy{c.Auth, &c.Floors, legacyStandbysOf(c), c.Version.Current}, tokens, certNames)
 }

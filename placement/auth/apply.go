@@ -31,6 +31,14 @@ type PermissionID struct{ Role, Permission uint64 }
 // *placementpb.AuthError; the state is not changed then. A change that changes nothing
 // (to enable what is enabled, a role that is held) gives the state itself.
 func (s *State) Apply(change *placementpb.AuthChange) (*State, Rows, error) {
+	n, rows, err := s.apply(change)
+	if n != s {
+		n.endTokens(s, &rows, change.Personal)
+	}
+	return n, rows, err
+}
+
+func (s *State) apply(change *placementpb.AuthChange) (*State, Rows, error) {
 	switch c := change.GetChange().(type) {
 	case *placementpb.AuthChange_Enable:
 		return s.enable()
@@ -72,7 +80,7 @@ func (s *State) next() (*State, Rows) {
 }
 
 func (s *State) header() *placementpb.AuthHeader {
-	return &placementpb.AuthHeader{Enabled: s.enabled, Revision: s.revision, RootId: s.rootID, LastTenant: s.lastTenant}
+	return &placementpb.AuthHeader{Enabled: s.enabled, Revision: s.revision, RootId: s.rootID, LastTenant: s.lastTenant, PersonalSince: s.personalSince}
 }
 
 func (s *State) enable() (*State, Rows, error) {

@@ -42,6 +42,8 @@ type State struct {
 	// tenants is nil while there are none. lastTenant is the highest id that one has had.
 	tenants    *placementpb.TenantSet
 	lastTenant uint64
+	// personalSince, unless 0, is the oldest revision of a token that may still be good.
+	personalSince uint64
 }
 
 // User is a user; immutable.
@@ -57,6 +59,8 @@ type User struct {
 	Tenant uint64
 	// since is the date at which it last got a role that may add reads, or joined or left a tenant.
 	since int64
+	// changed is the revision of its last change while personalSince was set. Its older tokens have ended.
+	changed uint64
 	// held are the roles granted, by name. Those that are not the state's (by id) are
 	// of roles that were deleted: so to delete a role costs nothing for its users.
 	held []heldRole

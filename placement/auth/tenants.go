@@ -236,6 +236,7 @@ func (s *State) WithoutTenantsAfter(revision int64) (_ *State, dropped []string)
 			// Neither change of a tenant that exists is rejected.
 			s, _, _ = s.changeTenant(&placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_BEGIN_REMOVAL, Tenant: t}, math.MaxInt64)
 			s, _, _ = s.changeTenant(&placementpb.TenantChange{Action: placementpb.TenantChange_ACTION_FINISH_REMOVAL, Tenant: t}, math.MaxInt64)
+			s.personalSince = 0 // no user has recorded these changes
 			dropped = append(dropped, t.Name)
 		}
 	}

@@ -27,6 +27,8 @@ type subject struct {
 	tenant *placementpb.Tenant
 	*permissions
 	grantedAt int64
+	// changed is that of the User.
+	changed uint64
 }
 
 // NewView returns a view of a state.
@@ -46,7 +48,7 @@ func (v *View) Allows(user string, revision uint64, key, rangeEnd []byte, write 
 		return nil
 	case revision == 0:
 		return refusal(placementpb.AuthRefusal_AUTH_REFUSAL_USER_EMPTY)
-	case revision < v.revision:
+	case revision < v.revision && !v.tokenHolds(user, revision):
 		return refusal(placementpb.AuthRefusal_AUTH_REFUSAL_OLD_REVISION)
 	}
 	p := v.subject(user)
@@ -101,7 +103,7 @@ func (v *View) subject(name string) *subject {
 	if p == nil || !p.of(v.State, u) {
 		p = &subject{permissions: v.permissionsOf(u)}
 	}
-	p = &subject{root: v.IsRoot(u), tenant: v.tenants.ByID(u.Tenant), permissions: p.permissions, grantedAt: LastGranted(v.grantsOf(u))}
+	p = &subject{root: v.IsRoot(u), tenant: v.tenants.ByID(u.Tenant), permissions: p.permissions, grantedAt: LastGranted(v.grantsOf(u)), changed: u.changed}
 	v.now.Lock()
 	v.now.byName[name] = p
 	v.now.Unlock()

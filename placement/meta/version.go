@@ -46,7 +46,8 @@ func needsVersion4(cmd *placementpb.MetaCommand) bool {
 // needsVersion5 reports whether a command is valid only from cluster version 5 on.
 func needsVersion5(cmd *placementpb.MetaCommand) bool {
 	return cmd.GetHolds() != nil || len(cmd.GetFollow().GetFormerFloors()) > 0 || cmd.GetClusterVersion().Number() >= placementpb.Version5 ||
-		cmd.GetAuth().GetTenant().GetFloor() != nil || cmd.GetAuth().GetTenant().GetTenant().GetHistory() != nil || cmd.GetTimeline() != nil
+		cmd.GetAuth().GetTenant().GetFloor() != nil || cmd.GetAuth().GetTenant().GetTenant().GetHistory() != nil || cmd.GetTimeline() != nil ||
+		cmd.GetAuth().GetPersonal()
 }
 
 // checkGate rejects a command that the cluster version does not allow yet. The command that

@@ -1,9 +1,12 @@
 package sequencer
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/hawser-kv/hawser/internal/permit"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/meta"
 	"github.com/hawser-kv/hawser/proto/placementpb"
@@ -22,6 +25,8 @@ type authentication struct {
 	recent []authChange
 	// replaced numbers the newest committed replacement of the whole state (R14).
 	replaced uint64
+	// history has the committed changes of this term, for personal permits.
+	history permit.History
 }
 
 // authChange is a committed change, by its number among all changes.
@@ -31,20 +36,51 @@ type authChange struct {
 }
 
 func newAuthentication(s *auth.State) authentication {
-	return authentication{proposed: s, committed: s}
+	return authentication{proposed: s, committed: s, history: permit.Since(s.Revision())}
 }
 
 // permits says whether a request may pass that was checked under the permit.
-func (a *authentication) permits(permit uint64) bool {
-	return permit == a.committed.Permit() || permit == placementpb.Unchecked
+func (a *authentication) permits(p uint64) bool {
+	return p == placementpb.Unchecked || a.history.Holds(p, a.committed.Permit())
+}
+
+// permitsAll is permits for all writes of a request.
+func (a *authentication) permitsAll(g *placementpb.GrantRequest) bool {
+	return a.permits(g.Permit) && !slices.ContainsFunc(g.OtherPermits, func(p uint64) bool { return !a.permits(p) })
+}
+
+// record notes whose personal permits a change makes stale. next is the state after it.
+func (a *authentication) record(change *placementpb.AuthChange, next *auth.State, rows auth.Rows) {
+	old, revision := a.committed, next.Revision()
+	if old.Enabled() != next.Enabled() {
+		a.history = permit.Since(revision)
+	}
+	if old.Tenants().Len() != next.Tenants().Len() {
+		a.history.TenantsChanged(revision)
+	}
+	for _, u := range rows.Users {
+		a.history.UserChanged(u.Name, revision)
+	}
+	if deleted := change.GetDeleteUser(); deleted != nil {
+		a.history.UserChanged(deleted.Name, revision)
+	}
+	// A permission that is granted may replace a wider one.
+	if role := cmp.Or(change.GetDeleteRole().GetName(), change.GetGrantPermission().GetRole(), change.GetRevokePermission().GetRole()); role != "" {
+		old.Users(func(u *auth.User) {
+			if u.Tenant == 0 && old.HasRole(u, role) {
+				a.history.UserChanged(u.Name, revision)
+			}
+		})
+	}
 }
 
 // commit takes a change that was proposed, the number-th of all changes.
 func (a *authentication) commit(change *placementpb.AuthChange, number uint64) {
-	next, _, err := a.committed.Apply(change)
+	next, rows, err := a.committed.Apply(change)
 	if err != nil {
 		panic(fmt.Sprintf("sequencer: change of authentication was applied and is refused: %v", err))
 	}
+	a.record(change, next, rows)
 	a.committed = next
 	a.recent = append(a.recent, authChange{number, change})
 }
@@ -55,7 +91,7 @@ func (a *authentication) replace(all *placementpb.AuthSnapshot, number uint64) {
 	if err != nil {
 		panic(fmt.Sprintf("sequencer: an auth state was applied and is rejected: %v", err))
 	}
-	a.committed, a.replaced = next, number
+	a.committed, a.replaced, a.history = next, number, permit.Since(next.Revision())
 }
 
 // fill puts into the cut what changed after the number.
@@ -97,6 +133,8 @@ func (s *Sequencer) changeAuth(n *node, r *placementpb.AuthRequest) {
 	}
 	if err == nil {
 		r.Change = &placementpb.AuthChange{Change: r.Change.Change, At: s.bound.revision()} // R16
+		// A cluster without tenants logs nothing new.
+		r.Change.Personal = s.version.proposed.Number() >= placementpb.Version5 && (a.proposed.Tenants().Len() > 0 || r.Change.GetTenant() != nil)
 		next, _, err = a.proposed.Apply(r.Change)
 	}
 	switch {

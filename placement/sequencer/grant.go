@@ -34,8 +34,7 @@ func (s *Sequencer) grant(n *node, raw *placementpb.ToSequencer, g *placementpb.
 	case !g.WellFormed():
 		s.speech.refuseGrant(x, n, g, placementpb.RefusalReason_REFUSAL_REASON_INVALID)
 		return
-	case !s.authentication.permits(g.Permit):
-		// All writes of the request have this permit.
+	case !s.authentication.permitsAll(g):
 		s.speech.refuseGrant(x, n, g, placementpb.RefusalReason_REFUSAL_REASON_STALE_PERMIT)
 		return
 	}

@@ -2681,8 +2681,10 @@ type GrantRequest struct {
 	// followers_behind: without its leader, the range would have to catch up before it could commit.
 	// It must not be fast (R13).
 	FollowersBehind bool `protobuf:"varint,41,opt,name=followers_behind,json=followersBehind,proto3" json:"followers_behind,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// other_permits are those of the writes whose personal permits differ from permit. All must hold.
+	OtherPermits  []uint64 `protobuf:"fixed64,80,rep,packed,name=other_permits,json=otherPermits,proto3" json:"other_permits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GrantRequest) Reset() {
@@ -2783,6 +2785,13 @@ func (x *GrantRequest) GetFollowersBehind() bool {
 		return x.FollowersBehind
 	}
 	return false
+}
+
+func (x *GrantRequest) GetOtherPermits() []uint64 {
+	if x != nil {
+		return x.OtherPermits
+	}
+	return nil
 }
 
 // Grant answers GrantRequest: the writes that are not refused have the revisions
@@ -4737,7 +4746,10 @@ type AuthChange struct {
 	Change isAuthChange_Change `protobuf_oneof:"change"`
 	// at is the keyspace's revision when the sequencer proposed the change (R16). Releases up to 0.5.0
 	// ignore it, and leave since at 0 in the rows that they change.
-	At            int64 `protobuf:"varint,20,opt,name=at,proto3" json:"at,omitempty"`
+	At int64 `protobuf:"varint,20,opt,name=at,proto3" json:"at,omitempty"`
+	// personal: while there are tenants, the change ends only the JWTs of the users whose rows it
+	// writes (R15). The sequencer sets it from cluster version 5.
+	Personal      bool `protobuf:"varint,80,opt,name=personal,proto3" json:"personal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4892,6 +4904,13 @@ func (x *AuthChange) GetAt() int64 {
 		return x.At
 	}
 	return 0
+}
+
+func (x *AuthChange) GetPersonal() bool {
+	if x != nil {
+		return x.Personal
+	}
+	return false
 }
 
 type isAuthChange_Change interface {
@@ -5655,7 +5674,9 @@ type AuthHeader struct {
 	// root_id is the id that the role root has, or would have.
 	RootId uint64 `protobuf:"varint,3,opt,name=root_id,json=rootId,proto3" json:"root_id,omitempty"`
 	// last_tenant is the highest id that a tenant has had.
-	LastTenant    uint64 `protobuf:"varint,4,opt,name=last_tenant,json=lastTenant,proto3" json:"last_tenant,omitempty"`
+	LastTenant uint64 `protobuf:"varint,4,opt,name=last_tenant,json=lastTenant,proto3" json:"last_tenant,omitempty"`
+	// personal_since, unless 0, is the auth revision after which all changes were personal, with tenants.
+	PersonalSince uint64 `protobuf:"varint,80,opt,name=personal_since,json=personalSince,proto3" json:"personal_since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5718,6 +5739,13 @@ func (x *AuthHeader) GetLastTenant() uint64 {
 	return 0
 }
 
+func (x *AuthHeader) GetPersonalSince() uint64 {
+	if x != nil {
+		return x.PersonalSince
+	}
+	return 0
+}
+
 // AuthUser is the durable row of a user.
 type AuthUser struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5732,7 +5760,9 @@ type AuthUser struct {
 	// tenant is the id of its tenant, or 0.
 	Tenant uint64 `protobuf:"varint,6,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// since is the keyspace's revision when it last got a role, or joined or left a tenant. 0 means unknown.
-	Since         int64 `protobuf:"varint,7,opt,name=since,proto3" json:"since,omitempty"`
+	Since int64 `protobuf:"varint,7,opt,name=since,proto3" json:"since,omitempty"`
+	// changed is the auth revision of its last personal change, or 0.
+	Changed       uint64 `protobuf:"varint,80,opt,name=changed,proto3" json:"changed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5812,6 +5842,13 @@ func (x *AuthUser) GetTenant() uint64 {
 func (x *AuthUser) GetSince() int64 {
 	if x != nil {
 		return x.Since
+	}
+	return 0
+}
+
+func (x *AuthUser) GetChanged() uint64 {
+	if x != nil {
+		return x.Changed
 	}
 	return 0
 }
@@ -10325,7 +10362,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x02r0\x18\x05 \x01(\x03R\x02r0\x125\n" +
 	"\adecided\x18\x06 \x03(\v2\x1b.hawser.placementpb.DecidedR\adecided\x12\x14\n" +
 	"\x05epoch\x18\a \x01(\x04R\x05epoch\x12\x1a\n" +
-	"\binactive\x18\b \x01(\bR\binactive\"\x8f\x02\n" +
+	"\binactive\x18\b \x01(\bR\binactive\"\xb4\x02\n" +
 	"\fGrantRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x12\n" +
@@ -10336,7 +10373,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\flease_writes\x18\a \x03(\rR\vleaseWrites\x12\x16\n" +
 	"\x06permit\x18\x0f \x01(\x04R\x06permit\x12\x14\n" +
 	"\x05frees\x18( \x03(\rR\x05frees\x12)\n" +
-	"\x10followers_behind\x18) \x01(\bR\x0ffollowersBehind\"\x87\x02\n" +
+	"\x10followers_behind\x18) \x01(\bR\x0ffollowersBehind\x12#\n" +
+	"\rother_permits\x18P \x03(\x06R\fotherPermits\"\x87\x02\n" +
 	"\x05Grant\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x10\n" +
@@ -10477,7 +10515,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\brevision\x18\x05 \x01(\x03R\brevision\x12#\n" +
 	"\rauth_revision\x18\x06 \x01(\x04R\fauthRevision\x12\x18\n" +
 	"\aenabled\x18\a \x01(\bR\aenabled\x12\x18\n" +
-	"\amessage\x18\b \x01(\tR\amessage\"\xe7\x06\n" +
+	"\amessage\x18\b \x01(\tR\amessage\"\x83\a\n" +
 	"\n" +
 	"AuthChange\x128\n" +
 	"\x06enable\x18\x01 \x01(\v2\x1e.hawser.placementpb.AuthEnableH\x00R\x06enable\x12;\n" +
@@ -10497,7 +10535,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	" \x01(\v2'.hawser.placementpb.AuthGrantPermissionH\x00R\x0fgrantPermission\x12W\n" +
 	"\x11revoke_permission\x18\v \x01(\v2(.hawser.placementpb.AuthRevokePermissionH\x00R\x10revokePermission\x12:\n" +
 	"\x06tenant\x18\f \x01(\v2 .hawser.placementpb.TenantChangeH\x00R\x06tenant\x12\x0e\n" +
-	"\x02at\x18\x14 \x01(\x03R\x02atB\b\n" +
+	"\x02at\x18\x14 \x01(\x03R\x02at\x12\x1a\n" +
+	"\bpersonal\x18P \x01(\bR\bpersonalB\b\n" +
 	"\x06change\"\f\n" +
 	"\n" +
 	"AuthEnable\"\r\n" +
@@ -10538,14 +10577,15 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\vpermissions\x18\x03 \x03(\v2\".hawser.placementpb.AuthPermissionR\vpermissions\x122\n" +
 	"\x05users\x18\x04 \x03(\v2\x1c.hawser.placementpb.AuthUserR\x05users\x124\n" +
 	"\atenants\x18\x05 \x03(\v2\x1a.hawser.placementpb.TenantR\atenants\x12H\n" +
-	"\rconfiguration\x18\x82\x01 \x01(\v2!.hawser.placementpb.ConfigurationR\rconfiguration\"|\n" +
+	"\rconfiguration\x18\x82\x01 \x01(\v2!.hawser.placementpb.ConfigurationR\rconfiguration\"\xa3\x01\n" +
 	"\n" +
 	"AuthHeader\x12\x18\n" +
 	"\aenabled\x18\x01 \x01(\bR\aenabled\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x17\n" +
 	"\aroot_id\x18\x03 \x01(\x04R\x06rootId\x12\x1f\n" +
 	"\vlast_tenant\x18\x04 \x01(\x04R\n" +
-	"lastTenant\"\xd1\x01\n" +
+	"lastTenant\x12%\n" +
+	"\x0epersonal_since\x18P \x01(\x04R\rpersonalSince\"\xeb\x01\n" +
 	"\bAuthUser\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -10554,7 +10594,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"noPassword\x126\n" +
 	"\x05roles\x18\x05 \x03(\v2 .hawser.placementpb.AuthHeldRoleR\x05roles\x12\x16\n" +
 	"\x06tenant\x18\x06 \x01(\x04R\x06tenant\x12\x14\n" +
-	"\x05since\x18\a \x01(\x03R\x05since\"2\n" +
+	"\x05since\x18\a \x01(\x03R\x05since\x12\x18\n" +
+	"\achanged\x18P \x01(\x04R\achanged\"2\n" +
 	"\fAuthHeldRole\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\".\n" +

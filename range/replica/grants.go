@@ -6,6 +6,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"github.com/hawser-kv/hawser/internal/permit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/stages"
@@ -55,7 +56,7 @@ func (g *grantQueue) take(seq uint64) (q *request, ok bool) {
 }
 
 // ask calls send for the writes that came since the last time: those that follow each other
-// with one permit share a message, in which each names the leases that it attaches keys to
+// with permits of one auth revision share a message, in which each names the leases that it attaches keys to
 // (R8), or that it puts nothing. Nearly always that is all of them; a permit that is stale
 // refuses its message as a whole (R9). send fills in what is the range's.
 func (g *grantQueue) ask(send func(*placementpb.GrantRequest)) {
@@ -65,11 +66,14 @@ func (g *grantQueue) ask(send func(*placementpb.GrantRequest)) {
 	all := g.queue.all()
 	var now stages.Stamp
 	for batch := all[len(all)-g.unasked:]; len(batch) > 0; {
-		n, permit := 1, batch[0].write.Req.Permit
-		for n < len(batch) && batch[n].write.Req.Permit == permit {
-			n++
+		n, first := 1, batch[0].write.Req.Permit
+		var others []uint64
+		for ; n < len(batch) && permit.Plain(batch[n].write.Req.Permit) == permit.Plain(first); n++ {
+			if p := batch[n].write.Req.Permit; p != first && p != batch[n-1].write.Req.Permit {
+				others = append(others, p)
+			}
 		}
-		r := &placementpb.GrantRequest{Seq: batch[0].seq, Count: uint32(n), Permit: permit}
+		r := &placementpb.GrantRequest{Seq: batch[0].seq, Count: uint32(n), Permit: first, OtherPermits: others}
 		for i, q := range batch[:n] {
 			q.timing().EnterAt(stages.Grant, &now)
 			before := len(r.Leases)

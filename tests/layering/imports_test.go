@@ -46,6 +46,9 @@ internal/fairshare                                                         !time
 # the token buckets of a rate limit
 internal/ratelimit                                                         !net !os
 
+# the permits that requests carry
+internal/permit                                                            !time !net !os
+
 # the syntax of durations in flags and settings
 internal/durations                                                         !net !os
 
@@ -85,7 +88,7 @@ range/shortage                                                             !time
 range/cgroup                                                               !time !net !os
 range/raftlog          durable range/keys range/shortage                   !time !net !google.golang.org/grpc
 range/raftgroup        range/raftlog range/shortage proto/rangepb          !time !net !google.golang.org/grpc
-range/replica          durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
+range/replica          internal/permit durable range/raftgroup range/raftlog range/keys range/shortage mvcc mvcc/spans proto/rangepb proto/placementpb  !time !net !google.golang.org/grpc
 range/engine           internal/fatal loglimit durable range/raftlog range/keys range/shortage range/cgroup mvcc  !net !go.etcd.io/raft/v3 !google.golang.org/grpc
 range/store            range/engine range/keys range/shortage space        !net !google.golang.org/grpc !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb
 range/host             durable range/store range/engine range/replica range/raftgroup range/snapshot range/keys range/shortage mvcc proto/...  !net !go.etcd.io/raft/v3 +go.etcd.io/raft/v3/raftpb !google.golang.org/grpc
@@ -110,7 +113,7 @@ internal/retained      proto/placementpb proto/rangepb                     !time
 placement/lease        -                                                       !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/meta         internal/floors durable placement/auth range/keys proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc
 placement/control      space placement/meta placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
-placement/sequencer    internal/floors internal/hold placement/auth placement/control placement/lease placement/meta proto/rangepb proto/placementpb      !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
+placement/sequencer    internal/permit internal/floors internal/hold placement/auth placement/control placement/lease placement/meta proto/rangepb proto/placementpb      !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/contact      -  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/catchup      placement/contact placement/planner proto/rangepb proto/placementpb  !time !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 placement/expiry       -  !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
@@ -154,7 +157,7 @@ proxy/standby          proto/placementpb                                   !net 
 proxy/gateway          proto/lockpb proto/electionpb                       !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 proxy/watch            mvcc mvcc/spans proto/rangepb proto/placementpb     !net !os !go.etcd.io/raft/v3 !google.golang.org/grpc !github.com/cockroachdb/pebble/v2
 proxy/admin            internal/retained internal/history availability proxy/check proxy/console proxy/inspect proxy/remote proxy/router mvcc proto/... space  !os !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
-proxy                  internal/fairshare internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
+proxy                  internal/permit internal/fairshare internal/hold internal/retained internal/history internal/floors loglimit proxy/... mvcc proto/... space space/prefixquota  !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # backups: etcd's files, and their conversion to and from an engine
 backup/scratch                                                             !time !net !go.etcd.io/raft/v3 !google.golang.org/grpc
@@ -184,7 +187,7 @@ cmd/node               internal/retained internal/history internal/hold availabi
 cmd/hawser             internal/exposure internal/fatal internal/durations availability backup/... follow cmd/config cmd/version cmd/node proto/adminpb proto/placementpb proto/rangepb       !go.etcd.io/raft/v3 !github.com/cockroachdb/pebble/v2
 
 # tests may import everything
-tests/...              internal/exposure internal/hold loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
+tests/...              internal/permit internal/exposure internal/hold loglimit backup/... durable follow/... space/... cmd/... proxy/... range/... placement/... mvcc/... proto/... tests/...
 `
 
 // rule is one line of the picture.

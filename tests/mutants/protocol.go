@@ -88,7 +88,7 @@ var protocolMutants = []mutant{
 	{
 		name: "grant-ignores-auth-revision", rule: "R9",
 		change: "The sequencer grants a write that was checked under an old auth revision.",
-		edits:  []edit{{"placement/sequencer/grant.go", "case !s.authentication.permits(g.Permit):", "case false:"}},
+		edits:  []edit{{"placement/sequencer/grant.go", "case !s.authentication.permitsAll(g):", "case false:"}},
 	},
 	{
 		name: "catch-up-fails-below-gc", rule: "R9",

@@ -36,6 +36,28 @@ var tenantMutants = []mutant{
 		edits:  []edit{{"placement/sequencer/leasing.go", "!users.proposed.MayGrant(q.User, q.Lease)", "false"}},
 	},
 	{
+		name: "personal-permit-outlives-its-user", rule: "R9",
+		change: "A personal permit holds after a change of its user.",
+		edits:  []edit{{"internal/permit/permit.go", "max(h.since, h.changed[subject])", "h.since"}},
+	},
+	{
+		name: "personal-permit-outlives-its-role", rule: "R9",
+		change: "A personal permit holds after a change of a role that its user has.",
+		edits:  []edit{{"placement/sequencer/auth.go", "if u.Tenant == 0 && old.HasRole(u, role) {", "if false {"}},
+	},
+	{
+		name: "grant-checks-one-permit", rule: "R9",
+		change: "Of the writes in a grant request, only the first has its permit checked.",
+		edits:  []edit{{"placement/sequencer/auth.go", "return !a.permits(p) })", "return false })"}},
+		test:   &unitTest{"./placement/sequencer", "TestWhichChangesMakeAPersonalPermitStale"},
+	},
+	{
+		name: "jwt-outlives-its-password", rule: "R15",
+		change: "While there are tenants, a change of a user leaves its JWTs good.",
+		edits:  []edit{{"placement/auth/tokens.go", "p != nil && revision >= p.changed", "p != nil"}},
+		test:   &unitTest{"./tests/integration", "TestJWTOutlivesTheChangesOfNeighbours"},
+	},
+	{
 		name: "recovery-trusts-new-users", rule: "R16",
 		change: "A recovery gives a user the keys of a range that stopped before the grant.",
 		edits:  []edit{{"backup/recovery/access.go", " || g.Since > max(a.complete, v.Revision)", ""}},

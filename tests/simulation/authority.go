@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hawser-kv/hawser/internal/permit"
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/placement/auth"
 	"github.com/hawser-kv/hawser/placement/auth/authtext"
@@ -66,7 +67,16 @@ func (w *world) changeAuthority() {
 	if n == nil || w.following.copying() || a.asked != nil && a.asked.life == a.life && !a.asked.down {
 		return
 	}
-	line := a.draw(w)
+	// A user's own changes make its requests begin again (R9), so an outage has only those of a bystander.
+	var line string
+	switch {
+	case w.outage == nil:
+		line = a.draw(w)
+	case len(a.first) == 0 && n.front().Version.Current() >= placementpb.Version5:
+		line = [...]string{"add-user bystander p000", "delete-user bystander"}[w.rng.IntN(2)]
+	default:
+		return
+	}
 	var change *placementpb.AuthChange
 	if line != "" {
 		change = authtext.MustParse(line)
@@ -208,7 +218,9 @@ func (c *simClient) send(op *history.Op, req *mvcc.Request) {
 		}
 		n.tokens[c.as.user] = c.as.password
 	}
-	c.as.permit = v.Permit()
+	if c.as.permit = v.Permit(); n.front().Version.Current() >= placementpb.Version5 {
+		c.as.permit = permit.Personal(c.as.permit, c.as.user, false)
+	}
 	passed := *req
 	passed.Permit = c.as.permit
 	leave := c.enter(n, &passed, func(res *mvcc.Result, err error) {

@@ -76,7 +76,7 @@ func (c *simClient) act() {
 		c.compact()
 	case n < 38 && w.opt.Leases:
 		c.lease()
-	case n < 40 && w.opt.Auth && w.outage == nil: // each change makes the requests in flight begin again (R9)
+	case n < 40 && w.opt.Auth:
 		w.changeAuthority()
 	case n >= 42 && n < 43 && w.opt.Merges:
 		w.merger.ask()

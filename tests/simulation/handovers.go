@@ -36,7 +36,7 @@ func (d *disasters) startHandovers() {
 	h.steps = []func() bool{h.command("add-role owners"), h.command("grant owners read k00 k99")}
 	d.w.repeat(20*time.Millisecond, func() {
 		switch w := d.w; {
-		case w.outage != nil: // each change makes the requests in flight begin again (R9)
+		case w.outage != nil: // a user's own changes make its requests begin again (R9)
 		case !w.authority.on:
 			w.changeAuthority()
 		case len(h.steps) == 0 && h.count < maxHandovers:

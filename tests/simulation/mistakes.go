@@ -127,7 +127,7 @@ func (p *peers) corruptAsked(asked **placementpb.ToSequencer) bool {
 		m = proto.CloneOf(m)
 		switch b := m.Body.(type) {
 		case *placementpb.ToSequencer_Grant:
-			b.Grant.Permit = w.corruptPermit(b.Grant.Permit)
+			b.Grant.Permit, b.Grant.OtherPermits = w.corruptPermit(b.Grant.Permit), nil
 		case *placementpb.ToSequencer_Query:
 			b.Query.Permit = w.corruptPermit(b.Query.Permit)
 		case *placementpb.ToSequencer_TxnCommit:

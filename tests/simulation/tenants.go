@@ -43,7 +43,7 @@ func newLandlord(w *world) *landlord {
 func (l *landlord) act() {
 	w := l.w
 	n := w.pickServer()
-	if n == nil || w.following.copying() || w.outage != nil { // each change makes the requests in flight begin again (R9)
+	if n == nil || w.following.copying() || w.outage != nil { // a user's own changes make its requests begin again (R9)
 		return
 	}
 	view := n.front().Auth.View()

@@ -1,0 +1,45 @@
+package sequencer
+
+import (
+	"testing"
+
+	"github.com/hawser-kv/hawser/internal/permit"
+	"github.com/hawser-kv/hawser/placement/auth"
+	"github.com/hawser-kv/hawser/placement/auth/authtext"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+func TestWhichChangesMakeAPersonalPermitStale(t *testing.T) {
+	tenantOf := func(users ...string) *placementpb.AuthChange {
+		return &placementpb.AuthChange{Change: &placementpb.AuthChange_Tenant{Tenant: &placementpb.TenantChange{
+			Action: placementpb.TenantChange_ACTION_CREATE, Users: users,
+			Tenant: &placementpb.Tenant{Id: 1, Name: "t", Prefix: []byte("t"), Created: 1, RetentionSeconds: 1},
+		}}}
+	}
+	text := authtext.MustParse
+	for _, tc := range []struct {
+		change             *placementpb.AuthChange
+		holds, withTenants bool
+	}{
+		{text("add-user w p000"), true, true}, {text("delete-user v"), true, true}, {text("grant s read a z"), true, true},
+		{tenantOf("v"), true, false}, {tenantOf("u"), false, false},
+		{text("delete-user u"), false, false}, {text("set-password u p001"), false, false}, {text("revoke-role u r"), false, false},
+		{text("delete-role r"), false, false}, {text("revoke r a z"), false, false}, {text("grant r read a z"), false, false},
+		{text("disable"), false, false},
+	} {
+		a := newAuthentication(auth.New())
+		for _, line := range []string{
+			"add-user root", "grant-role root root", "add-role r", "add-role s", "add-user u p000", "add-user v p000",
+			"grant-role u r", "grant-role v s", "grant r readwrite a z", "enable",
+		} {
+			a.commit(text(line), 0)
+		}
+		plain := a.committed.Permit()
+		a.commit(tc.change, 0)
+		a.commit(text("enable"), 0)
+		batch := &placementpb.GrantRequest{Permit: a.committed.Permit(), OtherPermits: []uint64{permit.Personal(plain, "u", false)}}
+		if a.permits(plain) || a.permitsAll(batch) != tc.holds || a.permits(permit.Personal(plain, "u", true)) != tc.withTenants {
+			t.Errorf("after %v: want the plain permit stale, the personal one to hold: %t, and with the tenants: %t", tc.change, tc.holds, tc.withTenants)
+		}
+	}
+}

@@ -1,0 +1,37 @@
+package proxy
+
+import (
+	"github.com/hawser-kv/hawser/internal/permit"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/tenant"
+)
+
+// This file keeps the changes of other users from restarting a request (R9).
+
+// personalPermits is an Auth that knows whether the cluster has them.
+type personalPermits interface{ PersonalPermits() bool }
+
+// accessView is an AuthView that can tell that a user and its roles are as in an earlier one.
+type accessView interface {
+	SameAccess(earlier AuthView, user string) bool
+}
+
+func sameAccess(v, earlier AuthView, user string) bool {
+	compared, ok := v.(accessView)
+	return v == earlier || ok && compared.SameAccess(earlier, user)
+}
+
+// permit returns what a request carries that the caller may make. A denial is confirmed with the view's
+// plain permit instead. shared says that the request names a lease or a past revision: for a caller
+// outside the tenants, each new tenant takes some of these.
+func (g *Guard) permit(c *caller, shared bool) uint64 {
+	if cluster, ok := g.auth.(personalPermits); ok && cluster.PersonalPermits() {
+		return permit.Personal(c.view.Permit(), c.User, shared && c.space.ID() == 0)
+	}
+	return c.view.Permit()
+}
+
+// permitFor is permit for a request of the KV service.
+func (g *Guard) permitFor(c *caller, req *mvcc.Request, leases []int64) uint64 {
+	return g.permit(c, len(leases) > 0 || tenant.NamesRevision(req))
+}
