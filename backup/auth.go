@@ -16,14 +16,21 @@ import (
 	"github.com/hawser-kv/hawser/proto/placementpb"
 )
 
-// exportAuth converts the state to etcd's. A tenant's user has the tenant's role and no other, because
+// exportAuth converts the state to etcd's. A tenant's user has the tenant's role, or that of its readers, and no other, because
 // its own have no effect.
 func exportAuth(s *auth.State) etcdfile.Auth {
 	out := etcdfile.Auth{Enabled: s.Enabled(), Revision: s.Revision()}
-	tenants := exportTenants(s)
+	tenants, readers := exportTenants(s), map[uint64]*authpb.Role{}
 	s.Users(func(u *auth.User) {
 		roles := s.RolesOf(u)
 		if role := tenants[u.Tenant]; role != nil {
+			if u.ReadOnly {
+				if readers[u.Tenant] == nil {
+					readers[u.Tenant] = readerRole(s, u.Tenant, role)
+					out.Roles = append(out.Roles, readers[u.Tenant])
+				}
+				role = readers[u.Tenant]
+			}
 			roles = []string{string(role.Name)}
 		}
 		out.Users = append(out.Users, &authpb.User{
@@ -65,7 +72,12 @@ func ImportAuth(in *etcdfile.Auth) (_ *auth.State, warnings []string, err error)
 	roles := map[string]*placementpb.AuthHeldRole{rootRole: {Name: rootRole}}
 	// tenants has the id of the tenant that a role stands for. Without authentication it is only a role.
 	tenants, lastTenant := map[string]uint64{}, uint64(0)
+	readers := map[string]bool{}
 	for i, name := range validNames(in.Roles, &renamed) {
+		if id := tenantOfReaders(in.Roles[i]); id != 0 && in.Enabled {
+			tenants[name], readers[name] = id, true
+			continue
+		}
 		if t, err := tenantOfRole(in.Roles[i]); err != nil {
 			return nil, nil, err
 		} else if t != nil && in.Enabled {
@@ -92,8 +104,9 @@ func ImportAuth(in *etcdfile.Auth) (_ *auth.State, warnings []string, err error)
 		for _, name := range u.Roles {
 			if role := roles[name]; role != nil {
 				user.Roles = append(user.Roles, role)
-			} else if id := tenants[name]; id != 0 && !slices.Contains(u.Roles, rootRole) {
-				user.Tenant = id
+			} else if id := tenants[name]; id != 0 && !slices.Contains(u.Roles, rootRole) &&
+				slices.ContainsFunc(all.Tenants, func(t *placementpb.Tenant) bool { return t.Id == id }) { // etcd's users can delete a role
+				user.Tenant, user.ReadOnly = id, readers[name]
 			}
 		}
 		slices.SortFunc(user.Roles, func(a, b *placementpb.AuthHeldRole) int { return strings.Compare(a.Name, b.Name) })

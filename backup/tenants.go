@@ -17,6 +17,32 @@ import (
 // translating keys, and Hawser gets the tenants back.
 const tenantField protowire.Number = 7001
 
+// readerField is in place of tenantField in a second role, which the tenant's read-only users have. It holds
+// the tenant's id. etcd, and Hawser up to 0.5.0, let them read the prefix.
+const readerField protowire.Number = 7002
+
+// readerRole returns that role for a tenant's own. No name of a tenant has a slash.
+func readerRole(s *auth.State, id uint64, own *authpb.Role) *authpb.Role {
+	name, keys := string(own.Name)+"/read", own.KeyPermission[0]
+	for s.Role(name) != nil {
+		name += "_"
+	}
+	role := &authpb.Role{Name: []byte(name), KeyPermission: []*authpb.Permission{{PermType: authpb.Permission_READ, Key: keys.Key, RangeEnd: keys.RangeEnd}}}
+	role.ProtoReflect().SetUnknown(protowire.AppendVarint(protowire.AppendTag(nil, readerField, protowire.VarintType), id))
+	return role
+}
+
+// tenantOfReaders returns the id of the tenant whose read-only users have a role, or 0.
+func tenantOfReaders(r *authpb.Role) uint64 {
+	unknown := r.ProtoReflect().GetUnknown()
+	number, kind, n := protowire.ConsumeTag(unknown)
+	if n < 0 || number != readerField || kind != protowire.VarintType {
+		return 0
+	}
+	id, _ := protowire.ConsumeVarint(unknown[n:]) // the role was parsed
+	return id
+}
+
 // exportTenants returns the role of each tenant by id. Their names differ from those of other roles.
 func exportTenants(s *auth.State) map[uint64]*authpb.Role {
 	roles, taken := map[uint64]*authpb.Role{}, map[string]bool{}

@@ -262,6 +262,9 @@ func (g *Guard) mayLease(ctx context.Context, leases router.Leasing, c *caller, 
 			return nil
 		}
 		if owner, err := c.leaseOwner(id); owner != nil || err != nil {
+			if err == nil && write {
+				err = c.mayChangeTenant()
+			}
 			return g.count(err)
 		}
 		l, err := leases.Get(ctx, g.permit(c, true), id, true)

@@ -455,7 +455,10 @@ func (s *kvServer) compact(ctx context.Context, r *pb.CompactionRequest) (resp *
 	var c caller
 	var rev int64
 	for again := true; again; again = s.guard.again(ctx, &c, err) {
-		if c, err = s.guard.adminOrTenant(ctx); err != nil {
+		if c, err = s.guard.adminOrTenant(ctx); err == nil {
+			err = s.guard.count(c.mayChangeTenant())
+		}
+		if err != nil {
 			break
 		}
 		rev, err = s.router.CompactTenant(ctx, s.guard.permit(&c, true), c.space.ID(), r.Revision)

@@ -116,7 +116,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 			}
 			id := c.space.StoredLease(r.ID)
 			owner, err := c.leaseOwner(id)
-			if err != nil {
+			if err = cmp.Or(err, c.mayChangeTenant()); err != nil {
 				return s.guard.count(err)
 			}
 			var check func(keys [][]byte) error // without one, another node can run the revoke

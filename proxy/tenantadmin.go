@@ -9,6 +9,7 @@ import (
 	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/auth"
 	"github.com/hawser-kv/hawser/proxy/router"
 )
 
@@ -29,13 +30,17 @@ func (a adminTenants) Describe(prefix []byte) (all []*adminpb.Tenant) {
 	if tenants == nil {
 		return nil
 	}
-	users := map[uint64][]string{}
+	users, readOnly := map[uint64][]string{}, map[uint64][]string{}
 	for _, name := range v.Users() {
-		id := spaceOf(v, name).ID()
-		users[id] = append(users[id], name)
+		c := caller{view: v, Identity: auth.Identity{User: name, Revision: v.Revision()}, space: spaceOf(v, name)}
+		id := c.space.ID()
+		if users[id] = append(users[id], name); c.mayChangeTenant() != nil {
+			readOnly[id] = append(readOnly[id], name)
+		}
 	}
 	for _, t := range tenants.Overlapping(prefix, adminpb.EntryEnd(prefix, false)) {
 		d := &adminpb.Tenant{Id: t.Id, Name: t.Name, Prefix: t.Prefix, Users: users[t.Id], RetentionSeconds: t.RetentionSeconds, Removing: t.Removing}
+		d.ReadOnlyUsers = readOnly[t.Id]
 		if l := t.Limit; l != nil {
 			d.Limit = &adminpb.Limit{RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases}
 		}

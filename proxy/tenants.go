@@ -80,6 +80,14 @@ func (g *Guard) adminOrTenant(ctx context.Context) (caller, error) {
 	return c, g.count(c.view.Admin(c.User))
 }
 
+// mayChangeTenant rejects a tenant's read-only user, for a call that names no key.
+func (c *caller) mayChangeTenant() error {
+	if t := c.space.Tenant(); t != nil {
+		return c.mayWrite(t.Prefix, nil)
+	}
+	return nil
+}
+
 // leaseOwner returns the tenant of a stored lease id, or nil. It rejects a caller who is neither root
 // nor one of that tenant's users, whether or not the lease exists.
 func (c *caller) leaseOwner(id int64) (*placementpb.Tenant, error) {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +26,7 @@ type setting struct {
 	format func(settingsJSON) string
 }
 
-var clusterSettings = slices.Concat(placementSettings, backupSettings)
+var clusterSettings = slices.Concat(placementSettings, backupSettings, tenantSettings)
 
 var placementSettings = []setting{
 	{
@@ -98,6 +99,7 @@ type (
 		Planner       bool    `json:"planner"`
 		FastRanges    bool    `json:"fast_ranges"`
 		backupSettingsJSON
+		tenantSettingsJSON
 	}
 	settingsResponseJSON struct {
 		settingsJSON
@@ -109,6 +111,7 @@ func settingsOf(s *adminpb.ClusterSettings) settingsJSON {
 	j := settingsJSON{RangeMaxBytes: s.GetRangeMaxBytes(), MergeAfterMs: s.GetMergeAfterMs(), RepairAfterMs: s.GetRepairAfterMs(), Planner: s.GetPlanner()}
 	j.FastRanges = s == nil || s.FastRanges == nil || *s.FastRanges // earlier releases cannot turn them off
 	j.backupSettingsJSON = backupSettingsOf(s)
+	j.tenantSettingsJSON = tenantSettingsOf(s.GetTenantDefaults())
 	if s.GetReplicas() != 0 {
 		j.Replicas = s.Replicas
 	}
@@ -151,7 +154,7 @@ func (a *app) clusterSetCommand(conn *connection) *cobra.Command {
   repair-after=DURATION|off  how long a node is down before its replicas are rebuilt elsewhere
   planner=on|off             off stops automatic repair, splits, balancing and merges
   fast-ranges=on|off         off costs writes a round trip, and no range can delay a failover
-` + backupSettingsHelp,
+` + backupSettingsHelp + tenantSettingsHelp,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			settings, err := parseSettings(args)
@@ -164,7 +167,7 @@ func (a *app) clusterSetCommand(conn *connection) *cobra.Command {
 					err = fmt.Errorf("%w; the settings may still have changed; check with \"hawser cluster get\"", err)
 				}
 				if err == nil {
-					err = checkKnowsBackups(args, resp.Settings)
+					err = cmp.Or(checkKnowsBackups(args, resp.Settings), checkKnowsTenantDefaults(settings, resp.Settings))
 				}
 				if err == nil && settings.FastRanges != nil && !*settings.FastRanges && settingsOf(resp.Settings).FastRanges {
 					err = failf(exitFailed, "the server runs a release without the setting fast-ranges, and has ignored it; upgrade it")

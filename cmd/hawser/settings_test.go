@@ -16,6 +16,7 @@ func TestSettingsAreParsedAndPrintedAlike(t *testing.T) {
 		"backup-url=s3://bucket/a": "s3://bucket/a", "backup-url=/mnt/a": "/mnt/a", "backup-url=off": "off", "backup-interval=90s": "1m30s",
 		"backup-full-interval=1d": "24h", "backup-retention=168h": "7d", "backup-retention=off": "off", "backup-hold=off": "off",
 		"backup-recipients=age1a,age1b": "age1a,age1b", "backup-recipients=none": "none",
+		"tenant-quota-bytes=1GiB": "1GiB", "tenant-leases=none": "none", "tenant-watchers=7": "7", "tenant-retention=90m": "1h30m",
 	} {
 		name, _, _ := strings.Cut(given, "=")
 		s, _ := findSetting(name)

@@ -35,7 +35,8 @@ become the tenant's. Authentication must be enabled, and the users must exist.`,
 	}
 	for _, sub := range []*cobra.Command{create, set} {
 		sub.Flags().StringSliceVar(&t.users, "users", nil, "all users of the tenant")
-		durationVar(sub.Flags(), &t.retention, "retention", 0, "age at which the tenant's history is compacted (1h for a new tenant)")
+		sub.Flags().StringSliceVar(&t.readOnly, "read-only-users", nil, "all users of the tenant who may only read; they need not be in --users")
+		durationVar(sub.Flags(), &t.retention, "retention", 0, "age at which the tenant's history is compacted (for a new tenant, the setting tenant-retention)")
 		addBoundFlag(sub, &t.history.Bytes, "history-quota", true, "most bytes of old versions that the tenant may keep")
 		sub.Flags().Var(historyActionFlag{&t.history.Refuse}, "history-action", "above the history quota, compact the tenant early or refuse its puts (compact for a new tenant)")
 		addLimitFlags(sub, &t.limit)
@@ -68,6 +69,7 @@ type tenantCommands struct {
 	format     outputFormat
 	prefix     string
 	users      []string
+	readOnly   []string
 	retention  time.Duration
 	limit      adminpb.Limit
 	history    adminpb.HistoryQuota
@@ -92,7 +94,7 @@ func (t *tenantCommands) create(cmd *cobra.Command, args []string) error {
 		return failf(exitUsage, "give --prefix, such as /tenants/a/")
 	}
 	return t.show(cmd.Context(), args[0], func(srv *admin) error {
-		_, err := call(cmd.Context(), srv, srv.CreateTenant, &adminpb.CreateTenantRequest{Name: args[0], Prefix: []byte(t.prefix), Users: t.users, RetentionSeconds: retention, Limit: &t.limit, HistoryQuota: &t.history})
+		_, err := call(cmd.Context(), srv, srv.CreateTenant, &adminpb.CreateTenantRequest{Name: args[0], Prefix: []byte(t.prefix), Users: t.users, ReadOnlyUsers: t.readOnly, RetentionSeconds: retention, Limit: &t.limit, HistoryQuota: &t.history})
 		return err
 	})
 }
@@ -103,8 +105,9 @@ func (t *tenantCommands) set(cmd *cobra.Command, args []string) error {
 		return err
 	}
 	r := &adminpb.SetTenantRequest{Name: args[0], Users: t.users, SetUsers: cmd.Flags().Changed("users"), RetentionSeconds: retention, Limit: &t.limit, HistoryQuota: &t.history}
-	if !r.SetUsers && retention == 0 && proto.Size(r.Limit)+proto.Size(r.HistoryQuota) == 0 {
-		return failf(exitUsage, "give --users, --retention, --history-quota, --history-action or a limit")
+	r.ReadOnlyUsers, r.SetReadOnly = t.readOnly, cmd.Flags().Changed("read-only-users")
+	if !r.SetUsers && !r.SetReadOnly && retention == 0 && proto.Size(r.Limit)+proto.Size(r.HistoryQuota) == 0 {
+		return failf(exitUsage, "give --users, --read-only-users, --retention, --history-quota, --history-action or a limit")
 	}
 	return t.show(cmd.Context(), args[0], func(srv *admin) error {
 		_, err := call(cmd.Context(), srv, srv.SetTenant, r)
@@ -113,7 +116,7 @@ func (t *tenantCommands) set(cmd *cobra.Command, args []string) error {
 }
 
 func (t *tenantCommands) open(ctx context.Context, name string) (*admin, error) {
-	for _, text := range append(slices.Clone(t.users), name) {
+	for _, text := range slices.Concat(t.users, t.readOnly, []string{name}) {
 		if !utf8.ValidString(text) {
 			return nil, failf(exitUsage, "the name %q is not valid UTF-8", text)
 		}
@@ -134,6 +137,7 @@ type tenantJSON struct {
 	BytesPerSecond    int64    `json:"bytes_per_second"`
 	Watchers          int64    `json:"watchers"`
 	Leases            int64    `json:"leases"`
+	ReadOnlyUsers     []string `json:"read_only_users"`
 	HistoryQuotaBytes int64    `json:"history_quota_bytes"`
 	HistoryAction     string   `json:"history_action"`
 	// Size is null if the server does not measure it.
@@ -148,6 +152,9 @@ func (t *tenantCommands) show(ctx context.Context, name string, change func(*adm
 	}
 	defer closeQuietly(srv.conn)
 	if change != nil {
+		if err := t.checkKnowsReadOnly(ctx, srv); err != nil {
+			return err
+		}
 		if err := change(srv); err != nil {
 			return err
 		}
@@ -171,6 +178,7 @@ func tenantsJSON(tenants []*adminpb.Tenant) []tenantJSON {
 		all = append(all, tenantJSON{
 			t.Name, t.Prefix, append([]string{}, t.Users...), t.RetentionSeconds, t.Compacted, t.Removing, t.Id,
 			t.Limit.GetRequestsPerSecond(), t.Limit.GetBytesPerSecond(), t.Limit.GetWatchers(), t.Limit.GetLeases(),
+			append([]string{}, t.ReadOnlyUsers...),
 			t.HistoryQuota.GetBytes(), historyAction(t.HistoryQuota.GetRefuse()), tenantSizeOf(t.Size),
 		})
 	}
@@ -186,6 +194,8 @@ func writeTenants(w io.Writer, tenants []*adminpb.Tenant) error {
 			users = "(being removed)"
 		case len(t.Users) == 0:
 			users = "-"
+		case len(t.ReadOnlyUsers) > 0:
+			users += " (read-only: " + adminpb.KeyText([]byte(strings.Join(t.ReadOnlyUsers, ","))) + ")"
 		}
 		rows = append(rows, append([]string{
 			strconv.FormatUint(t.ID, 10), t.Name, adminpb.KeyText(t.Prefix), (time.Duration(t.RetentionSeconds) * time.Second).String(), strconv.FormatInt(t.CompactedRevision, 10),

@@ -13,7 +13,7 @@ import (
 func TestTenantCommands(t *testing.T) {
 	t.Parallel()
 	n := testcluster.Start(t, testcluster.Options{Configure: func(c *config.Config) { c.BcryptCost = 4 }})
-	testcluster.Wait(t, func() string { return "cluster version 4" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version4 })
+	testcluster.Wait(t, func() string { return "cluster version 5" }, func() bool { return n.Inside().Core().Version.Current() >= placementpb.Version5 })
 	c, ctx := n.Client(), t.Context()
 	failed := func(_ any, err error) error { return err }
 	if err := errors.Join(
@@ -58,6 +58,19 @@ func TestTenantCommands(t *testing.T) {
 		{"tenant remove a", 0, "keys without a lease remain"},
 		{"tenant remove b --delete-keys -o json", 0, `"deleted_keys": 1`},
 		{"tenant remove b", exitNotFound, "does not exist"},
+		{"cluster get tenant-retention tenant-leases", 0, "tenant-leases=none tenant-retention=1h"},
+		{"cluster set tenant-watchers=0", exitUsage, "must be at least 1"},
+		{"cluster set tenant-retention=400d", exitUsage, "366 days"},
+		{"cluster set tenant-quota-bytes=1MiB tenant-watchers=5 tenant-history-quota=2MiB tenant-retention=10m", 0, "tenant-quota-bytes=1MiB"},
+		{"cluster set tenant-leases=9 tenant-requests-per-second=50 -o json", 0, `"tenant_watchers": 5, "tenant_leases": 9`},
+		{"tenant create d --prefix /d/ --users alice --read-only-users bob --watchers none", 0, `50 none none 9 "alice,bob" (read-only: "bob")`},
+		{"tenant list d -o json", 0, `"retention_seconds": 600`},
+		{"tenant list d -o json", 0, `"history_quota_bytes": 2097152`},
+		{"quota list /d/ -o json", 0, "1048576"},
+		{"tenant set d --users bob -o json", 0, `"read_only_users": [ "bob" ]`},
+		{"tenant set d --read-only-users= -o json", 0, `"read_only_users": []`},
+		{"quota set /e --keys 77", 0, "77"},
+		{"tenant create e --prefix /e/ --retention 1m", 0, "1m0s"},
 	} {
 		var out strings.Builder
 		a := &app{stdout: &out, stderr: &out}

@@ -57,6 +57,8 @@ type User struct {
 	NoPassword bool
 	// Tenant is the id of its tenant, or 0. The roles of a tenant's user have no effect.
 	Tenant uint64
+	// ReadOnly: it may change nothing of its tenant.
+	ReadOnly bool
 	// since is the date at which it last got a role that may add reads, or joined or left a tenant.
 	since int64
 	// changed is the revision of its last change while personalSince was set. Its older tokens have ended.

@@ -19,7 +19,7 @@ func (s *State) Snapshot() *placementpb.AuthSnapshot {
 
 // row returns the durable row of a user.
 func (u *User) row() *placementpb.AuthUser {
-	row := &placementpb.AuthUser{Id: u.ID, Name: u.Name, Password: u.Password, NoPassword: u.NoPassword, Tenant: u.Tenant, Since: u.since, Changed: u.changed}
+	row := &placementpb.AuthUser{Id: u.ID, Name: u.Name, Password: u.Password, NoPassword: u.NoPassword, Tenant: u.Tenant, Since: u.since, Changed: u.changed, ReadOnly: u.ReadOnly}
 	for _, h := range u.held {
 		row.Roles = append(row.Roles, &placementpb.AuthHeldRole{Name: h.name, Id: h.id})
 	}
@@ -78,7 +78,7 @@ func (l *Loader) Permission(p *placementpb.AuthPermission) error {
 // User takes a user.
 func (l *Loader) User(row *placementpb.AuthUser) error {
 	l.rows++
-	u := &User{ID: row.Id, Name: row.Name, Password: row.Password, NoPassword: row.NoPassword, Tenant: row.Tenant, since: row.Since, changed: row.Changed}
+	u := &User{ID: row.Id, Name: row.Name, Password: row.Password, NoPassword: row.NoPassword, Tenant: row.Tenant, since: row.Since, changed: row.Changed, ReadOnly: row.ReadOnly}
 	for i, h := range row.Roles {
 		if i > 0 && row.Roles[i-1].Name >= h.Name {
 			return fmt.Errorf("user %q with roles that do not ascend", row.Name)

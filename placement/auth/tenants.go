@@ -23,7 +23,7 @@ func (s *State) Tenants() *placementpb.TenantSet { return s.tenants }
 func (s *State) LastTenant() uint64 { return s.lastTenant }
 
 // MayGrant reports whether a user may grant a lease with an id. A tenant's block of ids is for its
-// users, who have no others, and for root, who restores it.
+// users, who have no others and must not be read-only, and for root, who restores it.
 func (s *State) MayGrant(user string, lease int64) bool {
 	if s.tenants == nil {
 		return true
@@ -35,7 +35,7 @@ func (s *State) MayGrant(user string, lease int64) bool {
 	case u == nil, owner.Removing, lease == owner.LeaseBase():
 		return false
 	}
-	return u.Tenant == owner.Id || s.IsRoot(u)
+	return u.Tenant == owner.Id && !u.ReadOnly || s.IsRoot(u)
 }
 
 func tenantError(why placementpb.AuthRefusal, format string, args ...any) error {
@@ -73,9 +73,10 @@ func (s *State) changeTenant(c *placementpb.TenantChange, date int64) (*State, R
 	rows.Header, rows.Tenants = n.header(), []*placementpb.Tenant{t}
 	switch {
 	case t.Removing:
-		err = n.setMembers(&rows, t, nil, date)
-	case old == nil || c.SetUsers:
-		err = n.setMembers(&rows, t, c.Users, date)
+		err = n.setMembers(&rows, t, nil, nil, date)
+	case old == nil || c.SetUsers || c.SetReadOnly:
+		users, readOnly := s.membersAfter(t, c, old == nil)
+		err = n.setMembers(&rows, t, users, readOnly, date)
 	}
 	if err != nil {
 		return s, Rows{}, err
@@ -156,8 +157,27 @@ func (s *State) checkNewTenant(t *placementpb.Tenant) error {
 	return nil
 }
 
+// membersAfter returns the users that a change leaves a tenant, and which may only read if they are among them.
+func (s *State) membersAfter(t *placementpb.Tenant, c *placementpb.TenantChange, created bool) (users []string, readOnly map[string]bool) {
+	readOnly = map[string]bool{}
+	s.Users(func(u *User) {
+		if u.Tenant == t.Id {
+			users, readOnly[u.Name] = append(users, u.Name), u.ReadOnly && !c.SetReadOnly
+		}
+	})
+	if created || c.SetUsers {
+		users = slices.Clone(c.Users)
+	}
+	if c.SetReadOnly {
+		for _, name := range c.ReadOnlyUsers {
+			users, readOnly[name] = append(users, name), true
+		}
+	}
+	return users, readOnly
+}
+
 // setMembers makes exactly these users those of a tenant, in a state that is being made.
-func (s *State) setMembers(rows *Rows, t *placementpb.Tenant, names []string, date int64) error {
+func (s *State) setMembers(rows *Rows, t *placementpb.Tenant, names []string, readOnly map[string]bool, date int64) error {
 	wanted := make(map[string]bool, len(names))
 	for _, name := range names {
 		switch u := s.User(name); {
@@ -172,10 +192,14 @@ func (s *State) setMembers(rows *Rows, t *placementpb.Tenant, names []string, da
 	}
 	var changed []*User
 	s.Users(func(u *User) {
-		if wanted[u.Name] != (u.Tenant == t.Id) {
+		member, reads := wanted[u.Name], wanted[u.Name] && readOnly[u.Name]
+		if moves := member != (u.Tenant == t.Id); moves || member && reads != u.ReadOnly {
 			next := *u
-			if next.Tenant, next.since = 0, date; wanted[u.Name] {
+			if next.Tenant, next.ReadOnly = 0, reads; member {
 				next.Tenant = t.Id
+			}
+			if moves {
+				next.since = date
 			}
 			changed = append(changed, &next)
 		}

@@ -24,7 +24,8 @@ type subjects struct {
 type subject struct {
 	root bool
 	// tenant, unless nil, replaces the permissions.
-	tenant *placementpb.Tenant
+	tenant   *placementpb.Tenant
+	readOnly bool
 	*permissions
 	grantedAt int64
 	// changed is that of the User.
@@ -55,7 +56,7 @@ func (v *View) Allows(user string, revision uint64, key, rangeEnd []byte, write 
 	if p == nil {
 		return refusal(placementpb.AuthRefusal_AUTH_REFUSAL_PERMISSION_DENIED)
 	}
-	if p.root || p.tenant != nil && p.tenant.Covers(key, rangeEnd) {
+	if p.root || p.tenant != nil && p.tenant.Covers(key, rangeEnd) && !(write && p.readOnly) {
 		return nil
 	}
 	allowed := p.read
@@ -103,7 +104,7 @@ func (v *View) subject(name string) *subject {
 	if p == nil || !p.of(v.State, u) {
 		p = &subject{permissions: v.permissionsOf(u)}
 	}
-	p = &subject{root: v.IsRoot(u), tenant: v.tenants.ByID(u.Tenant), permissions: p.permissions, grantedAt: LastGranted(v.grantsOf(u)), changed: u.changed}
+	p = &subject{root: v.IsRoot(u), tenant: v.tenants.ByID(u.Tenant), permissions: p.permissions, grantedAt: LastGranted(v.grantsOf(u)), changed: u.changed, readOnly: u.ReadOnly}
 	v.now.Lock()
 	v.now.byName[name] = p
 	v.now.Unlock()

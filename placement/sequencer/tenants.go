@@ -27,6 +27,9 @@ func (s *Sequencer) completeTenantChange(c *placementpb.TenantChange) (*placemen
 			Message: "a history quota needs cluster version 5: upgrade every member, then run `hawser upgrade finish`",
 		}
 	}
+	if c.SetReadOnly && s.version.proposed.Number() < placementpb.Version5 {
+		return nil, &placementpb.AuthError{Refusal: placementpb.AuthRefusal_AUTH_REFUSAL_TENANT_CONFLICT, Message: "read-only users need cluster version 5"}
+	}
 	c = proto.CloneOf(c)
 	c.Floor = nil
 	if t := s.authentication.proposed.Tenants().ByID(c.Tenant.GetId()); t != nil &&

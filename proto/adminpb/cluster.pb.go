@@ -72,7 +72,7 @@ func (x JobProgress_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use JobProgress_State.Descriptor instead.
 func (JobProgress_State) EnumDescriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{8, 0}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{9, 0}
 }
 
 // ClusterSettings are the replicated settings. In SetSettings, an absent field is unchanged.
@@ -97,8 +97,10 @@ type ClusterSettings struct {
 	BackupHoldMs      *uint64 `protobuf:"varint,14,opt,name=backup_hold_ms,json=backupHoldMs,proto3,oneof" json:"backup_hold_ms,omitempty"`
 	// backup_recipients are age public keys, separated by commas.
 	BackupRecipients *string `protobuf:"bytes,15,opt,name=backup_recipients,json=backupRecipients,proto3,oneof" json:"backup_recipients,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// tenant_defaults can be set from cluster version 5.
+	TenantDefaults *TenantDefaults `protobuf:"bytes,80,opt,name=tenant_defaults,json=tenantDefaults,proto3" json:"tenant_defaults,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ClusterSettings) Reset() {
@@ -215,6 +217,114 @@ func (x *ClusterSettings) GetBackupRecipients() string {
 	return ""
 }
 
+func (x *ClusterSettings) GetTenantDefaults() *TenantDefaults {
+	if x != nil {
+		return x.TenantDefaults
+	}
+	return nil
+}
+
+// TenantDefaults are what a tenant gets at its creation. 0 is no bound, and for the retention one hour.
+type TenantDefaults struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	QuotaBytes        *int64                 `protobuf:"varint,1,opt,name=quota_bytes,json=quotaBytes,proto3,oneof" json:"quota_bytes,omitempty"`
+	QuotaKeys         *int64                 `protobuf:"varint,2,opt,name=quota_keys,json=quotaKeys,proto3,oneof" json:"quota_keys,omitempty"`
+	RequestsPerSecond *int64                 `protobuf:"varint,3,opt,name=requests_per_second,json=requestsPerSecond,proto3,oneof" json:"requests_per_second,omitempty"`
+	BytesPerSecond    *int64                 `protobuf:"varint,4,opt,name=bytes_per_second,json=bytesPerSecond,proto3,oneof" json:"bytes_per_second,omitempty"`
+	Watchers          *int64                 `protobuf:"varint,5,opt,name=watchers,proto3,oneof" json:"watchers,omitempty"`
+	Leases            *int64                 `protobuf:"varint,6,opt,name=leases,proto3,oneof" json:"leases,omitempty"`
+	RetentionSeconds  *int64                 `protobuf:"varint,7,opt,name=retention_seconds,json=retentionSeconds,proto3,oneof" json:"retention_seconds,omitempty"`
+	HistoryBytes      *int64                 `protobuf:"varint,8,opt,name=history_bytes,json=historyBytes,proto3,oneof" json:"history_bytes,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *TenantDefaults) Reset() {
+	*x = TenantDefaults{}
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantDefaults) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantDefaults) ProtoMessage() {}
+
+func (x *TenantDefaults) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantDefaults.ProtoReflect.Descriptor instead.
+func (*TenantDefaults) Descriptor() ([]byte, []int) {
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TenantDefaults) GetQuotaBytes() int64 {
+	if x != nil && x.QuotaBytes != nil {
+		return *x.QuotaBytes
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetQuotaKeys() int64 {
+	if x != nil && x.QuotaKeys != nil {
+		return *x.QuotaKeys
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetRequestsPerSecond() int64 {
+	if x != nil && x.RequestsPerSecond != nil {
+		return *x.RequestsPerSecond
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetBytesPerSecond() int64 {
+	if x != nil && x.BytesPerSecond != nil {
+		return *x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetWatchers() int64 {
+	if x != nil && x.Watchers != nil {
+		return *x.Watchers
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetLeases() int64 {
+	if x != nil && x.Leases != nil {
+		return *x.Leases
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetRetentionSeconds() int64 {
+	if x != nil && x.RetentionSeconds != nil {
+		return *x.RetentionSeconds
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetHistoryBytes() int64 {
+	if x != nil && x.HistoryBytes != nil {
+		return *x.HistoryBytes
+	}
+	return 0
+}
+
 type GetSettingsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -223,7 +333,7 @@ type GetSettingsRequest struct {
 
 func (x *GetSettingsRequest) Reset() {
 	*x = GetSettingsRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[1]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -235,7 +345,7 @@ func (x *GetSettingsRequest) String() string {
 func (*GetSettingsRequest) ProtoMessage() {}
 
 func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[1]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -248,7 +358,7 @@ func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsRequest.ProtoReflect.Descriptor instead.
 func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{1}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{2}
 }
 
 type SetSettingsRequest struct {
@@ -260,7 +370,7 @@ type SetSettingsRequest struct {
 
 func (x *SetSettingsRequest) Reset() {
 	*x = SetSettingsRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[2]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -272,7 +382,7 @@ func (x *SetSettingsRequest) String() string {
 func (*SetSettingsRequest) ProtoMessage() {}
 
 func (x *SetSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[2]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -285,7 +395,7 @@ func (x *SetSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetSettingsRequest.ProtoReflect.Descriptor instead.
 func (*SetSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{2}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *SetSettingsRequest) GetSettings() *ClusterSettings {
@@ -306,7 +416,7 @@ type SettingsResponse struct {
 
 func (x *SettingsResponse) Reset() {
 	*x = SettingsResponse{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[3]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -318,7 +428,7 @@ func (x *SettingsResponse) String() string {
 func (*SettingsResponse) ProtoMessage() {}
 
 func (x *SettingsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[3]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -331,7 +441,7 @@ func (x *SettingsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettingsResponse.ProtoReflect.Descriptor instead.
 func (*SettingsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{3}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SettingsResponse) GetSettings() *ClusterSettings {
@@ -362,7 +472,7 @@ type MoveRangeRequest struct {
 
 func (x *MoveRangeRequest) Reset() {
 	*x = MoveRangeRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[4]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -374,7 +484,7 @@ func (x *MoveRangeRequest) String() string {
 func (*MoveRangeRequest) ProtoMessage() {}
 
 func (x *MoveRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[4]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -387,7 +497,7 @@ func (x *MoveRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveRangeRequest.ProtoReflect.Descriptor instead.
 func (*MoveRangeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{4}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MoveRangeRequest) GetRangeId() uint64 {
@@ -431,7 +541,7 @@ type MergeRangeRequest struct {
 
 func (x *MergeRangeRequest) Reset() {
 	*x = MergeRangeRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[5]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -443,7 +553,7 @@ func (x *MergeRangeRequest) String() string {
 func (*MergeRangeRequest) ProtoMessage() {}
 
 func (x *MergeRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[5]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -456,7 +566,7 @@ func (x *MergeRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeRangeRequest.ProtoReflect.Descriptor instead.
 func (*MergeRangeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{5}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MergeRangeRequest) GetRangeId() uint64 {
@@ -490,7 +600,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[6]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -502,7 +612,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[6]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -515,7 +625,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{6}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -541,7 +651,7 @@ type RebalanceRequest struct {
 
 func (x *RebalanceRequest) Reset() {
 	*x = RebalanceRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[7]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -553,7 +663,7 @@ func (x *RebalanceRequest) String() string {
 func (*RebalanceRequest) ProtoMessage() {}
 
 func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[7]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -566,7 +676,7 @@ func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceRequest.ProtoReflect.Descriptor instead.
 func (*RebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{7}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RebalanceRequest) GetPoll() bool {
@@ -590,7 +700,7 @@ type JobProgress struct {
 
 func (x *JobProgress) Reset() {
 	*x = JobProgress{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[8]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -602,7 +712,7 @@ func (x *JobProgress) String() string {
 func (*JobProgress) ProtoMessage() {}
 
 func (x *JobProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[8]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -615,7 +725,7 @@ func (x *JobProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobProgress.ProtoReflect.Descriptor instead.
 func (*JobProgress) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{8}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *JobProgress) GetState() JobProgress_State {
@@ -663,7 +773,7 @@ type PlannerJob struct {
 
 func (x *PlannerJob) Reset() {
 	*x = PlannerJob{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[9]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +785,7 @@ func (x *PlannerJob) String() string {
 func (*PlannerJob) ProtoMessage() {}
 
 func (x *PlannerJob) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[9]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +798,7 @@ func (x *PlannerJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannerJob.ProtoReflect.Descriptor instead.
 func (*PlannerJob) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{9}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PlannerJob) GetId() string {
@@ -762,7 +872,7 @@ type PlanRebalanceRequest struct {
 
 func (x *PlanRebalanceRequest) Reset() {
 	*x = PlanRebalanceRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[10]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -774,7 +884,7 @@ func (x *PlanRebalanceRequest) String() string {
 func (*PlanRebalanceRequest) ProtoMessage() {}
 
 func (x *PlanRebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[10]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -787,7 +897,7 @@ func (x *PlanRebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRebalanceRequest.ProtoReflect.Descriptor instead.
 func (*PlanRebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{10}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{11}
 }
 
 type PlanRebalanceResponse struct {
@@ -801,7 +911,7 @@ type PlanRebalanceResponse struct {
 
 func (x *PlanRebalanceResponse) Reset() {
 	*x = PlanRebalanceResponse{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[11]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -813,7 +923,7 @@ func (x *PlanRebalanceResponse) String() string {
 func (*PlanRebalanceResponse) ProtoMessage() {}
 
 func (x *PlanRebalanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[11]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -826,7 +936,7 @@ func (x *PlanRebalanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanRebalanceResponse.ProtoReflect.Descriptor instead.
 func (*PlanRebalanceResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{11}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *PlanRebalanceResponse) GetSteps() []*PlannerJob {
@@ -852,7 +962,7 @@ type UndrainNodeRequest struct {
 
 func (x *UndrainNodeRequest) Reset() {
 	*x = UndrainNodeRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[12]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +974,7 @@ func (x *UndrainNodeRequest) String() string {
 func (*UndrainNodeRequest) ProtoMessage() {}
 
 func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[12]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +987,7 @@ func (x *UndrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*UndrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{12}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *UndrainNodeRequest) GetNodeId() uint64 {
@@ -895,7 +1005,7 @@ type UndrainNodeResponse struct {
 
 func (x *UndrainNodeResponse) Reset() {
 	*x = UndrainNodeResponse{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[13]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +1017,7 @@ func (x *UndrainNodeResponse) String() string {
 func (*UndrainNodeResponse) ProtoMessage() {}
 
 func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[13]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1030,7 @@ func (x *UndrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*UndrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{13}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 type CancelJobRequest struct {
@@ -932,7 +1042,7 @@ type CancelJobRequest struct {
 
 func (x *CancelJobRequest) Reset() {
 	*x = CancelJobRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[14]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -944,7 +1054,7 @@ func (x *CancelJobRequest) String() string {
 func (*CancelJobRequest) ProtoMessage() {}
 
 func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[14]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -957,7 +1067,7 @@ func (x *CancelJobRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobRequest.ProtoReflect.Descriptor instead.
 func (*CancelJobRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{14}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CancelJobRequest) GetId() string {
@@ -975,7 +1085,7 @@ type CancelJobResponse struct {
 
 func (x *CancelJobResponse) Reset() {
 	*x = CancelJobResponse{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[15]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -987,7 +1097,7 @@ func (x *CancelJobResponse) String() string {
 func (*CancelJobResponse) ProtoMessage() {}
 
 func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[15]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1000,7 +1110,7 @@ func (x *CancelJobResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJobResponse.ProtoReflect.Descriptor instead.
 func (*CancelJobResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{15}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 type ClusterStatusRequest struct {
@@ -1011,7 +1121,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[16]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1023,7 +1133,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[16]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1036,7 +1146,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{16}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 // ClusterStatusResponse is the state of the cluster as one server sees it. An absent optional
@@ -1092,7 +1202,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[17]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1214,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[17]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1227,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{17}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ClusterStatusResponse) GetHealth() string {
@@ -1294,7 +1404,7 @@ type FenceStatus struct {
 
 func (x *FenceStatus) Reset() {
 	*x = FenceStatus{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[18]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1306,7 +1416,7 @@ func (x *FenceStatus) String() string {
 func (*FenceStatus) ProtoMessage() {}
 
 func (x *FenceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[18]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1319,7 +1429,7 @@ func (x *FenceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceStatus.ProtoReflect.Descriptor instead.
 func (*FenceStatus) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{18}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FenceStatus) GetSequencerNodeId() uint64 {
@@ -1372,7 +1482,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1384,7 +1494,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[19]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1397,7 +1507,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{19}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NodeStatus) GetNodeId() uint64 {
@@ -1523,7 +1633,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1535,7 +1645,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_adminpb_cluster_proto_msgTypes[20]
+	mi := &file_proto_adminpb_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1548,7 +1658,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{20}
+	return file_proto_adminpb_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Problem) GetKind() string {
@@ -1611,7 +1721,7 @@ var File_proto_adminpb_cluster_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\x1a\x19proto/adminpb/check.proto\x1a\x1aproto/adminpb/follow.proto\"\x88\x06\n" +
+	"\x1bproto/adminpb/cluster.proto\x12\x0ehawser.adminpb\x1a proto/adminpb/backupstatus.proto\x1a\x19proto/adminpb/check.proto\x1a\x1aproto/adminpb/follow.proto\"\xd1\x06\n" +
 	"\x0fClusterSettings\x12\x1f\n" +
 	"\breplicas\x18\x01 \x01(\rH\x00R\breplicas\x88\x01\x01\x12+\n" +
 	"\x0frange_max_bytes\x18\x02 \x01(\x04H\x01R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
@@ -1628,7 +1738,8 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x13backup_retention_ms\x18\r \x01(\x04H\tR\x11backupRetentionMs\x88\x01\x01\x12)\n" +
 	"\x0ebackup_hold_ms\x18\x0e \x01(\x04H\n" +
 	"R\fbackupHoldMs\x88\x01\x01\x120\n" +
-	"\x11backup_recipients\x18\x0f \x01(\tH\vR\x10backupRecipients\x88\x01\x01B\v\n" +
+	"\x11backup_recipients\x18\x0f \x01(\tH\vR\x10backupRecipients\x88\x01\x01\x12G\n" +
+	"\x0ftenant_defaults\x18P \x01(\v2\x1e.hawser.adminpb.TenantDefaultsR\x0etenantDefaultsB\v\n" +
 	"\t_replicasB\x12\n" +
 	"\x10_range_max_bytesB\x11\n" +
 	"\x0f_merge_after_msB\x12\n" +
@@ -1641,7 +1752,26 @@ const file_proto_adminpb_cluster_proto_rawDesc = "" +
 	"\x18_backup_full_interval_msB\x16\n" +
 	"\x14_backup_retention_msB\x11\n" +
 	"\x0f_backup_hold_msB\x14\n" +
-	"\x12_backup_recipients\"\x14\n" +
+	"\x12_backup_recipients\"\xe4\x03\n" +
+	"\x0eTenantDefaults\x12$\n" +
+	"\vquota_bytes\x18\x01 \x01(\x03H\x00R\n" +
+	"quotaBytes\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"quota_keys\x18\x02 \x01(\x03H\x01R\tquotaKeys\x88\x01\x01\x123\n" +
+	"\x13requests_per_second\x18\x03 \x01(\x03H\x02R\x11requestsPerSecond\x88\x01\x01\x12-\n" +
+	"\x10bytes_per_second\x18\x04 \x01(\x03H\x03R\x0ebytesPerSecond\x88\x01\x01\x12\x1f\n" +
+	"\bwatchers\x18\x05 \x01(\x03H\x04R\bwatchers\x88\x01\x01\x12\x1b\n" +
+	"\x06leases\x18\x06 \x01(\x03H\x05R\x06leases\x88\x01\x01\x120\n" +
+	"\x11retention_seconds\x18\a \x01(\x03H\x06R\x10retentionSeconds\x88\x01\x01\x12(\n" +
+	"\rhistory_bytes\x18\b \x01(\x03H\aR\fhistoryBytes\x88\x01\x01B\x0e\n" +
+	"\f_quota_bytesB\r\n" +
+	"\v_quota_keysB\x16\n" +
+	"\x14_requests_per_secondB\x13\n" +
+	"\x11_bytes_per_secondB\v\n" +
+	"\t_watchersB\t\n" +
+	"\a_leasesB\x14\n" +
+	"\x12_retention_secondsB\x10\n" +
+	"\x0e_history_bytes\"\x14\n" +
 	"\x12GetSettingsRequest\"Q\n" +
 	"\x12SetSettingsRequest\x12;\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1f.hawser.adminpb.ClusterSettingsR\bsettings\"e\n" +
@@ -1786,54 +1916,56 @@ func file_proto_adminpb_cluster_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_adminpb_cluster_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_adminpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_proto_adminpb_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_proto_adminpb_cluster_proto_goTypes = []any{
 	(JobProgress_State)(0),        // 0: hawser.adminpb.JobProgress.State
 	(*ClusterSettings)(nil),       // 1: hawser.adminpb.ClusterSettings
-	(*GetSettingsRequest)(nil),    // 2: hawser.adminpb.GetSettingsRequest
-	(*SetSettingsRequest)(nil),    // 3: hawser.adminpb.SetSettingsRequest
-	(*SettingsResponse)(nil),      // 4: hawser.adminpb.SettingsResponse
-	(*MoveRangeRequest)(nil),      // 5: hawser.adminpb.MoveRangeRequest
-	(*MergeRangeRequest)(nil),     // 6: hawser.adminpb.MergeRangeRequest
-	(*DrainNodeRequest)(nil),      // 7: hawser.adminpb.DrainNodeRequest
-	(*RebalanceRequest)(nil),      // 8: hawser.adminpb.RebalanceRequest
-	(*JobProgress)(nil),           // 9: hawser.adminpb.JobProgress
-	(*PlannerJob)(nil),            // 10: hawser.adminpb.PlannerJob
-	(*PlanRebalanceRequest)(nil),  // 11: hawser.adminpb.PlanRebalanceRequest
-	(*PlanRebalanceResponse)(nil), // 12: hawser.adminpb.PlanRebalanceResponse
-	(*UndrainNodeRequest)(nil),    // 13: hawser.adminpb.UndrainNodeRequest
-	(*UndrainNodeResponse)(nil),   // 14: hawser.adminpb.UndrainNodeResponse
-	(*CancelJobRequest)(nil),      // 15: hawser.adminpb.CancelJobRequest
-	(*CancelJobResponse)(nil),     // 16: hawser.adminpb.CancelJobResponse
-	(*ClusterStatusRequest)(nil),  // 17: hawser.adminpb.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil), // 18: hawser.adminpb.ClusterStatusResponse
-	(*FenceStatus)(nil),           // 19: hawser.adminpb.FenceStatus
-	(*NodeStatus)(nil),            // 20: hawser.adminpb.NodeStatus
-	(*Problem)(nil),               // 21: hawser.adminpb.Problem
-	nil,                           // 22: hawser.adminpb.PlanRebalanceResponse.NodesEntry
-	(*BackupStatus)(nil),          // 23: hawser.adminpb.BackupStatus
-	(*FollowStatus)(nil),          // 24: hawser.adminpb.FollowStatus
-	(*ScrubStatus)(nil),           // 25: hawser.adminpb.ScrubStatus
+	(*TenantDefaults)(nil),        // 2: hawser.adminpb.TenantDefaults
+	(*GetSettingsRequest)(nil),    // 3: hawser.adminpb.GetSettingsRequest
+	(*SetSettingsRequest)(nil),    // 4: hawser.adminpb.SetSettingsRequest
+	(*SettingsResponse)(nil),      // 5: hawser.adminpb.SettingsResponse
+	(*MoveRangeRequest)(nil),      // 6: hawser.adminpb.MoveRangeRequest
+	(*MergeRangeRequest)(nil),     // 7: hawser.adminpb.MergeRangeRequest
+	(*DrainNodeRequest)(nil),      // 8: hawser.adminpb.DrainNodeRequest
+	(*RebalanceRequest)(nil),      // 9: hawser.adminpb.RebalanceRequest
+	(*JobProgress)(nil),           // 10: hawser.adminpb.JobProgress
+	(*PlannerJob)(nil),            // 11: hawser.adminpb.PlannerJob
+	(*PlanRebalanceRequest)(nil),  // 12: hawser.adminpb.PlanRebalanceRequest
+	(*PlanRebalanceResponse)(nil), // 13: hawser.adminpb.PlanRebalanceResponse
+	(*UndrainNodeRequest)(nil),    // 14: hawser.adminpb.UndrainNodeRequest
+	(*UndrainNodeResponse)(nil),   // 15: hawser.adminpb.UndrainNodeResponse
+	(*CancelJobRequest)(nil),      // 16: hawser.adminpb.CancelJobRequest
+	(*CancelJobResponse)(nil),     // 17: hawser.adminpb.CancelJobResponse
+	(*ClusterStatusRequest)(nil),  // 18: hawser.adminpb.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil), // 19: hawser.adminpb.ClusterStatusResponse
+	(*FenceStatus)(nil),           // 20: hawser.adminpb.FenceStatus
+	(*NodeStatus)(nil),            // 21: hawser.adminpb.NodeStatus
+	(*Problem)(nil),               // 22: hawser.adminpb.Problem
+	nil,                           // 23: hawser.adminpb.PlanRebalanceResponse.NodesEntry
+	(*BackupStatus)(nil),          // 24: hawser.adminpb.BackupStatus
+	(*FollowStatus)(nil),          // 25: hawser.adminpb.FollowStatus
+	(*ScrubStatus)(nil),           // 26: hawser.adminpb.ScrubStatus
 }
 var file_proto_adminpb_cluster_proto_depIdxs = []int32{
-	1,  // 0: hawser.adminpb.SetSettingsRequest.settings:type_name -> hawser.adminpb.ClusterSettings
-	1,  // 1: hawser.adminpb.SettingsResponse.settings:type_name -> hawser.adminpb.ClusterSettings
-	0,  // 2: hawser.adminpb.JobProgress.state:type_name -> hawser.adminpb.JobProgress.State
-	10, // 3: hawser.adminpb.JobProgress.job:type_name -> hawser.adminpb.PlannerJob
-	10, // 4: hawser.adminpb.PlanRebalanceResponse.steps:type_name -> hawser.adminpb.PlannerJob
-	22, // 5: hawser.adminpb.PlanRebalanceResponse.nodes:type_name -> hawser.adminpb.PlanRebalanceResponse.NodesEntry
-	20, // 6: hawser.adminpb.ClusterStatusResponse.nodes:type_name -> hawser.adminpb.NodeStatus
-	1,  // 7: hawser.adminpb.ClusterStatusResponse.settings:type_name -> hawser.adminpb.ClusterSettings
-	21, // 8: hawser.adminpb.ClusterStatusResponse.problems:type_name -> hawser.adminpb.Problem
-	19, // 9: hawser.adminpb.ClusterStatusResponse.fence:type_name -> hawser.adminpb.FenceStatus
-	23, // 10: hawser.adminpb.ClusterStatusResponse.backup:type_name -> hawser.adminpb.BackupStatus
-	24, // 11: hawser.adminpb.ClusterStatusResponse.follow:type_name -> hawser.adminpb.FollowStatus
-	25, // 12: hawser.adminpb.ClusterStatusResponse.scrub:type_name -> hawser.adminpb.ScrubStatus
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	2,  // 0: hawser.adminpb.ClusterSettings.tenant_defaults:type_name -> hawser.adminpb.TenantDefaults
+	1,  // 1: hawser.adminpb.SetSettingsRequest.settings:type_name -> hawser.adminpb.ClusterSettings
+	1,  // 2: hawser.adminpb.SettingsResponse.settings:type_name -> hawser.adminpb.ClusterSettings
+	0,  // 3: hawser.adminpb.JobProgress.state:type_name -> hawser.adminpb.JobProgress.State
+	11, // 4: hawser.adminpb.JobProgress.job:type_name -> hawser.adminpb.PlannerJob
+	11, // 5: hawser.adminpb.PlanRebalanceResponse.steps:type_name -> hawser.adminpb.PlannerJob
+	23, // 6: hawser.adminpb.PlanRebalanceResponse.nodes:type_name -> hawser.adminpb.PlanRebalanceResponse.NodesEntry
+	21, // 7: hawser.adminpb.ClusterStatusResponse.nodes:type_name -> hawser.adminpb.NodeStatus
+	1,  // 8: hawser.adminpb.ClusterStatusResponse.settings:type_name -> hawser.adminpb.ClusterSettings
+	22, // 9: hawser.adminpb.ClusterStatusResponse.problems:type_name -> hawser.adminpb.Problem
+	20, // 10: hawser.adminpb.ClusterStatusResponse.fence:type_name -> hawser.adminpb.FenceStatus
+	24, // 11: hawser.adminpb.ClusterStatusResponse.backup:type_name -> hawser.adminpb.BackupStatus
+	25, // 12: hawser.adminpb.ClusterStatusResponse.follow:type_name -> hawser.adminpb.FollowStatus
+	26, // 13: hawser.adminpb.ClusterStatusResponse.scrub:type_name -> hawser.adminpb.ScrubStatus
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_proto_adminpb_cluster_proto_init() }
@@ -1845,15 +1977,16 @@ func file_proto_adminpb_cluster_proto_init() {
 	file_proto_adminpb_check_proto_init()
 	file_proto_adminpb_follow_proto_init()
 	file_proto_adminpb_cluster_proto_msgTypes[0].OneofWrappers = []any{}
-	file_proto_adminpb_cluster_proto_msgTypes[17].OneofWrappers = []any{}
-	file_proto_adminpb_cluster_proto_msgTypes[19].OneofWrappers = []any{}
+	file_proto_adminpb_cluster_proto_msgTypes[1].OneofWrappers = []any{}
+	file_proto_adminpb_cluster_proto_msgTypes[18].OneofWrappers = []any{}
+	file_proto_adminpb_cluster_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_adminpb_cluster_proto_rawDesc), len(file_proto_adminpb_cluster_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -37,7 +37,9 @@ type Tenant struct {
 	Limit        *Limit        `protobuf:"bytes,8,opt,name=limit,proto3" json:"limit,omitempty"`
 	HistoryQuota *HistoryQuota `protobuf:"bytes,60,opt,name=history_quota,json=historyQuota,proto3" json:"history_quota,omitempty"`
 	// size is absent if the server cannot measure it.
-	Size          *TenantSize `protobuf:"bytes,61,opt,name=size,proto3" json:"size,omitempty"`
+	Size *TenantSize `protobuf:"bytes,61,opt,name=size,proto3" json:"size,omitempty"`
+	// read_only_users are those of users who may only read.
+	ReadOnlyUsers []string `protobuf:"bytes,80,rep,name=read_only_users,json=readOnlyUsers,proto3" json:"read_only_users,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -138,6 +140,13 @@ func (x *Tenant) GetHistoryQuota() *HistoryQuota {
 func (x *Tenant) GetSize() *TenantSize {
 	if x != nil {
 		return x.Size
+	}
+	return nil
+}
+
+func (x *Tenant) GetReadOnlyUsers() []string {
+	if x != nil {
+		return x.ReadOnlyUsers
 	}
 	return nil
 }
@@ -363,7 +372,9 @@ type CreateTenantRequest struct {
 	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Prefix []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	Users  []string               `protobuf:"bytes,3,rep,name=users,proto3" json:"users,omitempty"`
-	// retention_seconds is 0 for the default.
+	// read_only_users belong to the tenant too, and may only read. They need cluster version 5.
+	ReadOnlyUsers []string `protobuf:"bytes,80,rep,name=read_only_users,json=readOnlyUsers,proto3" json:"read_only_users,omitempty"`
+	// retention_seconds is 0, and a bound is absent, for the default in the cluster settings.
 	RetentionSeconds int64         `protobuf:"varint,4,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
 	Limit            *Limit        `protobuf:"bytes,5,opt,name=limit,proto3" json:"limit,omitempty"`
 	HistoryQuota     *HistoryQuota `protobuf:"bytes,60,opt,name=history_quota,json=historyQuota,proto3" json:"history_quota,omitempty"`
@@ -418,6 +429,13 @@ func (x *CreateTenantRequest) GetPrefix() []byte {
 func (x *CreateTenantRequest) GetUsers() []string {
 	if x != nil {
 		return x.Users
+	}
+	return nil
+}
+
+func (x *CreateTenantRequest) GetReadOnlyUsers() []string {
+	if x != nil {
+		return x.ReadOnlyUsers
 	}
 	return nil
 }
@@ -485,6 +503,9 @@ type SetTenantRequest struct {
 	// users replace the tenant's, if set_users.
 	Users    []string `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
 	SetUsers bool     `protobuf:"varint,3,opt,name=set_users,json=setUsers,proto3" json:"set_users,omitempty"`
+	// If set_read_only, exactly these users may only read, and they join the tenant.
+	ReadOnlyUsers []string `protobuf:"bytes,80,rep,name=read_only_users,json=readOnlyUsers,proto3" json:"read_only_users,omitempty"`
+	SetReadOnly   bool     `protobuf:"varint,81,opt,name=set_read_only,json=setReadOnly,proto3" json:"set_read_only,omitempty"`
 	// retention_seconds is 0 for no change.
 	RetentionSeconds int64 `protobuf:"varint,4,opt,name=retention_seconds,json=retentionSeconds,proto3" json:"retention_seconds,omitempty"`
 	// limit and history_quota change the fields that are present.
@@ -541,6 +562,20 @@ func (x *SetTenantRequest) GetUsers() []string {
 func (x *SetTenantRequest) GetSetUsers() bool {
 	if x != nil {
 		return x.SetUsers
+	}
+	return false
+}
+
+func (x *SetTenantRequest) GetReadOnlyUsers() []string {
+	if x != nil {
+		return x.ReadOnlyUsers
+	}
+	return nil
+}
+
+func (x *SetTenantRequest) GetSetReadOnly() bool {
+	if x != nil {
+		return x.SetReadOnly
 	}
 	return false
 }
@@ -826,7 +861,7 @@ var File_proto_adminpb_tenant_proto protoreflect.FileDescriptor
 
 const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1aproto/adminpb/tenant.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\"\xe1\x02\n" +
+	"\x1aproto/adminpb/tenant.proto\x12\x0ehawser.adminpb\x1a\x19proto/adminpb/quota.proto\"\x89\x03\n" +
 	"\x06Tenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x14\n" +
@@ -837,7 +872,8 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\x02id\x18\a \x01(\x04R\x02id\x12+\n" +
 	"\x05limit\x18\b \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\x12A\n" +
 	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\x12.\n" +
-	"\x04size\x18= \x01(\v2\x1a.hawser.adminpb.TenantSizeR\x04size\"[\n" +
+	"\x04size\x18= \x01(\v2\x1a.hawser.adminpb.TenantSizeR\x04size\x12&\n" +
+	"\x0fread_only_users\x18P \x03(\tR\rreadOnlyUsers\"[\n" +
 	"\fHistoryQuota\x12\x19\n" +
 	"\x05bytes\x18\x01 \x01(\x03H\x00R\x05bytes\x88\x01\x01\x12\x1b\n" +
 	"\x06refuse\x18\x02 \x01(\bH\x01R\x06refuse\x88\x01\x01B\b\n" +
@@ -855,19 +891,22 @@ const file_proto_adminpb_tenant_proto_rawDesc = "" +
 	"\x15CompactTenantsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03all\x18\x02 \x01(\bR\x03all\"\x18\n" +
-	"\x16CompactTenantsResponse\"\xf4\x01\n" +
+	"\x16CompactTenantsResponse\"\x9c\x02\n" +
 	"\x13CreateTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x14\n" +
-	"\x05users\x18\x03 \x03(\tR\x05users\x12+\n" +
+	"\x05users\x18\x03 \x03(\tR\x05users\x12&\n" +
+	"\x0fread_only_users\x18P \x03(\tR\rreadOnlyUsers\x12+\n" +
 	"\x11retention_seconds\x18\x04 \x01(\x03R\x10retentionSeconds\x12+\n" +
 	"\x05limit\x18\x05 \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\x12A\n" +
 	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\"\x16\n" +
-	"\x14CreateTenantResponse\"\xf6\x01\n" +
+	"\x14CreateTenantResponse\"\xc2\x02\n" +
 	"\x10SetTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05users\x18\x02 \x03(\tR\x05users\x12\x1b\n" +
-	"\tset_users\x18\x03 \x01(\bR\bsetUsers\x12+\n" +
+	"\tset_users\x18\x03 \x01(\bR\bsetUsers\x12&\n" +
+	"\x0fread_only_users\x18P \x03(\tR\rreadOnlyUsers\x12\"\n" +
+	"\rset_read_only\x18Q \x01(\bR\vsetReadOnly\x12+\n" +
 	"\x11retention_seconds\x18\x04 \x01(\x03R\x10retentionSeconds\x12+\n" +
 	"\x05limit\x18\x05 \x01(\v2\x15.hawser.adminpb.LimitR\x05limit\x12A\n" +
 	"\rhistory_quota\x18< \x01(\v2\x1c.hawser.adminpb.HistoryQuotaR\fhistoryQuota\"\x13\n" +

@@ -5762,7 +5762,9 @@ type AuthUser struct {
 	// since is the keyspace's revision when it last got a role, or joined or left a tenant. 0 means unknown.
 	Since int64 `protobuf:"varint,7,opt,name=since,proto3" json:"since,omitempty"`
 	// changed is the auth revision of its last personal change, or 0.
-	Changed       uint64 `protobuf:"varint,80,opt,name=changed,proto3" json:"changed,omitempty"`
+	Changed uint64 `protobuf:"varint,80,opt,name=changed,proto3" json:"changed,omitempty"`
+	// read_only: it may change nothing of its tenant. That needs cluster version 5.
+	ReadOnly      bool `protobuf:"varint,81,opt,name=read_only,json=readOnly,proto3" json:"read_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5851,6 +5853,13 @@ func (x *AuthUser) GetChanged() uint64 {
 		return x.Changed
 	}
 	return 0
+}
+
+func (x *AuthUser) GetReadOnly() bool {
+	if x != nil {
+		return x.ReadOnly
+	}
+	return false
 }
 
 type AuthHeldRole struct {
@@ -10585,7 +10594,7 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\aroot_id\x18\x03 \x01(\x04R\x06rootId\x12\x1f\n" +
 	"\vlast_tenant\x18\x04 \x01(\x04R\n" +
 	"lastTenant\x12%\n" +
-	"\x0epersonal_since\x18P \x01(\x04R\rpersonalSince\"\xeb\x01\n" +
+	"\x0epersonal_since\x18P \x01(\x04R\rpersonalSince\"\x88\x02\n" +
 	"\bAuthUser\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
@@ -10595,7 +10604,8 @@ const file_proto_placementpb_placement_proto_rawDesc = "" +
 	"\x05roles\x18\x05 \x03(\v2 .hawser.placementpb.AuthHeldRoleR\x05roles\x12\x16\n" +
 	"\x06tenant\x18\x06 \x01(\x04R\x06tenant\x12\x14\n" +
 	"\x05since\x18\a \x01(\x03R\x05since\x12\x18\n" +
-	"\achanged\x18P \x01(\x04R\achanged\"2\n" +
+	"\achanged\x18P \x01(\x04R\achanged\x12\x1b\n" +
+	"\tread_only\x18Q \x01(\bR\breadOnly\"2\n" +
 	"\fAuthHeldRole\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\x04R\x02id\".\n" +

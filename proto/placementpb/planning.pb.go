@@ -171,7 +171,7 @@ func (x PlacementRequest_Action) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementRequest_Action.Descriptor instead.
 func (PlacementRequest_Action) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{6, 0}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{7, 0}
 }
 
 type PlacementJob_Kind int32
@@ -237,7 +237,7 @@ func (x PlacementJob_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PlacementJob_Kind.Descriptor instead.
 func (PlacementJob_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{7, 0}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{8, 0}
 }
 
 // Settings are the replicated settings of the planner. An absent field has its default.
@@ -268,8 +268,10 @@ type Settings struct {
 	BackupHoldMs      *uint64 `protobuf:"varint,14,opt,name=backup_hold_ms,json=backupHoldMs,proto3,oneof" json:"backup_hold_ms,omitempty"`
 	// backup_recipients are age public keys, separated by commas.
 	BackupRecipients *string `protobuf:"bytes,15,opt,name=backup_recipients,json=backupRecipients,proto3,oneof" json:"backup_recipients,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// tenant_defaults can be set from cluster version 5.
+	TenantDefaults *TenantDefaults `protobuf:"bytes,80,opt,name=tenant_defaults,json=tenantDefaults,proto3" json:"tenant_defaults,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Settings) Reset() {
@@ -386,6 +388,114 @@ func (x *Settings) GetBackupRecipients() string {
 	return ""
 }
 
+func (x *Settings) GetTenantDefaults() *TenantDefaults {
+	if x != nil {
+		return x.TenantDefaults
+	}
+	return nil
+}
+
+// TenantDefaults are what a tenant gets at its creation. 0 is no bound, and for the retention one hour.
+type TenantDefaults struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	QuotaBytes        *int64                 `protobuf:"varint,1,opt,name=quota_bytes,json=quotaBytes,proto3,oneof" json:"quota_bytes,omitempty"`
+	QuotaKeys         *int64                 `protobuf:"varint,2,opt,name=quota_keys,json=quotaKeys,proto3,oneof" json:"quota_keys,omitempty"`
+	RequestsPerSecond *int64                 `protobuf:"varint,3,opt,name=requests_per_second,json=requestsPerSecond,proto3,oneof" json:"requests_per_second,omitempty"`
+	BytesPerSecond    *int64                 `protobuf:"varint,4,opt,name=bytes_per_second,json=bytesPerSecond,proto3,oneof" json:"bytes_per_second,omitempty"`
+	Watchers          *int64                 `protobuf:"varint,5,opt,name=watchers,proto3,oneof" json:"watchers,omitempty"`
+	Leases            *int64                 `protobuf:"varint,6,opt,name=leases,proto3,oneof" json:"leases,omitempty"`
+	RetentionSeconds  *int64                 `protobuf:"varint,7,opt,name=retention_seconds,json=retentionSeconds,proto3,oneof" json:"retention_seconds,omitempty"`
+	HistoryBytes      *int64                 `protobuf:"varint,8,opt,name=history_bytes,json=historyBytes,proto3,oneof" json:"history_bytes,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *TenantDefaults) Reset() {
+	*x = TenantDefaults{}
+	mi := &file_proto_placementpb_planning_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantDefaults) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantDefaults) ProtoMessage() {}
+
+func (x *TenantDefaults) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_placementpb_planning_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantDefaults.ProtoReflect.Descriptor instead.
+func (*TenantDefaults) Descriptor() ([]byte, []int) {
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TenantDefaults) GetQuotaBytes() int64 {
+	if x != nil && x.QuotaBytes != nil {
+		return *x.QuotaBytes
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetQuotaKeys() int64 {
+	if x != nil && x.QuotaKeys != nil {
+		return *x.QuotaKeys
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetRequestsPerSecond() int64 {
+	if x != nil && x.RequestsPerSecond != nil {
+		return *x.RequestsPerSecond
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetBytesPerSecond() int64 {
+	if x != nil && x.BytesPerSecond != nil {
+		return *x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetWatchers() int64 {
+	if x != nil && x.Watchers != nil {
+		return *x.Watchers
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetLeases() int64 {
+	if x != nil && x.Leases != nil {
+		return *x.Leases
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetRetentionSeconds() int64 {
+	if x != nil && x.RetentionSeconds != nil {
+		return *x.RetentionSeconds
+	}
+	return 0
+}
+
+func (x *TenantDefaults) GetHistoryBytes() int64 {
+	if x != nil && x.HistoryBytes != nil {
+		return *x.HistoryBytes
+	}
+	return 0
+}
+
 // StoreReport describes a node's store. Each member sends one about every second.
 type StoreReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -413,7 +523,7 @@ type StoreReport struct {
 
 func (x *StoreReport) Reset() {
 	*x = StoreReport{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[1]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -425,7 +535,7 @@ func (x *StoreReport) String() string {
 func (*StoreReport) ProtoMessage() {}
 
 func (x *StoreReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[1]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -438,7 +548,7 @@ func (x *StoreReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreReport.ProtoReflect.Descriptor instead.
 func (*StoreReport) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{1}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *StoreReport) GetDiskUsed() uint64 {
@@ -519,7 +629,7 @@ type StuckSnapshot struct {
 
 func (x *StuckSnapshot) Reset() {
 	*x = StuckSnapshot{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[2]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -531,7 +641,7 @@ func (x *StuckSnapshot) String() string {
 func (*StuckSnapshot) ProtoMessage() {}
 
 func (x *StuckSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[2]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -544,7 +654,7 @@ func (x *StuckSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StuckSnapshot.ProtoReflect.Descriptor instead.
 func (*StuckSnapshot) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{2}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *StuckSnapshot) GetRangeId() uint64 {
@@ -586,7 +696,7 @@ type ReplicaRef struct {
 
 func (x *ReplicaRef) Reset() {
 	*x = ReplicaRef{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[3]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -598,7 +708,7 @@ func (x *ReplicaRef) String() string {
 func (*ReplicaRef) ProtoMessage() {}
 
 func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[3]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -611,7 +721,7 @@ func (x *ReplicaRef) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaRef.ProtoReflect.Descriptor instead.
 func (*ReplicaRef) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{3}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ReplicaRef) GetRangeId() uint64 {
@@ -650,7 +760,7 @@ type RangeStats struct {
 
 func (x *RangeStats) Reset() {
 	*x = RangeStats{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[4]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -662,7 +772,7 @@ func (x *RangeStats) String() string {
 func (*RangeStats) ProtoMessage() {}
 
 func (x *RangeStats) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[4]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -675,7 +785,7 @@ func (x *RangeStats) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeStats.ProtoReflect.Descriptor instead.
 func (*RangeStats) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{4}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *RangeStats) GetRangeId() uint64 {
@@ -741,7 +851,7 @@ type SplitOrder struct {
 
 func (x *SplitOrder) Reset() {
 	*x = SplitOrder{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[5]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -753,7 +863,7 @@ func (x *SplitOrder) String() string {
 func (*SplitOrder) ProtoMessage() {}
 
 func (x *SplitOrder) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[5]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -766,7 +876,7 @@ func (x *SplitOrder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitOrder.ProtoReflect.Descriptor instead.
 func (*SplitOrder) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{5}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SplitOrder) GetRangeId() uint64 {
@@ -817,7 +927,7 @@ type PlacementRequest struct {
 
 func (x *PlacementRequest) Reset() {
 	*x = PlacementRequest{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[6]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -829,7 +939,7 @@ func (x *PlacementRequest) String() string {
 func (*PlacementRequest) ProtoMessage() {}
 
 func (x *PlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[6]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -842,7 +952,7 @@ func (x *PlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementRequest.ProtoReflect.Descriptor instead.
 func (*PlacementRequest) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{6}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PlacementRequest) GetId() uint64 {
@@ -959,7 +1069,7 @@ type PlacementJob struct {
 
 func (x *PlacementJob) Reset() {
 	*x = PlacementJob{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[7]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1081,7 @@ func (x *PlacementJob) String() string {
 func (*PlacementJob) ProtoMessage() {}
 
 func (x *PlacementJob) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[7]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1094,7 @@ func (x *PlacementJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementJob.ProtoReflect.Descriptor instead.
 func (*PlacementJob) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{7}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PlacementJob) GetId() string {
@@ -1076,7 +1186,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[8]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1088,7 +1198,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[8]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1101,7 +1211,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{8}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *StoreStatus) GetNodeId() uint64 {
@@ -1207,7 +1317,7 @@ type PlacementStatus struct {
 
 func (x *PlacementStatus) Reset() {
 	*x = PlacementStatus{}
-	mi := &file_proto_placementpb_planning_proto_msgTypes[9]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1219,7 +1329,7 @@ func (x *PlacementStatus) String() string {
 func (*PlacementStatus) ProtoMessage() {}
 
 func (x *PlacementStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_placementpb_planning_proto_msgTypes[9]
+	mi := &file_proto_placementpb_planning_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1232,7 +1342,7 @@ func (x *PlacementStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementStatus.ProtoReflect.Descriptor instead.
 func (*PlacementStatus) Descriptor() ([]byte, []int) {
-	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{9}
+	return file_proto_placementpb_planning_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PlacementStatus) GetReplicas() uint32 {
@@ -1281,7 +1391,7 @@ var File_proto_placementpb_planning_proto protoreflect.FileDescriptor
 
 const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\n" +
-	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\x1a\x19proto/rangepb/range.proto\"\x97\x06\n" +
+	" proto/placementpb/planning.proto\x12\x12hawser.placementpb\x1a\x1eproto/placementpb/policy.proto\x1a\x19proto/rangepb/range.proto\"\xe4\x06\n" +
 	"\bSettings\x12+\n" +
 	"\x0frange_max_bytes\x18\x01 \x01(\x04H\x00R\rrangeMaxBytes\x88\x01\x01\x12)\n" +
 	"\x0emerge_after_ms\x18\x02 \x01(\x04H\x01R\fmergeAfterMs\x88\x01\x01\x12+\n" +
@@ -1298,7 +1408,8 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x13backup_retention_ms\x18\r \x01(\x04H\tR\x11backupRetentionMs\x88\x01\x01\x12)\n" +
 	"\x0ebackup_hold_ms\x18\x0e \x01(\x04H\n" +
 	"R\fbackupHoldMs\x88\x01\x01\x120\n" +
-	"\x11backup_recipients\x18\x0f \x01(\tH\vR\x10backupRecipients\x88\x01\x01B\x12\n" +
+	"\x11backup_recipients\x18\x0f \x01(\tH\vR\x10backupRecipients\x88\x01\x01\x12K\n" +
+	"\x0ftenant_defaults\x18P \x01(\v2\".hawser.placementpb.TenantDefaultsR\x0etenantDefaultsB\x12\n" +
 	"\x10_range_max_bytesB\x11\n" +
 	"\x0f_merge_after_msB\x12\n" +
 	"\x10_repair_after_msB\x0e\n" +
@@ -1310,7 +1421,26 @@ const file_proto_placementpb_planning_proto_rawDesc = "" +
 	"\x18_backup_full_interval_msB\x16\n" +
 	"\x14_backup_retention_msB\x11\n" +
 	"\x0f_backup_hold_msB\x14\n" +
-	"\x12_backup_recipients\"\xb7\x03\n" +
+	"\x12_backup_recipients\"\xe4\x03\n" +
+	"\x0eTenantDefaults\x12$\n" +
+	"\vquota_bytes\x18\x01 \x01(\x03H\x00R\n" +
+	"quotaBytes\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"quota_keys\x18\x02 \x01(\x03H\x01R\tquotaKeys\x88\x01\x01\x123\n" +
+	"\x13requests_per_second\x18\x03 \x01(\x03H\x02R\x11requestsPerSecond\x88\x01\x01\x12-\n" +
+	"\x10bytes_per_second\x18\x04 \x01(\x03H\x03R\x0ebytesPerSecond\x88\x01\x01\x12\x1f\n" +
+	"\bwatchers\x18\x05 \x01(\x03H\x04R\bwatchers\x88\x01\x01\x12\x1b\n" +
+	"\x06leases\x18\x06 \x01(\x03H\x05R\x06leases\x88\x01\x01\x120\n" +
+	"\x11retention_seconds\x18\a \x01(\x03H\x06R\x10retentionSeconds\x88\x01\x01\x12(\n" +
+	"\rhistory_bytes\x18\b \x01(\x03H\aR\fhistoryBytes\x88\x01\x01B\x0e\n" +
+	"\f_quota_bytesB\r\n" +
+	"\v_quota_keysB\x16\n" +
+	"\x14_requests_per_secondB\x13\n" +
+	"\x11_bytes_per_secondB\v\n" +
+	"\t_watchersB\t\n" +
+	"\a_leasesB\x14\n" +
+	"\x12_retention_secondsB\x10\n" +
+	"\x0e_history_bytes\"\xb7\x03\n" +
 	"\vStoreReport\x12\x1b\n" +
 	"\tdisk_used\x18\x01 \x01(\x04R\bdiskUsed\x12\x1b\n" +
 	"\tdisk_free\x18\x02 \x01(\x04R\bdiskFree\x12\x14\n" +
@@ -1441,44 +1571,46 @@ func file_proto_placementpb_planning_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_placementpb_planning_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proto_placementpb_planning_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_proto_placementpb_planning_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_proto_placementpb_planning_proto_goTypes = []any{
 	(PlacementOutcome)(0),        // 0: hawser.placementpb.PlacementOutcome
 	(PlacementRequest_Action)(0), // 1: hawser.placementpb.PlacementRequest.Action
 	(PlacementJob_Kind)(0),       // 2: hawser.placementpb.PlacementJob.Kind
 	(*Settings)(nil),             // 3: hawser.placementpb.Settings
-	(*StoreReport)(nil),          // 4: hawser.placementpb.StoreReport
-	(*StuckSnapshot)(nil),        // 5: hawser.placementpb.StuckSnapshot
-	(*ReplicaRef)(nil),           // 6: hawser.placementpb.ReplicaRef
-	(*RangeStats)(nil),           // 7: hawser.placementpb.RangeStats
-	(*SplitOrder)(nil),           // 8: hawser.placementpb.SplitOrder
-	(*PlacementRequest)(nil),     // 9: hawser.placementpb.PlacementRequest
-	(*PlacementJob)(nil),         // 10: hawser.placementpb.PlacementJob
-	(*StoreStatus)(nil),          // 11: hawser.placementpb.StoreStatus
-	(*PlacementStatus)(nil),      // 12: hawser.placementpb.PlacementStatus
-	(*PolicyChange)(nil),         // 13: hawser.placementpb.PolicyChange
-	(rangepb.MoveReason)(0),      // 14: hawser.rangepb.MoveReason
+	(*TenantDefaults)(nil),       // 4: hawser.placementpb.TenantDefaults
+	(*StoreReport)(nil),          // 5: hawser.placementpb.StoreReport
+	(*StuckSnapshot)(nil),        // 6: hawser.placementpb.StuckSnapshot
+	(*ReplicaRef)(nil),           // 7: hawser.placementpb.ReplicaRef
+	(*RangeStats)(nil),           // 8: hawser.placementpb.RangeStats
+	(*SplitOrder)(nil),           // 9: hawser.placementpb.SplitOrder
+	(*PlacementRequest)(nil),     // 10: hawser.placementpb.PlacementRequest
+	(*PlacementJob)(nil),         // 11: hawser.placementpb.PlacementJob
+	(*StoreStatus)(nil),          // 12: hawser.placementpb.StoreStatus
+	(*PlacementStatus)(nil),      // 13: hawser.placementpb.PlacementStatus
+	(*PolicyChange)(nil),         // 14: hawser.placementpb.PolicyChange
+	(rangepb.MoveReason)(0),      // 15: hawser.rangepb.MoveReason
 }
 var file_proto_placementpb_planning_proto_depIdxs = []int32{
-	7,  // 0: hawser.placementpb.StoreReport.ranges:type_name -> hawser.placementpb.RangeStats
-	6,  // 1: hawser.placementpb.StoreReport.corrupt:type_name -> hawser.placementpb.ReplicaRef
-	5,  // 2: hawser.placementpb.StoreReport.stuck_snapshots:type_name -> hawser.placementpb.StuckSnapshot
-	6,  // 3: hawser.placementpb.StoreReport.delivered_snapshots:type_name -> hawser.placementpb.ReplicaRef
-	1,  // 4: hawser.placementpb.PlacementRequest.action:type_name -> hawser.placementpb.PlacementRequest.Action
-	3,  // 5: hawser.placementpb.PlacementRequest.settings:type_name -> hawser.placementpb.Settings
-	13, // 6: hawser.placementpb.PlacementRequest.policy:type_name -> hawser.placementpb.PolicyChange
-	2,  // 7: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
-	14, // 8: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
-	6,  // 9: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
-	3,  // 10: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
-	11, // 11: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
-	10, // 12: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
-	7,  // 13: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	4,  // 0: hawser.placementpb.Settings.tenant_defaults:type_name -> hawser.placementpb.TenantDefaults
+	8,  // 1: hawser.placementpb.StoreReport.ranges:type_name -> hawser.placementpb.RangeStats
+	7,  // 2: hawser.placementpb.StoreReport.corrupt:type_name -> hawser.placementpb.ReplicaRef
+	6,  // 3: hawser.placementpb.StoreReport.stuck_snapshots:type_name -> hawser.placementpb.StuckSnapshot
+	7,  // 4: hawser.placementpb.StoreReport.delivered_snapshots:type_name -> hawser.placementpb.ReplicaRef
+	1,  // 5: hawser.placementpb.PlacementRequest.action:type_name -> hawser.placementpb.PlacementRequest.Action
+	3,  // 6: hawser.placementpb.PlacementRequest.settings:type_name -> hawser.placementpb.Settings
+	14, // 7: hawser.placementpb.PlacementRequest.policy:type_name -> hawser.placementpb.PolicyChange
+	2,  // 8: hawser.placementpb.PlacementJob.kind:type_name -> hawser.placementpb.PlacementJob.Kind
+	15, // 9: hawser.placementpb.PlacementJob.reason:type_name -> hawser.rangepb.MoveReason
+	7,  // 10: hawser.placementpb.StoreStatus.corrupt:type_name -> hawser.placementpb.ReplicaRef
+	3,  // 11: hawser.placementpb.PlacementStatus.settings:type_name -> hawser.placementpb.Settings
+	12, // 12: hawser.placementpb.PlacementStatus.stores:type_name -> hawser.placementpb.StoreStatus
+	11, // 13: hawser.placementpb.PlacementStatus.jobs:type_name -> hawser.placementpb.PlacementJob
+	8,  // 14: hawser.placementpb.PlacementStatus.ranges:type_name -> hawser.placementpb.RangeStats
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_proto_placementpb_planning_proto_init() }
@@ -1488,13 +1620,14 @@ func file_proto_placementpb_planning_proto_init() {
 	}
 	file_proto_placementpb_policy_proto_init()
 	file_proto_placementpb_planning_proto_msgTypes[0].OneofWrappers = []any{}
+	file_proto_placementpb_planning_proto_msgTypes[1].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_placementpb_planning_proto_rawDesc), len(file_proto_placementpb_planning_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -255,7 +255,10 @@ type TenantChange struct {
 	Users    []string `protobuf:"bytes,3,rep,name=users,proto3" json:"users,omitempty"`
 	SetUsers bool     `protobuf:"varint,4,opt,name=set_users,json=setUsers,proto3" json:"set_users,omitempty"`
 	// floor is what stays of a tenant that is dropped, from cluster version 5. Only the sequencer sets it.
-	Floor         *Floor `protobuf:"bytes,40,opt,name=floor,proto3" json:"floor,omitempty"`
+	Floor *Floor `protobuf:"bytes,40,opt,name=floor,proto3" json:"floor,omitempty"`
+	// If set_read_only, exactly these users may only read, and they join the tenant. That needs cluster version 5.
+	ReadOnlyUsers []string `protobuf:"bytes,80,rep,name=read_only_users,json=readOnlyUsers,proto3" json:"read_only_users,omitempty"`
+	SetReadOnly   bool     `protobuf:"varint,81,opt,name=set_read_only,json=setReadOnly,proto3" json:"set_read_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -323,6 +326,20 @@ func (x *TenantChange) GetFloor() *Floor {
 		return x.Floor
 	}
 	return nil
+}
+
+func (x *TenantChange) GetReadOnlyUsers() []string {
+	if x != nil {
+		return x.ReadOnlyUsers
+	}
+	return nil
+}
+
+func (x *TenantChange) GetSetReadOnly() bool {
+	if x != nil {
+		return x.SetReadOnly
+	}
+	return false
 }
 
 // Floor is the compacted revision of a tenant or, with tenant 0, of the keys outside all tenants.
@@ -460,13 +477,15 @@ const file_proto_placementpb_tenant_proto_rawDesc = "" +
 	"\x05bytes\x18\x01 \x01(\x03H\x00R\x05bytes\x88\x01\x01\x12\x1b\n" +
 	"\x06refuse\x18\x02 \x01(\bH\x01R\x06refuse\x88\x01\x01B\b\n" +
 	"\x06_bytesB\t\n" +
-	"\a_refuse\"\xe1\x02\n" +
+	"\a_refuse\"\xad\x03\n" +
 	"\fTenantChange\x12?\n" +
 	"\x06action\x18\x01 \x01(\x0e2'.hawser.placementpb.TenantChange.ActionR\x06action\x122\n" +
 	"\x06tenant\x18\x02 \x01(\v2\x1a.hawser.placementpb.TenantR\x06tenant\x12\x14\n" +
 	"\x05users\x18\x03 \x03(\tR\x05users\x12\x1b\n" +
 	"\tset_users\x18\x04 \x01(\bR\bsetUsers\x12/\n" +
-	"\x05floor\x18( \x01(\v2\x19.hawser.placementpb.FloorR\x05floor\"x\n" +
+	"\x05floor\x18( \x01(\v2\x19.hawser.placementpb.FloorR\x05floor\x12&\n" +
+	"\x0fread_only_users\x18P \x03(\tR\rreadOnlyUsers\x12\"\n" +
+	"\rset_read_only\x18Q \x01(\bR\vsetReadOnly\"x\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rACTION_CREATE\x10\x01\x12\x0e\n" +

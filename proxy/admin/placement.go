@@ -192,6 +192,9 @@ func (s *plannerService) SetSettings(ctx context.Context, r *adminpb.SetSettings
 	if err := s.takeFastRanges(given, settings); err != nil {
 		return nil, err
 	}
+	if err := s.takeTenantDefaults(given.TenantDefaults, settings); err != nil {
+		return nil, err
+	}
 	if err := s.takeBackupSettings(ctx, given, settings); err != nil {
 		return nil, err
 	}
@@ -226,6 +229,7 @@ func clusterSettings(replicas uint32, stored *placementpb.Settings) *adminpb.Clu
 		RangeMaxBytes: all.RangeMaxBytes, MergeAfterMs: all.MergeAfterMs, RepairAfterMs: all.RepairAfterMs, Planner: new(!all.GetPlannerOff()),
 		FastRanges: new(!all.GetFastRangesOff()),
 	}
+	settings.TenantDefaults = tenantDefaults(all.TenantDefaults)
 	showBackupSettings(stored.BackupPolicy(), settings)
 	if replicas != 0 {
 		settings.Replicas = &replicas

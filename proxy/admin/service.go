@@ -33,6 +33,7 @@ func New(cfg Config) *Service {
 		access: cfg.Access, router: cfg.Router, replicas: cfg.Replicas, members: cfg.Members, placement: cfg.Placement,
 		clusterVersion: cfg.ClusterVersion, leader: cfg.Leader, nodeLoads: cfg.NodeLoads, history: cfg.History,
 	}
+	quotas := &policyService{planner: &plannerService{c}, policy: cfg.Policy}
 	return &Service{
 		rangeService:   &rangeService{c, cfg.TransferLeader},
 		nodeService:    &nodeService{c, cfg.Version, cfg.Diagnose},
@@ -41,8 +42,8 @@ func New(cfg Config) *Service {
 		upgradeService: &upgradeService{c},
 		checkService:   &checkService{c},
 		inspectService: &inspectService{cfg.Access, cfg.Inspector, cfg.Policy, cfg.Tenants, cfg.History},
-		policyService:  &policyService{planner: &plannerService{c}, policy: cfg.Policy},
-		tenantService:  &tenantService{c: c, tenants: cfg.Tenants},
+		policyService:  quotas,
+		tenantService:  &tenantService{c: c, tenants: cfg.Tenants, quotas: quotas},
 		backupService:  &backupService{cfg.Access, cfg.Backups, cfg.ClusterID, cfg.Draining},
 		followService:  &followService{access: cfg.Access, follower: cfg.Follower},
 	}

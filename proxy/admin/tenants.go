@@ -38,6 +38,7 @@ type tenantService struct {
 	adminpb.UnsafeTenantHistoryServer
 	c       *cluster
 	tenants Tenants
+	quotas  *policyService
 }
 
 func (s *tenantService) mayManageTenants(ctx context.Context) error {
@@ -61,6 +62,9 @@ func (s *tenantService) changeTenant(ctx context.Context, c *placementpb.TenantC
 	if v := s.c.clusterVersion; c.Tenant.History != nil && v != nil && v.Current() != 0 && v.Current() < placementpb.Version5 {
 		return status.Error(codes.FailedPrecondition, "hawser: a history quota needs cluster version 5: upgrade every member, then run `hawser upgrade finish`")
 	}
+	if err := s.c.needVersion5("read-only users"); c.SetReadOnly && err != nil {
+		return err
+	}
 	return s.c.access.Status(s.tenants.Change(ctx, c))
 }
 
@@ -72,21 +76,29 @@ func tenantLimit(l *adminpb.Limit) *placementpb.UserLimit {
 	return &placementpb.UserLimit{RequestsPerSecond: l.RequestsPerSecond, BytesPerSecond: l.BytesPerSecond, Watchers: l.Watchers, Leases: l.Leases}
 }
 
-// CreateTenant creates a tenant, perhaps over existing keys.
+// CreateTenant creates a tenant with the defaults of the cluster settings, perhaps over existing keys.
 func (s *tenantService) CreateTenant(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantResponse, error) {
-	return &adminpb.CreateTenantResponse{}, s.changeTenant(ctx, &placementpb.TenantChange{
-		Action: placementpb.TenantChange_ACTION_CREATE, Users: r.Users,
+	r, quota, err := s.withDefaults(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	err = s.changeTenant(ctx, &placementpb.TenantChange{
+		Action: placementpb.TenantChange_ACTION_CREATE, Users: r.Users, ReadOnlyUsers: r.ReadOnlyUsers, SetReadOnly: len(r.ReadOnlyUsers) > 0,
 		Tenant: &placementpb.Tenant{
 			Name: r.Name, Prefix: r.Prefix, RetentionSeconds: cmp.Or(r.RetentionSeconds, placementpb.DefaultRetentionSeconds), Limit: tenantLimit(r.Limit),
 			History: historyQuota(r.HistoryQuota),
 		},
 	})
+	if err != nil {
+		return nil, err
+	}
+	return &adminpb.CreateTenantResponse{}, s.setDefaultQuota(ctx, r.Name, quota)
 }
 
 // SetTenant changes a tenant's users, retention, limits or history quota.
 func (s *tenantService) SetTenant(ctx context.Context, r *adminpb.SetTenantRequest) (*adminpb.SetTenantResponse, error) {
 	return &adminpb.SetTenantResponse{}, s.changeTenant(ctx, &placementpb.TenantChange{
-		Action: placementpb.TenantChange_ACTION_SET, Users: r.Users, SetUsers: r.SetUsers,
+		Action: placementpb.TenantChange_ACTION_SET, Users: r.Users, SetUsers: r.SetUsers, ReadOnlyUsers: r.ReadOnlyUsers, SetReadOnly: r.SetReadOnly,
 		Tenant: &placementpb.Tenant{Name: r.Name, RetentionSeconds: r.RetentionSeconds, Limit: tenantLimit(r.Limit), History: historyQuota(r.HistoryQuota)},
 	})
 }

@@ -14,7 +14,7 @@ import (
 // shownText names the string and bytes fields that a record may show. Any other may be a value
 // or a secret, also in a call that is added later.
 var shownText = map[protoreflect.Name]bool{
-	"name": true, "user": true, "users": true, "role": true, "key": true, "range_end": true, "prefix": true,
+	"name": true, "user": true, "users": true, "read_only_users": true, "role": true, "key": true, "range_end": true, "prefix": true,
 	"id": true, "version": true, "peerURLs": true, "backup_url": true, "backup_recipients": true, "endpoints": true,
 }
 

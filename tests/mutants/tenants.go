@@ -58,6 +58,12 @@ var tenantMutants = []mutant{
 		test:   &unitTest{"./tests/integration", "TestJWTOutlivesTheChangesOfNeighbours"},
 	},
 	{
+		name: "reader-is-granted-leases", rule: "R15",
+		change: "The sequencer grants a tenant's leases to its read-only users.",
+		edits:  []edit{{"placement/auth/tenants.go", "u.Tenant == owner.Id && !u.ReadOnly", "u.Tenant == owner.Id"}},
+		test:   &unitTest{"./tests/integration", "TestReadOnlyUserChangesNothingOfItsTenant"},
+	},
+	{
 		name: "recovery-trusts-new-users", rule: "R16",
 		change: "A recovery gives a user the keys of a range that stopped before the grant.",
 		edits:  []edit{{"backup/recovery/access.go", " || g.Since > max(a.complete, v.Revision)", ""}},

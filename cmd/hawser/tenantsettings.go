@@ -1,0 +1,105 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/hawser-kv/hawser/internal/durations"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+const tenantSettingsHelp = `
+
+These are what "tenant create" gives a new tenant, unless its flags say otherwise:
+
+  tenant-quota-bytes=SIZE|none       the quota of its prefix, unless that has one
+  tenant-quota-keys=N|none
+  tenant-requests-per-second=N|none  its limits
+  tenant-bytes-per-second=SIZE|none
+  tenant-watchers=N|none
+  tenant-leases=N|none
+  tenant-history-quota=SIZE|none     the most history that it may keep
+  tenant-retention=DURATION          the age at which its history is compacted`
+
+var tenantSettings = []setting{
+	tenantBound("tenant-quota-bytes", true, func(d *adminpb.TenantDefaults) **int64 { return &d.QuotaBytes }, func(s settingsJSON) int64 { return s.TenantQuotaBytes }),
+	tenantBound("tenant-quota-keys", false, func(d *adminpb.TenantDefaults) **int64 { return &d.QuotaKeys }, func(s settingsJSON) int64 { return s.TenantQuotaKeys }),
+	tenantBound("tenant-requests-per-second", false, func(d *adminpb.TenantDefaults) **int64 { return &d.RequestsPerSecond }, func(s settingsJSON) int64 { return s.TenantRequestsPerSecond }),
+	tenantBound("tenant-bytes-per-second", true, func(d *adminpb.TenantDefaults) **int64 { return &d.BytesPerSecond }, func(s settingsJSON) int64 { return s.TenantBytesPerSecond }),
+	tenantBound("tenant-watchers", false, func(d *adminpb.TenantDefaults) **int64 { return &d.Watchers }, func(s settingsJSON) int64 { return s.TenantWatchers }),
+	tenantBound("tenant-leases", false, func(d *adminpb.TenantDefaults) **int64 { return &d.Leases }, func(s settingsJSON) int64 { return s.TenantLeases }),
+	tenantBound("tenant-history-quota", true, func(d *adminpb.TenantDefaults) **int64 { return &d.HistoryBytes }, func(s settingsJSON) int64 { return s.TenantHistoryQuota }),
+	{
+		"tenant-retention",
+		func(text string, s *adminpb.ClusterSettings) error {
+			d, err := durations.Parse(text)
+			if err != nil || d < time.Second || d%time.Second != 0 {
+				return errors.New("must be a duration of whole seconds, such as 90s or 24h")
+			}
+			tenantDefaultsIn(s).RetentionSeconds = new(int64(d / time.Second))
+			return nil
+		},
+		func(s settingsJSON) string { return delayText(1000 * uint64(s.TenantRetentionSeconds)) },
+	},
+}
+
+func tenantBound(name string, isSize bool, field func(*adminpb.TenantDefaults) **int64, value func(settingsJSON) int64) setting {
+	text := countBoundText
+	if isSize {
+		text = sizeBoundText
+	}
+	return setting{
+		name,
+		func(given string, s *adminpb.ClusterSettings) error {
+			return boundFlag{field(tenantDefaultsIn(s)), isSize}.Set(given)
+		},
+		func(s settingsJSON) string { return text(value(s)) },
+	}
+}
+
+func tenantDefaultsIn(s *adminpb.ClusterSettings) *adminpb.TenantDefaults {
+	s.TenantDefaults = cmp.Or(s.TenantDefaults, &adminpb.TenantDefaults{})
+	return s.TenantDefaults
+}
+
+// tenantSettingsJSON has 0 for no bound.
+type tenantSettingsJSON struct {
+	TenantQuotaBytes        int64 `json:"tenant_quota_bytes"`
+	TenantQuotaKeys         int64 `json:"tenant_quota_keys"`
+	TenantRequestsPerSecond int64 `json:"tenant_requests_per_second"`
+	TenantBytesPerSecond    int64 `json:"tenant_bytes_per_second"`
+	TenantWatchers          int64 `json:"tenant_watchers"`
+	TenantLeases            int64 `json:"tenant_leases"`
+	TenantHistoryQuota      int64 `json:"tenant_history_quota"`
+	TenantRetentionSeconds  int64 `json:"tenant_retention_seconds"`
+}
+
+func tenantSettingsOf(d *adminpb.TenantDefaults) tenantSettingsJSON {
+	return tenantSettingsJSON{
+		d.GetQuotaBytes(), d.GetQuotaKeys(), d.GetRequestsPerSecond(), d.GetBytesPerSecond(), d.GetWatchers(), d.GetLeases(), d.GetHistoryBytes(),
+		cmp.Or(d.GetRetentionSeconds(), placementpb.DefaultRetentionSeconds),
+	}
+}
+
+// checkKnowsTenantDefaults fails if a server of an earlier release has ignored them.
+func checkKnowsTenantDefaults(asked, answer *adminpb.ClusterSettings) error {
+	if answer.GetTenantDefaults() == nil && tenantSettingsOf(asked.TenantDefaults) != tenantSettingsOf(nil) {
+		return failf(exitFailed, "the server runs a release without defaults for tenants, and has ignored them; upgrade it")
+	}
+	return nil
+}
+
+// checkKnowsReadOnly fails before a change if the server would ignore its read-only users, and so let them write.
+func (t *tenantCommands) checkKnowsReadOnly(ctx context.Context, srv *admin) error {
+	if len(t.readOnly) == 0 {
+		return nil
+	}
+	resp, err := call(ctx, srv, srv.GetSettings, &adminpb.GetSettingsRequest{})
+	if err == nil && resp.Settings.GetTenantDefaults() == nil { // both came with the same release
+		return failf(exitPrecondition, "the server runs a release without read-only users; upgrade it")
+	}
+	return err
+}

@@ -1,0 +1,100 @@
+package admin
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+)
+
+// This file has the cluster settings for new tenants. They are copied at a creation, so changing
+// them leaves the existing tenants alone.
+
+// needVersion5 returns an error unless the cluster is known to have that version.
+func (s *cluster) needVersion5(what string) error {
+	switch {
+	case s.clusterVersion == nil || s.clusterVersion.Current() >= placementpb.Version5:
+		return nil
+	case s.clusterVersion.Current() == 0:
+		return status.Error(codes.Unavailable, "hawser: this server has not reached the sequencer yet")
+	}
+	return status.Errorf(codes.FailedPrecondition, "hawser: %s need cluster version 5: upgrade every member, then run `hawser upgrade finish`", what)
+}
+
+// takeTenantDefaults copies the defaults into a request. Below cluster version 5 they can only have the
+// values that they have anyway.
+func (s *plannerService) takeTenantDefaults(d *adminpb.TenantDefaults, into *placementpb.Settings) error {
+	bounds := []int64{d.GetQuotaBytes(), d.GetQuotaKeys(), d.GetRequestsPerSecond(), d.GetBytesPerSecond(), d.GetWatchers(), d.GetLeases(), d.GetHistoryBytes()}
+	switch retention := d.GetRetentionSeconds(); {
+	case proto.Size(d) == 0:
+		return nil
+	case slices.Min(bounds) < 0 || slices.Max(bounds) > placementpb.MaxPolicyValue:
+		return status.Errorf(codes.InvalidArgument, "hawser: a tenant's bounds must not be negative or above %d", int64(placementpb.MaxPolicyValue))
+	case retention < 0 || retention > placementpb.MaxRetentionSeconds:
+		return status.Error(codes.InvalidArgument, "hawser: tenant-retention must be between a second and 366 days")
+	}
+	if err := s.needVersion5("defaults for tenants"); err != nil {
+		if status.Code(err) == codes.FailedPrecondition && slices.Max(bounds) == 0 &&
+			cmp.Or(d.GetRetentionSeconds(), placementpb.DefaultRetentionSeconds) == placementpb.DefaultRetentionSeconds {
+			return nil
+		}
+		return err
+	}
+	into.TenantDefaults = &placementpb.TenantDefaults{
+		QuotaBytes: d.QuotaBytes, QuotaKeys: d.QuotaKeys, RequestsPerSecond: d.RequestsPerSecond, BytesPerSecond: d.BytesPerSecond,
+		Watchers: d.Watchers, Leases: d.Leases, HistoryBytes: d.HistoryBytes, RetentionSeconds: d.RetentionSeconds,
+	}
+	return nil
+}
+
+// tenantDefaults returns the stored defaults, which may be nil, with the retention filled in.
+func tenantDefaults(stored *placementpb.TenantDefaults) *adminpb.TenantDefaults {
+	d := cmp.Or(stored, &placementpb.TenantDefaults{})
+	return &adminpb.TenantDefaults{
+		QuotaBytes: d.QuotaBytes, QuotaKeys: d.QuotaKeys, RequestsPerSecond: d.RequestsPerSecond, BytesPerSecond: d.BytesPerSecond,
+		Watchers: d.Watchers, Leases: d.Leases, HistoryBytes: d.HistoryBytes, RetentionSeconds: new(cmp.Or(d.GetRetentionSeconds(), placementpb.DefaultRetentionSeconds)),
+	}
+}
+
+// withDefaults returns a copy of a request with the defaults for what it leaves out, and the quota for its prefix or nil.
+func (s *tenantService) withDefaults(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantRequest, *placementpb.PrefixQuota, error) {
+	if s.c.placement == nil || s.c.needVersion5("") != nil {
+		return r, nil, nil
+	}
+	current, err := s.quotas.planner.askPlanner(ctx, &placementpb.PlacementRequest{})
+	if err != nil {
+		return nil, nil, err
+	}
+	d := tenantDefaults(current.Status.GetSettings().GetTenantDefaults())
+	all := &adminpb.CreateTenantRequest{
+		RetentionSeconds: d.GetRetentionSeconds(),
+		HistoryQuota:     &adminpb.HistoryQuota{Bytes: d.HistoryBytes},
+		Limit:            &adminpb.Limit{RequestsPerSecond: d.RequestsPerSecond, BytesPerSecond: d.BytesPerSecond, Watchers: d.Watchers, Leases: d.Leases},
+	}
+	if proto.Merge(all, r); d.GetQuotaBytes() == 0 && d.GetQuotaKeys() == 0 {
+		return all, nil, nil
+	}
+	return all, &placementpb.PrefixQuota{Prefix: r.Prefix, Bytes: d.QuotaBytes, Keys: d.QuotaKeys}, nil
+}
+
+// setDefaultQuota gives a new tenant's prefix its quota, unless a quota overlaps it. That comes after the
+// creation, which may be rejected because the prefix is another tenant's.
+func (s *tenantService) setDefaultQuota(ctx context.Context, name string, quota *placementpb.PrefixQuota) error {
+	if quota == nil || s.quotas.policy == nil || slices.ContainsFunc(s.quotas.policy.Current().GetQuotas(), func(q *placementpb.PrefixQuota) bool {
+		return bytes.HasPrefix(q.Prefix, quota.Prefix) || bytes.HasPrefix(quota.Prefix, q.Prefix)
+	}) {
+		return nil
+	}
+	err := s.quotas.change(ctx, &placementpb.PolicyChange{Subject: &placementpb.PolicyChange_Quota{Quota: quota}})
+	if err != nil {
+		return status.Errorf(codes.FailedPrecondition, "hawser: tenant %q was created, but may lack its quota; use `hawser quota set`: %s", name, status.Convert(err).Message())
+	}
+	return nil
+}
