@@ -99,8 +99,12 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 			}
 		}
 	}
+	ids, err := newLeaseIDs(ctx, c, p)
+	if err != nil {
+		return PrefixResult{}, err
+	}
 	w.granted = func(id int64) {
-		if _, unknown := slices.BinarySearch(sorted.UnknownLeases, id); unknown && opts.GrantedUnknown != nil {
+		if _, unknown := slices.BinarySearch(sorted.UnknownLeases, ids.original[id]); unknown && opts.GrantedUnknown != nil {
 			opts.GrantedUnknown(id)
 		}
 	}
@@ -108,7 +112,7 @@ func RestorePrefix(ctx context.Context, c Cluster, p *archive.Point, opts Prefix
 		if err := w.deleteUpTo(ctx, v.Key); err != nil {
 			return err
 		}
-		return w.add(ctx, change{key: bytes.Clone(v.Key), value: bytes.Clone(v.Value), lease: v.Lease, ttl: ttl})
+		return w.add(ctx, change{key: bytes.Clone(v.Key), value: bytes.Clone(v.Value), lease: ids.of(v.Key, v.Lease), ttl: ttl})
 	})
 	if err == nil {
 		err = w.deleteUpTo(ctx, nil)

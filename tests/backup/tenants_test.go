@@ -141,6 +141,44 @@ func TestOneTenantIsRestoredBesideAnother(t *testing.T) {
 	wantSame(t, "its neighbour", tenantView(t, w.b), other)
 }
 
+// In the other cluster, the ids of the two tenants are swapped.
+func TestTenantIsRestoredWhereANeighbourHasItsID(t *testing.T) {
+	t.Parallel()
+	ctx, dir, from, to := t.Context(), t.TempDir(), startWithTenants(t), startWithTenants(t)
+	recreate := func(w *withTenants, names ...string) {
+		for _, name := range names {
+			for done := false; !done; {
+				done = must(adminpb.NewTenantsClient(w.root.ActiveConnection()).RemoveTenant(ctx, &adminpb.RemoveTenantRequest{Name: name, DeleteKeys: true}))(t).Done
+			}
+			w.create(name)
+		}
+	}
+	recreate(from, "a", "b")
+	recreate(to, "b", "a")
+	lease := must(from.a.Grant(ctx, leaseTTL))(t).ID
+	must(from.a.Put(ctx, "key", "v", clientv3.WithLease(lease)))(t)
+	from.backUp(dir)
+	restore := func() {
+		must(online.RestorePrefix(ctx, to.cluster(), find(t, dir, archive.Selector{}), online.PrefixOptions{
+			Prefix: []byte("/a/"), Existing: online.Replace, Space: scratch.Temporary(t.TempDir()),
+		}))(t)
+		if leases := must(to.b.Leases(ctx))(t).Leases; len(leases) != 0 {
+			t.Errorf("the neighbour has got the leases %v", leases)
+		}
+	}
+	restore()
+	wantSame(t, "the restored tenant", tenantView(t, to.a), tenantView(t, from.a))
+	must(to.a.KeepAliveOnce(ctx, lease))(t)
+
+	// Without the tenant, the key still gets a lease.
+	must(adminpb.NewTenantsClient(to.root.ActiveConnection()).RemoveTenant(ctx, &adminpb.RemoveTenantRequest{Name: "a"}))(t)
+	restore()
+	id := must(to.root.Get(ctx, "/a/key"))(t).Kvs[0].Lease
+	if ttl := must(to.root.TimeToLive(ctx, clientv3.LeaseID(id)))(t).GrantedTTL; ttl != leaseTTL {
+		t.Errorf("the key has lease %x with a TTL of %d", id, ttl)
+	}
+}
+
 func TestEtcdOpensSnapshotsWithTenants(t *testing.T) {
 	t.Parallel()
 	ctx, w := t.Context(), startWithTenants(t)
