@@ -299,8 +299,9 @@ bench-soak: bench-programs ## 30 minutes of the Kubernetes workload on one node 
 	bin/benchmarks/report -run soak $(BENCHFLAGS)
 
 .PHONY: bench-isolation
-bench-isolation: bench-programs bin/releases/740263f/hawser ## a quiet client beside heavy ones, then ten minutes under a memory limit; updates docs/reference/benchmarks.md
+bench-isolation: bench-programs bin/releases/740263f/hawser ## a quiet client beside heavy ones, ten minutes under a memory limit, then a misbehaving tenant; updates docs/reference/benchmarks.md
 	bin/benchmarks/report -run isolation,memory-limit $(BENCHFLAGS)
+	go run ./tests/bench/tenants -parts neighbour
 
 .PHONY: bench-follow
 bench-follow: bench-programs ## CPU, lag and memory of a follower 50 ms from etcd; updates docs/reference/benchmarks.md

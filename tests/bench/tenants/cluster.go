@@ -34,8 +34,8 @@ type sharedCluster struct {
 // that the tenants' compactions make the nodes remove old versions.
 func startShared(ctx context.Context, o options) (_ *sharedCluster, err error) {
 	c := &sharedCluster{}
-	c.Cluster, err = start(ctx, o, "hawser", "--bcrypt-cost", "4", "--auth-token-ttl", "86400", "--enable-pprof",
-		"--auto-compaction-mode", "periodic", "--auto-compaction-retention", (o.period / 2).String())
+	c.Cluster, err = start(ctx, o, "hawser", append([]string{"--bcrypt-cost", "4", "--auth-token-ttl", "86400", "--enable-pprof",
+		"--auto-compaction-mode", "periodic", "--auto-compaction-retention", (o.period / 2).String()}, o.serverFlags...)...)
 	if err != nil {
 		return nil, err
 	}
