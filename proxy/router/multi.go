@@ -329,9 +329,13 @@ func (m *multi) evaluateLatched() (steps [][]mvcc.Effect, err error) {
 	if m.result != nil {
 		m.result.Effects = steps[0]
 	}
+	if !deletesSpans(steps) { // it need not ask who its client is
+		return steps, nil
+	}
 	if m.spans, err = m.o.r.takeSpans(steps, m.o.maxPendingSpans()); err != nil {
 		return nil, err
 	}
+	m.o.r.spanOwners.add(m.o.principal(), m.spans, m.o.r.cfg.MaxPendingSpans)
 	return steps, nil
 }
 

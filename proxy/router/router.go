@@ -206,6 +206,7 @@ type Router struct {
 	// spansUnderWay counts the deletions of spans that were evaluated and are not
 	// decided: they may become pending.
 	spansUnderWay atomic.Int64
+	spanOwners    spanOwners
 	counters      counters
 
 	// turns are those of the requests that splits have sent back.

@@ -40,6 +40,18 @@ func (r *Router) takeSpans(steps [][]mvcc.Effect, most int) (n int64, err error)
 	return n, nil
 }
 
+// deletesSpans reports whether any effect is the deletion of a span.
+func deletesSpans(steps [][]mvcc.Effect) bool {
+	for _, effs := range steps {
+		for i := range effs {
+			if effs[i].IsSpan() {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 func (r *Router) giveSpans(n int64) { r.spansUnderWay.Add(-n) }
 
 func (r *Router) roomForSpans(underWay int64, most int) bool {
@@ -47,12 +59,16 @@ func (r *Router) roomForSpans(underWay int64, most int) bool {
 }
 
 // maxPendingSpans returns how many pending deletions make the write wait. An expiry has a higher
-// limit than clients, so it gets its turn first.
+// limit than clients, so it gets its turn first. A client that has caused few of them comes next.
 func (o *write) maxPendingSpans() int {
 	if o.isExpiry() {
 		return 2 * o.r.cfg.MaxPendingSpans
 	}
-	return o.r.cfg.MaxPendingSpans
+	most := o.r.cfg.MaxPendingSpans
+	if o.r.spanOwners.hasFewer(o.principal(), most/8) {
+		return most + most/2
+	}
+	return most
 }
 
 // waitForSpans starts over, without latches meanwhile, when fewer deletions of spans are
