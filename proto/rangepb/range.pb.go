@@ -442,8 +442,8 @@ type ReplicaProgress struct {
 	Down  bool `protobuf:"varint,5,opt,name=down,proto3" json:"down,omitempty"`
 	// caught_up: it has the group's data and receives entries as they are appended.
 	CaughtUp bool `protobuf:"varint,6,opt,name=caught_up,json=caughtUp,proto3" json:"caught_up,omitempty"`
-	// behind counts the committed entries that it lacks. It is 0 while a snapshot is on its way, and
-	// from releases up to 0.5.0.
+	// behind counts the committed entries that it lacks. It is 0 while it is empty or a snapshot is on
+	// its way, and from releases up to 0.5.0.
 	Behind        uint64 `protobuf:"varint,45,opt,name=behind,proto3" json:"behind,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -29,7 +29,7 @@ func (g *Group) Progress() []*rangepb.ReplicaProgress {
 			r.Down = !g.Sleep.up(other)
 			r.Heard = other.heard && !r.Down
 			r.CaughtUp = p.State == tracker.StateReplicate && p.Match+nearEntries >= g.committed
-			if p.State != tracker.StateSnapshot {
+			if p.State != tracker.StateSnapshot && p.Next > 1 { // An empty replica is between two attempts at a snapshot.
 				r.Behind = g.committed - min(p.Match, g.committed)
 			}
 		}

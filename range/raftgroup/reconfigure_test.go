@@ -4,6 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
 
@@ -97,5 +99,28 @@ func TestWaitingChangeIsNotAppliedOverASnapshot(t *testing.T) {
 	n.checkAll(t)
 	if config := late.g.rn.Status().Config; len(config.Learners) != 0 {
 		t.Errorf("the removed learner is back: %s", config)
+	}
+}
+
+// Its distance would be the whole log. After a long snapshot of a young range it lacks more than that,
+// and would seem to make no progress while it catches up.
+func TestEmptyLearnerIsNotBehindBetweenSnapshots(t *testing.T) {
+	n := newNetwork(t, 1, 2, 3)
+	defer n.close()
+	n.elect(1)
+	n.stabilize()
+	g := n.nodes[1].g
+	must(t, g.ChangeReplica(addLearner(4), nil))
+	n.stabilize()
+	if g.Progress()[3].Behind == 0 {
+		t.Error("a learner that ignores entries is not behind")
+	}
+	must(t, g.rn.Step(&raftpb.Message{
+		Type: raftpb.MsgAppResp.Enum(), From: new(uint64(4)), To: new(uint64(1)), Term: new(g.term),
+		Index: new(g.rn.Status().Progress[4].Next - 1), Reject: new(true),
+	}))
+	must(t, g.ReportSnapshot(4, false))
+	if behind := g.Progress()[3].Behind; behind != 0 {
+		t.Errorf("it is %d entries behind", behind)
 	}
 }
