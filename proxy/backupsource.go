@@ -46,15 +46,31 @@ type backups struct {
 	readsHeld bool
 }
 
-func (b backups) Pin(ctx context.Context) (router.Point, mvcc.PinnedVersions, error) {
-	source := b.storage.BackupSource()
-	return source.Keyspace.pin(ctx, source.LocalPin, []byte{}, nil, func(at *router.Point, pieces []rangepb.Piece) []rangepb.Piece {
-		tenants, floors := source.floorsAt(*at)
-		return floors.Split(tenants, pieces)
-	})
+// flooredPin is versions that lack the history below floors.
+type flooredPin struct {
+	mvcc.PinnedVersions
+	floors retained.Floors
 }
 
-// Floors returns floors that are at least those of an earlier Pin at the point.
+// Floors returns those with which the versions were pinned.
+func (p flooredPin) Floors(router.Point) retained.Floors { return p.floors }
+
+// Pin leaves out each tenant's history below its floor.
+func (b backups) Pin(ctx context.Context) (router.Point, mvcc.PinnedVersions, error) {
+	source := b.storage.BackupSource()
+	var used retained.Floors
+	at, pinned, err := source.Keyspace.pin(ctx, source.LocalPin, []byte{}, nil, func(p *router.Point, pieces []rangepb.Piece) []rangepb.Piece {
+		tenants, floors := source.floorsAt(*p)
+		used = floors
+		return floors.Split(tenants, pieces)
+	})
+	if err != nil {
+		return at, nil, err
+	}
+	return at, flooredPin{PinnedVersions: pinned, floors: used}, nil
+}
+
+// Floors returns those that an increment records at a point.
 func (b backups) Floors(at router.Point) retained.Floors {
 	_, floors := b.storage.BackupSource().floorsAt(at)
 	return floors

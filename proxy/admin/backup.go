@@ -49,8 +49,8 @@ type Backups interface {
 	Pacer() (pause func())
 }
 
-// flooredBackups are Backups whose Pin leaves out the history below the floors of tenants.
-type flooredBackups interface {
+// floored are Backups that know the floors of tenants, or pinned versions that lack the history below them.
+type floored interface {
 	Floors(router.Point) retained.Floors
 }
 
@@ -157,11 +157,11 @@ func grantsAfter(auth *placementpb.AuthSnapshot, revision int64) bool {
 }
 
 // sendHeader returns errUsersNewer only while restarts remain. After that, the restore judges the dates.
-// The stream has all history from complete on, whatever the floors.
-func (b *backupStream) sendHeader(at router.Point, complete int64) error {
+// The stream has all history from complete on, whatever the floors of source, which may be nil.
+func (b *backupStream) sendHeader(at router.Point, source floored, complete int64) error {
 	header := &adminpb.BackupHeader{ClusterId: b.clusterID, Revision: at.Revision, Compacted: at.Compacted, UnixNanos: time.Now().UnixNano()}
-	if floored, ok := b.Backups.(flooredBackups); ok {
-		floors := floored.Floors(at)
+	if source != nil {
+		floors := source.Floors(at)
 		header.Floors, header.Compacted = floors, min(floors.Highest(at.Compacted), complete)
 	}
 	auth, err := b.Auth(b.ctx)
@@ -183,7 +183,9 @@ func (b *backupStream) sendAll() error {
 		return err
 	}
 	defer pinned.Close()
-	if err := b.sendHeader(at, at.Revision); err != nil {
+	// A later look could miss the floor of a tenant that is just being dropped.
+	source, _ := pinned.(floored)
+	if err := b.sendHeader(at, source, at.Revision); err != nil {
 		return err
 	}
 	var v mvcc.Version
@@ -196,7 +198,8 @@ func (b *backupStream) sendAll() error {
 }
 
 func (b *backupStream) sendChanges(after int64) error {
-	begin := func(at router.Point) error { return b.sendHeader(at, after) }
+	source, _ := b.Backups.(floored)
+	begin := func(at router.Point) error { return b.sendHeader(at, source, after) }
 	return b.Changes(b.ctx, after, begin, func(e *mvcc.Event) error {
 		return b.add(&mvcc.Version{
 			Key: e.Kv.Key, Value: e.Kv.Value, Place: mvcc.Place{Revision: e.Revision, Sub: e.Sub},

@@ -15,6 +15,7 @@ import (
 
 	"github.com/hawser-kv/hawser/backup/archive"
 	"github.com/hawser-kv/hawser/backup/online"
+	"github.com/hawser-kv/hawser/cmd/config"
 	"github.com/hawser-kv/hawser/proto/adminpb"
 	"github.com/hawser-kv/hawser/tests/testcluster"
 )
@@ -108,6 +109,25 @@ func TestBackupsKeepEachTenantsFloor(t *testing.T) {
 	fromSnapshot := newHawser(t, 1, 0)
 	fromSnapshot.restore(snapshot, 0)
 	wantHistory(t, dial(t, address(fromSnapshot.start().Nodes[0]), "a"), first, "new", true)
+}
+
+// A proxy has no replicas, so the floors of its pins travel to a member.
+func TestBackupThroughAProxyKeepsEachTenantsFloor(t *testing.T) {
+	t.Parallel()
+	cluster := startCluster(t, 1, testcluster.Options{Splits: []string{"/a/i"}, Configure: func(c *config.Config) { c.BcryptCost = 4 }})
+	dir, w := t.TempDir(), addTenants(t, cluster.Nodes[0])
+	ofB := overwrite(t, w.b)
+	floor := w.compactA()
+	w.awaitRemoval(floor)
+	proxy := testcluster.StartProxy(t, testcluster.Options{}, cluster.PeerURL(0))
+	through := &withTenants{Node: w.Node, t: t, root: dial(t, proxy.ClientAddr(), "root")}
+	through.wantBackup(dir, online.First)
+
+	h := newHawser(t, 1, 0)
+	h.restorePoint(find(t, dir, archive.Selector{}))
+	endpoint := address(h.start().Nodes[0])
+	wantHistory(t, dial(t, endpoint, "a"), floor, "new", true)
+	wantHistory(t, dial(t, endpoint, "b"), ofB, "old", false)
 }
 
 func TestBackupThatHasLostItsHoldStartsAgain(t *testing.T) {

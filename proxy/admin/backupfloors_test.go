@@ -1,0 +1,52 @@
+package admin
+
+import (
+	"context"
+	"maps"
+	"testing"
+
+	"github.com/hawser-kv/hawser/internal/retained"
+	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proto/adminpb"
+	"github.com/hawser-kv/hawser/proto/placementpb"
+	"github.com/hawser-kv/hawser/proxy/router"
+)
+
+// emptyPin has floors and no versions.
+type emptyPin struct{ floors retained.Floors }
+
+func (p emptyPin) Floors(router.Point) retained.Floors  { return p.floors }
+func (emptyPin) DiskBytes() int64                       { return 0 }
+func (emptyPin) Each(func(key, row []byte) error) error { return nil }
+func (emptyPin) Close() error                           { return nil }
+
+// droppingBackups has forgotten a tenant right after its pin, and does not know the floor that it leaves yet.
+type droppingBackups struct {
+	Backups
+	adminpb.Admin_BackupServer
+	pin    emptyPin
+	header *adminpb.BackupHeader
+}
+
+func (b *droppingBackups) Pin(context.Context) (router.Point, mvcc.PinnedVersions, error) {
+	return router.Point{Revision: 20, Compacted: -1}, b.pin, nil
+}
+
+func (*droppingBackups) Floors(router.Point) retained.Floors { return nil }
+
+func (*droppingBackups) Auth(context.Context) (*placementpb.AuthSnapshot, error) {
+	return &placementpb.AuthSnapshot{}, nil
+}
+
+func (b *droppingBackups) Send(m *adminpb.BackupResponse) error {
+	b.header = m.Header
+	return nil
+}
+
+func TestFullBackupRecordsTheFloorsOfItsPin(t *testing.T) {
+	b := &droppingBackups{pin: emptyPin{floors: retained.Floors{0: -1, 1: 10}}}
+	out := &backupStream{Backups: b, stream: b, ctx: t.Context()}
+	if err := out.sendAfter(0); err != nil || b.header.GetCompacted() != 10 || !maps.Equal(b.header.GetFloors(), b.pin.floors) {
+		t.Errorf("the header is %v, want the floors %v: %v", b.header, b.pin.floors, err)
+	}
+}
