@@ -36,7 +36,7 @@ func TestInvariantsFindDamage(t *testing.T) {
 		{DerivedHeads, 0, scan, "version 2"},
 		{DerivedRecent, 0, func(_ *Store, v View) { _, _ = v.Get(key) }, "get of"},
 		{DerivedRecent, 0, func(_ *Store, v View) { _, _ = readHead(v, key) }, "head of"},
-		{DerivedEvents, 0, func(s *Store, _ View) { _, _, _ = s.Scrubber().Step(nil, nil, 8, nil) }, "has no event"},
+		{DerivedEvents, 0, func(s *Store, _ View) { _, _, _ = s.Scrubber.Step(nil, nil, 8, nil) }, "has no event"},
 	} {
 		for _, leader := range []bool{false, true} {
 			h := newHistory(t)

@@ -16,9 +16,6 @@ var ErrScrubLater = errors.New("mvcc: the scrub must be repeated later")
 // writes go on. It reports each difference to Options.OnMismatch. It is safe for concurrent use.
 type Scrubber struct{ s *Store }
 
-// Scrubber returns the store's scrubber.
-func (s *Store) Scrubber() Scrubber { return Scrubber{s} }
-
 // Distrusted returns the spans whose counts are known to be wrong. Reads scan there until a Step
 // has rebuilt them.
 func (sc Scrubber) Distrusted() (spans []Access) {

@@ -19,7 +19,7 @@ import (
 func scrubSpan(s *Store, start, end []byte, complete int64) (found int, err error) {
 	for more := true; more && err == nil; more = start != nil {
 		var n int
-		start, n, err = s.Scrubber().Step(start, end, complete, nil)
+		start, n, err = s.Scrubber.Step(start, end, complete, nil)
 		found += n
 	}
 	return found, err
@@ -29,7 +29,7 @@ func scrubSpan(s *Store, start, end []byte, complete int64) (found int, err erro
 func scrubAll(t testing.TB, s *Store, complete int64) int {
 	t.Helper()
 	inSpan, err := scrubSpan(s, nil, nil, complete)
-	shared, sharedErr := s.Scrubber().Shared(func([]byte) int64 { return complete }, nil)
+	shared, sharedErr := s.Scrubber.Shared(func([]byte) int64 { return complete }, nil)
 	if err := errors.Join(err, sharedErr); err != nil {
 		t.Fatal(err)
 	}
@@ -208,11 +208,11 @@ func TestContradictedCountsAreDistrusted(t *testing.T) {
 				d := newDerivedStore(t)
 				live := contradict(d)
 				d.wantMismatch(DerivedCounts)
-				if n, spans := liveKeys(t, d.s, nil, nil), d.s.Scrubber().Distrusted(); n != live || len(spans) == 0 {
+				if n, spans := liveKeys(t, d.s, nil, nil), d.s.Scrubber.Distrusted(); n != live || len(spans) == 0 {
 					t.Errorf("counted %d of %d keys, with distrusted spans %v", n, live, spans)
 				}
 				heal(d)
-				if n, spans := liveKeys(t, d.s, nil, nil), d.s.Scrubber().Distrusted(); n != live || len(spans) > 0 {
+				if n, spans := liveKeys(t, d.s, nil, nil), d.s.Scrubber.Distrusted(); n != live || len(spans) > 0 {
 					t.Errorf("afterwards counted %d of %d keys, with distrusted spans %v", n, live, spans)
 				}
 			})

@@ -66,6 +66,8 @@ type Store struct {
 	CompactionHashes CompactionHashes
 	// GC removes the garbage of compactions, span by span.
 	GC gc.Store
+	// Scrubber checks and repairs the derived state.
+	Scrubber Scrubber
 	// Sizes reads the size and the lifetime of each version.
 	Sizes versionSizes
 
@@ -97,7 +99,7 @@ func Open(db *pebble.DB, opts Options) (*Store, error) {
 	if invariants.Enabled {
 		s.panicOnMismatch()
 	}
-	s.CompactionHashes.store = s
+	s.CompactionHashes.store, s.Scrubber.s = s, s
 	s.Sizes.store = s
 	s.reader.db, s.reader.pending, s.reader.recent = db, s.pending, s.recent
 	s.counts.db, s.counts.reader = db, &s.reader

@@ -20,7 +20,7 @@ func (c *Core) NodeLoad() *placementpb.NodeLoad {
 		CatchingUp: behind, LaggingRanges: lagging, Unreported: unreportedReplicaSets(c),
 		StalledReplicas: stalledReplicas(c), CorruptReplicas: c.Ranges.Eraser.Corrupt(), Fence: c.Placement.Fence(),
 		Leads: c.Ranges.Leads(), DiskUsed: uint64(used), DiskFree: free, Leaving: c.Ranges.Leaders.Leaving() || unfitToLead(c),
-		MaxVersion: uint32(c.cfg.MaxVersion), StoredVersion: c.engine.ClusterVersion(), Scrub: c.Integrity.Scrub.Summary(),
+		MaxVersion: uint32(c.cfg.MaxVersion), StoredVersion: c.engine.ClusterVersion(), Scrub: c.Integrity.Scrub.Summary.Load(),
 	}
 }
 

@@ -34,7 +34,7 @@ type scrubbedReplicas struct {
 }
 
 func replicasOf(c *Core) scrubbedReplicas {
-	return scrubbedReplicas{c.Ranges, c.Integrity.Scrub.Journal()}
+	return scrubbedReplicas{c.Ranges, c.Integrity.Scrub.Journal}
 }
 
 // Info implements proxy.Replicas.
@@ -53,13 +53,13 @@ func registerScrubMetrics(reg prometheus.Registerer, m *integrity.Monitor) {
 			prometheus.Labels{"kind": string(kind)}, func() float64 { return float64(m.Mismatches.Count(kind)) })
 	}
 	counter("hawser_scrub_bytes_total", "Bytes of keys and values that the scrub has checked on this node.",
-		nil, func() float64 { return float64(m.Scrub.Bytes()) })
+		nil, func() float64 { return float64(m.Scrub.Bytes.Load()) })
 	counter("hawser_scrub_busy_seconds_total", "Time that the scrub has worked on this node.",
-		nil, func() float64 { return m.Scrub.Busy().Seconds() })
+		nil, func() float64 { return m.Scrub.Budget.Spent().Seconds() })
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "hawser_scrub_passed_timestamp_seconds", Help: "Time since which every local replica has passed the scrub, or 0 if one never has.",
 	}, func() float64 {
-		if sum := m.Scrub.Summary(); sum.GetPendingReplicas() == 0 {
+		if sum := m.Scrub.Summary.Load(); sum.GetPendingReplicas() == 0 {
 			return float64(sum.GetOldestUnixMs()) / 1000
 		}
 		return 0

@@ -54,7 +54,7 @@ func (h *Host) ScrubStep(p rangepb.Piece, complete int64, pause func() error) (n
 	if err := h.Check(pieces); err != nil {
 		return nil, 0, err
 	}
-	next, found, err = h.cfg.MVCC.Scrubber().Step(p.Start, p.End, complete, pause)
+	next, found, err = h.cfg.MVCC.Scrubber.Step(p.Start, p.End, complete, pause)
 	if of := new(mvcc.KeyError); errors.As(err, &of) {
 		err = guard{h, pieces}.check(of.Key, err)
 	}

@@ -95,7 +95,7 @@ func (x *derived) suspect(err error) {
 // shared checks what belongs to no range.
 func (x *derived) shared(t *background.Task, pace pace) (found int, err error) {
 	readers, served := x.cfg.Ranges.Readers, x.cfg.served()
-	found, err = x.cfg.Store.Scrubber().Shared(func(key []byte) int64 {
+	found, err = x.cfg.Store.Scrubber.Shared(func(key []byte) int64 {
 		i := sort.Search(len(served), func(i int) bool { return bytes.Compare(served[i].Start, key) > 0 }) - 1
 		if i < 0 || !served[i].Span().Contains(key) {
 			return 0
@@ -117,7 +117,7 @@ func (x *derived) shared(t *background.Task, pace pace) (found int, err error) {
 // rebuildDistrusted rebuilds the counts that are known to be wrong. Reads scan there until then, so
 // it does not wait for the scrub's budget.
 func (x *derived) rebuildDistrusted(t *background.Task) {
-	spans, dir := x.cfg.Store.Scrubber().Distrusted(), x.cfg.Directory()
+	spans, dir := x.cfg.Store.Scrubber.Distrusted(), x.cfg.Directory()
 	if len(spans) == 0 || dir == nil {
 		return
 	}

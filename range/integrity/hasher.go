@@ -62,14 +62,14 @@ func (h *Hasher) Hash(t *background.Task, r *placementpb.HashReplicaRequest) (*p
 		return nil, status.Error(codes.InvalidArgument, "the span is empty, or the revisions are out of order")
 	}
 	if r.Verdict != placementpb.HashReplicaRequest_VERDICT_UNSPECIFIED {
-		h.scrub.journal.Record(p.Span(), t.Now(), r.Verdict == placementpb.HashReplicaRequest_VERDICT_PASSED)
+		h.scrub.Journal.Record(p.Span(), t.Now(), r.Verdict == placementpb.HashReplicaRequest_VERDICT_PASSED)
 		return &placementpb.HashReplicaResponse{}, nil
 	}
 	if r.Background {
-		pace := h.scrub.budget.Pace(t)
+		pace := h.scrub.Budget.Pace(t)
 		defer pace.End()
 		resp, err := h.scan(t, r, p, pace)
-		h.scrub.bytes.Add(resp.GetBytes())
+		h.scrub.Bytes.Add(resp.GetBytes())
 		return resp, err
 	}
 	if err := h.admit(r.ClusterId); err != nil {

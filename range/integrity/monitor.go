@@ -141,7 +141,7 @@ func (m *Monitor) Connect(cfg Config) {
 	}
 	m.Hasher.cfg, m.Hasher.engine, m.Hasher.scrub = m.cfg, m.engine, &m.Scrub
 	m.Scrub.cfg, m.Scrub.derived = m.cfg, derived{m.cfg, m.engine, &m.Index}
-	m.Scrub.journal, m.Scrub.budget.Clock = scrub.OpenJournal(m.engine.DB, m.engine.Fault.Write), cfg.ThreadClock
+	m.Scrub.Journal, m.Scrub.Budget.Clock = scrub.OpenJournal(m.engine.DB, m.engine.Fault.Write), cfg.ThreadClock
 	m.Compactions.cfg = m.cfg
 }
 

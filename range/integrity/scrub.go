@@ -26,22 +26,17 @@ var errRangeChanged = errors.New("the range was split, merged or moved")
 
 // Scrub is the work of the scrub on this node's data. internal/scrub schedules it.
 type Scrub struct {
+	// Journal is the record of the checks, and Budget paces them.
+	Journal *scrub.Journal
+	Budget  scrub.Budget
+	// Bytes is the size of the keys and values that were checked since the start.
+	Bytes atomic.Uint64
+	// Summary is the newest one for the status, or nil.
+	Summary atomic.Pointer[placementpb.ScrubSummary]
+
 	cfg     *Config
 	derived derived
-	journal *scrub.Journal
-	budget  scrub.Budget
-	bytes   atomic.Uint64
-	summary atomic.Pointer[placementpb.ScrubSummary]
 }
-
-// Journal returns the record of the checks.
-func (s *Scrub) Journal() *scrub.Journal { return s.journal }
-
-// Bytes returns the size of the keys and values that were checked since the start.
-func (s *Scrub) Bytes() uint64 { return s.bytes.Load() }
-
-// Busy returns how long the scrub has worked since the start.
-func (s *Scrub) Busy() time.Duration { return s.budget.Spent() }
 
 // Replicas returns the local replicas that serve, in key order.
 func (s *Scrub) Replicas() []*rangepb.RangeDescriptor { return s.cfg.served() }
@@ -60,7 +55,7 @@ func (s *Scrub) Part(t *background.Task, rangeID uint64, from []byte, maxBytes i
 	if d == nil || !d.Span().Contains(from) || s.cfg.Directory() == nil {
 		return rangepb.Span{}, errRangeChanged
 	}
-	pace := s.budget.Pace(t)
+	pace := s.Budget.Pace(t)
 	defer pace.End()
 	rest := rangepb.Piece{RangeID: rangeID, Epoch: d.Epoch, Start: from, End: d.Span().End}
 	end, err := s.cfg.Ranges.PartEnd(rest, cmp.Or(maxBytes, defaultPartBytes), pace.Rest)
@@ -69,27 +64,27 @@ func (s *Scrub) Part(t *background.Task, rangeID uint64, from []byte, maxBytes i
 
 // Shared checks the derived state that belongs to no range.
 func (s *Scrub) Shared(t *background.Task) error {
-	pace := s.budget.Pace(t)
+	pace := s.Budget.Pace(t)
 	defer pace.End()
 	_, err := s.derived.shared(t, pace)
 	return err
 }
 
 // Summary says when the local replicas last passed. It is nil until the node's tasks run.
-func (s *Scrub) Summary() *placementpb.ScrubSummary { return s.summary.Load() }
+func (s *Scrub) Summary() *placementpb.ScrubSummary { return s.Summary.Load() }
 
 // summarize keeps the summary, which is asked for too often to be computed each time.
 func (s *Scrub) summarize(t *background.Task) {
 	for {
 		sum, all := &placementpb.ScrubSummary{}, s.cfg.Ranges.Readers.AppendServed(nil)
 		for _, d := range all {
-			if passed := s.journal.PassedUnixMilli(d.Span()); passed == 0 {
+			if passed := s.Journal.PassedUnixMilli(d.Span()); passed == 0 {
 				sum.PendingReplicas++
 			} else {
 				sum.OldestUnixMs = min(cmp.Or(sum.OldestUnixMs, passed), passed)
 			}
 		}
-		s.summary.Store(sum)
+		s.Summary.Store(sum)
 		if !t.Sleep(summaryPause + time.Duration(len(all))*summaryPausePerReplica) {
 			return
 		}

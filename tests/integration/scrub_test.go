@@ -111,7 +111,7 @@ func TestDistrustedCountIsRebuilt(t *testing.T) {
 	right := miscount(t, e.Nodes[1])
 	must(t)(e.admin().SplitRange(t.Context(), &adminpb.SplitRangeRequest{At: &adminpb.SplitRangeRequest_Key{Key: []byte("k3/1401")}}))
 	testcluster.Wait(t, func() string { return fmt.Sprint("the rebuild; found: ", right()) }, func() bool {
-		return right() && len(e.Nodes[1].Inside().Core().MVCC.Scrubber().Distrusted()) == 0
+		return right() && len(e.Nodes[1].Inside().Core().MVCC.Scrubber.Distrusted()) == 0
 	})
 }
 
@@ -129,7 +129,7 @@ func TestScrubOfASingleNodeWakesNoRange(t *testing.T) {
 			if ids := core.Ranges.Loaded(); len(ids) > 0 {
 				t.Fatalf("ranges %v are awake", ids)
 			}
-			return core.Integrity.Scrub.Summary().GetOldestUnixMs() > since
+			return core.Integrity.Scrub.Summary.Load().GetOldestUnixMs() > since
 		})
 	}
 }

@@ -149,7 +149,7 @@ func (d *damager) repaired() bool {
 
 func (d *damager) passedAgain(n *simNode) bool {
 	for _, span := range n.core.Ranges.Readers.Spans() { // in any order: all must have
-		if n.core.Integrity.Scrub.Journal().PassedUnixMilli(span) <= d.since {
+		if n.core.Integrity.Scrub.Journal.PassedUnixMilli(span) <= d.since {
 			return false
 		}
 	}
@@ -192,7 +192,7 @@ var rowDamages = []struct {
 
 // scrubAt scrubs the run of a key, and with shared also looks for stray events of its replica.
 func (n *simNode) scrubAt(r *rangepb.RangeDescriptor, key []byte, shared bool) (found int, err error) {
-	scrubber := n.core.MVCC.Scrubber()
+	scrubber := n.core.MVCC.Scrubber
 	resolved, _ := n.core.Ranges.Readers.Resolved(r.RangeId)
 	if _, found, err = scrubber.Step(key, r.End, resolved, nil); err != nil || !shared {
 		return found, err
