@@ -70,9 +70,6 @@ func (s *Scrub) Shared(t *background.Task) error {
 	return err
 }
 
-// Summary says when the local replicas last passed. It is nil until the node's tasks run.
-func (s *Scrub) Summary() *placementpb.ScrubSummary { return s.Summary.Load() }
-
 // summarize keeps the summary, which is asked for too often to be computed each time.
 func (s *Scrub) summarize(t *background.Task) {
 	for {
