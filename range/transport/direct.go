@@ -86,7 +86,8 @@ func (d *Direct) SetCluster(id uint64) {
 }
 
 // SetMembers replaces the members, given as peer URLs by node ID. A member whose URLs change
-// keeps its Conn, which uses the new ones when it next connects.
+// keeps its Conn, which uses the new ones when it next connects. URLs that cannot be dialled fail
+// only the calls to their member.
 func (d *Direct) SetMembers(urls map[uint64][]string) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -94,7 +95,13 @@ func (d *Direct) SetMembers(urls map[uint64][]string) error {
 		return nil // stopped
 	}
 	if d.routes != nil {
-		if err := d.routes.SetPeers(urls); err != nil {
+		usable := make(map[uint64][]string, len(urls))
+		for node, list := range urls {
+			if peernet.CheckURLs(list) == nil {
+				usable[node] = list
+			}
+		}
+		if err := d.routes.SetPeers(usable); err != nil {
 			return fmt.Errorf("transport: %w", err)
 		}
 	}

@@ -42,3 +42,23 @@ func TestProxyCallsAMemberThroughAnother(t *testing.T) {
 		t.Errorf("the member did not answer: %v", err)
 	}
 }
+
+// The list of members is committed, so an error here would stop every proxy at every start.
+func TestProxyOutlivesAMemberThatCannotBeDialled(t *testing.T) {
+	a := newHost(t, testCluster, 1, nil)
+	proxy := NewDirect(peernet.Config{})
+	defer proxy.Stop()
+	proxy.SetCluster(testCluster)
+	if err := proxy.SetMembers(map[uint64][]string{1: {"http://" + a.addr}, 2: {"unixs://peer:2380"}}); err != nil {
+		t.Fatal(err)
+	}
+	conn, err := proxy.Conn(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	if err := conn.Invoke(ctx, "/no.Such/Method", &emptypb.Empty{}, &emptypb.Empty{}, grpc.WaitForReady(true)); status.Code(err) != codes.Unimplemented {
+		t.Errorf("the other member did not answer: %v", err)
+	}
+}
