@@ -87,7 +87,7 @@ func (c *Cluster) survey(t *background.Task, targets []target) []*Amount {
 			of := &targets[p.target]
 			used, done := p.take(answer, of.ranges)
 			switch sum := results[p.target]; {
-			case t.Stopped():
+			case t.Stopped(), done && p.stale && c.reshaped(p.span):
 				results[p.target] = nil
 			case !done:
 				again = append(again, p)
@@ -100,6 +100,14 @@ func (c *Cluster) survey(t *background.Task, targets []target) []*Amount {
 		}
 	}
 	return results
+}
+
+// reshaped reports whether a span's range was split or merged since the plan. Its voters may then refuse
+// although they are current, so the span needs a new plan, not an estimate.
+func (c *Cluster) reshaped(s *placementpb.QuotaSpan) bool {
+	return !slices.ContainsFunc(c.Ranges(rangepb.Span{Start: s.Start, End: s.End}), func(d *rangepb.RangeDescriptor) bool {
+		return d.RangeId == s.RangeId && d.Epoch == s.Epoch
+	})
 }
 
 // take takes the answer of the first voter, which is nil if that has failed.
