@@ -16,7 +16,7 @@ import (
 func scrubOf(c *Core) scrub.Schedule {
 	local, checker := &c.Integrity.Scrub, checkClientOf(c.Frontend).Checker(c.log)
 	return scrub.Schedule{
-		NodeID: c.NodeID, Interval: c.cfg.ScrubInterval, Journal: local.Journal(), Replicas: local.Replicas, Shared: local.Shared,
+		NodeID: c.NodeID, Interval: c.cfg.ScrubInterval, Journal: local.Journal, Replicas: local.Replicas, Shared: local.Shared,
 		Check: func(t *background.Task, rangeID uint64, from []byte) ([]byte, error) {
 			span, err := local.Part(t, rangeID, from, c.cfg.ScrubPartBytes)
 			if err != nil {

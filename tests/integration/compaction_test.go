@@ -31,9 +31,8 @@ func (l lateFeeds) NewStream(ctx context.Context, desc *grpc.StreamDesc, method 
 	return l.ClientConnInterface.NewStream(ctx, desc, method, opts...)
 }
 
-// TestPhysicalCompactionEndsWhenFeedsCatchUp: on a node without replicas a compaction waits for
-// the feeds of other nodes. They may arrive after the last cut, in a cluster that is idle since.
-func TestPhysicalCompactionEndsWhenFeedsCatchUp(t *testing.T) {
+// A node removes history only from its own replicas, so the feeds of other nodes do not hold that up.
+func TestPhysicalCompactionDoesNotWaitForFeeds(t *testing.T) {
 	t.Parallel()
 	released := make(chan struct{})
 	c := testcluster.StartCluster(t, 4, testcluster.Options{Configure: func(c *config.Config) { c.Replicas = 3 }, Tune: func(cfg *node.CoreConfig) {
@@ -52,21 +51,16 @@ func TestPhysicalCompactionEndsWhenFeedsCatchUp(t *testing.T) {
 		}
 	}})
 	n := c.Nodes[slices.IndexFunc(c.Nodes, func(n *testcluster.Node) bool { return n.Inside().Core().Ranges.Readers.Descriptor(1) == nil })]
-	client, compactor := n.Client(), n.Inside().Core().Compactor
-	deadline.Receive(t, client.Watch(t.Context(), "k", clientv3.WithCreatedNotify())) // only a watched range has a feed
+	client := n.Client()
+	watch := client.Watch(t.Context(), "k", clientv3.WithCreatedNotify())
+	deadline.Receive(t, watch) // only a watched range has a feed
 	put, err := client.Put(t.Context(), "k", "v")
 	if err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	go func() {
-		_, err := client.Compact(t.Context(), put.Header.Revision, clientv3.WithCompactPhysical())
-		ended <- err
-	}()
-	testcluster.Wait(t, func() string { return "a compaction that waits" }, func() bool { return compactor.Waiting() && compactor.Awaited() })
+	must(t)(client.Compact(t.Context(), put.Header.Revision, clientv3.WithCompactPhysical()))
 	close(released)
-	testcluster.Wait(t, func() string { return "the end of the compaction" }, func() bool { return len(ended) > 0 })
-	if err := deadline.Receive(t, ended); err != nil {
-		t.Error(err)
+	if r := deadline.Receive(t, watch); len(r.Events) != 1 {
+		t.Errorf("the watcher got %v, %v", r.Events, r.Err())
 	}
 }

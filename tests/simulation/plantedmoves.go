@@ -43,7 +43,7 @@ func (n *simNode) eraseListed() {
 	}
 }
 
-// forgetByFeed begins a compaction up to the frontier, although remote feeds have advanced it beyond a
+// forgetByFeed compacts up to the frontier, although remote feeds have advanced it beyond a
 // replica that is arriving (ForgottenByFeed).
 func (n *simNode) forgetByFeed() (err error) {
 	c := n.core
@@ -51,8 +51,8 @@ func (n *simNode) forgetByFeed() (err error) {
 		return nil
 	}
 	err = c.MVCC.SetForgotten(min(c.Compactor.Wanted(), c.Frontier.Complete(nil, nil), c.MVCC.PendingFrom()-1))
-	if err == nil {
-		_, err = c.MVCC.CompactStep(1)
+	for done := false; err == nil && !done && !c.MVCC.Reindexing(); {
+		done, err = c.MVCC.CompactStep(100)
 	}
 	return err
 }

@@ -44,6 +44,9 @@ func (r *run) restart(kill bool) {
 		r.members = append(r.members, r.dial(s.member.Client, s.member))
 	}
 	r.awaitServing()
+	if r.mix.Tenant {
+		r.login()
+	}
 	r.stats.Restarts++
 }
 

@@ -23,6 +23,8 @@ const (
 	neighbourKeys = 500
 )
 
+var users = []string{"root", "a", comparedTenant, "c"}
+
 // tenancy makes the compared keyspace a tenant. The zero value leaves the cluster without tenants.
 type tenancy struct {
 	// tokens are those of root and of the tenants' users, by name.
@@ -74,7 +76,7 @@ func (r *run) stored(key []byte) []byte {
 func (r *run) createTenants() {
 	ctx, conn := r.t.Context(), r.members[0].conn
 	check := func(_ any, err error) { r.must(err) }
-	auth, users := pb.NewAuthClient(conn), []string{"root", "a", comparedTenant, "c"}
+	auth := pb.NewAuthClient(conn)
 	r.retry(func(ctx context.Context) error {
 		st, err := r.admin().ClusterStatus(ctx, &adminpb.ClusterStatusRequest{})
 		if err == nil && st.ClusterVersion < uint32(placementpb.Version5) {
@@ -87,18 +89,27 @@ func (r *run) createTenants() {
 	}
 	check(auth.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"}))
 	check(auth.AuthEnable(ctx, &pb.AuthEnableRequest{}))
-	tokens := map[string]string{}
-	for _, user := range users {
-		login, err := auth.Authenticate(ctx, &pb.AuthenticateRequest{Name: user, Password: password})
-		r.must(err)
-		tokens[user] = login.Token
-	}
-	r.tenancy = tenancy{tokens, []*neighbour{{name: "a"}, {name: "c"}}}
+	r.login()
+	r.tenancy.neighbours = []*neighbour{{name: "a"}, {name: "c"}}
 	for _, name := range users[1:] {
 		check(adminpb.NewTenantsClient(conn).CreateTenant(ctx, &adminpb.CreateTenantRequest{
 			Name: name, Prefix: []byte(name + "/"), Users: []string{name}, RetentionSeconds: placementpb.MaxRetentionSeconds,
 		}))
 	}
+}
+
+// login gets new tokens. As in etcd, those of a single node end with its process.
+func (r *run) login() {
+	r.tenancy.tokens = nil
+	tokens := map[string]string{}
+	for _, user := range users {
+		r.retry(func(ctx context.Context) error {
+			resp, err := pb.NewAuthClient(r.members[0].conn).Authenticate(ctx, &pb.AuthenticateRequest{Name: user, Password: password})
+			tokens[user] = resp.GetToken()
+			return err
+		})
+	}
+	r.tenancy.tokens = tokens
 }
 
 // disturb has a neighbour write, perhaps compact, and count its keys at the oldest revision that it kept.
