@@ -226,6 +226,9 @@ func (c *Cluster) ask(t *background.Task, r *placementpb.FollowRequest) (*placem
 	case placementpb.RefusalReason_REFUSAL_REASON_FUTURE_REVISION:
 		return res, mvcc.ErrFutureRev
 	case placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION:
+		if r.Ingest != nil {
+			return res, errors.New("the source's tenants need cluster version 4, and their read-only users 5; upgrade every member, then run `hawser upgrade finish`")
+		}
 		return res, &placementpb.UpgradeError{Version: placementpb.Version3, Blockers: res.Blockers}
 	}
 	return res, ErrInvalid

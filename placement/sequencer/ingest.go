@@ -17,6 +17,20 @@ import (
 // its reports under write pressure, and so slows the writer.
 const maxUnreported = 2
 
+// versionForUsers returns the lowest cluster version at which every member enforces a source's auth state, or 0.
+func versionForUsers(users *auth.State) (lowest placementpb.Version) {
+	if users.Tenants().Len() == 0 {
+		return 0
+	}
+	lowest = placementpb.Version4
+	users.Users(func(u *auth.User) {
+		if u.ReadOnly {
+			lowest = placementpb.Version5
+		}
+	})
+	return lowest
+}
+
 // ingest proposes what the writer has taken from the source, as one entry (R14).
 func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 	s := f.s
@@ -34,7 +48,7 @@ func (f *following) ingest(n *node, id uint64, in *placementpb.Ingest) {
 		var err error
 		if users, err = auth.FromSnapshot(in.Auth); err != nil {
 			reason = placementpb.RefusalReason_REFUSAL_REASON_INVALID
-		} else if users.Tenants().Len() > 0 && s.version.proposed.Number() < placementpb.Version4 {
+		} else if s.version.proposed.Number() < versionForUsers(users) {
 			reason = placementpb.RefusalReason_REFUSAL_REASON_CLUSTER_VERSION
 		}
 	}
