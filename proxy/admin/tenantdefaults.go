@@ -64,15 +64,20 @@ func tenantDefaults(stored *placementpb.TenantDefaults) *adminpb.TenantDefaults 
 }
 
 // withDefaults returns a copy of a request with the defaults for what it leaves out, and the quota for its prefix or nil.
+// A server that does not know the cluster version yet asks for them too.
 func (s *tenantService) withDefaults(ctx context.Context, r *adminpb.CreateTenantRequest) (*adminpb.CreateTenantRequest, *placementpb.PrefixQuota, error) {
-	if s.c.placement == nil || s.c.needVersion5("") != nil {
+	if s.c.placement == nil || status.Code(s.c.needVersion5("")) == codes.FailedPrecondition {
 		return r, nil, nil
 	}
 	current, err := s.quotas.planner.askPlanner(ctx, &placementpb.PlacementRequest{})
 	if err != nil {
 		return nil, nil, err
 	}
-	d := tenantDefaults(current.Status.GetSettings().GetTenantDefaults())
+	stored := current.Status.GetSettings().GetTenantDefaults()
+	if stored == nil { // always so below cluster version 5
+		return r, nil, nil
+	}
+	d := tenantDefaults(stored)
 	all := &adminpb.CreateTenantRequest{
 		RetentionSeconds: d.GetRetentionSeconds(),
 		HistoryQuota:     &adminpb.HistoryQuota{Bytes: d.HistoryBytes},
