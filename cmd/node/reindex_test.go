@@ -13,13 +13,13 @@ import (
 	"github.com/hawser-kv/hawser/tests/deadline"
 )
 
-// addMalformedEvent adds a row to the revision index that names no key.
+// addMalformedEvent adds a last row to the revision index that names no key.
 func addMalformedEvent(db *pebble.DB) error {
-	key, _ := mvcc.EventSpan(2, 2)
+	key, _ := mvcc.EventSpan(1000, 1000)
 	return db.Set(key, []byte{0xff}, pebble.Sync)
 }
 
-// After a crash, the start itself reads the newest events.
+// The start itself reads the newest event.
 func TestStartRebuildsACorruptRevisionIndex(t *testing.T) {
 	disk, _ := filled(t)
 	withEngine(t, disk, addMalformedEvent)
