@@ -114,7 +114,7 @@ func TestBackupsKeepEachTenantsFloor(t *testing.T) {
 // A proxy has no replicas, so the floors of its pins travel to a member.
 func TestBackupThroughAProxyKeepsEachTenantsFloor(t *testing.T) {
 	t.Parallel()
-	cluster := startCluster(t, 1, testcluster.Options{Splits: []string{"/a/i"}, Configure: func(c *config.Config) { c.BcryptCost = 4 }})
+	cluster := startCluster(t, 1, testcluster.Options{Splits: []string{"/a/i"}, Configure: func(c *config.Config) { c.BcryptCost, c.AcceptProxies = 4, true }})
 	dir, w := t.TempDir(), addTenants(t, cluster.Nodes[0])
 	ofB := overwrite(t, w.b)
 	floor := w.compactA()

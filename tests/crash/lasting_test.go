@@ -297,7 +297,9 @@ func (p placer) place(key string, members []int) {
 		commandLine{t: p.T}.until("a move", func() bool {
 			progress, err := p.admin.MoveRange(within(p), req)
 			req.Poll = req.Poll || err == nil
-			return progress.GetState() == adminpb.JobProgress_STATE_DONE && p.rangeOf(key).ReplicaOn(req.FromNodeId) == nil
+			// The request fails if the same move was in flight, and has ended meanwhile.
+			d := p.rangeOf(key)
+			return (err != nil || progress.GetState() == adminpb.JobProgress_STATE_DONE) && d.HasVoterOn(req.ToNodeId) && d.ReplicaOn(req.FromNodeId) == nil
 		})
 	}
 }

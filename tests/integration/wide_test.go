@@ -22,9 +22,10 @@ import (
 func TestWideTransactionsWhileRangesAreSplit(t *testing.T) {
 	t.Parallel()
 	const (
-		ranges   = 110
-		rounds   = 6
-		attempts = 4  // of one transaction, at most
+		ranges = 110
+		rounds = 6
+		// After the first attempt, each of two splits in flight can refuse one as busy and one as stale.
+		attempts = 6
 		meets    = 30 // splits from before it until it is done, at most
 	)
 	key := func(i int) []byte { return fmt.Appendf(nil, "w%03d", i) }
