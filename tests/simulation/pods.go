@@ -306,7 +306,11 @@ func (s *pods) finish() error {
 		return nil
 	}
 	defer func(faults bool) { s.w.opt.Faults = faults }(s.w.opt.Faults)
-	if err := s.w.quiesce(s.complete); err != nil {
+	settled := s.w.time.now
+	if s.twin != nil { // its last request may still have a member replaced
+		settled += maxLate + 2*time.Second
+	}
+	if err := s.w.quiesce(func() bool { return s.w.time.now >= settled && s.complete() }); err != nil {
 		for _, p := range s.all {
 			if p.candidate != nil {
 				err = fmt.Errorf("%s waits: %s: %w", p.url, p.candidate.Reason(), err)
