@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/gc"
 	"github.com/hawser-kv/hawser/mvcc"
