@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 )
@@ -16,6 +17,8 @@ type workshop struct {
 	// overlay and binary are those of the schema, and shared names the mutants in it.
 	overlay, binary string
 	shared          map[string]bool
+	// worlds are the flags that select the worlds of every hunt.
+	worlds []string
 }
 
 // newWorkshop builds the schema of some mutants.
@@ -62,8 +65,8 @@ func (w workshop) judge(ctx context.Context, m mutant, budget time.Duration) res
 		return w.judgeByTest(ctx, m, overlay)
 	}
 	return hunt(m, budget,
-		func(args ...string) (exit, error) { return execute(ctx, binary, m.name, args) },
-		func(args ...string) (exit, error) { return execute(ctx, w.binary, "", args) })
+		func(args ...string) (exit, error) { return execute(ctx, binary, m.name, slices.Concat(w.worlds, args)) },
+		func(args ...string) (exit, error) { return execute(ctx, w.binary, "", slices.Concat(w.worlds, args)) })
 }
 
 // selecting returns the environment in which a schema behaves as the named mutant, or with "" as the product.

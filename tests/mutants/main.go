@@ -31,6 +31,7 @@ func run() error {
 	pattern := flag.String("run", "", "run only the mutants whose names match this `regexp`")
 	budget := flag.Duration("cpu", 10*time.Minute, "CPU time for each mutant")
 	jobs := flag.Int("jobs", runtime.GOMAXPROCS(0), "number of mutants that run at once")
+	with := flag.String("with", "", "`features` that every world has, as for the explorer")
 	overlay := flag.String("overlay", "", "only write the overlay of the mutant with this `name`, and print its path")
 	flag.Parse()
 	if flag.NArg() > 0 || *budget <= 0 || *jobs <= 0 {
@@ -55,7 +56,7 @@ func run() error {
 		}
 		return err
 	}
-	results, err := judgeAll(root, mutants, *budget, *jobs)
+	results, err := judgeAll(root, mutants, *budget, *jobs, *with)
 	if err != nil {
 		return err
 	}
@@ -78,7 +79,7 @@ func matching(pattern string) ([]mutant, error) {
 
 // judgeAll prints each result as it comes, and returns them in the order of the mutants. After an
 // interrupt, the remaining ones are not judged.
-func judgeAll(root string, mutants []mutant, budget time.Duration, jobs int) ([]result, error) {
+func judgeAll(root string, mutants []mutant, budget time.Duration, jobs int, with string) ([]result, error) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	dir, err := os.MkdirTemp("", "hawser-mutants-")
@@ -89,6 +90,9 @@ func judgeAll(root string, mutants []mutant, budget time.Duration, jobs int) ([]
 	w, err := newWorkshop(ctx, root, dir, mutants)
 	if err != nil {
 		return nil, err
+	}
+	if with != "" {
+		w.worlds = []string{"-with", with}
 	}
 	results, slots := make([]result, len(mutants)), make(chan struct{}, jobs)
 	var running sync.WaitGroup
