@@ -103,7 +103,11 @@ func measureDisk(ctx context.Context, o options) error {
 		}
 		defer n.Stop()
 		sizes, err := n.watchDisk(ctx)
-		fmt.Printf("keeper %t: MB on disk after each period: %.0f\n", run == 1, sizes)
+		if err != nil {
+			return err
+		}
+		removed, err := n.removed(ctx)
+		fmt.Printf("keeper %t: %d versions removed; MB on disk after each period: %.0f\n", run == 1, removed, sizes)
 		for _, size := range sizes[len(sizes)/2:] {
 			late[run] += size / float64(len(sizes)-len(sizes)/2)
 		}

@@ -43,7 +43,7 @@ func run(ctx context.Context, args []string) error {
 	flags.StringVar(&o.hawser, "hawser", "bin/hawser", "the server's binary")
 	flags.StringVar(&o.release, "release", "bin/releases/e0529a7/hawser", "the binary that the part plain compares with")
 	flags.IntVar(&o.versions, "versions", 200_000, "versions that a round of compactions removes")
-	flags.IntVar(&o.periods, "periods", 15, "periods for which the disk is watched")
+	flags.IntVar(&o.periods, "periods", 45, "periods for which the disk is watched")
 	flags.StringVar(&o.dir, "dir", "bin/bench", "directory for the data, on a disk; what is made there is removed")
 	flags.IntVar(&o.tenants, "tenants", 1000, "tenants of the Hawser cluster")
 	flags.IntVar(&o.etcds, "etcds", 10, "etcd clusters, each with one client")
