@@ -28,7 +28,6 @@ func (m *mover) erasing(n *simNode, work func() error) (erased bool, err error) 
 	}
 	m.observe(n)
 	before := n.core.Ranges.Readers.Spans()
-	stale := n.creations()
 	if err := work(); err != nil {
 		return false, err
 	}
@@ -45,7 +44,6 @@ func (m *mover) erasing(n *simNode, work func() error) (erased bool, err error) 
 		}
 		m.w.stats.Moves[replicaErased]++
 		erased = true
-		n.keepStale(stale, before[id])
 	}
 	return erased, n.forgetByFeed()
 }

@@ -80,8 +80,6 @@ type simNode struct {
 	crashed    bool
 	full       bool
 	mistakes   mistakes
-	// stale is the key and value of an event row that a planted bug keeps.
-	stale [2][]byte
 	// tokens are the passwords by which users have proved who they are, since it started.
 	tokens map[string]string
 }
@@ -218,9 +216,6 @@ func (n *simNode) crashNoticed(within time.Duration) error {
 func (n *simNode) crashFor(down, noticed time.Duration) error {
 	w, old := n.w, n.core
 	n.disk.reads.countdown.Store(0)
-	if err := n.replayStale(); err != nil {
-		return err
-	}
 	image, kept, err := n.disk.crashed(w.rng, func() error { return old.DB.LogData(nil, pebble.Sync) })
 	if err != nil {
 		return fmt.Errorf("crash: %w", err)

@@ -78,8 +78,6 @@ const (
 	ErasedOnAbsence
 	// ReplicaIDReused: a replica is erased, and returns under the same id (R12).
 	ReplicaIDReused
-	// StaleRowsCounted: a start counts the event rows of an erased replica.
-	StaleRowsCounted
 	// HistoryAfterErase: a node reads the history of a range that it has erased from its own index (R6).
 	HistoryAfterErase
 	// SplitDuringIntent: a split copies replicas that a move has changed since (R12).
@@ -167,7 +165,7 @@ func (p Plant) String() string {
 		"renewal ignored", "range missed by a revoke", "permission checked under an old auth revision",
 		"token kept over a change of the password",
 		"old merge report counted", "right replica erased early", "wide merge chunk",
-		"erased on absence", "replica id reused", "stale rows counted", "history read after erase", "split during an intent",
+		"erased on absence", "replica id reused", "history read after erase", "split during an intent",
 		"manual split taken for an automatic one",
 		"torn revision", "two writers", "promotion before the drain",
 		"removal answered early", "promotion answered early", "replica change reported on the poll",

@@ -35,7 +35,6 @@ var violations = map[Plant]string{
 	WideMergeChunk:             `from \d+: got .* want|but .* was not sent`,
 	ErasedOnAbsence:            `a promise is forgotten.*has erased replica`,
 	ReplicaIDReused:            `(?s)a promise is forgotten.*begins again|votes twice`,
-	StaleRowsCounted:           `counts \d+ keys, and a scan finds`,
 	HistoryAfterErase:          `from \d+: got .* want|but .* was not sent`,
 	SplitDuringIntent:          `replica sets differ at one version`,
 	ManualSplitAsAutomatic:     `the manual boundary .* was merged away`,

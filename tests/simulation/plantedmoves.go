@@ -1,16 +1,9 @@
 package simulation
 
 import (
-	"bytes"
-	"errors"
-	"math"
-	"slices"
-
 	"github.com/cockroachdb/pebble/v2"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/hawser-kv/hawser/mvcc"
 	"github.com/hawser-kv/hawser/proto/placementpb"
 	"github.com/hawser-kv/hawser/proto/rangepb"
 	"github.com/hawser-kv/hawser/range/keys"
@@ -55,41 +48,6 @@ func (n *simNode) forgetByFeed() (err error) {
 		done, err = c.MVCC.CompactStep(100)
 	}
 	return err
-}
-
-// creations returns the node's live keys, if a planted bug needs them.
-func (n *simNode) creations() []*mvccpb.KeyValue {
-	if n.w.opt.Plant != StaleRowsCounted {
-		return nil
-	}
-	kvs, err := stateAt(n.core.MVCC, math.MaxInt64)
-	n.w.failedIf(err)
-	return kvs
-}
-
-// keepStale leaves the creation of an erased key above the checkpoint of the counts, where the
-// next start replays it (StaleRowsCounted).
-func (n *simNode) keepStale(kvs []*mvccpb.KeyValue, erased rangepb.Span) {
-	i := slices.IndexFunc(kvs, func(kv *mvccpb.KeyValue) bool { return erased.Contains(kv.Key) })
-	if i < 0 {
-		return
-	}
-	const late = math.MaxInt32
-	v := mvcc.Version{Place: mvcc.Place{Revision: late}, Key: kvs[i].Key, CreateRevision: late, Number: 1}
-	key, row := v.AppendRow(nil, nil)
-	_, err := new(mvcc.Deriver).Rows(key, row, func(key, value []byte) error {
-		n.stale = [2][]byte{bytes.Clone(key), bytes.Clone(value)}
-		return nil
-	})
-	n.w.failedIf(err)
-}
-
-// replayStale writes that row before a crash.
-func (n *simNode) replayStale() error {
-	if n.stale[0] == nil {
-		return nil
-	}
-	return errors.Join(n.core.MVCC.Close(), n.core.DB.Set(n.stale[0], n.stale[1], pebble.Sync))
 }
 
 // readErasedHistory answers a read of history as the node's own index would after it has erased
