@@ -154,6 +154,7 @@ func (r *reader) share() {
 	r.run(r.take("tenants", "tenant create"), "/tenants/a//registry/x")
 	r.run(r.take("tenants", "quota set"), "/tenants/a/")
 	r.run(r.take("tenants", "--history-quota"), "HISTORY QUOTA.*256MiB")
+	r.run(r.take("tenants", "tenant-quota-bytes"), "tenant-quota-bytes.*1GiB")
 	r.run(r.take("security", "-revoke")+"openssl crl -inform DER -in crl.der -text", "Serial Number")
 }
 
