@@ -256,6 +256,12 @@ func compareRounds(ctx context.Context, o options, names [2]string, start [2]fun
 			}
 		}
 	}
+	for i, r := range removing {
+		// The fixed cost of a pass would be taken for the cost of its few versions.
+		if r.count < writing[i].count/2 {
+			return fmt.Errorf("%s: only %d of %d versions were removed; raise -versions", names[i], r.count, writing[i].count)
+		}
+	}
 	for what, c := range map[string][2]cost{"written": writing, "removed": removing} {
 		fmt.Printf("CPU per version %s: %.2f µs %s, %.2f µs %s: %.2fx (%d and %d versions)\n",
 			what, c[0].each(), names[0], c[1].each(), names[1], c[1].each()/c[0].each(), c[0].count, c[1].count)
