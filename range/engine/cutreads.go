@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
+	"strconv"
 	"sync"
 	"sync/atomic"
 
@@ -34,6 +36,21 @@ type failedRead struct {
 	offset, length int64
 }
 
+// corruptBlock matches the offset and length in Pebble's error for a wrong checksum, which has no
+// fields for them.
+var corruptBlock = regexp.MustCompile(`block (\d+)/(\d+): \S+ checksum mismatch`)
+
+// corruptRead returns the read that has found corruption. Its place matters, because a second read
+// of the block may succeed.
+func corruptRead(info pebble.DataCorruptionInfo) failedRead {
+	read := failedRead{path: info.Path}
+	if m := corruptBlock.FindStringSubmatch(info.Details.Error()); m != nil {
+		read.offset, _ = strconv.ParseInt(m[1], 10, 64) // Both are digits.
+		read.length, _ = strconv.ParseInt(m[2], 10, 64)
+	}
+	return read
+}
+
 // configure adds to the listeners that o has.
 func (c *cuts) configure(o *pebble.Options) {
 	// Deferring spares all writers the wait for a flush. But a deferred cut is in the WAL, so every
@@ -43,7 +60,7 @@ func (c *cuts) configure(o *pebble.Options) {
 		FlushBegin: func(info pebble.FlushInfo) { c.flushing.Store(info.Ingest) },
 		FlushEnd:   func(pebble.FlushInfo) { c.flushing.Store(false) },
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
-			if read := (failedRead{path: info.Path}); isSSTable(read.path) && c.failed(read) {
+			if read := corruptRead(info); isSSTable(read.path) && c.failed(read) {
 				_ = c.halt(read, info.Details) // The reader has its own error.
 			}
 		},

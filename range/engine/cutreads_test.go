@@ -56,6 +56,8 @@ type blocks struct {
 	table string
 	// unreadable is an offset in the table at which reads fail, or -1.
 	unreadable atomic.Int64
+	// garbleOnce makes the next read of row 70 return a wrong byte.
+	garbleOnce atomic.Bool
 	ended      chan error
 }
 
@@ -107,7 +109,11 @@ func (f unreadableFile) ReadAt(p []byte, offset int64) (int, error) {
 	if at := f.b.unreadable.Load(); offset <= at && at < offset+int64(len(p)) {
 		return 0, syscall.EIO
 	}
-	return f.File.ReadAt(p, offset)
+	n, err := f.File.ReadAt(p, offset)
+	if at := bytes.Index(p[:n], rowValue(70)[100:132]); at >= 0 && f.b.garbleOnce.Swap(false) {
+		p[at] = ^p[at]
+	}
+	return n, err
 }
 
 func openBlocks(t *testing.T) *blocks {
@@ -186,6 +192,15 @@ func TestEdgeBlockThatGoesBadAfterTheCheckLosesNoRows(t *testing.T) {
 				b.must(deadline.Receive(t, opened))
 			})
 		}
+	}
+}
+
+// The block is good again when the engine looks for the cause, but the cut has taken it for the end
+// of the table.
+func TestChecksumErrorThatDoesNotRecurInACutHalts(t *testing.T) {
+	b := openBlocks(t)
+	if err := b.excise(func() { b.garbleOnce.Store(true) }); !errors.As(err, new(*FatalError)) {
+		t.Errorf("the excise ends with %v; reading a row behind its span: %v", err, b.read(99))
 	}
 }
 
