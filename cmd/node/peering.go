@@ -97,7 +97,7 @@ func (p *peering) sendSnapshot(o *host.OutgoingSnapshot) {
 			time.Sleep(min(pause, firstRepeatPause))
 		case <-ctx.Done():
 		}
-		urgency := transport.Urgency{Begun: o.Urgent(), Demanded: o.Demanded(), Announce: p.core.Version.Current() >= placementpb.Version4}
+		urgency := transport.Urgency{Begun: o.Urgent(), Demanded: o.Demanded(), Paused: &o.Paused, Announce: p.core.Version.Current() >= placementpb.Version4}
 		err := p.transport.SendSnapshotWith(ctx, node, urgency, yielding(ctx, p.core, o))
 		if p.repeats.ended(to, time.Now()) {
 			p.n.log.Warn("replica made no progress after repeated snapshots; backing off",

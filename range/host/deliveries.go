@@ -20,7 +20,7 @@ const (
 	// patientReviews is how long a receiver may be silent, or wait for another of its replicas. It
 	// gets one more for each installBytes that it has taken, because installing them takes time.
 	patientReviews, installBytes = 30, 1 << 20
-	// A silent attempt is cancelled after giveUpFactor times that, since a low rate makes chunks rare.
+	// A silent attempt is cancelled after giveUpFactor times that.
 	giveUpFactor = 2
 	// While they are stuck without a connection, the range is handed over every handOverReviews: the
 	// fault may be here.
@@ -60,7 +60,7 @@ type delivery struct {
 	noConnection                    bool
 	failures, failing, sinceFailure int
 	// moving: an attempt has passed furthest, the most bytes that a failed one has sent. silent: an
-	// attempt has stopped, and none has got further since.
+	// attempt has stopped, and none has got further or failed otherwise since.
 	furthest       int64
 	moving, silent bool
 	// idle and stuck count the reviews in a row in which it was so.
@@ -104,6 +104,7 @@ func (s *Snapshots) endedLocked(o *OutgoingSnapshot, err error) {
 	if d.idle = 0; o.unreadable || known && carrier.ReceiverBusy() {
 		return
 	}
+	d.silent = d.silent && o.quiet >= patientReviews
 	d.sinceFailure, d.noConnection = 0, known && carrier.Unconnected()
 	// A receiver that refuses the first chunk is heard only after some more have left.
 	d.cause, d.failures, d.furthest = err.Error(), d.failures+1, max(d.furthest, o.sent.Load()+installBytes)
@@ -166,7 +167,7 @@ func (s *Snapshots) review(to recipient, learner, left bool) (handOver bool, can
 			continue
 		}
 		sent := o.sent.Load()
-		if o.quiet++; sent == 0 || sent > o.reviewed { // Before its first chunk it waits for its turn.
+		if o.quiet++; sent == 0 || sent > o.reviewed || o.Paused.Load() { // Before its first chunk it waits for its turn.
 			o.reviewed, o.quiet = sent, 0
 		}
 		patience := patientReviews + int(sent/installBytes)

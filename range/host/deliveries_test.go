@@ -19,12 +19,13 @@ func TestOnlySnapshotsWithoutProgressAreStuck(t *testing.T) {
 	failing := func(err error) func(int) (int64, error) { return func(int) (int64, error) { return 100, err } }
 	for name, tc := range map[string]struct {
 		// attempt returns what the current one has sent before a review, and its error if it has ended.
-		attempt func(review int) (int64, error)
-		voter   bool
-		stuckAt int
+		attempt       func(review int) (int64, error)
+		voter, paused bool
+		stuckAt       int
 	}{
 		"queued":                {attempt: func(int) (int64, error) { return 0, nil }},
 		"slow":                  {attempt: func(i int) (int64, error) { return int64(i / 10), nil }},
+		"paced very slowly":     {attempt: failing(nil), paused: true},
 		"a long installation":   {attempt: func(int) (int64, error) { return 256 << 20, nil }},
 		"a busy receiver":       {attempt: failing(busyError{refused})},
 		"a key that looks busy": {attempt: failing(errors.New(`range from "too many snapshots": I/O error`)), stuckAt: failingReviews},
@@ -47,6 +48,7 @@ func TestOnlySnapshotsWithoutProgressAreStuck(t *testing.T) {
 				s.endedLocked(o, err)
 				o = &OutgoingSnapshot{Group: 1, Replica: 4}
 			}
+			o.Paused.Store(tc.paused)
 			s.mu.sending[1] = []*OutgoingSnapshot{o}
 			s.review(s.recipients()[0], !tc.voter, false)
 			if stuck, _ := s.Findings(); len(stuck) > 0 {
@@ -86,6 +88,22 @@ func TestSilentSnapshotIsRepeatedUntilOneArrives(t *testing.T) {
 	}
 	if _, delivered := s.Findings(); len(delivered) > 0 {
 		t.Errorf("reported again: %v", delivered)
+	}
+}
+
+func TestReceiverThatAnswersAgainIsNotSilent(t *testing.T) {
+	s, o := newSnapshots(&Host{}, nil), &OutgoingSnapshot{Group: 1, Replica: 4}
+	o.sent.Store(100)
+	s.mu.sending[1] = []*OutgoingSnapshot{o}
+	for range 2 * patientReviews {
+		s.review(s.recipients()[0], false, false)
+	}
+	clear(s.mu.sending)
+	s.endedLocked(o, context.Canceled)
+	s.endedLocked(&OutgoingSnapshot{Group: 1, Replica: 4}, snapshot.ErrPending)
+	s.review(s.recipients()[0], false, false)
+	if stuck, _ := s.Findings(); len(stuck) > 0 {
+		t.Errorf("stuck: %v", stuck)
 	}
 }
 

@@ -22,6 +22,9 @@ type OutgoingSnapshot struct {
 	Group, Replica uint64
 	// ChunkBytes is that of snapshot.Source. Who carries it may set it before the first Next.
 	ChunkBytes int
+	// Paused is set by the carrier while this node holds the next chunk back. The receiver is not
+	// blamed for that time.
+	Paused atomic.Bool
 
 	s      *Snapshots
 	m      *raftpb.Message

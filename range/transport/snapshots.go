@@ -1,10 +1,12 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -120,7 +122,9 @@ func (t *Transport) SendSnapshotWith(ctx context.Context, node uint64, u Urgency
 	if err := s.SendMsg(hello); err != nil {
 		return answer(s, err)
 	}
+	paused := cmp.Or(u.Paused, new(atomic.Bool))
 	for sent, last := 0, false; !last; {
+		paused.Store(true)
 		var chunk []byte
 		if chunk, last, err = next(make([]byte, 0, chunkCapacity)); err != nil {
 			return err
@@ -128,6 +132,7 @@ func (t *Transport) SendSnapshotWith(ctx context.Context, node uint64, u Urgency
 		if err := t.awaitTurn(ctx, p, u, len(chunk), sent); err != nil {
 			return err
 		}
+		paused.Store(false)
 		sent += len(chunk)
 		if u.Announce && u.now() {
 			u.Announce = false

@@ -243,6 +243,21 @@ func TestSnapshotsHaveAPace(t *testing.T) {
 	}
 }
 
+func TestSenderIsPausedOnlyBetweenChunks(t *testing.T) {
+	s, paused, urgent, sent := &sink{}, new(atomic.Bool), make(chan struct{}), make(chan error, 1)
+	a, _ := twoWithSink(t, func(c *Config) { c.SnapshotRate = 1 }, s)
+	until(t, "streams", func() bool { return a.up(2) })
+	go func() {
+		sent <- a.SendSnapshotWith(t.Context(), 2, Urgency{Begun: urgent, Paused: paused}, numbered(1000, -1))
+	}()
+	until(t, "a pause after the first chunk", func() bool { n, _, _ := s.state(); return n > 0 && paused.Load() })
+	close(urgent)
+	until(t, "the end", func() bool { return len(sent) > 0 })
+	if err := <-sent; err != nil || paused.Load() {
+		t.Errorf("error %v; paused while it awaited the answer: %t", err, paused.Load())
+	}
+}
+
 // hurried is a sink that notes when it is told of urgency.
 type hurried struct {
 	sink

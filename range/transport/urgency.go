@@ -18,6 +18,8 @@ type Urgency struct {
 	Demanded <-chan struct{}
 	// Announce allows the empty chunk that tells the receiver. It needs cluster version 4.
 	Announce bool
+	// Paused, unless it is nil, is set while the sender reads a chunk or waits for its turn.
+	Paused *atomic.Bool
 }
 
 func (u Urgency) now() bool { return isClosed(u.Begun) }
