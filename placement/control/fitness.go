@@ -164,20 +164,27 @@ type learnerWatch struct {
 	// unheard: leaders do not hear it. handedOver: one of them was asked to let another try.
 	unheard    streak
 	handedOver bool
-	// closest is the fewest entries that it has lacked, or 0. lagging is how long it has answered since
-	// then, apart from the time of snapshots, which their sender judges.
-	closest           uint64
+	// setback is how many entries it lacked after the last burst of writes, and closest the fewest since
+	// then, or 0. lagging is how long it has answered without getting closer, apart from the time of
+	// snapshots, which their sender judges.
+	setback, closest  uint64
 	lagging, reported planner.Millis
 }
 
-// lags takes a report, and returns the time without progress.
+// lags takes a report, and returns the time without progress. A burst lasts until the learner gains
+// again. The next one must double the distance, so a learner that gains and loses in turn is still found.
 func (w *learnerWatch) lags(p *rangepb.ReplicaProgress, now planner.Millis) planner.Millis {
 	switch {
 	case p.CaughtUp:
 		w.closest, w.lagging = 0, 0
 	case !p.Heard || p.Behind == 0:
-	case w.closest == 0 || p.Behind < w.closest:
+	case w.closest == 0:
+		w.setback, w.closest = p.Behind, p.Behind
+	case p.Behind < w.closest:
 		w.closest, w.lagging = p.Behind, 0
+	case p.Behind > 2*w.setback || w.closest == w.setback && p.Behind > w.setback:
+		w.setback, w.closest = p.Behind, p.Behind
+		fallthrough
 	default:
 		w.lagging += min(now-w.reported, planner.Second) // A range that waits for its turn is not polled.
 	}

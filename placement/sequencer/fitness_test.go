@@ -111,6 +111,8 @@ func TestLearnerIsJudgedByItsDistanceFromTheLog(t *testing.T) {
 		"it is slower than the writes": {func(tick int) int { return 500 + tick }, 30},
 		"it needs a snapshot, too":     {func(tick int) int { return 500 * (tick / 100 % 2) }, 70},
 		"it gains slowly":              {func(tick int) int { return 500 - tick/100 }, 0},
+		"it recovers from a burst":     {func(tick int) int { return min(500+tick*tick, 20_000-tick) }, 0},
+		"it gains and loses in turn":   {func(tick int) int { return 500 + tick%100 }, 40},
 		"its snapshot takes long":      {func(int) int { return 0 }, 0},
 	} {
 		ticks, cause := ticksUntilUnfit(t, func(tick int, _ *placementpb.ReplicaPoll, _ []*rangepb.ReplicaProgress, learner *rangepb.ReplicaProgress) {
