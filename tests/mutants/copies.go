@@ -8,17 +8,17 @@ var copyMutants = []mutant{
 		edits:  []edit{{"placement/sequencer/holds.go", "cut.First || h.changed > after", "cut.First"}},
 	},
 	{
-		name: "first-cut-lacks-holds", rule: "R17",
+		name: "first-cut-lacks-holds", rule: "R17", test: &unitTest{"./tests/simulation", "TestHoldKeepsHistoryUntilItsBound"},
 		change: "A server that subscribes again removes held history.",
 		edits:  []edit{{"placement/sequencer/cut.go", "s.holds.fill(cut, 0)", ""}},
 	},
 	{
-		name: "floors-ignore-holds", rule: "R17",
+		name: "floors-ignore-holds", rule: "R17", test: &unitTest{"./tests/simulation", "TestHoldKeepsHistoryUntilItsBound"},
 		change: "A node removes history up to the floors, whatever is held.",
 		edits:  []edit{{"internal/hold/copy.go", "return Lowest(c.state.Load())", "return Lowest(nil)"}},
 	},
 	{
-		name: "holds-never-end", rule: "R17",
+		name: "holds-never-end", rule: "R17", test: &unitTest{"./tests/simulation", "TestHoldKeepsHistoryUntilItsBound"},
 		change: "A hold outlives its owner for ever.",
 		edits:  []edit{{"internal/hold/table.go", "if e.idle >= boundMillis {", "if false {"}},
 	},

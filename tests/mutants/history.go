@@ -3,13 +3,13 @@ package main
 // historyMutants break the removal of history by span.
 var historyMutants = []mutant{
 	{
-		name: "threshold-passes-own-range", rule: "R9",
+		name: "threshold-passes-own-range", rule: "R9", test: &unitTest{"./tests/simulation", "TestLaggingReplicaKeepsOnlyItsOwnHistory"},
 		change: "A node removes history as far as any feed has come, although its replica lags.",
 		edits: []edit{{"proxy/watch/frontier.go", "x != nil && sameSpan(x.span(), span) && resolved >= x.m {",
 			"x != nil && sameSpan(x.span(), span) {"}},
 	},
 	{
-		name: "lost-range-holds-all-garbage", rule: "R9",
+		name: "lost-range-holds-all-garbage", rule: "R9", test: &unitTest{"./tests/simulation", "TestLaggingReplicaKeepsOnlyItsOwnHistory"},
 		change: "All keys of a node wait for its least complete replica.",
 		edits:  []edit{{"range/integrity/compactions.go", "if c.cfg.Version() < placementpb.Version5 {", "if c.cfg.Version() < placementpb.Version5+1 {"}},
 	},
@@ -29,7 +29,7 @@ var historyMutants = []mutant{
 		edits:  []edit{{"mvcc/compaction_pass.go", "done.Lowest(s.Start, s.End), s.Revision}", "min(done.Highest(nil, nil), s.Revision), s.Revision}"}},
 	},
 	{
-		name: "snapshot-takes-highest-floor", rule: "R15",
+		name: "snapshot-takes-highest-floor", rule: "R15", test: &unitTest{"./tests/simulation", "TestSnapshotCarriesEachTenantsThreshold"},
 		change: "A range's snapshot compacts all its tenants at the highest GC threshold.",
 		edits:  []edit{{"range/snapshot/source.go", "s.SpanFloors && ", "false && "}},
 	},

@@ -259,14 +259,6 @@ func TestHistoryQuotaHitsOnlyItsTenant(t *testing.T) {
 			}
 		}
 	}
-	compact := func(revision int64) {
-		done := false
-		e.nodes[0].core.Policy.History.Raise(placementpb.Unchecked, []*placementpb.Floor{{Tenant: e.tenant("refused").Id, Revision: revision}}, func(err error) {
-			done = true
-			e.failedIf(err)
-		})
-		e.until(t, time.Minute, "a compaction", func() bool { return done })
-	}
 	last := fill("refused/z")
 
 	var written []int64
@@ -292,7 +284,7 @@ func TestHistoryQuotaHitsOnlyItsTenant(t *testing.T) {
 	if _, err := e.admit(e.nodes[3], "refused/a"); !errors.Is(err, prefixquota.ErrFull) {
 		t.Errorf("a put before the compaction: %v", err)
 	}
-	compact(last)
-	compact(fill("refused/a"))
+	e.compact("refused", last)
+	e.compact("refused", fill("refused/a"))
 	fill("refused/a")
 }
