@@ -187,13 +187,13 @@ func (c *lossyConn) Write(b []byte) (int, error) {
 }
 
 func (c *lossyConn) Read(b []byte) (int, error) {
-	for !c.closed.Load() {
+	for poll := time.Tick(time.Millisecond); !c.closed.Load(); {
 		n, err := c.Conn.Read(b)
 		if !c.dead.Load() || errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
 		if err != nil {
-			<-time.After(time.Millisecond) // the other end's close is lost, too
+			<-poll // the other end's close is lost, too
 		}
 	}
 	return 0, net.ErrClosed

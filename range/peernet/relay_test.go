@@ -27,6 +27,7 @@ var (
 func pump(t *testing.T, conn net.Conn) (progress func()) {
 	var chunks atomic.Int64
 	var failure atomic.Pointer[error]
+	pace := time.Tick(time.Millisecond)
 	go func() {
 		source := rand.NewChaCha8([32]byte{})
 		for {
@@ -43,7 +44,7 @@ func pump(t *testing.T, conn net.Conn) (progress func()) {
 				return
 			}
 			chunks.Add(1)
-			<-time.After(time.Millisecond)
+			<-pace
 		}
 	}()
 	return func() {

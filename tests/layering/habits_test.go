@@ -42,6 +42,29 @@ func TestNoTestSleeps(t *testing.T) {
 	}
 }
 
+// A receive from time.After outside a select is a sleep too, except in a file that uses the fake clock
+// of synctest.
+func TestNoTestSleepsOnATimer(t *testing.T) {
+	for _, f := range goFiles(t) {
+		if !f.isTest || slices.ContainsFunc(f.syntax.Imports, func(i *ast.ImportSpec) bool { return i.Path.Value == `"testing/synctest"` }) {
+			continue
+		}
+		allowed, timers := map[ast.Node]bool{}, map[ast.Expr]bool{}
+		calls(f, "time", "After", func(c *ast.CallExpr) { timers[c] = true })
+		ast.Inspect(f.syntax, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.CommClause:
+				allowed[n.Comm] = true
+			case *ast.UnaryExpr:
+				if timers[n.X] {
+					t.Errorf("%s: this sleeps: wait for the condition, or use testing/synctest", f.position(n))
+				}
+			}
+			return !allowed[n]
+		})
+	}
+}
+
 func TestEverySkipHasAReason(t *testing.T) {
 	for _, f := range goFiles(t) {
 		for _, receiver := range []string{"t", "b", "f", "tb"} {

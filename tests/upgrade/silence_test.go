@@ -44,6 +44,8 @@ func TestDroppedConnectionsAreReplaced(t *testing.T) {
 
 // silenceable is a cluster whose peer connections pass through a box. Each server has a client and a watch.
 type silenceable struct {
+	// poll paces the loops that call serve until a condition holds.
+	poll <-chan time.Time
 	*processes.Cluster
 	t       *testing.T
 	box     silence.Box
@@ -52,7 +54,7 @@ type silenceable struct {
 }
 
 func startSilenceable(t *testing.T, binaryOfN1 string) *silenceable {
-	c, dir := &silenceable{t: t}, t.TempDir()
+	c, dir := &silenceable{poll: time.Tick(100 * time.Millisecond), t: t}, t.TempDir()
 	t.Cleanup(c.box.Close)
 	launcher := filepath.Join(dir, "hawser")
 	script := fmt.Sprintf("#!/bin/sh\ncase \"$*\" in *--name?n1*) exec %q \"$@\";; esac\nexec %q \"$@\"\n", binaryOfN1, compat.HawserBinary(t))
@@ -122,7 +124,7 @@ func (c *silenceable) dropEach(conns []*silence.Conn) {
 
 // serve has each server take a put and report it to its watch, and returns how long that took.
 func (c *silenceable) serve() time.Duration {
-	<-time.After(100 * time.Millisecond) // callers poll
+	<-c.poll
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
 	defer cancel()
@@ -132,7 +134,7 @@ func (c *silenceable) serve() time.Duration {
 			if c.t.Logf("put on server %d: %v", i+1, err); ctx.Err() != nil {
 				c.t.FailNow()
 			}
-			<-time.After(reconnectDelay)
+			<-c.poll
 		}
 		for seen := int64(0); seen < put.Header.Revision; {
 			r := deadline.Receive(c.t, c.watches[i])
