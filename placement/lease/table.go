@@ -84,7 +84,8 @@ type Table struct {
 	// notes wait to be written.
 	notes []*Lease
 	// slow has the leases whose revoke a range has wanted aborted.
-	slow map[int64]slowRevoke
+	slow    map[int64]slowRevoke
+	listing listing
 }
 
 // Lease is one lease. Its fields are the Table's to change, but for Pending.
@@ -99,6 +100,8 @@ type Lease struct {
 	state           state
 	// noted: the meta state has what was left of it.
 	noted bool
+	// listed: it has been in a listing.
+	listed bool
 	// Pending: its grant is proposed and not committed.
 	Pending bool
 }
@@ -210,18 +213,20 @@ type ordered struct {
 	lease        *Lease
 }
 
+func (o ordered) compare(other ordered) int {
+	if o.deadline != other.deadline {
+		return cmp.Compare(o.deadline, other.deadline)
+	}
+	return cmp.Compare(o.id, other.id)
+}
+
 func (t *Table) byDeadline() []ordered {
 	all := make([]ordered, 0, len(t.all))
 	// In any order: sorted below.
 	for id, l := range t.all {
 		all = append(all, ordered{l.deadline, id, l})
 	}
-	slices.SortFunc(all, func(a, b ordered) int {
-		if a.deadline != b.deadline {
-			return cmp.Compare(a.deadline, b.deadline)
-		}
-		return cmp.Compare(a.id, b.id)
-	})
+	slices.SortFunc(all, ordered.compare)
 	return all
 }
 
@@ -272,7 +277,9 @@ type Due struct {
 
 // Tick passes one tick, in which others had so many writes, and returns what is due.
 func (t *Table) Tick(writes int64) (due Due) {
-	t.now += t.cfg.TickMillis
+	if t.now += t.cfg.TickMillis; t.now > t.listing.until {
+		t.listing.order = nil
+	}
 	for l := t.timers.first(); l != nil && l.timer <= t.now; l = t.timers.first() {
 		switch {
 		case l.deadline <= t.now:
@@ -334,16 +341,6 @@ func (t *Table) lookAt(l *Lease) int64 {
 		return min(l.deadline, max(l.deadline-t.late()-ttl, t.now)+after)
 	}
 	return l.deadline
-}
-
-// IDs returns the ids of all leases: those that expire first come first.
-func (t *Table) IDs() []int64 {
-	all := t.byDeadline()
-	ids := make([]int64, len(all))
-	for i, o := range all {
-		ids[i] = o.id
-	}
-	return ids
 }
 
 func seconds(s int64) int64 { return s * 1000 }
