@@ -8,6 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+
 	"github.com/hawser-kv/hawser/background"
 	"github.com/hawser-kv/hawser/internal/fairshare"
 	"github.com/hawser-kv/hawser/mvcc"
@@ -31,6 +34,7 @@ type gate struct {
 	*admission.Controller
 	// probes counts the health checks under way that have bypassed admission.
 	probes *atomic.Int32
+	heavy  *heavyCalls
 }
 
 // maxProbes keeps a flood of what looks like health checks from bypassing admission.
@@ -64,7 +68,11 @@ func (g *Guard) client(ctx context.Context) fairshare.Client {
 
 func (c *caller) client(ctx context.Context) fairshare.Client {
 	client := clientOf(ctx, c.principal())
-	return fairshare.Client{Principal: client.Principal, Connection: client.Connection, Tenant: c.space.ID() != 0}
+	method, _ := grpc.Method(ctx)
+	return fairshare.Client{
+		Principal: client.Principal, Connection: client.Connection, Events: method == pb.Watch_Watch_FullMethodName,
+		Tenant: c.space.ID() != 0, AmongTenants: tenantsOf(c.view) != nil,
+	}
 }
 
 // enter waits until a request may start. The caller ends the ticket.
@@ -124,6 +132,13 @@ func (g gate) reserveCall(ctx context.Context, guard *Guard, lane admission.Lane
 		c, _ := guard.who(ctx) // the handler reports a bad token
 		return g.Reserve(admission.ForLease(clientOf(ctx, c.principal()), lane))
 	}
+}
+
+// enterHeavy waits for the turn of a heavy call without keys.
+func (g gate) enterHeavy(ctx context.Context, guard *Guard, kind heavyKind) (leave func(), _ error) {
+	c, _ := guard.who(ctx) // the handler reports a bad token
+	leave, err := g.heavy.enter(ctx, c.space.ID(), kind, g.reserveCall(ctx, guard, admission.BulkWrite))
+	return leave, toGRPC(err)
 }
 
 // enterKeys admits a request of the KV service, and returns the context in which it runs.

@@ -357,6 +357,13 @@ func (s *kvServer) admitted(ctx context.Context, c caller, req *mvcc.Request, so
 func (s *kvServer) attempt(ctx context.Context, c caller, asked *mvcc.Request, source *standby.Source) (res *mvcc.Result, share *router.Share, _ error) {
 	space := c.space
 	req := space.Request(asked)
+	if s.gate.heavy.shared(space.ID()) && isLargeWrite(req) {
+		leave, err := s.gate.heavy.enter(ctx, space.ID(), largeWrite, func() (func(), error) { return s.gate.reserveKeys(ctx, c.principal(), req) })
+		if err != nil {
+			return nil, nil, err
+		}
+		defer leave()
+	}
 	leaveQuotas, err := s.enterQuotas(ctx, &c, req, source == nil)
 	if err != nil {
 		return nil, nil, err
@@ -446,6 +453,11 @@ func (s *kvServer) Compact(ctx context.Context, r *pb.CompactionRequest) (resp *
 // compaction waits for the removal of those keys' history only (R15). A tenant's is admitted like a
 // write, until that wait.
 func (s *kvServer) compact(ctx context.Context, r *pb.CompactionRequest) (resp *pb.CompactionResponse, err error) {
+	rest, err := s.gate.enterHeavy(ctx, s.guard, compaction)
+	if err != nil {
+		return nil, err
+	}
+	defer rest()
 	leave := func(*error) {}
 	if s.guard.client(ctx).Tenant {
 		if leave, err = s.gate.enterLease(ctx, s.guard, admission.Write); err != nil {

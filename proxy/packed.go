@@ -53,7 +53,7 @@ func (s *watchServer) sendPacked(ctx context.Context, r *watch.Response, previou
 	s.cfg.FillHeader(wr.Header)
 	var err error
 	if r.Fragment {
-		err = s.sendPackedFragments(r, previous, wr, stream)
+		err = s.sendPackedFragments(ctx, r, previous, wr, stream)
 	} else {
 		err = s.sendPackedWhole(ctx, r, previous, wr, stream)
 	}
@@ -70,16 +70,28 @@ func (s *watchServer) sendPackedWhole(ctx context.Context, r *watch.Response, pr
 		return err
 	}
 	p := &packedResponse{frame: frame}
-	share := s.cfg.Responses.NewShare()
 	if r.ReadsPrevious() {
-		err = s.cfg.Responses.Try(ctx, share, func() error { return s.encode(r, previous, p, share.HoldEncoded) })
-	} else {
-		size := int64(0)
-		if err = s.encode(r, previous, p, func(n int64) error { size += n; return nil }); err == nil {
-			err = s.cfg.Responses.Wait(ctx, share, size)
-		}
+		return s.sendHeld(ctx, p, stream, func(share *router.Share) error { return s.encode(r, previous, p, share.HoldEncoded) })
 	}
-	if err != nil {
+	if err := s.encode(r, previous, p, func(int64) error { return nil }); err != nil {
+		return err
+	}
+	return s.sendEncoded(ctx, p, stream)
+}
+
+// sendEncoded sends a complete response when there is memory for it.
+func (s *watchServer) sendEncoded(ctx context.Context, p *packedResponse, stream grpc.ServerStream) error {
+	size := len(p.frame)
+	for _, b := range p.events {
+		size += len(b)
+	}
+	return s.sendHeld(ctx, p, stream, func(share *router.Share) error { return share.HoldEncoded(int64(size)) })
+}
+
+// sendHeld sends p once hold, which may be repeated, has got the memory for it.
+func (s *watchServer) sendHeld(ctx context.Context, p *packedResponse, stream grpc.ServerStream, hold func(*router.Share) error) error {
+	share := s.cfg.Responses.NewShare()
+	if err := s.cfg.Responses.Try(ctx, share, func() error { return hold(share) }); err != nil {
 		share.Release()
 		return err
 	}
@@ -117,7 +129,7 @@ func (s *watchServer) pieces(r *watch.Response, previous watch.PreviousReader, h
 }
 
 // sendPackedFragments cuts where sendFragments does.
-func (s *watchServer) sendPackedFragments(r *watch.Response, previous watch.PreviousReader, wr *pb.WatchResponse, stream grpc.ServerStream) error {
+func (s *watchServer) sendPackedFragments(ctx context.Context, r *watch.Response, previous watch.PreviousReader, wr *pb.WatchResponse, stream grpc.ServerStream) error {
 	wr.Fragment = true
 	more, err := proto.Marshal(wr)
 	if err != nil {
@@ -144,7 +156,7 @@ func (s *watchServer) sendPackedFragments(r *watch.Response, previous watch.Prev
 				if at > from {
 					piece.events = append(piece.events, b[from:at])
 				}
-				if err := stream.SendMsg(piece); err != nil {
+				if err := s.sendEncoded(ctx, piece, stream); err != nil {
 					return err
 				}
 				piece = &packedResponse{frame: more}
@@ -157,5 +169,5 @@ func (s *watchServer) sendPackedFragments(r *watch.Response, previous watch.Prev
 		piece.events = append(piece.events, b[from:])
 	}
 	piece.frame = last
-	return stream.SendMsg(piece)
+	return s.sendEncoded(ctx, piece, stream)
 }

@@ -21,18 +21,34 @@ type stalledReaders struct {
 func (r stalledReaders) watch(ctx context.Context, share *router.Share) {
 	if c := connectionOf(ctx); c != nil {
 		// gRPC leaves the buffers of a closed connection to the garbage collector, which may not run soon.
-		r.checkLater(c, share, context.AfterFunc(c.open, share.Release))
+		forget := context.AfterFunc(c.open, share.Release)
+		r.checkLater(c, share, forget, r.markOf(c))
 	}
 }
 
-func (r stalledReaders) checkLater(c *connection, share *router.Share, forget func() bool) {
-	written, waits := c.written.Load(), r.responses.Waits()
-	time.AfterFunc(r.patience, func() {
-		switch {
+// stallChecks divides the patience. A tenant that keeps another client waiting gets only one such part, so the
+// memory is free before that client's request fails.
+const stallChecks = 8
+
+// readMark is the state when the patience with a connection began, and the number of checks since.
+type readMark struct {
+	written, waits uint64
+	checks         int
+}
+
+func (r stalledReaders) markOf(c *connection) readMark {
+	return readMark{written: c.written.Load(), waits: r.responses.Waits()}
+}
+
+func (r stalledReaders) checkLater(c *connection, share *router.Share, forget func() bool, last readMark) {
+	time.AfterFunc(r.patience/stallChecks, func() {
+		switch last.checks++; {
 		case !share.Large(): // it has been released
 			forget()
-		case c.written.Load()-written >= progressBytes || !r.responses.WaitedSince(waits):
-			r.checkLater(c, share, forget)
+		case c.written.Load()-last.written >= progressBytes, last.checks == stallChecks && !r.responses.WaitedSince(last.waits):
+			r.checkLater(c, share, forget, r.markOf(c))
+		case last.checks < stallChecks && !share.Obstructs():
+			r.checkLater(c, share, forget, last)
 		case c.conn.Close() == nil:
 			r.logger.Warn("closed a connection that does not read its responses", zap.Stringer("remote", c.Addr))
 		}

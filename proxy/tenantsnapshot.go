@@ -41,25 +41,47 @@ func (s tenantSnapshots) SaveSnapshot(ctx context.Context, pause func()) (Snapsh
 // it is read, and each one that waits to be built delays everybody's.
 type snapshotTurns = tenantTurns
 
-// tenantTurns lets each tenant make one call of a kind at a time. The zero value is ready for use.
+// tenantTurns lets each tenant make one call of a kind at a time, in the order of arrival. The zero value is
+// ready for use.
 type tenantTurns struct {
-	// held maps a tenant's id to a channel that is closed at the end of the turn.
-	held sync.Map
+	mu sync.Mutex
+	// lines has the tenants with calls.
+	lines map[uint64]*tenantLine
 }
 
-// take waits for a tenant's turn.
+type tenantLine struct {
+	// turn is full during one. calls includes those that wait.
+	turn  chan struct{}
+	calls int
+}
+
+// count changes the number of a tenant's calls, and returns its line.
+func (t *tenantTurns) count(tenant uint64, calls int) *tenantLine {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.lines == nil {
+		t.lines = map[uint64]*tenantLine{}
+	}
+	line := t.lines[tenant]
+	if line == nil {
+		line = &tenantLine{turn: make(chan struct{}, 1)}
+		t.lines[tenant] = line
+	}
+	if line.calls += calls; line.calls == 0 {
+		delete(t.lines, tenant)
+	}
+	return line
+}
+
+// take waits for a tenant's turn. end may be called again.
 func (t *tenantTurns) take(ctx context.Context, tenant uint64) (end func(), _ error) {
-	mine := make(chan struct{})
-	for {
-		other, taken := t.held.LoadOrStore(tenant, mine)
-		if !taken {
-			return sync.OnceFunc(func() { t.held.Delete(tenant); close(mine) }), nil
-		}
-		select {
-		case <-other.(chan struct{}):
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+	line := t.count(tenant, 1)
+	select {
+	case line.turn <- struct{}{}:
+		return sync.OnceFunc(func() { <-line.turn; t.count(tenant, -1) }), nil
+	case <-ctx.Done():
+		t.count(tenant, -1)
+		return nil, ctx.Err()
 	}
 }
 

@@ -69,7 +69,7 @@ func (s *boundStream) Send(r *pb.WatchResponse) error {
 		}
 	}
 	if len(s.rates) > 0 && len(r.Events) > 0 {
-		s.rates.charge(r)
+		s.rates.spendEvents(s.rates.size(r))
 	}
 	return s.Watch_WatchServer.Send(r)
 }
@@ -100,7 +100,7 @@ func (s *boundStream) SendMsg(m any) (err error) {
 		}
 	}
 	for _, events := range m.(*packedResponse).events {
-		s.rates.spend(work{bytes: int64(len(events))})
+		s.rates.spendEvents(len(events))
 	}
 	return s.Watch_WatchServer.SendMsg(m)
 }

@@ -118,9 +118,15 @@ func (rs rates) spend(w work) {
 	}
 }
 
+func (rs rates) spendEvents(bytes int) {
+	for _, r := range rs {
+		r.SpendEvents(time.Now(), int64(bytes))
+	}
+}
+
 // pace waits until a stream of the caller may send again, and returns the caller's rate limits in place of rs.
 // It looks them up after each pause, so a limit that is lifted ends the wait.
-func (rs rates) pace(ctx context.Context, l *userlimit.Limiter, c *caller) (rates, error) {
+func (rs rates) pace(ctx context.Context, l *userlimit.Limiter, c *caller, pauseOf func(*userlimit.Rate, time.Time) time.Duration) (rates, error) {
 	for {
 		if rs = rs[:0]; l == nil || c == nil || !l.LimitsRates() {
 			return rs, nil
@@ -128,7 +134,7 @@ func (rs rates) pace(ctx context.Context, l *userlimit.Limiter, c *caller) (rate
 		var pause time.Duration
 		rs = rs.with(l, c)
 		for _, r := range rs {
-			pause = max(pause, r.Pause(time.Now()))
+			pause = max(pause, pauseOf(r, time.Now()))
 		}
 		if pause == 0 {
 			return rs, nil
@@ -185,7 +191,7 @@ type chargedStream struct {
 
 func (s *chargedStream) SendMsg(m any) (err error) {
 	if s.paced != nil {
-		if s.rate, err = s.rate.pace(s.Context(), s.limiter, s.paced); err != nil {
+		if s.rate, err = s.rate.pace(s.Context(), s.limiter, s.paced, (*userlimit.Rate).Pause); err != nil {
 			return err
 		}
 	}

@@ -254,7 +254,7 @@ func (s *watchServer) send(ctx, served context.Context, stream *boundStream, cli
 		for i, r := range responses {
 			responses[i] = nil // what is sent is not held
 			if r.NumEvents() > 0 {
-				if stream.rates, err = stream.rates.pace(ctx, s.cfg.Limiter, stream.owner.Load()); err != nil {
+				if stream.rates, err = stream.rates.pace(ctx, s.cfg.Limiter, stream.owner.Load(), (*userlimit.Rate).PauseEvents); err != nil {
 					return err
 				}
 			}
@@ -270,7 +270,7 @@ func (s *watchServer) send(ctx, served context.Context, stream *boundStream, cli
 			}
 			s.cfg.FillHeader(wr.Header)
 			if r.Fragment {
-				err = sendFragments(wr, s.cfg.FragmentBytes, stream.Send)
+				err = sendFragments(wr, s.cfg.FragmentBytes, func(piece *pb.WatchResponse) error { return s.sendWhole(ctx, piece, stream.Send) })
 			} else {
 				err = s.sendWhole(ctx, wr, stream.Send)
 			}

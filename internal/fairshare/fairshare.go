@@ -12,7 +12,10 @@ type Client struct {
 	Principal string
 	// Connection is 0 for a call from within the process.
 	Connection uint64
-	Tenant     bool
+	// Tenant says that the principal is one, and AmongTenants that the cluster has any.
+	Tenant, AmongTenants bool
+	// Events is set for a Watch stream.
+	Events bool
 }
 
 // Ledger has the amounts that some holders have. Its zero value is empty. It is not safe for

@@ -15,6 +15,8 @@ type Buckets struct {
 	mu                      sync.Mutex
 	at                      time.Time
 	requests, bytes, probes bucket
+	// events has the rate of bytes again. So a list delays no event, and no event has a request rejected.
+	events bucket
 }
 
 // bucket has no limit if perSecond is 0.
@@ -24,7 +26,7 @@ type bucket struct{ perSecond, spent float64 }
 func New(requestsPerSecond, bytesPerSecond int64) *Buckets {
 	return &Buckets{
 		requests: bucket{perSecond: float64(requestsPerSecond)}, bytes: bucket{perSecond: float64(bytesPerSecond)},
-		probes: bucket{perSecond: ProbesPerSecond},
+		probes: bucket{perSecond: ProbesPerSecond}, events: bucket{perSecond: float64(bytesPerSecond)},
 	}
 }
 
@@ -36,7 +38,7 @@ func (b *Buckets) PerSecond() (requests, bytes int64) {
 func (b *Buckets) advance(now time.Time) {
 	if elapsed := now.Sub(b.at).Seconds(); elapsed > 0 {
 		b.at = now
-		for _, one := range [...]*bucket{&b.requests, &b.bytes, &b.probes} {
+		for _, one := range [...]*bucket{&b.requests, &b.bytes, &b.probes, &b.events} {
 			one.spent = max(one.spent-elapsed*one.perSecond, 0)
 		}
 	}
@@ -76,14 +78,28 @@ func (b *Buckets) Spend(now time.Time, requests, bytes int64) {
 	b.bytes.spent += float64(bytes)
 }
 
-// Pause returns how long a stream waits before its next response, at most a second. It goes on when half of
+// SpendEvents charges watch events that are sent.
+func (b *Buckets) SpendEvents(now time.Time, bytes int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.advance(now)
+	b.events.spent += float64(bytes)
+}
+
+// Pause returns how long a snapshot waits before its next response, at most a second. It goes on when half of
 // the bytes are free, which leaves the other half to requests.
-func (b *Buckets) Pause(now time.Time) time.Duration {
-	if b.bytes.perSecond == 0 {
+func (b *Buckets) Pause(now time.Time) time.Duration { return b.pause(now, &b.bytes, 0.5) }
+
+// PauseEvents returns how long watch events wait for earlier ones to be paid off, at most a second.
+func (b *Buckets) PauseEvents(now time.Time) time.Duration { return b.pause(now, &b.events, 1) }
+
+// pause returns the time until only so many seconds' worth of a bucket are spent.
+func (b *Buckets) pause(now time.Time, of *bucket, seconds float64) time.Duration {
+	if of.perSecond == 0 {
 		return 0
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.advance(now)
-	return time.Duration(min(max(b.bytes.spent/b.bytes.perSecond-0.5, 0), 1) * float64(time.Second))
+	return time.Duration(min(max(of.spent/of.perSecond-seconds, 0), 1) * float64(time.Second))
 }

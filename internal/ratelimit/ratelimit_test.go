@@ -34,3 +34,17 @@ func TestProbesAreFreeUpToTheirRate(t *testing.T) {
 		now = now.Add(time.Second)
 	}
 }
+
+func TestEventsAndRequestsDoNotPayForEachOther(t *testing.T) {
+	listed, watched, now := New(0, 1000), New(0, 1000), time.Unix(1, 0)
+	if listed.Spend(now, 0, 60_000); listed.PauseEvents(now) != 0 {
+		t.Error("events wait after a list")
+	}
+	watched.SpendEvents(now, 1500)
+	if _, over := watched.Take(now, 1); over {
+		t.Error("a request is rejected after events")
+	}
+	if pause := watched.PauseEvents(now); pause != time.Second/2 {
+		t.Errorf("further events wait for %v", pause)
+	}
+}

@@ -5,7 +5,8 @@ package admission
 const freeWeight = 8
 
 // keptPart divides the limit into the bytes that one principal cannot take, except for a quarter in a lane
-// where it has no more. One that holds nothing, or less than half of them, needs only free bytes.
+// where it has no more. Beside others, it gets in a lane two thirds of what stays free of them, so several
+// principals also leave some. One that holds nothing needs only free bytes.
 const keptPart = 16
 
 // memory divides the bytes of waiting and running requests by dynamic thresholds: the more a lane,
@@ -32,6 +33,8 @@ func (m *memory) admits(r *Request) bool {
 	case m.held == 0:
 		return true
 	case own > m.limit-kept && a.principals[r.Client.Principal]+r.bytes > kept/4:
+		return false
+	case own > r.bytes && m.held-own > kept && free < kept && a.principals[r.Client.Principal]+r.bytes > free/3*2:
 		return false
 	case own <= kept/2 || own == r.bytes:
 		return free >= 0

@@ -2,12 +2,18 @@ package admission
 
 import "testing"
 
-func TestPrincipalThatFillsEveryLaneLeavesMemory(t *testing.T) {
+func TestPrincipalThatFillsEveryLaneLeavesMemory(t *testing.T) { wantMemoryBeside(t, 20, "flood") }
+
+func TestSeveralPrincipalsLeaveMemory(t *testing.T) { wantMemoryBeside(t, 2, "a", "b", "c") }
+
+// wantMemoryBeside fills every lane for each flood, and then wants so many requests admitted in each.
+func wantMemoryBeside(t *testing.T, requests int, floods ...string) {
 	m := memory{limit: 32 << 20}
 	lanes := []Lane{BulkWrite, Write, Read}
-	for _, l := range lanes {
+	for i := range len(floods) * len(lanes) {
+		l, flood := lanes[i%len(lanes)], floods[i/len(lanes)]
 		for connection := uint64(1); ; connection++ {
-			r := ForLease(Client{Principal: "flood", Connection: connection}, l)
+			r := ForLease(Client{Principal: flood, Connection: connection}, l)
 			if !m.admits(&r) {
 				break
 			}
@@ -15,7 +21,7 @@ func TestPrincipalThatFillsEveryLaneLeavesMemory(t *testing.T) {
 		}
 	}
 	for _, l := range lanes {
-		for i := range 20 {
+		for i := range requests {
 			r := ForLease(Client{Principal: "quiet"}, l)
 			if !m.admits(&r) {
 				t.Fatalf("request %d of a quiet principal is rejected in lane %v, with %d bytes held", i, l, m.held)

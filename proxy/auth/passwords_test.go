@@ -148,9 +148,12 @@ func TestTooManyWaitForTheirPasswords(t *testing.T) {
 		turns := newTurns(0, 3, 2)
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
-		for _, key := range []string{"a", "a", "b"} {
+		for _, key := range []string{"a", "a", "b", "c"} {
 			go turns.acquire(ctx, key)
 			synctest.Wait()
+		}
+		if turns.waiting() != 4 {
+			t.Errorf("%d wait: the others have left c no place", turns.waiting())
 		}
 		for _, key := range []string{"a", "b", "c"} {
 			if err := turns.acquire(ctx, key); !errors.Is(err, ErrTooManyWaiting) {

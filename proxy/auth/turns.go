@@ -33,7 +33,8 @@ func (t *turns) acquire(ctx context.Context, key string) error {
 		return nil
 	}
 	line := t.lines[key]
-	if t.count >= t.maxWaiting || len(line) >= t.maxOfKey {
+	// A key waits in no more places than are left, and always in one, so others cannot lock it out.
+	if len(line) >= min(t.maxOfKey, max(t.maxWaiting-t.count, 1)) {
 		t.mu.Unlock()
 		return ErrTooManyWaiting
 	}

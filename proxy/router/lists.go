@@ -49,17 +49,17 @@ func (r *Responses) SetHeadroom(has func(bytes int64) bool) { r.headroom = has }
 // ErrHeadroomWithheld accompanies the ResponseTooLargeError of a list that may fit once an overload has ended.
 var ErrHeadroomWithheld = errors.New("router: an overloaded node lets no list exceed the limit")
 
-// exceed gives a share that has outgrown its ceiling more room. It first takes all of that, so no other
-// share can do the same, or only one of another tenant. The rest of the limit stays available. An overloaded
-// node gives none: its garbage collector needs the free memory, and would otherwise run continuously
-// and stall every client.
+// exceed gives a share that has outgrown its ceiling free memory of the process: a list that must be complete,
+// or a tenant's response that is within the limit. It first takes all of its ceiling, so no other share can
+// do the same, or only one of another tenant. An overloaded node gives none: its garbage collector needs the
+// free memory, and would otherwise run continuously and stall every client.
 func (s *Share) exceed() error {
 	ceiling := s.ceiling()
-	if s.overflow != useHeadroom || s.of.headroom == nil {
-		return &ResponseTooLargeError{Bytes: s.used, Max: ceiling}
+	if s.overflow != useHeadroom && s.used > s.of.limit || s.of.headroom == nil {
+		return &ResponseTooLargeError{Bytes: s.used, Max: s.of.limit}
 	}
 	if s.overloaded() {
-		return errors.Join(ErrHeadroomWithheld, &ResponseTooLargeError{Bytes: s.used, Max: ceiling})
+		return errors.Join(ErrHeadroomWithheld, &ResponseTooLargeError{Bytes: s.used, Max: s.of.limit})
 	}
 	if s.room < ceiling {
 		if err := s.grow(ceiling); err != nil {
@@ -89,9 +89,14 @@ func (s *Share) settle() bool {
 	return true
 }
 
+// canEndEarly reports whether the response is a page that has a row.
+func (s *Share) canEndEarly() bool {
+	return s.rows > 0 && (s.overflow == shorten || s.overflow == shortenAtOnce)
+}
+
 // endsPage reports whether the error of a row ends the page before that row.
 func (s *Share) endsPage(err error) bool {
-	s.shortened = s.rows > 0 && (s.overflow == shortenAtOnce || s.overflow == shorten && !errors.Is(err, errNoRoom))
+	s.shortened = s.canEndEarly() && (s.overflow == shortenAtOnce || !errors.Is(err, errNoRoom))
 	return s.shortened
 }
 

@@ -78,8 +78,8 @@ type Responses struct {
 		sync.Mutex
 		held int64
 		// pooled is the part of held that comes from the limit, and reserved that from the reserve,
-		// by principal. The rest is headroom. reservedBy is reserved by connection.
-		pooled, reserved fairshare.Ledger[string]
+		// by account. The rest is headroom. reservedBy is reserved by connection.
+		pooled, reserved fairshare.Ledger[account]
 		reservedBy       fairshare.Ledger[fairshare.Client]
 		// released counts the bytes that were ever given back.
 		released int64
@@ -126,7 +126,7 @@ func (r *Responses) take(s *Share, n int64) bool {
 	switch all := s.reserved + n; {
 	case s.released:
 		return false
-	case r.mu.pooled.Total()+all <= r.limit && r.withinPartLocked(s, all) && r.mu.queue.passes(s, n, r.withinPartLocked):
+	case r.fitsLimitLocked(s, all) && r.withinPartLocked(s, all) && r.mu.queue.passes(s, n, r.withinPartLocked):
 		r.countLocked(s, all, -s.reserved)
 	case r.fitsReserveLocked(s, n):
 		r.countLocked(s, 0, n)
@@ -163,8 +163,24 @@ func (r *Responses) giveUp(s *Share, forGood bool, w *roomWait) {
 	}
 }
 
-// turnsLocked gives room to those whose turn it is, and returns them.
-func (r *Responses) turnsLocked() (turns []*roomWait) {
+// turnsLocked gives room to those whose turn it is, then to those that the reserve can serve, and returns them.
+func (r *Responses) turnsLocked() []*roomWait {
+	turns := r.turnsAtLimitLocked()
+	for !r.mu.queue.empty() {
+		w := r.mu.queue.firstModest(r.fitsReserveLocked)
+		if w == nil {
+			break
+		}
+		if r.mu.queue.remove(w); !w.share.released {
+			r.countLocked(w.share, 0, w.need)
+			w.share.room = w.need
+		}
+		turns = append(append(turns, w), r.turnsAtLimitLocked()...) // it may have been the head
+	}
+	return turns
+}
+
+func (r *Responses) turnsAtLimitLocked() (turns []*roomWait) {
 	for !r.mu.queue.empty() {
 		w := r.mu.queue.head(r.withinPartLocked)
 		switch {
@@ -172,7 +188,7 @@ func (r *Responses) turnsLocked() (turns []*roomWait) {
 			return turns
 		case w.share.released:
 			r.mu.queue.remove(w)
-		case r.mu.pooled.Total()+w.need > r.limit:
+		case !r.fitsLimitLocked(w.share, w.need):
 			return turns
 		default:
 			r.countLocked(w.share, w.need, 0)
@@ -188,6 +204,7 @@ func (r *Responses) turnsLocked() (turns []*roomWait) {
 // was given what it needs for another try. cancel takes it out of the queue.
 func (r *Responses) whenRoom(s *Share, f func()) (cancel func()) {
 	w := &roomWait{share: s, need: max(s.need, smallResponseBytes), f: f}
+	w.modest = w.need <= r.reserve/2
 	s.again()
 	s.room = 0
 	r.waits.Add(1)
@@ -273,6 +290,8 @@ type Share struct {
 	identified bool
 	client     fairshare.Client
 	call       context.Context
+	// oversize: it is a tenant's, and can be served only with more than a tenant's part of the limit.
+	oversize bool
 	// arrival is its place in the roomQueue, also for later tries.
 	arrival uint64
 	// pacer may be nil.
@@ -328,7 +347,11 @@ func (s *Share) holdBytes(n, memory int64) error {
 		return nil
 	}
 	if s.identify(); s.used > s.ceiling() {
-		return s.exceed()
+		err := s.exceed()
+		if s.used > s.of.limit || s.canEndEarly() || !errors.As(err, new(*ResponseTooLargeError)) {
+			return err
+		}
+		s.oversize = true
 	}
 	// Some more, so that not every row asks, but no more than there is.
 	return s.grow(min(s.used+s.used/8+smallResponseBytes, s.ceiling()))

@@ -5,11 +5,11 @@ import (
 	"slices"
 )
 
-// roomQueue orders the responses that wait for memory. Principals share it by the bytes that they are
-// given, through self-clocked fair queueing. The responses of one principal keep the order in which
+// roomQueue orders the responses that wait for memory. Accounts share it by the bytes that they are
+// given, through self-clocked fair queueing. The responses of one account keep the order in which
 // they first waited, so that the oldest is finished before the next one grows.
 type roomQueue struct {
-	// flows are the principals that wait.
+	// flows are the accounts that wait.
 	flows []*roomFlow
 	// now is the virtual time, in bytes.
 	now      int64
@@ -17,20 +17,22 @@ type roomQueue struct {
 }
 
 type roomFlow struct {
-	principal string
+	account account
 	// start is the virtual time at which its next turn begins.
 	start int64
-	waits list.List
+	// modest has those of waits that are small enough for the reserve.
+	waits, modest list.List
 }
 
 // roomWait is a response that waits for its turn.
 type roomWait struct {
-	share *Share
-	need  int64
-	f     func()
+	share  *Share
+	need   int64
+	f      func()
+	modest bool
 	// flow is nil unless it is in the queue.
-	flow  *roomFlow
-	place *list.Element
+	flow               *roomFlow
+	place, amongModest *list.Element
 }
 
 func (f *roomFlow) front() *roomWait { return f.waits.Front().Value.(*roomWait) }
@@ -53,13 +55,27 @@ func (q *roomQueue) head(may func(*Share, int64) bool) *roomWait {
 	return next.front()
 }
 
-func (q *roomQueue) push(w *roomWait) {
-	principal := w.share.client.Principal
-	at := slices.IndexFunc(q.flows, func(f *roomFlow) bool { return f.principal == principal })
-	if at < 0 {
-		at, q.flows = len(q.flows), append(q.flows, &roomFlow{principal: principal, start: q.now})
+// firstModest returns one that fits and is the oldest modest one of its account, or nil.
+func (q *roomQueue) firstModest(fits func(*Share, int64) bool) *roomWait {
+	for _, f := range q.flows {
+		if e := f.modest.Front(); e != nil {
+			if w := e.Value.(*roomWait); fits(w.share, w.need) {
+				return w
+			}
+		}
 	}
-	w.flow = q.flows[at]
+	return nil
+}
+
+func (q *roomQueue) push(w *roomWait) {
+	of := w.share.account()
+	at := slices.IndexFunc(q.flows, func(f *roomFlow) bool { return f.account == of })
+	if at < 0 {
+		at, q.flows = len(q.flows), append(q.flows, &roomFlow{account: of, start: q.now})
+	}
+	if w.flow = q.flows[at]; w.modest {
+		w.amongModest = w.flow.modest.PushBack(w)
+	}
 	if w.share.arrival == 0 {
 		q.arrivals++
 		w.share.arrival = q.arrivals
@@ -80,13 +96,15 @@ func (q *roomQueue) remove(w *roomWait) {
 	if f == nil {
 		return
 	}
-	f.waits.Remove(w.place)
+	if f.waits.Remove(w.place); w.modest {
+		f.modest.Remove(w.amongModest)
+	}
 	if w.flow = nil; f.waits.Len() == 0 {
 		q.flows = slices.DeleteFunc(q.flows, func(other *roomFlow) bool { return other == f })
 	}
 }
 
-// serve removes the head, and charges its principal.
+// serve removes the head, and charges its account.
 func (q *roomQueue) serve(w *roomWait) {
 	w.flow.start = w.flow.finish()
 	q.now = max(q.now, w.flow.start)

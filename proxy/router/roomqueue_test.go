@@ -11,13 +11,23 @@ import (
 // listers builds responses as the router does, and keeps them until the test sends them.
 type listers struct {
 	*Responses
-	ready    []func()
-	complete []*Share
+	ready      []func()
+	complete   []*Share
+	hasTenants bool
+}
+
+// shareOf takes a name such as "user", "tenant a" or "tenant a's events".
+func (l *listers) shareOf(name string) *Share {
+	s := l.NewShare()
+	principal, events := strings.CutSuffix(name, "'s events")
+	tenant := strings.HasPrefix(principal, "tenant")
+	l.hasTenants = l.hasTenants || tenant
+	s.client, s.identified = fairshare.Client{Principal: principal, Tenant: tenant, AmongTenants: l.hasTenants, Events: events}, true
+	return s
 }
 
 func (l *listers) begin(principal string, mibs int) *Share {
-	s := l.NewShare()
-	s.client, s.identified = fairshare.Client{Principal: principal, Tenant: strings.HasPrefix(principal, "tenant")}, true
+	s := l.shareOf(principal)
 	var try func()
 	try = func() {
 		if fill(s, mibs) == nil {
@@ -85,7 +95,7 @@ func TestPrincipalsThatDoNotReadLeaveMemory(t *testing.T) {
 		principal string
 		mibs      int
 		most      int64
-	}{{"tenant a", 4, 128}, {"tenant b", 4, 192}, {"user", 1, 240}} {
+	}{{"tenant a", 4, 96}, {"tenant b", 4, 158}, {"user", 1, 232}} {
 		for range 100 {
 			all = append(all, l.begin(step.principal, step.mibs))
 		}

@@ -39,12 +39,12 @@ func narrowConn(t *testing.T, n *testcluster.Node) *grpc.ClientConn {
 }
 
 // freezeWatchers opens streams that watch a key and are never read again.
-func freezeWatchers(ctx context.Context, t *testing.T, conn *grpc.ClientConn, key string) {
+func freezeWatchers(ctx context.Context, t *testing.T, conn *grpc.ClientConn, key string, fragment bool) {
 	t.Helper()
 	for range 60 {
 		stream, err := pb.NewWatchClient(conn).Watch(ctx)
 		must(t)(stream, err)
-		must(t)(nil, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte(key)}}}))
+		must(t)(nil, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte(key), Fragment: fragment}}}))
 		must(t)(stream.Recv())
 	}
 }
@@ -94,7 +94,12 @@ func TestUnreadResponsesLeaveMemoryToNeighbours(t *testing.T) {
 	}
 	for name, misbehave := range map[string]func(context.Context, *testing.T, *authNode, *clientv3.Client){
 		"watchers": func(ctx context.Context, t *testing.T, n *authNode, c *clientv3.Client) {
-			freezeWatchers(ctx, t, narrowConn(t, n.Node), "k0")
+			freezeWatchers(ctx, t, narrowConn(t, n.Node), "k0", false)
+			putMegabytes(t, c, "k", 1)
+			awaitResponseWaits(t, n.Node, 20)
+		},
+		"watchers of fragments": func(ctx context.Context, t *testing.T, n *authNode, c *clientv3.Client) {
+			freezeWatchers(ctx, t, narrowConn(t, n.Node), "k0", true)
 			putMegabytes(t, c, "k", 1)
 			awaitResponseWaits(t, n.Node, 20)
 		},
@@ -115,8 +120,24 @@ func TestUnreadResponsesLeaveMemoryToNeighbours(t *testing.T) {
 func TestUnreadResponsesLeaveMemoryToOtherConnections(t *testing.T) {
 	t.Parallel()
 	n := testcluster.Start(t, withSmallResponseBudget())
-	freezeWatchers(t.Context(), t, narrowConn(t, n), "k0")
+	freezeWatchers(t.Context(), t, narrowConn(t, n), "k0", false)
 	putMegabytes(t, n.Client(), "k", 1)
 	awaitResponseWaits(t, n, 20)
 	wantServed(t, n.Client(), 1)
+}
+
+func TestTenantKeepsTheWholeBudgetOnlyWhileItReads(t *testing.T) {
+	t.Parallel()
+	options := withSmallResponseBudget()
+	options.TuneServer = nil
+	n := startForTenants(t, options)
+	heavy, quiet := n.addTenant("a", "/a/"), n.addTenant("b", "/b/")
+	putMegabytes(t, heavy, "k", 30)
+	must(t)(heavy.Get(t.Context(), "k", clientv3.WithPrefix()))
+
+	stream, err := narrowConn(t, n.Node).NewStream(withToken(t, heavy), &grpc.StreamDesc{ServerStreams: true}, pb.KV_Range_FullMethodName)
+	must(t)(stream, err)
+	must(t)(nil, stream.SendMsg(&pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l")}))
+	must(t)(stream.Header())
+	wantServed(t, quiet, 4)
 }
