@@ -2,24 +2,22 @@ package router
 
 import (
 	"container/list"
-	"slices"
+
+	"github.com/hawser-kv/hawser/internal/fairshare"
 )
 
 // roomQueue orders the responses that wait for memory. Accounts share it by the bytes that they are
 // given, through self-clocked fair queueing. The responses of one account keep the order in which
 // they first waited, so that the oldest is finished before the next one grows.
 type roomQueue struct {
+	root fairshare.Flow[roomFlow]
 	// flows are the accounts that wait.
-	flows []*roomFlow
-	// now is the virtual time, in bytes.
-	now      int64
+	flows    map[account]*fairshare.Flow[roomFlow]
 	arrivals uint64
 }
 
 type roomFlow struct {
 	account account
-	// start is the virtual time at which its next turn begins.
-	start int64
 	// modest has those of waits that are small enough for the reserve.
 	waits, modest list.List
 }
@@ -31,83 +29,85 @@ type roomWait struct {
 	f      func()
 	modest bool
 	// flow is nil unless it is in the queue.
-	flow               *roomFlow
+	flow               *fairshare.Flow[roomFlow]
 	place, amongModest *list.Element
 }
 
-func (f *roomFlow) front() *roomWait { return f.waits.Front().Value.(*roomWait) }
-func (f *roomFlow) finish() int64    { return f.start + f.front().need }
+func (f *roomFlow) front() *roomWait       { return f.waits.Front().Value.(*roomWait) }
+func (f *roomFlow) firstModest() *roomWait { return f.modest.Front().Value.(*roomWait) }
 
 func (q *roomQueue) empty() bool { return len(q.flows) == 0 }
 
 // head returns whose turn is next, or nil. It leaves out the principals that may not have what they
 // need: they wait for their own responses to be read.
 func (q *roomQueue) head(may func(*Share, int64) bool) *roomWait {
-	var next *roomFlow
-	for _, f := range q.flows {
-		if w := f.front(); (next == nil || f.finish() < next.finish()) && (w.share.released || may(w.share, w.need)) {
-			next = f
-		}
-	}
+	next := q.root.FirstOf(func(f *roomFlow) bool {
+		w := f.front()
+		return w.share.released || may(w.share, w.need)
+	})
 	if next == nil {
 		return nil
 	}
-	return next.front()
+	return next.Value.front()
 }
 
 // firstModest returns one that fits and is the oldest modest one of its account, or nil.
 func (q *roomQueue) firstModest(fits func(*Share, int64) bool) *roomWait {
-	for _, f := range q.flows {
-		if e := f.modest.Front(); e != nil {
-			if w := e.Value.(*roomWait); fits(w.share, w.need) {
-				return w
-			}
-		}
+	next := q.root.FirstOf(func(f *roomFlow) bool {
+		return f.modest.Len() > 0 && fits(f.firstModest().share, f.firstModest().need)
+	})
+	if next == nil {
+		return nil
 	}
-	return nil
+	return next.Value.firstModest()
 }
 
 func (q *roomQueue) push(w *roomWait) {
-	of := w.share.account()
-	at := slices.IndexFunc(q.flows, func(f *roomFlow) bool { return f.account == of })
-	if at < 0 {
-		at, q.flows = len(q.flows), append(q.flows, &roomFlow{account: of, start: q.now})
+	if q.flows == nil {
+		q.flows = map[account]*fairshare.Flow[roomFlow]{}
 	}
-	if w.flow = q.flows[at]; w.modest {
-		w.amongModest = w.flow.modest.PushBack(w)
+	if w.flow = q.flows[w.share.account()]; w.flow == nil {
+		w.flow = q.root.Add()
+		w.flow.Value.account, q.flows[w.share.account()] = w.share.account(), w.flow
+	}
+	f := &w.flow.Value
+	if w.place = f.waits.PushBack(w); w.modest {
+		w.amongModest = f.modest.PushBack(w)
 	}
 	if w.share.arrival == 0 {
 		q.arrivals++
 		w.share.arrival = q.arrivals
 	} else {
-		for e := w.flow.waits.Front(); e != nil; e = e.Next() {
-			if e.Value.(*roomWait).share.arrival > w.share.arrival {
-				w.place = w.flow.waits.InsertBefore(w, e)
-				return
-			}
+		later := f.waits.Front()
+		for later.Value.(*roomWait).share.arrival < w.share.arrival {
+			later = later.Next()
 		}
+		f.waits.MoveBefore(w.place, later)
 	}
-	w.place = w.flow.waits.PushBack(w)
+	w.flow.SetNext(f.front().need)
 }
 
 // remove does nothing if w has left the queue.
 func (q *roomQueue) remove(w *roomWait) {
-	f := w.flow
-	if f == nil {
+	if w.flow == nil {
 		return
 	}
+	f := &w.flow.Value
 	if f.waits.Remove(w.place); w.modest {
 		f.modest.Remove(w.amongModest)
 	}
-	if w.flow = nil; f.waits.Len() == 0 {
-		q.flows = slices.DeleteFunc(q.flows, func(other *roomFlow) bool { return other == f })
+	if f.waits.Len() > 0 {
+		w.flow.SetNext(f.front().need)
+	} else {
+		w.flow.Remove()
+		delete(q.flows, f.account)
 	}
+	w.flow = nil
 }
 
 // serve removes the head, and charges its account.
 func (q *roomQueue) serve(w *roomWait) {
-	w.flow.start = w.flow.finish()
-	q.now = max(q.now, w.flow.start)
+	w.flow.Charge()
 	q.remove(w)
 }
 
