@@ -34,7 +34,6 @@ type gate struct {
 	*admission.Controller
 	// probes counts the health checks under way that have bypassed admission.
 	probes *atomic.Int32
-	heavy  *heavyCalls
 }
 
 // maxProbes keeps a flood of what looks like health checks from bypassing admission.
@@ -137,7 +136,7 @@ func (g gate) reserveCall(ctx context.Context, guard *Guard, lane admission.Lane
 // enterHeavy waits for the turn of a heavy call without keys.
 func (g gate) enterHeavy(ctx context.Context, guard *Guard, kind heavyKind) (leave func(), _ error) {
 	c, _ := guard.who(ctx) // the handler reports a bad token
-	leave, err := g.heavy.enter(ctx, c.space.ID(), kind, g.reserveCall(ctx, guard, admission.BulkWrite))
+	leave, err := guard.heavy.enter(ctx, c.space.ID(), kind, g.reserveCall(ctx, guard, admission.BulkWrite))
 	return leave, toGRPC(err)
 }
 

@@ -63,6 +63,9 @@ type Guard struct {
 	certNames bool
 
 	denied, stale atomic.Uint64
+
+	// heavy is shared by all services, like the guard.
+	heavy heavyCalls
 }
 
 // NewGuard returns a guard over the node's state and its tokens. certNames lets the

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/hawser-kv/hawser/mvcc"
+	"github.com/hawser-kv/hawser/proxy/watch"
 )
 
 // heavyKind is a kind of call that cannot be done in slices, and that delays everybody while it runs.
@@ -17,6 +18,7 @@ const (
 	largeWrite heavyKind = iota
 	leaseList
 	compaction
+	eventBurst
 
 	heavyKinds
 )
@@ -24,6 +26,8 @@ const (
 const (
 	// largeWriteBytes is the size from which a write is a heavy call.
 	largeWriteBytes = 256 << 10
+	// The responses that a watch stream has ready are a heavy call if they are so many, with so many events.
+	burstResponses, burstEvents = 16, 512
 	// A heavy call is followed by a rest of restFactor times its duration.
 	restFactor = 3
 	// longestTurn bounds a call's turn and its rest together. The call may be waiting for an unavailable range.
@@ -56,17 +60,19 @@ func (h *heavyCalls) shared(tenant uint64) bool {
 	return at != nil && time.Since(*at) < sharedFor
 }
 
-// enter waits for a tenant's turn if the server is shared. reserve counts the call's memory meanwhile. The
+// enter waits for a tenant's turn if the server is shared. reserve, unless nil, counts the call's memory meanwhile. The
 // caller calls leave when the work is done.
 func (h *heavyCalls) enter(ctx context.Context, tenant uint64, kind heavyKind, reserve func() (release func(), _ error)) (leave func(), _ error) {
 	if !h.shared(tenant) {
 		return func() {}, nil
 	}
-	release, err := reserve()
-	if err != nil {
-		return nil, err
+	if reserve != nil {
+		release, err := reserve()
+		if err != nil {
+			return nil, err
+		}
+		defer release()
 	}
-	defer release()
 	end, err := h.turns[kind].take(ctx, tenant)
 	if err != nil {
 		return nil, err
@@ -84,4 +90,15 @@ func isLargeWrite(req *mvcc.Request) bool {
 		return !req.IsReadOnly() && proto.Size(req.Txn) >= largeWriteBytes
 	}
 	return len(req.Put.GetKey())+len(req.Put.GetValue()) >= largeWriteBytes
+}
+
+// nextBurst returns how many of a stream's responses are sent together, and whether that is a heavy call.
+func nextBurst(responses []*watch.Response) (n int, heavy bool) {
+	events := 0
+	for i, r := range responses {
+		if events += r.NumEvents(); events >= burstEvents && i+1 >= burstResponses {
+			return i + 1, true
+		}
+	}
+	return len(responses), false
 }

@@ -13,7 +13,7 @@ func TestHeavyCallsRestOnlyBesideAnotherTenant(t *testing.T) {
 		enter := func(tenant uint64, kind heavyKind, wait time.Duration) (leave func()) {
 			t.Helper()
 			began := time.Now()
-			leave, err := h.enter(t.Context(), tenant, kind, func() (func(), error) { return func() {}, nil })
+			leave, err := h.enter(t.Context(), tenant, kind, nil)
 			if waited := time.Since(began); err != nil || waited != wait {
 				t.Fatalf("waited for %v, want %v: %v", waited, wait, err)
 			}

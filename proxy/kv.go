@@ -357,8 +357,8 @@ func (s *kvServer) admitted(ctx context.Context, c caller, req *mvcc.Request, so
 func (s *kvServer) attempt(ctx context.Context, c caller, asked *mvcc.Request, source *standby.Source) (res *mvcc.Result, share *router.Share, _ error) {
 	space := c.space
 	req := space.Request(asked)
-	if s.gate.heavy.shared(space.ID()) && isLargeWrite(req) {
-		leave, err := s.gate.heavy.enter(ctx, space.ID(), largeWrite, func() (func(), error) { return s.gate.reserveKeys(ctx, c.principal(), req) })
+	if s.guard.heavy.shared(space.ID()) && isLargeWrite(req) {
+		leave, err := s.guard.heavy.enter(ctx, space.ID(), largeWrite, func() (func(), error) { return s.gate.reserveKeys(ctx, c.principal(), req) })
 		if err != nil {
 			return nil, nil, err
 		}

@@ -239,7 +239,7 @@ func known(req *pb.WatchRequest) bool {
 	return false
 }
 
-// send sends what the service queues for the stream, until served ends. Events wait for their user's byte limit.
+// send sends what the service queues for the stream, until served ends.
 func (s *watchServer) send(ctx, served context.Context, stream *boundStream, client *watch.Client) error {
 	ahead := watch.ReadAhead{One: s.cfg.Previous, Many: s.cfg.PreviousVersions}
 	for {
@@ -251,37 +251,56 @@ func (s *watchServer) send(ctx, served context.Context, stream *boundStream, cli
 		if err != nil {
 			return err
 		}
-		for i, r := range responses {
-			responses[i] = nil // what is sent is not held
-			if r.NumEvents() > 0 {
-				if stream.rates, err = stream.rates.pace(ctx, s.cfg.Limiter, stream.owner.Load(), (*userlimit.Rate).PauseEvents); err != nil {
-					return err
-				}
-			}
-			if r.Packed() {
-				if err := s.sendPacked(ctx, r, ahead.For(r, responses[i+1:]), stream); err != nil {
-					return err
-				}
-				continue
-			}
-			wr, err := r.WatchResponse(ahead.For(r, responses[i+1:]))
-			if err != nil {
+		for len(responses) > 0 {
+			if responses, err = s.sendBurst(ctx, stream, &ahead, responses); err != nil {
 				return err
-			}
-			s.cfg.FillHeader(wr.Header)
-			if r.Fragment {
-				err = sendFragments(wr, s.cfg.FragmentBytes, func(piece *pb.WatchResponse) error { return s.sendWhole(ctx, piece, stream.Send) })
-			} else {
-				err = s.sendWhole(ctx, wr, stream.Send)
-			}
-			if err != nil {
-				return err
-			}
-			if s.cfg.Sent != nil && len(wr.Events) > 0 {
-				s.cfg.Sent(len(wr.Events))
 			}
 		}
 	}
+}
+
+// sendBurst sends the next burst of responses, and returns the rest. Events wait for their user's byte limit.
+func (s *watchServer) sendBurst(ctx context.Context, stream *boundStream, ahead *watch.ReadAhead, responses []*watch.Response) (rest []*watch.Response, err error) {
+	owner := stream.owner.Load()
+	n, heavy := nextBurst(responses)
+	if owner != nil && heavy {
+		leave, err := s.cfg.Guard.heavy.enter(ctx, owner.space.ID(), eventBurst, nil)
+		if err != nil {
+			return nil, err
+		}
+		defer leave()
+	}
+	for i, r := range responses[:n] {
+		responses[i] = nil // what is sent is not held
+		if r.NumEvents() > 0 {
+			if stream.rates, err = stream.rates.pace(ctx, s.cfg.Limiter, owner, (*userlimit.Rate).PauseEvents); err != nil {
+				return nil, err
+			}
+		}
+		if r.Packed() {
+			if err := s.sendPacked(ctx, r, ahead.For(r, responses[i+1:]), stream); err != nil {
+				return nil, err
+			}
+			continue
+		}
+		wr, err := r.WatchResponse(ahead.For(r, responses[i+1:]))
+		if err != nil {
+			return nil, err
+		}
+		s.cfg.FillHeader(wr.Header)
+		if r.Fragment {
+			err = sendFragments(wr, s.cfg.FragmentBytes, func(piece *pb.WatchResponse) error { return s.sendWhole(ctx, piece, stream.Send) })
+		} else {
+			err = s.sendWhole(ctx, wr, stream.Send)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if s.cfg.Sent != nil && len(wr.Events) > 0 {
+			s.cfg.Sent(len(wr.Events))
+		}
+	}
+	return responses[n:], nil
 }
 
 // sendWhole sends a response in one message, however large, when there is room for

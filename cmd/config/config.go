@@ -39,7 +39,7 @@ const (
 	DefaultGRPCKeepAliveTimeout        = 20 * time.Second
 	DefaultCompactionBatchLimit        = 1000
 	DefaultCompactionSleepInterval     = 10 * time.Millisecond
-	DefaultScrubInterval               = 24 * time.Hour
+	defaultScrubInterval               = 24 * time.Hour
 	DefaultWatchProgressNotifyInterval = 10 * time.Minute
 	DefaultWarningUnaryRequestDuration = 300 * time.Millisecond
 	DefaultAuthToken                   = "simple"
@@ -325,7 +325,7 @@ func (c *Config) EnsureDefaults() {
 	setDefault(&c.AutoCompactionMode, Periodic)
 	setDefault(&c.CompactionBatchLimit, DefaultCompactionBatchLimit)
 	setDefault(&c.CompactionSleepInterval, DefaultCompactionSleepInterval)
-	setDefault(&c.ScrubInterval, DefaultScrubInterval)
+	setDefault(&c.ScrubInterval, defaultScrubInterval)
 	setDefault(&c.WatchProgressNotifyInterval, DefaultWatchProgressNotifyInterval)
 	setDefault(&c.AuthToken, DefaultAuthToken)
 	setDefault(&c.AuthTokenTTLSeconds, DefaultAuthTokenTTLSeconds)

@@ -5,8 +5,8 @@ package admission
 const freeWeight = 8
 
 // keptPart divides the limit into the bytes that one principal cannot take, except for a quarter in a lane
-// where it has no more. Beside others, it gets in a lane two thirds of what stays free of them, so several
-// principals also leave some. One that holds nothing needs only free bytes.
+// where it has no more. Beside others, it gets only a third of what is left of the last quarter, so
+// several principals also leave some. One that holds nothing needs only free bytes.
 const keptPart = 16
 
 // memory divides the bytes of waiting and running requests by dynamic thresholds: the more a lane,
@@ -34,7 +34,7 @@ func (m *memory) admits(r *Request) bool {
 		return true
 	case own > m.limit-kept && a.principals[r.Client.Principal]+r.bytes > kept/4:
 		return false
-	case own > r.bytes && m.held-own > kept && free < kept && a.principals[r.Client.Principal]+r.bytes > free/3*2:
+	case free < kept/4 && m.held-own > kept && own > max(r.bytes, free/2):
 		return false
 	case own <= kept/2 || own == r.bytes:
 		return free >= 0

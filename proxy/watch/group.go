@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"container/heap"
 	"math"
+	"slices"
+	"sort"
 
 	"github.com/hawser-kv/hawser/proto/rangepb"
 )
@@ -151,23 +153,20 @@ func (h *Hub) visit(g *group) {
 // wait for the rest.
 func (h *Hub) dispatch(g *group) {
 	complete := h.complete(g)
+	var due []*event
 	for len(g.waiting) > 0 && g.waiting[0].revision <= complete {
 		e := heap.Pop(&g.waiting).(*event)
 		h.waiting--
 		g.lastEvent = max(g.lastEvent, e.revision)
 		if e.span {
+			h.offer(g, due)
 			h.holdBack(g, e)
-			continue
-		}
-		for _, w := range g.synced {
-			if w.wants(e) {
-				if len(w.batch) == 0 {
-					h.touch(w)
-				}
-				w.batch = append(w.batch, e)
-			}
+			due = nil
+		} else {
+			due = append(due, e)
 		}
 	}
+	h.offer(g, due)
 	if len(g.waiting) == 0 && cap(g.waiting) > mostKeptWaiting {
 		g.waiting = nil
 	}
@@ -175,6 +174,36 @@ func (h *Hub) dispatch(g *group) {
 		h.unpark(g)
 	}
 	h.block(g)
+}
+
+// offer adds events, which are in order, to the batches of the synced watchers that want them. Watchers with
+// the same filters share one slice: all clients wait for a step, which must not cost watchers times events.
+func (h *Hub) offer(g *group, events []*event) {
+	if len(events) == 0 {
+		return
+	}
+	var filtered map[[2]bool][]*event
+	for _, w := range g.synced {
+		wanted := events
+		if filters := [2]bool{w.noPut, w.noDelete}; w.noPut || w.noDelete {
+			if filtered == nil {
+				filtered = map[[2]bool][]*event{}
+			}
+			if wanted = filtered[filters]; wanted == nil {
+				wanted = slices.DeleteFunc(slices.Clone(events), func(e *event) bool { return !w.wantsKind(e.delete) })
+				filtered[filters] = wanted
+			}
+		}
+		if len(wanted) > 0 && wanted[0].revision < w.min { // a copy, so that it does not keep the earlier ones
+			wanted = slices.Clone(wanted[sort.Search(len(wanted), func(i int) bool { return wanted[i].revision >= w.min }):])
+		}
+		if len(w.batch) > 0 {
+			w.batch = append(w.batch, wanted...)
+		} else if len(wanted) > 0 {
+			w.batch = slices.Clip(wanted)
+			h.touch(w)
+		}
+	}
 }
 
 // unpark has the watchers of a group that wait for it ask for history again.

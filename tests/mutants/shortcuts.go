@@ -172,6 +172,12 @@ var shortcutMutants = []mutant{
 		edits:  []edit{{"proxy/watch/event.go", "read(e.kv.Key, e.revision-1)", "read(e.kv.Key, e.revision)"}},
 	},
 	{
+		name: "lease-list-misses-grants", rule: shortcutRule,
+		change: "A list of leases lacks those that were granted since the last list.",
+		edits:  []edit{{"placement/lease/listing.go", "if first || !lease.listed {", "if first {"}},
+		test:   &unitTest{"./placement/lease", "TestKeptOrderOfLeasesEqualsASort"},
+	},
+	{
 		name: "short-page-lacks-more", rule: shortcutRule,
 		change: "A page that ends early looks like the last one.",
 		edits:  []edit{{"mvcc/ranges.go", "resp.More = resp.More || pieces[i].Short", ""}},

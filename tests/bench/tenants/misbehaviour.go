@@ -34,12 +34,20 @@ var ways = []way{
 	{name: "frozen-watchers", prepare: freezeWatchers},
 	{name: "unread-lists", prepare: leaveUnread(pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})},
 	{name: "unread-snapshots", prepare: leaveUnread(pb.Maintenance_Snapshot_FullMethodName, &pb.SnapshotRequest{})},
-	{name: "watchers", prepare: openWatchers, step: putSmall},
+	{name: "watchers", prepare: func(ctx context.Context, o *offender) error { return o.openWatchers(ctx, key) }, step: putSmall},
+	{name: "fan-out", prepare: func(ctx context.Context, o *offender) error {
+		return o.openWatchers(ctx, func(i int) []byte { return key(i % fanOutKeys) })
+	}, step: func(ctx context.Context, o *offender, c client, i int) error {
+		return putSmall(ctx, o, c, i%fanOutKeys)
+	}},
 	{name: "leases", prepare: grantLeases, step: listLeases},
 	{name: "transactions", step: widestTransaction},
 	{name: "compactions", step: compactAfterPut},
 	{name: "logins", step: logIn},
 }
+
+// fanOutKeys have all watchers between them.
+const fanOutKeys = 10
 
 // unreadStreams are opened by each client that does not read.
 const unreadStreams = 5
@@ -86,8 +94,8 @@ func leaveUnread(method string, request any) func(context.Context, *offender) er
 	}
 }
 
-// openWatchers gives each of the keys that putSmall writes a watcher, whose events are read.
-func openWatchers(ctx context.Context, o *offender) error {
+// openWatchers opens many watchers, whose events are read.
+func (o *offender) openWatchers(ctx context.Context, keyOf func(i int) []byte) error {
 	return harness.Together(ctx, len(o.clients), func(_ context.Context, n int) error {
 		stream, err := pb.NewWatchClient(o.clients[n]).Watch(ctx)
 		if err != nil {
@@ -95,7 +103,7 @@ func openWatchers(ctx context.Context, o *offender) error {
 		}
 		go func() {
 			for i := n; i < o.many; i += len(o.clients) {
-				_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: key(i)}}}) // Recv has the reason
+				_ = stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: keyOf(i)}}}) // Recv has the reason
 			}
 		}()
 		for i := n; i < o.many; i += len(o.clients) {
