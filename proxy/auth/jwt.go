@@ -4,6 +4,8 @@ import (
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/rsa"
+	"crypto/sha256"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"os"
@@ -30,7 +32,8 @@ const (
 
 // jwtTokens are signed tokens (JWT): whoever has the key knows them, over restarts and
 // on all nodes. They cannot be voided; each carries the auth revision at which it was
-// made, and is refused when that is old.
+// made, and is refused when that is old. A restore takes that revision back, so each also
+// names the password hash that it was made for.
 type jwtTokens struct {
 	method jwt.SigningMethod
 	// sign is nil if tokens can be verified only.
@@ -38,6 +41,8 @@ type jwtTokens struct {
 	ttl          time.Duration
 	now          func() time.Time
 	parser       *jwt.Parser
+	// users may be nil.
+	users Users
 
 	// known are tokens that were verified: a signature costs more than a request.
 	known struct {
@@ -53,6 +58,8 @@ type jwtClaims struct {
 	Identity
 	// expires is zero if it never does.
 	expires time.Time
+	// login is empty in the tokens of etcd and of releases up to 0.5.0.
+	login string
 }
 
 func newJWT(options map[string]string, now func() time.Time, log *zap.Logger) (*jwtTokens, error) {
@@ -164,8 +171,32 @@ func (t *jwtTokens) Assign(user string, revision uint64) (string, error) {
 		return "", ErrVerifyOnly
 	}
 	return jwt.NewWithClaims(t.method, jwt.MapClaims{
-		"username": user, "revision": revision, "exp": t.now().Add(t.ttl).Unix(),
+		"username": user, "revision": revision, "exp": t.now().Add(t.ttl).Unix(), loginClaim: t.loginOf(user),
 	}).SignedString(t.sign)
+}
+
+const (
+	loginClaim = "login"
+	// endedRevision is below every revision at which authentication can be on.
+	endedRevision = 1
+)
+
+// loginOf returns a digest of a user's password hash. Without the hash's salt, it cannot confirm a guess.
+func (t *jwtTokens) loginOf(user string) string {
+	if t.users == nil {
+		return ""
+	}
+	hash, _ := t.users(user)
+	sum := sha256.Sum256(hash)
+	return base64.RawURLEncoding.EncodeToString(sum[:12])
+}
+
+// identity treats a token for another password as an old one, so that its client logs in again.
+func (t *jwtTokens) identity(c jwtClaims) Identity {
+	if c.login != "" && c.login != t.loginOf(c.User) {
+		c.Revision = endedRevision
+	}
+	return c.Identity
 }
 
 var errOtherMethod = errors.New("invalid signing method")
@@ -176,7 +207,7 @@ func (t *jwtTokens) Identify(token string, _ uint64) (Identity, bool) {
 	c, ok := t.known.tokens[token]
 	t.known.RUnlock()
 	if ok && (c.expires.IsZero() || t.now().Before(c.expires)) {
-		return c.Identity, true
+		return t.identity(c), true
 	}
 	parsed, err := t.parser.Parse(token, func(token *jwt.Token) (any, error) {
 		// The token names its method: whoever takes its word can be made to take a
@@ -202,6 +233,7 @@ func (t *jwtTokens) Identify(token string, _ uint64) (Identity, bool) {
 		return Identity{}, false
 	}
 	c = jwtClaims{Identity: Identity{User: user, Revision: uint64(revision)}}
+	c.login, _ = claims[loginClaim].(string)
 	if exp, err := claims.GetExpirationTime(); err == nil && exp != nil {
 		c.expires = exp.Time
 	}
@@ -211,11 +243,11 @@ func (t *jwtTokens) Identify(token string, _ uint64) (Identity, bool) {
 	}
 	t.known.tokens[token] = c
 	t.known.Unlock()
-	return c.Identity, true
+	return t.identity(c), true
 }
 
-// Share does nothing: who has the key knows them.
-func (t *jwtTokens) Share(Users) {}
+// Share takes the source of password hashes.
+func (t *jwtTokens) Share(users Users) { t.users = users }
 
 // End does nothing: their revision is old when users change.
 func (t *jwtTokens) End(string, bool) {}
